@@ -207,7 +207,9 @@ class Lab:
         wanted = list(self.hosts) if hosts is None else [self.host(one) for one in hosts]
 
         def one(host: Host) -> None:
-            wait.until(lambda: self.healthy(host), f"etcd on {host.name} answers a linearizable read", within)
+            wait.until(
+                lambda: self.healthy(host), f"etcd on {host.name} answers a linearizable read", within, every=0.2
+            )
 
         in_parallel(one, wanted)
 

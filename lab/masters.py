@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from lab import pki, standins, wait
+from lab import machine, pki, standins, wait
 from lab.docker import File, Link
 from lab.parallel import in_parallel
 from lab.spec import Host
@@ -227,6 +227,8 @@ def edit_config(lab: Lab, host: Host, lines: str) -> None:
 
 def ready(lab: Lab, host: Host) -> bool:
     """The API of this host says that it is ready, and the controllers that they are well."""
+    if not all(machine.listens(lab.record, host, port) for port in (8443, 8444)):
+        return False  # asked again and again, `oc` would take the processors from those that it waits for
     api = lab.run(host, oc(host, "get --raw /healthz/ready"), check=False)
     controllers = lab.run(host, "curl -ksS --max-time 5 https://127.0.0.1:8444/healthz", check=False)
     return (api.stdout, controllers.stdout) == ("ok", "ok")
