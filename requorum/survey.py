@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from shlex import quote
 from typing import TypeVar
 
@@ -66,13 +66,14 @@ class Surveyor:
     """Reads hosts through their remotes; `backup_directory` is where room for the backup is looked for.
 
     `masters` names the hosts that are OpenShift masters, too; `lost` those that are given up: one that was made anew has
-    nothing to say of the cluster.
+    nothing to say of the cluster. `leaders_lost`: when, by host and the end of its log; a pod's next container does not say it.
     """
 
     remotes: Mapping[str, Remote]
     backup_directory: str
     masters: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
+    leaders_lost: dict[tuple[str, tuple[int, int] | None], float] = field(default_factory=dict)
 
     def all(self, known: Mapping[str, HostFacts | Silent] | None = None) -> dict[str, HostFacts | Silent]:
         """Every host; of one that is known, what can have changed.
@@ -154,7 +155,10 @@ class Surveyor:
             return facts
         with ThreadPoolExecutor(max_workers=1) as pool:  # meanwhile: a container's log takes its time
             lost = pool.submit(self.leader_lost, facts)
-            return replace(facts, data=replace(self.data(facts), leader_lost=lost.result()))
+            data = self.data(facts)
+        if (at := lost.result()) is not None:
+            self.leaders_lost[facts.name, data.last] = at
+        return replace(facts, data=replace(data, leader_lost=self.leaders_lost.get((facts.name, data.last))))
 
     def _with_bare_revision(self, facts: HostFacts | Silent) -> HostFacts | Silent:
         """What a database without a log holds. One that cannot be read holds nothing that could be had."""

@@ -38,6 +38,7 @@ class Scripted(Surveyor):
     first: dict[str, HostFacts | Silent] = field(default_factory=dict)
     later: dict[str, HostFacts] = field(default_factory=dict)
     on_disk: DataDir | None = None
+    logged: float | None = None
 
     def one_or_silent(self, name: str, known: HostFacts | Silent | None = None) -> HostFacts | Silent:
         return self.first[name]
@@ -52,7 +53,20 @@ class Scripted(Surveyor):
         return self.on_disk
 
     def leader_lost(self, facts: HostFacts) -> float | None:
-        return None
+        return self.logged
+
+
+@pytest.mark.parametrize(("last", "told"), [((2, 100), 1764062000.0), ((3, 101), None)], ids=["same log", "led since"])
+def test_when_the_leader_was_lost_outlives_the_container_that_said_it(
+    last: tuple[int, int], told: float | None
+) -> None:
+    """The liveness probe kills a pod while the operator reads the question: what was agreed to is still what there is."""
+    first = survey(deaf(0))
+    before = Scripted(dict.fromkeys(first), "/backup", first=first, on_disk=data(0), logged=1764062000.0)  # type: ignore[arg-type]
+    before.all()
+    [found] = replace(before, on_disk=data(0, last=last), logged=None).all().values()
+    assert isinstance(found, HostFacts)
+    assert found.data == replace(data(0, last=last), leader_lost=told)
 
 
 @pytest.mark.parametrize(("later", "verdict"), [({}, Verdict.UNPROVEN), (None, Verdict.DEGRADED)])
