@@ -12,6 +12,7 @@ import yaml
 from requorum.facts.ansible_groups import Entry, Groups, Malformed, NotEditable
 from requorum.facts.ansible_names import BadPattern, expand
 from requorum.facts.tabs import without_tabs
+from requorum.facts.yaml_fault import NO_YAML, fault_of
 
 _ALIAS = "!requorum-alias"
 _NULL = "tag:yaml.org,2002:null"
@@ -52,12 +53,9 @@ def _root(text: str) -> yaml.Node | None:
     try:
         yaml.compose(text, yaml.SafeLoader)  # an alias has to have its anchor
         root = _Loader(text).get_single_node()
-    except yaml.reader.ReaderError as error:
-        line = text.count("\n", 0, error.position) + 1
-        raise Malformed(line, "UTF-8 text", "a byte or a character that YAML does not allow") from None
-    except yaml.MarkedYAMLError as error:
-        mark = error.problem_mark or error.context_mark
-        raise Malformed(mark.line + 1 if mark else 1, "YAML", error.problem or error.context or "none") from None
+    except NO_YAML as error:
+        line, found = fault_of(text, error)
+        raise Malformed(line, "YAML", found) from None
     except (RecursionError, ValueError, OverflowError) as error:
         raise Malformed(1, "YAML", str(error) or "hundreds of levels") from None
     return root if isinstance(root, yaml.Node) else None

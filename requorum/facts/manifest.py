@@ -15,6 +15,7 @@ from yaml.constructor import SafeConstructor
 
 from requorum.facts.tabs import without_tabs
 from requorum.facts.volumes import Volumes
+from requorum.facts.yaml_fault import NO_YAML, fault_of
 
 KEPT = "/var/lib/requorum/etcd.yaml"
 """The manifest as a recovery found it, until its liveness probe is back."""
@@ -182,10 +183,9 @@ def _same_but_for_probe(text: str, edited: str) -> bool:
 def _root(text: str, path: str = "") -> yaml.Node:
     try:
         root = yaml.compose(without_tabs(text), Loader=yaml.SafeLoader)
-    except yaml.YAMLError as error:
-        mark = getattr(error, "problem_mark", None)
-        line = mark.line + 1 if mark else 1
-        raise ManifestError(f"{path}, line {line}: expected YAML, found {getattr(error, 'problem', error)}") from None
+    except NO_YAML as error:
+        line, found = fault_of(text, error)
+        raise ManifestError(f"{path}, line {line}: expected YAML, found {found}") from None
     if not isinstance(root, yaml.MappingNode):
         raise ManifestError(f"{path}, line 1: expected a pod, found no mapping")
     return root

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from requorum.facts.tabs import without_tabs
+from requorum.facts.yaml_fault import NO_YAML, fault_of
 
 PATH = "/etc/origin/master/master-config.yaml"
 URLS = "etcdClientInfo.urls"
@@ -228,13 +229,9 @@ def parse(text: str, *, proves: bool = False) -> MasterConfig:
     """
     try:
         root = _composed(text, proves)
-    except yaml.MarkedYAMLError as error:
-        mark = error.problem_mark or error.context_mark
-        said = (error.problem or "no YAML").removeprefix("but ").removeprefix("found ")  # "but": another document
-        raise _wrong(mark.line + 1 if mark else 1, "YAML", said) from None
-    except yaml.reader.ReaderError as error:
-        line = text.count("\n", 0, error.position) + 1
-        raise _wrong(line, "YAML", "a character that it does not allow") from None
+    except NO_YAML as error:
+        line, found = fault_of(text, error)
+        raise _wrong(line, "YAML", found) from None
     if not isinstance(root, yaml.MappingNode):
         raise _wrong(1, "a mapping with etcdClientInfo", "something else")
     lists = [_url_list(root, URLS), *(_url_list(root, field) for field in SERVERS)]
