@@ -198,7 +198,13 @@ def _parser() -> argparse.ArgumentParser:
     ssh.add_argument("command", nargs=argparse.REMAINDER)
     broken = command("break", _break, "break hosts, abruptly and all at once")
     broken.add_argument("--hosts", required=True, help="as in etcd-1,etcd-2")
-    broken.add_argument("--how", required=True, choices=HOWS)
+    broken.add_argument(
+        "--how",
+        required=True,
+        choices=HOWS,
+        help="after a loss of power they stay off (dead), boot with their data (data) or without it (destroyed); "
+        "or etcd alone is stopped, or stopped and masked",
+    )
     broken.add_argument("--reboot-survivor", action="store_true", help="the other hosts lose power too, and boot again")
     command("heal", _heal, "make the cluster whole again")
     command("save", _save, "keep the state of all hosts").add_argument("state")

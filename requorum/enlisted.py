@@ -291,8 +291,8 @@ def _taken_along(present: Ansible, name: str) -> str:
     if not others or not alone:
         return ""
     return (
-        f"{name} also stands in [{'], ['.join(others)}], and {', '.join(alone)} beside it in [{GROUP}] alone: till it is back "
-        "there, playbooks have it without"
+        f"{name} also stands in [{'], ['.join(others)}], but only its line in [{GROUP}] sets {', '.join(alone)}: "
+        "playbooks lack that until the host is back there"
     )
 
 

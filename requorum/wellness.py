@@ -159,7 +159,7 @@ def members_not_in_conf(facts: HostFacts, listed: Collection[Member], known: Pla
     urls, hosts = {url for _, url in said}, {place_of(url, facts.name, known) for _, url in said}
     return [
         f"ETCD_INITIAL_CLUSTER in {etcd_conf.PATH} does not name the member {member.name or member.hex_id}"
-        f" ({', '.join(member.peer_urls)}), which joined later: harmless while this member has its data"
+        f" ({', '.join(member.peer_urls)}), which may have joined later: harmless while this member has its data"
         for member in listed
         if said and not urls & set(member.peer_urls) and not hosts_of([member], known) & hosts
     ]

@@ -66,7 +66,7 @@ def _recovery(run: Run) -> list[str]:
     if run.unseen:
         lines.append(f"Silent:    {', '.join(run.unseen)}: what names members there is edited when they are back.")
     if found.removals:
-        lines.append(f"Removed:   {', '.join(m.name for m in found.removals)} leave the member list.")
+        lines.append(f"Removed:   {', '.join(m.name for m in found.removals)}, from the member list.")
     lines += _removed_before(run, found)
     newcomers = run.hosts("newcomers")
     if newcomers:

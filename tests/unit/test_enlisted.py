@@ -240,8 +240,8 @@ def test_what_its_other_groups_have_from_its_line_in_etcd_is_told() -> None:
     """A playbook for [masters] that runs while the host is out would look for it elsewhere."""
     text = f"[masters]\n{name(1)} x=1\n{name(0)}\n[etcd]\n{name(0)} ansible_host=a\n{name(1)} ansible_host=b x=1\n{name(2)} y=1\n"
     assert enlisted.told(OURS, file(text), names(1, 2), ()) == [
-        f"{name(1)} also stands in [masters], and ansible_host beside it in [etcd] alone: till it is back there, playbooks have "
-        "it without"
+        f"{name(1)} also stands in [masters], but only its line in [etcd] sets ansible_host: playbooks lack that until the "
+        "host is back there"
     ]
 
 

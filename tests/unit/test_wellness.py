@@ -72,7 +72,7 @@ def test_a_removed_member_in_etcd_conf_is_named() -> None:
         "ETCD_INITIAL_CLUSTER in /etc/etcd/etcd.conf names old (https://192.0.2.9:2380), which is no member",
     ]
     assert [line.partition(" does not name ")[2] for line in later] == [
-        f"the member m2 ({peer(2)}), which joined later: harmless while this member has its data"
+        f"the member m2 ({peer(2)}), which may have joined later: harmless while this member has its data"
     ]
 
 
