@@ -38,7 +38,7 @@ def test_master_names_members(client: Client, masters: Masters) -> None:
         f"edit master-config.yaml on that master, then {restart('api')}, and when it is there, {restart('controllers')}"
     )
     with postcondition("every member, and nobody else, in each list of master-config.yaml", otherwise=advice):
-        found = masters.disagreements(client)
+        found = masters.disagreements(client) + masters.unserved(client.name)
         assert not found, "\n".join(found)
 
 
@@ -47,7 +47,7 @@ def test_flannel_names_members(client: Client, flannel: FlannelHosts) -> None:
     """A flanneld that knows too few members is gone with them, and its host's containers at its next restart."""
     advice = f"edit /etc/sysconfig/flanneld on that host, then {BY_HAND}"
     with postcondition("every member, and nobody else, in the endpoints of flanneld", otherwise=advice):
-        found = flannel.disagreements(client)
+        found = flannel.disagreements(client) + flannel.unserved(client)
         assert not found, "\n".join(found)
 
 

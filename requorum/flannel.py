@@ -13,7 +13,7 @@ from requorum.facts.flannel import NO_API, NO_NETWORK, SERVED, UNKNOWN, Lease
 from requorum.facts.host import MissingFact
 from requorum.live import Cluster, EtcdMember
 from requorum.masters import Masters
-from requorum.naming import Places, disagreements, no_host, place_of, strangers
+from requorum.naming import Places, disagreements, no_host, place_of, strangers, unserved
 from requorum.run import Run
 from requorum.survey import Unexpected
 
@@ -107,6 +107,7 @@ class FlannelHosts:
         """What of Flannel on a host should be known before anything is changed."""
         found = _of(client.name, client.surveyed.flannel)
         said = [] if found.is_to_run else [f"flanneld does not run here ({found.active}): it is not started"]
+        said += self.unserved(client)
         survivor, keys, leases, where = self._cluster.diagnosis.survivor, found.keys, found.leases, "here"
         if isinstance(client.surveyed, BesideFacts):
             (keys, leases), where = self._told_by_survivor(found.config.prefix), f"on {survivor}"
@@ -119,6 +120,10 @@ class FlannelHosts:
         if unnamed and client.name == told_by:  # once is enough
             said.append(UNNAMED.format(number=len(unnamed), shown=", ".join(unnamed[:SHOWN])))
         return said
+
+    def unserved(self, client: Client) -> list[str]:
+        """The urls in a host's configuration whose port or scheme is not their member's, in words."""
+        return unserved(client.name, _of(client.name, client.surveyed.flannel), self._cluster.reached, self.places)
 
     def named(self, client: Client) -> set[str]:
         """The hosts that a host's configuration names now, and the urls that mean none of them."""

@@ -18,7 +18,7 @@ from requorum.facts.master import Component, Master
 from requorum.facts.prediction import mod_revisions
 from requorum.facts.shell import CTL
 from requorum.live import Cluster
-from requorum.naming import Places, disagreements, hosts_of, no_host, place_of, places, strangers
+from requorum.naming import Places, disagreements, hosts_of, no_host, place_of, places, strangers, unserved
 from requorum.remote import RemoteError
 from requorum.run import Run
 from requorum.silence import edited_later
@@ -191,7 +191,11 @@ class Masters:
             lines.append(
                 f"NO_PROXY ({' or '.join(master.ENVIRONMENT)}) names {', '.join(named)}: harmless; it is not edited"
             )
-        return lines
+        return lines + self.unserved(name)
+
+    def unserved(self, name: str) -> list[str]:
+        """The urls in a master's configuration whose port or scheme is not their member's, in words."""
+        return unserved(name, self.surveyed(name), self._cluster.reached, self.places)
 
     def named(self, client: Client) -> set[str]:
         """The hosts that every list of a master's configuration names now, and the urls that mean none of them."""

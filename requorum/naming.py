@@ -150,6 +150,20 @@ def disagreements(name: str, configured: Configured, wanted: frozenset[str], kno
     return found
 
 
+def unserved(name: str, configured: Configured, reached: Iterable[HostFacts], known: Places) -> list[str]:
+    """The urls in a host's configuration that mean a host of etcd, by a port or a scheme that it has not, in words.
+
+    No recovery edits them, or is held up by them: something on that host may pass the port on.
+    """
+    confs = {facts.name: facts.conf for facts in reached if facts.conf.client_urls}
+    return [
+        f"{name}: {one.field} names {url}, but that member serves at {', '.join(conf.client_urls)}: correct it by hand"
+        for one in configured.config.lists
+        for url in one.urls
+        if (conf := confs.get(place_of(url, name, known))) and not conf.serves(url)
+    ]
+
+
 def owed_where_named(
     inventory: Inventory, survey: Mapping[str, HostFacts | Silent], listed: MemberList, *, whole: bool
 ) -> list[str]:

@@ -112,6 +112,11 @@ class EtcdConf:
         """Where it listens for clients: the ports in ETCD_LISTEN_CLIENT_URLS."""
         return _ports(self.get("ETCD_LISTEN_CLIENT_URLS"), CLIENT_PORT)
 
+    def serves(self, url: str) -> bool:
+        """A client's url has the scheme and the port of one that the member advertises or listens at, whatever its host."""
+        own = (*self.client_urls, *_urls(self.get("ETCD_LISTEN_CLIENT_URLS")))
+        return _scheme_and_port(url) in map(_scheme_and_port, own)
+
     @property
     def peer_ports(self) -> frozenset[int]:
         """Where it listens for its peers: the ports in ETCD_LISTEN_PEER_URLS."""
@@ -175,6 +180,11 @@ def is_url(text: str) -> bool:
         )
     except ValueError:
         return False
+
+
+def _scheme_and_port(url: str) -> tuple[str, str]:
+    place = urlsplit(url)
+    return place.scheme, place.netloc.rpartition(":")[2]  # as text: `port` raises for what is no number
 
 
 def _ports(value: str, usual: int) -> frozenset[int]:

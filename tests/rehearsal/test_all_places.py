@@ -43,6 +43,8 @@ def test_they_agree_after_a_recovery_and_the_checks_name_each_that_does_not(
     masters.edit_config(lab, first, f"c['etcdClientInfo']['urls'].remove('https://{second.name}:2379')")
     lab.run(second, f"sed -i '/^ETCD_INITIAL_CLUSTER=/s|$|,{STRANGER}|' /etc/etcd/etcd.conf")
     lab.run(third, f"sed -i 's!,{third.client_url}!!' {flannel.CONF}")
+    lab.run(third, f"sed -i 's!{first.name}:2379!{first.name}:2397!' {masters.CONFIG}")
+    lab.run(third, f"sed -i 's!{first.address}:2379!{first.address}:2397!' {flannel.CONF}")
     kept = "".join(f"{host.name}\n" for host in (first, second))
     both.ansible.write_text(f"[masters]\n{names}\n[etcd]\n{kept}", encoding="utf-8")
     checked = run(lab, "checks/", inventory=both.ours)
@@ -50,6 +52,8 @@ def test_they_agree_after_a_recovery_and_the_checks_name_each_that_does_not(
         "FAILED   30", f"{third.name} is a member, and not in [etcd]",
         f"FAILED   31  {first.name}", f"{first.name}: etcdClientInfo.urls does not name the member on {second.name}",
         f"ok       31  {second.name}",
+        f"FAILED   31  {third.name}", f"etcdClientInfo.urls names https://{first.name}:2397, but that member serves at",
+        f"FLANNEL_ETCD names https://{first.address}:2397, but that member serves at",
         f"FAILED   32  {third.name}", f"{third.name}: FLANNEL_ETCD does not name the member on {third.name}",
         f"ok       32  {first.name}",
         f"FAILED   33  {second.name}", "names old (https://192.0.2.9:2380), which is no member",

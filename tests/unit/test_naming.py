@@ -13,7 +13,7 @@ from requorum.facts.host import HostFacts, Silent
 from requorum.facts.master import Master
 from requorum.facts.members import MemberList
 from requorum.inventory import Inventory
-from requorum.naming import owed_where_named, places, strangers
+from requorum.naming import owed_where_named, places, strangers, unserved
 
 CONFIG = master_config.parse("etcdClientInfo:\n  urls:\n" + "".join(f"  - https://{name(n)}:2379\n" for n in range(3)))
 NAMED = {"ETCD_INITIAL_CLUSTER": ",".join(f"{name(n)}={peer(n)}" for n in range(3))}
@@ -97,3 +97,21 @@ def test_a_hosts_own_name_is_never_anothers() -> None:
     copied = installed(healthy(1), 1, ETCD_NAME="etcd-0")
     known = places(called("name"), {"etcd-0": installed(healthy(0), 0), "etcd-1": copied, "etcd-2": gone(2)})
     assert known["etcd-0"] == "etcd-0"
+
+
+@pytest.mark.parametrize(
+    ("url", "told"),
+    [
+        (f"https://{name(0)}:2379/", False),
+        ("http://localhost:4001", False),
+        (f"https://{name(1)}:2397", False),  # silent: where it serves is not known
+        (f"https://{name(0)}:2397", True),
+        (f"http://{name(0)}:2379", True),
+        (f"https://{name(0)}", True),
+    ],
+)
+def test_a_url_of_a_members_host_at_which_it_does_not_serve(url: str, told: bool) -> None:
+    here = replace(healthy(0), conf=conf(0, ETCD_LISTEN_CLIENT_URLS="https://0.0.0.0:2379,http://127.0.0.1:4001"))
+    master = Master(master_config.parse(f"etcdClientInfo:\n  urls:\n  - {url}\n"))
+    found = unserved(name(0), master, [here], places(inventory(), {name(0): here, name(1): silent(1)}))
+    assert [line.partition(",")[0] for line in found] == [f"{name(0)}: etcdClientInfo.urls names {url}"] * told
