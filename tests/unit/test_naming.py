@@ -111,7 +111,8 @@ def test_a_hosts_own_name_is_never_anothers() -> None:
     ],
 )
 def test_a_url_of_a_members_host_at_which_it_does_not_serve(url: str, told: bool) -> None:
-    here = replace(healthy(0), conf=conf(0, ETCD_LISTEN_CLIENT_URLS="https://0.0.0.0:2379,http://127.0.0.1:4001"))
+    urls = conf(0, ETCD_ADVERTISE_CLIENT_URLS="https://10.0.0.10:2379", ETCD_LISTEN_CLIENT_URLS="http://127.0.0.1:4001")
+    here = replace(healthy(0), conf=urls)
     master = Master(master_config.parse(f"etcdClientInfo:\n  urls:\n  - {url}\n"))
     found = unserved(name(0), master, [here], places(inventory(), {name(0): here, name(1): silent(1)}))
     assert [line.partition(",")[0] for line in found] == [f"{name(0)}: etcdClientInfo.urls names {url}"] * told
