@@ -85,6 +85,7 @@ def conf(n: int, among: Iterable[int] = THREE, **more: str) -> EtcdConf:
         "ETCD_DATA_DIR": "/var/lib/etcd/",
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer(n),
         "ETCD_ADVERTISE_CLIENT_URLS": client(n),
+        "ETCD_LISTEN_CLIENT_URLS": "https://0.0.0.0:2379",  # as masters and Flannel name it
         "ETCD_INITIAL_CLUSTER": ",".join(f"m{k}={peer(k)}" for k in among),
         "ETCD_INITIAL_CLUSTER_STATE": "new",
         **more,

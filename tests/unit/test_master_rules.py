@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import ClassVar
 
 import pytest
-from builders import answers, conf, deaf, emptied, healthy, inventory, mark, members, name, names, silent, survey
+from builders import answers, deaf, emptied, healthy, inventory, mark, members, name, names, silent, survey
 from pods import pod_unit
 
 from requorum import masters as live
@@ -49,8 +49,7 @@ def config(*order: int, by: str = "name") -> str:
 def on(n: int, text: str, *, found: str = "", **more: object) -> HostFacts:
     """A healthy member on a master with this configuration."""
     was = master_config.parse(found) if found else None
-    host = replace(healthy(n), conf=conf(n, ETCD_LISTEN_CLIENT_URLS=URLS[name(n)]))
-    return replace(host, master=Master(master_config.parse(text), was, **more))  # type: ignore[arg-type]
+    return replace(healthy(n), master=Master(master_config.parse(text), was, **more))  # type: ignore[arg-type]
 
 
 def masters(*lost: int) -> Inventory:
@@ -289,7 +288,7 @@ def test_what_names_members_and_is_not_edited_is_told(tmp_path: Path) -> None:
 def test_manifests_that_were_moved_out_with_etcds_are_to_return(tmp_path: Path) -> None:
     """Etcd's alone was named. It is made whole without the others, which a recovery tells of."""
     back = "mv /etc/origin/node/pods-stopped/apiserver.yaml /etc/origin/node/pods/"
-    down = replace(on(0, config(0), moved=(back,)), unit=pod_unit(ASIDE))
+    down = replace(on(0, config(0, 1, 2), moved=(back,)), unit=pod_unit(ASIDE))
     assert how_to_start(down).startswith(f"mv {ASIDE} {MANIFEST} && {back} (")
     asked = live.Masters(run_on(tmp_path, down, healthy(1), healthy(2)))
     (told,) = asked.notes(name(0))
@@ -325,7 +324,7 @@ def test_nor_do_ended_certificates_hold_up_a_recovery_that_has_forced(tmp_path: 
     """A master was silent at the force, and is back: nobody could join before its certificates were renewed."""
     old = "/etc/origin/master/admin.kubeconfig ended on Dec 19 2026"
     survivor = replace(on(0, config(0)), api=answers(0, members(0)), mark=mark())
-    back = replace(on(2, config(0, 2), ended=(old,)), api=emptied(2).api, unit=emptied(2).unit)
+    back = replace(on(2, config(0, 1, 2), ended=(old,)), api=emptied(2).api, unit=emptied(2).unit)
     forced = run_on(tmp_path, replace(survivor, forced_by=mark()), emptied(1), back)
     assert forced.diagnosis is not None
     assert (forced.diagnosis.verdict, forced.diagnosis.joiners) == (Verdict.UNFINISHED, names(1, 2))
