@@ -252,7 +252,7 @@ def test_each_way_is_fit(host: HostFacts) -> None:
         (facts(0, unit=pod_unit(node="inactive")), f"{NODE} is inactive: it alone starts and ends static pods"),
         (facts(0, unit=replace(pod_unit(), exec_start="exec etcd")), f"{MANIFEST} does not read /etc/etcd/etcd.conf (source)"),
         (facts(0, unit=replace(container_unit(), exec_start="docker run I")), "does not read /etc/etcd/etcd.conf (--env-file)"),
-        (facts(0, unit=container_unit(), conf=conf(0, ETCD_DEBUG='"x"')), "line 7: expected a bare value"),
+        (facts(0, unit=container_unit(), conf=conf(0, ETCD_DEBUG='"x"')), "line 8: expected a bare value"),
         (facts(0, unit=pod_unit(), conf=conf(0, ETCD_FORCE_NEW_CLUSTER="false")), "sets ETCD_FORCE_NEW_CLUSTER: take"),
     ],
 )  # fmt: skip
