@@ -239,6 +239,17 @@ def firewall(lab: Lab, host: str, verdict: str = "drop", *, port: int = 2380, bo
             f"chain {hook} {{ type filter hook {hook} priority 0; {side} lo accept; {ports}; }}"
             for hook, side in (("input", "iifname"), ("output", "oifname"))
         ]
+    _filter(lab, host, chains)
+
+
+def partition(lab: Lab, hosts: Iterable[str], others: Iterable[str]) -> None:
+    """Nothing from the `others`, which need not have power yet, arrives on these hosts."""
+    addresses = ", ".join(lab.host(one).address for one in others)
+    for host in hosts:
+        _filter(lab, host, [f"chain in {{ type filter hook input priority 0; ip saddr {{ {addresses} }} drop; }}"])
+
+
+def _filter(lab: Lab, host: str, chains: Iterable[str]) -> None:
     table = f"table inet hazard {{ {'; '.join(chains)}; }}"
     shell.run(["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", table])
 

@@ -53,6 +53,6 @@ class Then:
 
 
 def mend_firewall(lab: Lab, host: str) -> None:
-    """Take away what `hazards.firewall` has set up."""
+    """Take away what `hazards.firewall` or `hazards.partition` has set up."""
     table = ["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", "delete table inet hazard"]
     shell.run(table)

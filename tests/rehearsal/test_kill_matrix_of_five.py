@@ -20,8 +20,8 @@ CHANGES = {
     ("test_fence", "etcd-4"): 3,
     ("test_drop_others", "etcd-0"): 1,
     ("test_stop_survivor", "etcd-0"): 1,
-    ("test_force_new_cluster", "etcd-0"): 5,
-    ("test_take_force_away", "etcd-0"): 5,
+    ("test_force_new_cluster", "etcd-0"): 8,
+    ("test_take_force_away", "etcd-0"): 7,
     ("test_move_data_aside", "etcd-4"): 1,
     ("test_join", "etcd-4"): 7,
 }

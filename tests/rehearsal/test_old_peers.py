@@ -353,19 +353,23 @@ def test_while_the_run_goes_on(labs: Labs, tmp_path: Path, members: int, at: str
 
 
 @pytest.mark.full
-def test_while_another_host_joins(lab3: Lab, tmp_path: Path) -> None:
-    """Stage 5: one host was wiped, and joins; the other boots with its old data meanwhile."""
-    writes, inventory = given_up(lab3, tmp_path)
-    lab3.boot("etcd-1", wipe=True)
-    point = "test_join[etcd-1.example.com] change 3"
-    done = met(lab3, point, lambda: lab3.boot("etcd-2"), tmp_path / "meet", inventory=inventory)
-    said = "2 of 3 members; etcd-2 is back: run the same command again"
+@pytest.mark.parametrize(("members", "back"), [(3, "etcd-2 is"), (5, "etcd-2, etcd-3, etcd-4 are")], ids=["3", "5"])
+def test_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, back: str) -> None:
+    """Stage 5: one host was wiped, and joins; the others boot with their old data meanwhile."""
+    lab, lost = lab_and_lost(labs, members)
+    writes, inventory = given_up(lab, tmp_path, lost)
+    joiner, *old = lost
+    lab.boot(joiner, wipe=True)
+    point = f"test_join[{joiner}.example.com] change 3"
+    done = met(lab, point, lambda: lab.boot(*old), tmp_path / "meet", inventory=inventory)
+    said = f"2 of {members} members; {back} back: run the same command again"
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[said])
-    wait_state(lab3, "etcd-2", "inactive")
-    assert_whole(lab3, writes, [SURVIVOR, "etcd-1"])
-    again = run(lab3, inventory=inventory)
-    assert_fenced_first(again, ["etcd-2"])
-    assert_taken_in(lab3, again, writes, ["etcd-2"], "no key differs")
+    for host in old:
+        wait_state(lab, host, "inactive")
+    assert_whole(lab, writes, [SURVIVOR, joiner])
+    again = run(lab, inventory=inventory)
+    assert_fenced_first(again, old)
+    assert_taken_in(lab, again, writes, old, "no key differs")
 
 
 def test_old_peers_that_are_fenced_while_the_survivor_is_silent(lab3: Lab, tmp_path: Path) -> None:

@@ -7,13 +7,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import firewall
+from hazards import firewall, partition
 from killed_runs import Point, stopped
 from meetings import mend_firewall, met
 from runbook_runs import assert_told, assert_whole, run, written
 from test_old_peers import LOST, SURVIVOR, assert_fenced_first, assert_taken_in, given_up, lab_and_lost
 
-from lab import Lab
+from lab import Lab, writer
 from requorum.journal import Entry
 
 Labs = Callable[..., Lab]
@@ -57,20 +57,27 @@ def old_quorum_writes(lab: Lab, hosts: list[str]) -> None:
     """The survivor is out of their reach; they boot, make the old quorum, and take 30 writes of their own."""
     firewall(lab, SURVIVOR, both_ways=True)
     lab.boot(*hosts)
+    write_apart(lab, hosts)
+
+
+def write_apart(lab: Lab, hosts: list[str]) -> None:
+    """These hosts make the old quorum, and take 30 writes of their own."""
     lab.wait_healthy(hosts)
     for number in range(30):
         lab.etcdctl(hosts[0], "put", f"old/{number}", "theirs")
 
 
-@pytest.mark.parametrize(
-    ("members", "when"),
-    [
-        (3, "after the end"),
-        (3, "before the plain restart"),
-        (3, "while the survivor is down"),
-        (5, "after the end"),
-    ],
-)
+def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: str) -> None:
+    """A run fences the old peers before anything else, and stops at the firewall that keeps them from joining."""
+    done = run(lab, inventory=inventory)
+    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "open port 2380 between the hosts"])
+    assert_fenced_first(done, old)
+    for host in old:
+        assert not lab.run(host, "pidof etcd", check=False).stdout
+
+
+@pytest.mark.parametrize("when", ["after the end", "before the plain restart", "while the survivor is down"])
+@pytest.mark.parametrize("members", [3, 5])
 @pytest.mark.full
 def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Path, members: int, when: str) -> None:
     """It takes writes of its own. It is fenced before anything else; what it took is counted, and merged nowhere."""
@@ -88,12 +95,7 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
         if when == "while the survivor is down":
             lab.run(SURVIVOR, "systemctl stop etcd")
 
-    fenced = run(lab, inventory=inventory)
-    said = ["has a quorum of its own", "open port 2380 between the hosts"]
-    assert_told(fenced, exit=1, outcome="failed", verdict="unfinished", says=said)
-    assert_fenced_first(fenced, lost)
-    for host in lost:
-        assert not lab.run(host, "pidof etcd", check=False).stdout
+    assert_fences_and_stops(lab, inventory, lost, "has a quorum of its own")
 
     mend_firewall(lab, SURVIVOR)
     if when != "after the end":
@@ -105,3 +107,29 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
     assert kept.strip(), "the old data is kept"
     listed = json.loads(lab.etcdctl(SURVIVOR, "get --prefix old/ --keys-only -w json").stdout)
     assert not listed.get("count"), "what the old quorum took was merged"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("members", "told"), [(3, "no key differs"), (5, "30 of them only here")])
+def test_out_of_reach_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, told: str) -> None:
+    """Stage 5: they reach neither the survivor nor the joiner. Three of five are a quorum; one of three waits for one."""
+    lab, lost = lab_and_lost(labs, members)
+    writes, inventory = given_up(lab, tmp_path, lost)
+    joiner, *old = lost
+    lab.boot(joiner, wipe=True)
+
+    def back() -> None:
+        partition(lab, [SURVIVOR, joiner], old)
+        lab.boot(*old)
+        lab.wait_peers_listen(old)
+        if len(old) > members // 2:
+            write_apart(lab, old)
+
+    done = met(lab, f"test_join[{joiner}.example.com] change 3", back, tmp_path / "meet", inventory=inventory)
+    says = [f"2 of {members} members", "back: run the same command again"]
+    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_fences_and_stops(lab, inventory, old)
+    for host in (SURVIVOR, joiner):
+        mend_firewall(lab, host)
+    assert_taken_in(lab, run(lab, inventory=inventory), writes, old, told)
+    assert [key for key in writer.read_all(lab, SURVIVOR) if key.startswith(b"old/")] == []
