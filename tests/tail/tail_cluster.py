@@ -146,6 +146,16 @@ class Member:
         held = self.client(30).call("kv/range", key=b64(b"\0"), range_end=b64(b"\0"), revision=str(revision))
         return zlib.crc32(json.dumps(held.get("kvs", [])).encode())
 
+    def copy_database(self, to: Path) -> None:
+        """As it is at one instant. Etcd stands still meanwhile: it commits every 100 ms, sooner than a large one is read."""
+        assert self.process
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            shutil.copyfile(self.data / "member/snap/db", to)
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+
     def kill(self) -> None:
         if self.process and self.process.poll() is None:
             self.process.send_signal(signal.SIGKILL)

@@ -10,9 +10,6 @@ from pathlib import Path
 from tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
 from tail_load import Load
 
-from requorum.facts.bolt import read_image
-from requorum.facts.data_error import DataError
-
 LOADS = ("plain", "mixed", "members", "several segments", "received snapshot")
 
 
@@ -47,7 +44,7 @@ def logs(etcd: Etcd, load: str, seed: str, folder: Path) -> list[Made]:
             earlier = []
             for member in cluster.members:
                 earlier.append(folder / f"{member.name}.db")
-                _hot_copy(member, earlier[-1])
+                member.copy_database(earlier[-1])
             writing.run(chance.uniform(0.1, 0.6))
             cluster.kill()
         for member, database in zip(cluster.members, earlier, strict=True):
@@ -55,22 +52,6 @@ def logs(etcd: Etcd, load: str, seed: str, folder: Path) -> list[Made]:
             shutil.copytree(member.data, kept_data)
             made.append(Made(load, kept_data, database))
     return made
-
-
-def _hot_copy(member: Member, to: Path) -> None:
-    """The database as it is on the disk while etcd runs: whole once it reads as one."""
-    path = member.data / "member/snap/db"
-
-    def whole() -> bool:
-        before = path.read_bytes()
-        to.write_bytes(before)
-        try:
-            read_image(before)
-        except DataError:
-            return False
-        return path.read_bytes() == before
-
-    until("a whole copy of a database", whole)
 
 
 def _many_bytes(member: Member, chance: random.Random) -> None:
