@@ -223,8 +223,8 @@ def put_other_etcd(lab: Lab, hosts: Iterable[str], version: str = "3.5.16") -> N
 
 
 def take_port(lab: Lab, host: str, port: int) -> None:
-    """Another process than etcd listens on a port of a host."""
-    listen = f"push @kept, IO::Socket::INET->new(Listen => 5, LocalPort => {port}); sleep"
+    """Another process than etcd listens on a port of a host, though connections of etcd linger there (TIME_WAIT)."""
+    listen = f"push @kept, IO::Socket::INET->new(Listen => 5, LocalPort => {port}, ReuseAddr => 1); sleep"
     lab.run(host, f"systemd-run --unit=other perl -MIO::Socket::INET -e '{listen}'")
     wait.until(lambda: machine.listens(lab.record, lab.host(host), port), "the other process listens", 10)
 
