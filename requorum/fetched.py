@@ -23,7 +23,7 @@ from requorum.facts.data_error import DataError
 from requorum.facts.host import HostFacts
 from requorum.facts.prediction import Proof, predict
 from requorum.facts.snap_file import ConfState
-from requorum.facts.wal import read_entries
+from requorum.facts.wal import Log, read_entries
 from requorum.facts.wal_layout import Content
 from requorum.remote import Remote, RemoteError, room_here
 
@@ -117,6 +117,7 @@ def prove(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Proof
     if log is None or data.consistent_index is None:
         raise DataError(data.error or "expected a log and a database, found none")
     snap = facts.conf.snap_dir
+    _require_snapshot_held(remote, snap, log, data.consistent_index, commit)
     received = log.snapshot_index > data.consistent_index  # etcd takes this one at its start, in place of the other
     path = f"{snap}/{log.snapshot_index:016x}.snap.db" if received else f"{snap}/db"
     with room_here() as folder, ExitStack() as opened:
@@ -135,6 +136,19 @@ def prove(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Proof
                     continue
                 content = dict(segments)[log.end.segment]
                 return Proof(_sha256(content, log.end.offset), predict(database, entries, commit))
+
+
+def _require_snapshot_held(remote: Remote, snap: str, log: Log, held: int, commit: int) -> None:
+    """Raise DataError where `commit` would confirm a snapshot beyond `held`, the database's last entry: etcd would panic."""
+    index, term = max((one for one in log.unconfirmed if one[0] <= commit), default=(0, 0))
+    if index <= held:
+        return
+    answer = remote.run(snap_file.command(snap), seconds=60, clients_data=True)
+    if snap_file.missing(answer.stdout, term, index, received=False):
+        raise DataError(
+            f"its database (member/snap/db) ends at entry {held}, and its tail holds the snapshot {index}: with the tail "
+            "committed etcd cannot start. If an older database was put there, put the log's own back"
+        )
 
 
 def fetch_database(remote: Remote, path: str, folder: Path, *, snapshot: int = 0) -> Path:

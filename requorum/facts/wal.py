@@ -45,6 +45,7 @@ class Log:
     the given segments record (0 if none). `torn`: the last record was half written, and the log ends before it.
     `stale`: entries of an older leader lie above a received snapshot (TAIL.md, rule 2); they are not counted here,
     but etcd would load them. `commit_term` is the term of the entry at the commit index, None where it was not read.
+    `unconfirmed`: index and term of the snapshots above the commit index; they count for etcd once that reaches them.
     """
 
     node_id: int
@@ -63,6 +64,7 @@ class Log:
     conf_changes: tuple[ConfChange, ...]
     needs_more: bool
     end: LogEnd
+    unconfirmed: tuple[tuple[int, int], ...] = ()
 
     @property
     def tail(self) -> int:
@@ -182,6 +184,7 @@ def _log(replay: Replay, state: StateFields, metadata: Message, torn: bool, end:
         conf_changes=tuple(changes),
         needs_more=replay.last_term is None,
         end=end,
+        unconfirmed=tuple(replay.unconfirmed),
     )
 
 

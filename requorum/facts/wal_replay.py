@@ -38,6 +38,7 @@ class Replay:
         self.last = before
         self.last_term: int | None = 0 if oldest and before == 0 else None
         self.snapshot = (0, 0)
+        self.unconfirmed: list[tuple[int, int]] = []
         self.stale = False
         self.changes: list[tuple[int, int, int, bytes]] = []
         self._start_term = self.last_term  # the term of the entry that the first kept one follows
@@ -75,6 +76,7 @@ class Replay:
         while self._queue:
             if self._gap:
                 raise self._missing()
+            self.unconfirmed.append((self._queue[0].index, self._queue[0].term))
             self._again(self._queue[1:])
 
     def term_at(self, index: int) -> int | None:

@@ -70,6 +70,12 @@ def _without_commits(new: Newest, chance: random.Random) -> None:
     new.write(_chained([piece for i, piece in enumerate(new.pieces) if i not in set(sorted(gone)[-count:])], new))
 
 
+def commit_below(member: Path, index: int) -> None:
+    """No hard state that commits this entry has reached the disk."""
+    new = Newest(member)
+    new.write(_chained([one for one in new.pieces if one.type != STATE or parse(one.data).number(3) < index], new))
+
+
 def _chained(pieces: list[Piece], new: Newest) -> bytes:
     """A segment of these records, with checksums of their own."""
     (frame,) = struct.unpack_from("<Q", new.content)
