@@ -5,13 +5,15 @@ from __future__ import annotations
 import base64
 import gzip
 import hashlib
+import os
 import shlex
 import shutil
+import sys
 import zlib
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from mmap import ACCESS_READ, mmap
+from mmap import ACCESS_READ
 from pathlib import Path
 from typing import BinaryIO, TypeVar
 
@@ -24,7 +26,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.prediction import Proof, predict
 from requorum.facts.snap_file import ConfState
 from requorum.facts.wal import Log, read_entries
-from requorum.facts.wal_layout import Content
+from requorum.facts.wal_layout import Content, Padded
 from requorum.remote import Remote, RemoteError, room_here
 
 Found = TypeVar("Found")
@@ -178,26 +180,27 @@ def entries_from(data: DataDir) -> int:
     return max(data.consistent_index or 0, data.log.snapshot_index if data.log else 0) + 1
 
 
-def unpack(stream: BinaryIO | gzip.GzipFile, folder: Path) -> list[tuple[str, Path]]:
-    """Name and file of each segment in what `wal_files.command` printed, its zeros put back.
+def unpack(stream: BinaryIO | gzip.GzipFile, folder: Path) -> list[tuple[Path, int]]:
+    """The file of each segment in what `wal_files.command` printed, its zeros put back; and from which byte on they were.
 
     Raises ValueError for anything else, OSError where there is no room.
     """
-    found: list[tuple[str, Path]] = []
+    found: list[tuple[Path, int]] = []
     while line := stream.readline(wal_files.LINE):
         name, size, kept = wal_files.parse_line(line)
         path = folder / name
-        with path.open("wb") as file:
+        with path.open("w+b") as file:  # where a file system cannot allot room (NFS), glibc does it, and reads for that
             left = kept
             while left and (block := stream.read(min(left, 1 << 20))):
                 file.write(block)
                 left -= len(block)
             if left:
                 raise ValueError(f"expected {kept} of {size} bytes of {name}, found {kept - left}")
-            # No hole: read through a mapping, in a full tmpfs, it ends Python (SIGBUS).
-            for at in range(kept, size, 1 << 20):
-                file.write(bytes(min(1 << 20, size - at)))
-        found.append((name, path))
+            file.truncate(size)
+            if kept < size and sys.platform == "linux":
+                # No hole: read through a mapping, in a full tmpfs, it ends Python (SIGBUS).
+                os.posix_fallocate(file.fileno(), kept, size - kept)
+        found.append((path, kept))
     return found
 
 
@@ -217,15 +220,16 @@ def _fetched_log(remote: Remote, wal_dir: str, newest: int) -> Iterator[list[tup
                 found=str(error),
                 advice="run the same command again; nothing was changed",
             ) from None
-        yield [(name, opened.enter_context(_mapped(path))) for name, path in paths]
+        yield [(path.name, opened.enter_context(_mapped(path, kept))) for path, kept in paths]
 
 
 @contextmanager
-def _mapped(path: Path) -> Iterator[Content]:
+def _mapped(path: Path, zeros_from: int | None = None) -> Iterator[Content]:
     if not path.stat().st_size:
         yield b""
         return
-    with path.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
+    with path.open("rb") as file, Padded(file.fileno(), 0, access=ACCESS_READ) as content:
+        content.zeros_from = len(content) if zeros_from is None else zeros_from
         yield content
 
 

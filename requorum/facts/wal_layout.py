@@ -13,6 +13,13 @@ from typing import TypeAlias
 
 from requorum.facts.protobuf import parse
 
+
+class Padded(mmap):
+    """A mapped file that is known to hold only zeros from the byte `zeros_from` on: there nobody has to look."""
+
+    zeros_from: int
+
+
 Content: TypeAlias = bytes | mmap
 """A whole segment, with its zeros; mapped, it need not fit into the memory."""
 

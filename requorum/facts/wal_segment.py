@@ -14,7 +14,7 @@ from typing import NamedTuple, TypeAlias
 
 from requorum.facts.crc32c import running
 from requorum.facts.data_error import DataError
-from requorum.facts.wal_layout import Content, read_record
+from requorum.facts.wal_layout import Content, Padded, read_record
 
 ENTRY, STATE, CRC = 2, 3, 4
 """Types of records; the last one begins a chain of checksums."""
@@ -150,7 +150,7 @@ def _batches(content: Content, at: int = 0) -> Iterator[tuple[list[_Frame], _Sto
 def _only_zeros(content: Content, start: int) -> bool:
     """Whether nothing but zeros follows; in steps, for a segment has some 64 MB of them."""
     zeros = bytes(1 << 16)
-    for at in range(start, len(content), len(zeros)):
+    for at in range(start, content.zeros_from if isinstance(content, Padded) else len(content), len(zeros)):
         found = content[at : at + len(zeros)]
         if found != zeros and found.strip(b"\0"):
             return False

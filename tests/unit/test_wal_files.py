@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import io
 import lzma
+import os
 import tempfile
 from pathlib import Path
 
@@ -23,7 +24,7 @@ def sent(folder: Path, shell: LocalShell | None = None, newest: int = 2) -> byte
 
 def parse(output: bytes) -> list[tuple[str, bytes]]:
     with tempfile.TemporaryDirectory() as folder:
-        return [(name, path.read_bytes()) for name, path in unpack(io.BytesIO(output), Path(folder))]
+        return [(path.name, path.read_bytes()) for path, _ in unpack(io.BytesIO(output), Path(folder))]
 
 
 @pytest.fixture
@@ -61,8 +62,20 @@ def test_zeros_do_not_travel(folder: Path) -> None:
 
 def test_the_zeros_have_their_room_before_anybody_reads_them(tmp_path: Path) -> None:
     """Read through a mapping, a hole in a full tmpfs kills Python (SIGBUS)."""
-    [(_, path)] = unpack(io.BytesIO(b"a-0.wal 8000000 1\nx"), tmp_path)
+    [(path, _)] = unpack(io.BytesIO(b"a-0.wal 8000000 1\nx"), tmp_path)
     assert path.stat().st_size == 8_000_000 <= path.stat().st_blocks * 512
+
+
+def test_a_file_system_that_cannot_allot_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """NFS before 4.2: glibc reads each block then, and writes those that are zeros."""
+    monkeypatch.setattr(os, "posix_fallocate", lambda file, at, _: os.pread(file, 1, at))
+    assert parse(b"a-0.wal 3 1\nx") == [("a-0.wal", b"x\0\0")]
+
+
+def test_the_zeros_begin_where_what_was_sent_ends(tmp_path: Path) -> None:
+    """The reader does not look behind that: bytes behind zeros, which tell of a torn end, are before it."""
+    [(path, zeros_from)] = unpack(io.BytesIO(b"a-0.wal 8000000 4\nx\0\0y"), tmp_path)
+    assert (zeros_from, path.read_bytes().rstrip(b"\0")) == (4, b"x\0\0y")
 
 
 def test_a_folder_without_segments_says_so(folder: Path) -> None:
