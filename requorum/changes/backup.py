@@ -18,6 +18,17 @@ from requorum.facts.runtime import TOOL
 
 SUMS = "SHA256SUMS"
 
+_ALL_SUMS = rf"""
+all_sums() {{  # of every file below here, by name, as sha256sum writes them
+  # A large one is left to openssl, which has the processor do it, five times as fast; it spells odd names otherwise.
+  local large=(-size +1024k ! -path '*[!A-Za-z0-9._/-]*')
+  type -P openssl > /dev/null || large=(-false)
+  {{ find . -type f ! -name {SUMS} ! \( "${{large[@]}}" \) -print0 | xargs -0 -r sha256sum &&
+    find . -type f ! -name {SUMS} "${{large[@]}}" -print0 | xargs -0 -r openssl dgst -sha256 -r | sed 's/ [*]/  /'
+  }} | sort -k 2
+}}"""
+"""Shell: `all_sums`; with `set -o pipefail`."""
+
 
 @dataclass(frozen=True)
 class CopyTree(Change):
@@ -41,7 +52,7 @@ class CopyTree(Change):
 
     def act(self) -> str:
         source, to, part = quote(self.source), quote(self.to), quote(self.to + ".part")
-        return f"""set -o pipefail
+        return f"""set -o pipefail{_ALL_SUMS}
 mkdir -p "$(dirname {to})" || return 1
 listed() {{  # the files in the folders of the copy, as $1 has them, where such a folder may be a link; not what may change
   (cd {part} && find . -type d -printf '%p/\\0') | (cd "$1" && xargs -0 -r sh -c '
@@ -49,9 +60,10 @@ listed() {{  # the files in the folders of the copy, as $1 has them, where such 
 }}
 sums() {{ {{ listed {source}; listed {part}; }} | sort -zu | (cd "$1" && xargs -0 -r sha256sum 2>&1); }}
 whole() {{  # a link that leads out of the tree becomes a copy of what it leads to; one within it stays a link
-  local root place pass link at to
+  local root place pass link at to copied
   root=$(readlink -f {source}) && place=$(readlink -f {part}) || return 1
   for pass in 1 2 3 4; do  # what was copied may hold such links, too
+    copied=
     while IFS= read -r -d '' link; do
       at=$root/${{link#./}}
       to=$(readlink -e "$at") || continue  # it leads to nothing
@@ -60,7 +72,9 @@ whole() {{  # a link that leads out of the tree becomes a copy of what it leads 
       # One that leads to where it lies itself, or the copy, would never end.
       [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $place/ != "$to"/* ]] || continue
       rm -f {part}/"$link" && cp -a --sparse=always -T "$to" {part}/"$link" || return 1
+      copied=yes
     done < <(cd {part} && find . -type l -print0)
+    [ -n "$copied" ] || break
   done
 }}
 copy() {{
@@ -76,7 +90,7 @@ copy() {{
     }}
     find {part} -path '*/member/wal/*.tmp' -delete || return 1  # the room that etcd keeps for its next segment
     [ "$(sums {source})" = "$(sums {part})" ] || continue
-    (cd {part} && find . -type f ! -name {SUMS} -print0 | sort -z | xargs -0 -r sha256sum > {SUMS}) || return 1
+    (cd {part} && all_sums > {SUMS}) || return 1
     find {part} -type f -print0 | xargs -0 -r sync && mv -T {part} {to} && sync "$(dirname {to})"
     return
   done
