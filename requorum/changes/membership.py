@@ -36,7 +36,7 @@ while :; do
     *) echo "$said" >&2; return 1;;
   esac
   [ $SECONDS -lt $end ] || {{ echo "$said" >&2; return 1; }}
-  sleep 0.2
+  sleep 0.1
 done"""
 
     def _members(self, facts: HostFacts, change: Callable[[tuple[Member, ...]], tuple[Member, ...]]) -> HostFacts:

@@ -17,6 +17,8 @@ _GONE_SECONDS = 40
 """What a killed process is given to be gone: its disk may be slow."""
 _SYSTEMD_SECONDS = 90
 """What systemd gives a unit that says nothing of its own (DefaultTimeoutStartSec)."""
+_JOB_SECONDS = 10
+"""How long the job of a start is waited for, before the unit is looked at again and again: two elections."""
 DROP_INS = "/run/systemd/system"
 """A reboot takes away what lies there."""
 
@@ -70,9 +72,9 @@ class ReloadUnits(Change):
 
     def test(self) -> str:
         unit = PurePosixPath(self.drop_in).parent.name.removesuffix(".d")
-        sees = f"systemctl show {unit} -p DropInPaths | tr '= ' '\\n\\n' | grep -qxF {quote(self.drop_in)}"
-        fresh = f"systemctl show {unit} -p NeedDaemonReload | grep -q '=no$'"
-        return f"{'' if self.present else '! '}{{ {sees}; }} && {fresh}"
+        return f"""shown=$(systemctl show {unit} -p DropInPaths -p NeedDaemonReload)
+shown=" ${{shown//[=$'\\n']/ }} "
+[[ $shown == *' NeedDaemonReload no '* && $shown {"==" if self.present else "!="} *{quote(f" {self.drop_in} ")}* ]]"""
 
     def act(self) -> str:
         return "systemctl daemon-reload"
@@ -132,7 +134,7 @@ until holds; do
     return 1
   fi
   cut_stalled
-  sleep 0.1
+  sleep 0.05
 done"""
 
     @property
@@ -171,6 +173,8 @@ class StartEtcd(Change):
         return f"""{longer}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
 end=$((SECONDS + {seconds}))
+# This joins the job: systemd tells its end at once, and costs nothing until then. Whether it went well is looked at below.
+timeout --foreground {min(seconds, _JOB_SECONDS)} systemctl start {self.unit} 2>/dev/null
 until holds; do
   if [ $SECONDS -ge $end ] || [ "$state" = ActiveState=failed ]; then
     # A panic writes some hundred lines, the reason first.

@@ -50,8 +50,7 @@ def asked(folder: Path) -> list[str]:
 
 
 RELOADS = """case "$*" in
-  *DropInPaths*) echo "DropInPaths=/etc/a.conf $(cat seen)";;
-  *NeedDaemonReload*) echo NeedDaemonReload=no;;
+  *DropInPaths*NeedDaemonReload*) echo "DropInPaths=/etc/a.conf $(cat seen)"; echo NeedDaemonReload=no;;
   daemon-reload) cat files > seen;;
 esac"""
 
@@ -81,8 +80,7 @@ def test_files_that_systemd_has_not_read_are_read(tmp_path: Path) -> None:
     shell = systemctl(
         tmp_path,
         f"""case "$*" in
-  *DropInPaths*) echo DropInPaths={FENCE};;
-  *NeedDaemonReload*) [ -e read ] && echo NeedDaemonReload=no || echo NeedDaemonReload=yes;;
+  show*) [ -e read ] && echo NeedDaemonReload=no || echo NeedDaemonReload=yes; echo DropInPaths={FENCE};;
   daemon-reload) touch read;;
 esac""",
     )
@@ -91,16 +89,35 @@ esac""",
 
 STARTS = """case $1 in
   show) echo ActiveState=$(cat state);;
-  start) echo activating > state; ( sleep 0.3; echo {end} > state ) >/dev/null 2>&1 & ;;
+  start) [ $2 = --no-block ] || exit 1  # the job ends where etcd does, and systemd may start it again
+    echo activating > state; ( sleep 0.3; echo {end} > state ) >/dev/null 2>&1 & ;;
 esac"""
+START = ["reset-failed etcd.service", "start --no-block etcd.service", "start etcd.service"]
 
 
 def test_start_waits_until_etcd_is_ready(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("inactive")
     shell = systemctl(tmp_path, STARTS.replace("{end}", "active"))
     assert StartEtcd(HOST).do(shell)
-    assert asked(tmp_path) == ["reset-failed etcd.service", "start --no-block etcd.service"]
+    assert asked(tmp_path) == START
     assert not StartEtcd(HOST).do(shell)
+
+
+def test_the_end_of_a_start_is_told_by_systemd_and_not_asked_for(tmp_path: Path) -> None:
+    (tmp_path / "state").write_text("inactive")
+    job = """case "$*" in
+  show*) cat state >> seen; echo ActiveState=$(cat state);;
+  'start --no-block'*) echo activating > state;;
+  start*) echo active > state;;
+esac"""
+    assert StartEtcd(HOST).do(systemctl(tmp_path, job))
+    assert "activating" not in (tmp_path / "seen").read_text()
+
+
+def test_a_job_that_never_ends_does_not_outlast_the_start(tmp_path: Path) -> None:
+    job = 'case "$*" in show*) echo ActiveState=activating;; "start etcd.service") exec sleep 600;; esac'
+    with pytest.raises(ChangeFailed, match="the log says why"):
+        StartEtcd(HOST, patience=1).do(systemctl(tmp_path, job))
 
 
 @pytest.mark.parametrize("end", ["active", "failed"])
@@ -124,7 +141,7 @@ def test_the_force_and_the_fence_beneath_it_go_by_the_start_itself(
             StartEtcd(HOST).do(shell)
     assert [path.exists() for path in left] == [end == "failed"] * 2
     on_disk = [f"sync {left[1].parent} {tmp_path}", "daemon-reload"]
-    assert asked(tmp_path)[2:] == (on_disk if end == "active" else []), "a power loss would bring the fence back"
+    assert asked(tmp_path) == START + on_disk * (end == "active"), "a power loss would bring the fence back"
     assert left[1].parent.exists() == (end == "failed")
 
 
@@ -161,9 +178,7 @@ def test_systemd_waits_as_long_for_a_start_as_we_do(tmp_path: Path, monkeypatch:
             StartEtcd(HOST, patience=300).do(shell)
     assert (tmp_path / "limit").read_text() == "[Service]\nTimeoutStartSec=300\n"
     assert list((tmp_path / "units").iterdir()) == []
-    assert asked(tmp_path) == [
-        "daemon-reload", "reset-failed etcd.service", "start --no-block etcd.service", "daemon-reload",
-    ]  # fmt: skip
+    assert asked(tmp_path) == ["daemon-reload", *START, "daemon-reload"]
 
 
 STOPS = """case $1 in

@@ -117,7 +117,7 @@ def test_force_by_environment_with_short_timers() -> None:
     assert environment == WriteFile(
         ONE,
         FORCE_ENVIRONMENT,
-        "ETCD_FORCE_NEW_CLUSTER=true\nETCD_HEARTBEAT_INTERVAL=50\nETCD_ELECTION_TIMEOUT=500\n",
+        "ETCD_FORCE_NEW_CLUSTER=true\nETCD_HEARTBEAT_INTERVAL=20\nETCD_ELECTION_TIMEOUT=100\n",
     )
     assert written(drop_in).endswith(f"[Unit]\nAssertPathExists=\n[Service]\nEnvironmentFile=-{FORCE_ENVIRONMENT}\n")
     assert rest == [ReloadUnits(ONE, FORCE, True), StartEtcd(ONE)]

@@ -25,7 +25,7 @@ def force(facts: HostFacts) -> list[Change]:
     """
     lines = ["ETCD_FORCE_NEW_CLUSTER=true"]
     if not any(facts.flagged(flag) for flag in _ELECTION):
-        lines += ["ETCD_HEARTBEAT_INTERVAL=50", "ETCD_ELECTION_TIMEOUT=500"]
+        lines += ["ETCD_HEARTBEAT_INTERVAL=20", "ETCD_ELECTION_TIMEOUT=100"]
     environment = "\n".join(lines) + "\n"
     drop_in = (
         "# Requorum forces a new cluster at the next start of etcd, and takes this away again.\n"
