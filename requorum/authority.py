@@ -95,9 +95,9 @@ class Authority:
 
     def problems_now(self, etcd: EtcdMember) -> list[str]:
         """What is wrong with a host's certificates as they lie there now, beside the survivor's."""
-        facts, survivor = etcd.now("certificates", "machine"), EtcdMember(self._run, self._run.proven.survivor).surveyed
+        facts, survivor = etcd.now("certificates"), EtcdMember(self._run, self._run.proven.survivor).surveyed
         held = facts.certificates
-        found = [*held.problems(facts.conf, clock(facts)), *held.exposed]
+        found = [*held.problems(facts.conf, etcd.clock), *held.exposed]
         return found + distrust(held, facts.name, survivor.certificates, survivor.name)
 
     # Stage 5

@@ -35,7 +35,8 @@ from requorum.survey import Unexpected
 
 Found = TypeVar("Found")
 
-_BETWEEN = "--- ports ---"
+_BETWEEN = "--- and ---"
+_LIVING = f"{process.COMMAND}\necho '{_BETWEEN}'\n{machine.PORTS_COMMAND}"
 
 WITHOUT_TAIL = "run the same command again, or ask for help; `keep_tail: false` may lose acknowledged writes"
 
@@ -118,6 +119,11 @@ class EtcdMember:
         return self._read(members.STATUS_COMMAND, members.parse_status)
 
     @property
+    def clock(self) -> datetime:
+        """The time, as the host has it."""
+        return datetime.fromtimestamp(self._read("date +%s.%N", float), timezone.utc)
+
+    @property
     def data(self) -> DataDir:
         """What its data directory holds, read from the disk."""
         return self._run.surveyor.data(self.surveyed)
@@ -167,19 +173,21 @@ class EtcdMember:
 
     def _processes_and_ports(self) -> tuple[tuple[Process, ...], frozenset[int]]:
         """The etcd processes, and then which of etcd's ports somebody listens on."""
+        return self._read(_LIVING, self._living)
 
-        conf = self.surveyed.conf
-
-        def both(output: str) -> tuple[tuple[Process, ...], frozenset[int]]:
-            living, _, ports = output.partition(_BETWEEN)
-            return process.parse(living), machine.parse_ports(ports) & (conf.client_ports | conf.peer_ports)
-
-        return self._read(f"{process.COMMAND}\necho '{_BETWEEN}'\n{machine.PORTS_COMMAND}", both)
+    def _living(self, output: str) -> tuple[tuple[Process, ...], frozenset[int]]:
+        conf, (living, _, ports) = self.surveyed.conf, output.partition(_BETWEEN)
+        return process.parse(living), machine.parse_ports(ports) & (conf.client_ports | conf.peer_ports)
 
     def is_fenced(self) -> bool:
         """Down, and no reboot brings it up: no process, ports closed, the fence read by systemd."""
-        found = self.unit
-        return found.fence_holds and not found.is_running and self._processes_and_ports() == ((), frozenset())
+
+        def fenced(output: str) -> bool:
+            shown, _, living = output.partition(f"{_BETWEEN}\n")
+            found = unit.parse(shown)
+            return found.fence_holds and not found.is_running and self._living(living) == ((), frozenset())
+
+        return self._read(f"{unit.COMMAND}\necho '{_BETWEEN}'\n{_LIVING}", fenced)
 
     def answers(self) -> bool:
         """It answers a linearizable read."""
@@ -342,10 +350,6 @@ class Cluster:
         expected = hashes.get(self.diagnosis.survivor)
         return [f"{name} has {found} at revision {revision}" for name, found in hashes.items() if found != expected]
 
-    def listed_peer_urls(self) -> set[str]:
-        """The peer URLs of every member, as the survivor lists them."""
-        return {url for m in self.survivor.members.members for url in m.peer_urls}
-
     @property
     def keeps_tail(self) -> bool:
         """The survivor's log entries above its commit index are to be kept."""
@@ -368,7 +372,7 @@ class Cluster:
 
     def lists(self, member: EtcdMember) -> bool:
         """The survivor's member list has this host."""
-        return bool(self.listed_peer_urls() & set(member.surveyed.conf.peer_urls))
+        return self.survivor.members.of(member.surveyed.conf.peer_urls) is not None
 
     def refusal_of_survivor(self) -> str:
         """Why the survivor's data, as it lies on the disk now, must not be forced; empty where it may."""

@@ -84,9 +84,9 @@ class Surveyor:
         before = known or {}
         found = _each(self.remotes, lambda name: self.one_or_silent(name, before.get(name)))
         quiet = [n for n, f in found.items() if isinstance(f, HostFacts) and f.has_data and not f.api.answers]
-        found |= _each(quiet, lambda name: self._with_data(found[name]))
         bare = [n for n, f in found.items() if isinstance(f, HostFacts) and not f.has_data and f.machine.has_database]
-        found |= _each(bare, lambda name: self._with_bare_revision(found[name]))
+        readers = dict.fromkeys(quiet, self._with_data) | dict.fromkeys(bare, self._with_bare_revision)
+        found |= _each(readers, lambda name: readers[name](found[name]))
         near = [n for n, f in found.items() if isinstance(f, HostFacts) and f.machine.near_by and is_bare(f)]
         own = [f for f in found.values() if isinstance(f, HostFacts) and f.data is not None and not is_bare(f)]
         if any(isinstance(f, HostFacts) and f.api.answers for f in found.values()):

@@ -51,7 +51,8 @@ def test_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
         otherwise=MEND,
         way_back=partial(go_back, etcd, cluster),
     ) as hand:
-        hand.make(operations.etcd.put_log_back_to_meet(etcd.now("machine")))  # a newcomer's log has gone aside (50)
+        if etcd.surveyed.machine.kept_log:  # of an earlier run's survivor; a newcomer's log has gone aside (50)
+            hand.make(operations.etcd.put_log_back_to_meet(etcd.now("machine")))
         hand.make(operations.membership.add_learner(survivor.surveyed, etcd.surveyed, members))
         hand.make(operations.etcd.never_force(etcd.surveyed))
         listed = survivor.now("members")

@@ -36,9 +36,10 @@ def test_return_probe(etcd: EtcdMember, cluster: Cluster) -> None:
 def test_name_all_members(etcd: EtcdMember, cluster: Cluster) -> None:
     """38.1.2 and 38.1.4: ETCD_INITIAL_CLUSTER names every member, on every member."""
     with action("edit ETCD_INITIAL_CLUSTER") as hand:
-        hand.make(operations.etcd.name_members(etcd.now("conf"), cluster.survivor.now("members")))
+        listed = cluster.survivor.now("members")
+        hand.make(operations.etcd.name_members(etcd.now("conf"), listed))
     with postcondition("etcd.conf names every member"):
-        assert {url for _, url in etcd.conf.initial_cluster} == cluster.listed_peer_urls()
+        assert {url for _, url in etcd.conf.initial_cluster} == {url for m in listed.members for url in m.peer_urls}
 
 
 @step(61, "Prove the member", on="whole", when=ACTS, parallel=True)
@@ -49,7 +50,7 @@ def test_member(etcd: EtcdMember) -> None:
         hand.make(operations.etcd.let_start(found))
         hand.make(operations.etcd.start_at_boot(found))
     with postcondition("no start path forces, no fence is left, etcd starts at boot"):
-        now = etcd.now("unit")
+        now = etcd.now("unit") if hand.began else found
         unit = now.unit
         assert not etcd.forced(), "etcd runs with a forced new cluster"
         assert not unit.forced, "a force is on the start path"

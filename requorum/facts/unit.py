@@ -69,12 +69,18 @@ shown=$(systemctl show "$unit" --no-pager -p {_PROPERTIES}) || exit
 """
     + r"""
 printf '%s\n' "$shown"
-files=$(sed -n 's/^FragmentPath=//p; s/^DropInPaths=//p; s/^EnvironmentFiles\?=\(.*\) (.*/\1/p' <<< "$shown")
+files= environment=
+while IFS= read -r line; do
+  case $line in
+    FragmentPath=*|DropInPaths=*) files+=" ${line#*=}";;
+    EnvironmentFile=*' ('*|EnvironmentFiles=*' ('*) line=${line#*=}; environment+=" ${line% (*}";;
+  esac
+done <<< "$shown"
 # The next daemon-reload reads them.
-folders=$(printf '%s ' {/etc,/run,/usr/lib}/systemd/{system/"$unit"{,.d/*.conf},system.conf{,.d/*.conf}})
-told $(readlink -e $files $folders | sort -u)
+printf -v folders '%s ' {/etc,/run,/usr/lib}/systemd/{system/"$unit"{,.d/*.conf},system.conf{,.d/*.conf}}
+told $(readlink -e $files $environment $folders | sort -u)
 after=
-for file in $(sed -n 's/^EnvironmentFiles\?=\(.*\) (.*/\1/p' <<< "$shown"); do  # in this order; the last one wins
+for file in $environment; do  # in this order; the last one wins
 """
     + f"""  [ "$file" != {PATH} ] || {{ after=yes; continue; }}
   [[ -n $after && -f $file && " $ours " != *" $file "* ]] || continue

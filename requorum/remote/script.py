@@ -34,9 +34,11 @@ _UNSET = 'unset GREP_OPTIONS "${!ETCDCTL_@}" {http,https,all}_proxy {HTTP,HTTPS,
 
 # `timeout` is content when the script itself has ended; a child that ignores the request to end is killed here, by
 # the process group that timeout made. This shell also gives an exit code for a script that had to be killed.
-# (A shell gives /dev/null to what it starts with &; hence the detour for standard input.)
+# (A shell gives /dev/null to what it starts with &; hence the detour for standard input. Without a locale to load,
+# `timeout` and bash are there a millisecond sooner, for each of some two hundred commands.)
 _GUARD = (
-    "exec 3<&0; %s <&3 3<&- & p=$!; exec 3<&-; wait $p; r=$?; [ $r != 124 ] || kill -s KILL -- -$p 2>/dev/null; exit $r"
+    "exec 3<&0; LC_ALL=C %s <&3 3<&- & p=$!; exec 3<&-; wait $p; r=$?; "
+    "[ $r != 124 ] || kill -s KILL -- -$p 2>/dev/null; exit $r"
 )
 
 # A frame is MARK:number:stdout:stderr:exit, streams in base64. Each command has its own deadline, so that one that

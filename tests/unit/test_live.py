@@ -117,4 +117,4 @@ class OneEtcd:
         self.port = port
 
     def run(self, script: str, *, seconds: float) -> Said:
-        return Said(0, f"7 100 L2V0Y2QA \n--- ports ---\n{self.port:04X} ", "")
+        return Said(0, f"7 100 L2V0Y2QA \n--- and ---\n{self.port:04X} ", "")
