@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import datetime
 from importlib import import_module
 from pathlib import Path
 
@@ -14,6 +15,8 @@ HEAD = TEXT.partition("\n|")[0]
 """What a reader sees before the table."""
 SECONDS = 60
 """The median of a round at most: a state put back, a run that is cut off, and a recovery of some 20 s, held against what was."""
+LABS = 2
+"""So many labs side by side have a processor each; more of them wait for their turn, and a round takes that much longer."""
 AGAIN = "make it again: `tox -e matrix`"
 
 
@@ -34,6 +37,13 @@ def last_row() -> str:
     found = re.search(r"^\| \*\*all\*\* \|(.*)\|$", TEXT, re.MULTILINE)
     assert found, TEXT
     return found[1]
+
+
+def side_by_side() -> float:
+    """How many labs were at work, on average, by the page's head."""
+    found = re.search(r"(\S+) to (\S+); (\d+) minutes of one lab", HEAD)
+    assert found, HEAD
+    return 60 * int(found[3]) / (datetime.fromisoformat(found[2]) - datetime.fromisoformat(found[1])).total_seconds()
 
 
 def test_the_committed_table_has_every_round(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -64,7 +74,7 @@ def test_a_round_stays_near_the_time_of_a_recovery() -> None:
     found = re.search(r"a round (\d+) s \(median\)", HEAD)
     assert found, HEAD
     assert int(found[1]) == int(last_row().split("|")[-1])
-    assert int(found[1]) <= SECONDS
+    assert int(found[1]) <= SECONDS * max(1, side_by_side() / LABS)
 
 
 def test_the_page_names_the_steps_that_no_round_reaches(monkeypatch: pytest.MonkeyPatch) -> None:
