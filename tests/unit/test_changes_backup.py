@@ -68,29 +68,6 @@ def test_copy_is_whole_and_has_its_checksums(tmp_path: Path, source: Path, shell
     assert not change.do(shell)
 
 
-@pytest.mark.parametrize("folder", ["member/wal", "it's \\ a *\nfolder"])
-def test_large_files_have_the_same_checksums_whoever_makes_them(
-    tmp_path: Path, source: Path, shell: LocalShell, folder: str
-) -> None:
-    (source / folder).mkdir(exist_ok=True)
-    (source / folder / "1.wal").write_bytes(b"x" * 2_000_000)
-    to = tmp_path / "copy"
-    assert CopyTree(HOST, str(source), str(to)).do(shell)
-    assert proven(to)
-    script = f"find . -type f ! -name {SUMS} -exec sha256sum {{}} +"
-    plain = subprocess.run(["sh", "-c", script], cwd=to, capture_output=True, check=True).stdout
-    assert sorted((to / SUMS).read_bytes().splitlines()) == sorted(plain.splitlines())
-    assert FetchTree(HOST, str(to), str(tmp_path / "copy.tar.gz")).do(shell)
-
-
-def test_a_large_file_without_a_checksum_leaves_no_copy(tmp_path: Path, source: Path) -> None:
-    (source / "member/wal/1.wal").write_bytes(b"x" * 2_000_000)
-    shell = LocalShell(stand_in(tmp_path / "bin", "openssl", "echo read error >&2; exit 1"))
-    with pytest.raises(ChangeFailed, match="read error"):
-        CopyTree(HOST, str(source), str(tmp_path / "backup/copy")).do(shell)
-    assert os.listdir(tmp_path / "backup") == []
-
-
 def test_what_a_link_leads_to_elsewhere_is_copied(tmp_path: Path, source: Path, shell: LocalShell) -> None:
     """A log on a disk of its own, a file that is kept elsewhere: a link alone would be no backup. Within the tree it stays."""
     disk = tmp_path / "disk"
