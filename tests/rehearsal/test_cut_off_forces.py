@@ -29,6 +29,7 @@ def _one_lags(lab: Lab) -> list[Write]:
     def make() -> list[Write]:
         writes = written(lab)
         lab.break_hosts([first], "dead")
+        lab.wait_healthy(others)  # it may have been their leader
         writes += written(lab, 100, others)
         lab.break_hosts(others, "dead")
         lab.boot(first)
