@@ -11,6 +11,7 @@ from requorum.changes.certificates import (
     TakeCertificatesBack,
 )
 from requorum.changes.change import Change, ChangeFailed, ClientChange, Shell
+from requorum.changes.election import PeerPort, StartAlone
 from requorum.changes.files import EditFile, RemoveFile, RemoveUnfinished, WriteFile
 from requorum.changes.flannel import RestartFlannel
 from requorum.changes.force import SetForce
@@ -53,6 +54,7 @@ __all__ = [
     "MoveAside",
     "MoveBack",
     "ParkManifest",
+    "PeerPort",
     "PlaceCertificates",
     "PromoteMember",
     "ProveOnCopy",
@@ -74,6 +76,7 @@ __all__ = [
     "SetForce",
     "Shell",
     "SignRequest",
+    "StartAlone",
     "StartEtcd",
     "StartPod",
     "StopEtcd",

@@ -166,6 +166,10 @@ class StartEtcd(Change):
         active = f'state=$(systemctl show {self.unit} -p ActiveState); [ "$state" = ActiveState=active ]'
         return f"{SERVES}{active} && serves" if self.asked else active
 
+    def meanwhile(self) -> str:
+        """Shell: what is done once the start is begun, before it is waited for."""
+        return ""
+
     def act(self) -> str:
         seconds = int(self.patience)
         longer = _longer_start(self.unit, seconds) if seconds > _SYSTEMD_SECONDS else ""
@@ -173,6 +177,7 @@ class StartEtcd(Change):
         return f"""{longer}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
 end=$((SECONDS + {seconds}))
+{self.meanwhile()}
 # This joins the job: systemd tells its end at once, and costs nothing until then. Whether it went well is looked at below.
 timeout --foreground {min(seconds, _JOB_SECONDS)} systemctl start {self.unit} 2>/dev/null
 until holds; do

@@ -39,6 +39,15 @@ class Message:
         return found[-1] if found else b""
 
 
+def as_varint(value: int) -> bytes:
+    """A number that is not negative, as `varint` reads it."""
+    out = bytearray()
+    while value > 0x7F:
+        out.append(value & 0x7F | 0x80)
+        value >>= 7
+    return bytes([*out, value])
+
+
 def signed(value: int) -> int:
     """A number that may be below zero, as the IDs of leases are that clients choose."""
     return value - (1 << 64) if value >> 63 else value

@@ -11,12 +11,26 @@ ARMED = "/run/requorum-force"
 
 _GUARD = "# Requorum forces a new cluster by etcd.conf, and takes this away with it: no reboot starts etcd with that force.\n"
 
-__all__ = ["fence", "force", "run", "start", "start_at_boot", "stop", "unfence", "unfence_only", "unforce"]
+__all__ = [
+    "fence",
+    "force",
+    "run",
+    "start",
+    "start_alone",
+    "start_at_boot",
+    "stop",
+    "unfence",
+    "unfence_only",
+    "unforce",
+]
 
 
 def start(facts: HostFacts, loading: int) -> list[Change]:
     """Start the unit, and wait until etcd serves: systemd knows only of docker."""
     return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, asked=True)]
+
+
+start_alone = start
 
 
 def force(facts: HostFacts) -> list[Change]:

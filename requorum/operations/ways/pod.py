@@ -9,7 +9,18 @@ from requorum.changes import Change, EnableEtcd, ParkManifest, SetForce, StartPo
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import ASIDE
 
-__all__ = ["fence", "force", "run", "start", "start_at_boot", "stop", "unfence", "unfence_only", "unforce"]
+__all__ = [
+    "fence",
+    "force",
+    "run",
+    "start",
+    "start_alone",
+    "start_at_boot",
+    "stop",
+    "unfence",
+    "unfence_only",
+    "unforce",
+]
 
 
 def stop(facts: HostFacts) -> list[Change]:
@@ -23,6 +34,9 @@ fence = stop
 def start(facts: HostFacts, loading: int) -> list[Change]:
     """Move the manifest back, and wait until etcd serves."""
     return [StartPod(facts.name, facts.unit.runtime.unit, patience=StartPod.patience + loading)]
+
+
+start_alone = start
 
 
 def run(facts: HostFacts) -> list[Change]:
