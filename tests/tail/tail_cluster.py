@@ -182,6 +182,8 @@ class Cluster:
                 member.start(self.members, *self.extra)
             until("the cluster", lambda: all(member.serves() for member in self.members))
         except BaseException:
+            for log in sorted(self.folder.glob("*.log")):  # they go with the folder
+                print(f"{log.name} ends with:\n{log.read_text(errors='replace')[-3000:]}")
             self.__exit__()
             raise
         return self
