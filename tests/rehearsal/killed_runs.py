@@ -48,14 +48,14 @@ class Point:
 
 @contextmanager
 def started(
-    lab: Lab, *arguments: str, output: Path, inventory: Path | None = None
+    lab: Lab, *arguments: str, output: Path, inventory: Path | None = None, beside: dict[str, str] | None = None
 ) -> Iterator[subprocess.Popen[bytes]]:
     """A run in a process group of its own, as a terminal starts it; its group is killed at the end."""
     with output.open("wb") as stream:
         process = subprocess.Popen(
             command(lab, *arguments, inventory=inventory),
             cwd=PROJECT,
-            env=environment(),
+            env=environment() | (beside or {}),
             stdin=subprocess.DEVNULL,
             stdout=stream,
             stderr=subprocess.STDOUT,

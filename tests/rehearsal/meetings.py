@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from runbook_runs import Done, run
+from runbook_runs import Done, for_saboteur, run
 
 from lab import Lab, network, shell, wait
 from requorum.journal import Entry
@@ -17,8 +16,7 @@ from requorum.records import ChangeIntended
 def met(lab: Lab, point: str, act: Callable[[], object], folder: Path, *, inventory: Path | None = None) -> Done:
     """A run that waits right before the command called `point` (as in `points.txt`) while `act` is done."""
     folder.mkdir(exist_ok=True)
-    wanted = json.dumps({"point": point, "how": "meet", "meet": str(folder)})
-    beside = {"PYTHONPATH": str(Path(__file__).parent), "REQUORUM_SABOTAGE": wanted}
+    beside = for_saboteur({"point": point, "how": "meet", "meet": str(folder)})
 
     def meet() -> None:
         wait.until((folder / "reached").exists, f"the run comes to {point}", within=120, every=0.02)

@@ -87,6 +87,11 @@ def environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "COV_"))}
 
 
+def for_saboteur(wanted: dict[str, str]) -> dict[str, str]:
+    """What the environment of a run with `-p saboteur` has besides."""
+    return {"PYTHONPATH": str(Path(__file__).parent), "REQUORUM_SABOTAGE": json.dumps(wanted)}
+
+
 HANGS = 1200
 """Seconds after which a run counts as one that hangs. Pods that wait in back-off take minutes, on a busy machine ten."""
 

@@ -6,7 +6,6 @@ undisturbed run does: the same survivor, every acknowledged write, nothing left 
 
 from __future__ import annotations
 
-import json
 import shutil
 import subprocess
 import time
@@ -25,6 +24,7 @@ from runbook_runs import (
     broken_name,
     command,
     environment,
+    for_saboteur,
     left_behind,
     run,
 )
@@ -113,11 +113,10 @@ def sabotaged(
     timeout: float = 300,
 ) -> subprocess.CompletedProcess[str]:
     """A run with the saboteur in it, to its end."""
-    beside = {"PYTHONPATH": str(Path(__file__).parent), "REQUORUM_SABOTAGE": json.dumps(wanted)}
     return subprocess.run(
         command(lab, *arguments, "-p", "saboteur", inventory=inventory, reports=reports),
         cwd=PROJECT,
-        env=environment() | beside,
+        env=environment() | for_saboteur(wanted),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

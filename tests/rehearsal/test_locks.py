@@ -23,6 +23,7 @@ from runbook_runs import (
     command,
     environment,
     folders,
+    for_saboteur,
     left_behind,
     run,
 )
@@ -31,7 +32,7 @@ from sabotage import lost
 from lab import Lab, checksums, wait
 from lab.parallel import in_parallel
 from requorum.journal import Journal
-from requorum.records import ChangeIntended, StepBegan
+from requorum.records import StepBegan
 from requorum.stages.confirmation import FRESH_SECONDS
 
 LOCK = "/run/lock/requorum.lock"
@@ -40,11 +41,13 @@ OTHERS = ["another run is under way on etcd-0.example.com, etcd-1.example.com, e
 
 @contextmanager
 def standing_still(lab: Lab, output: Path) -> Iterator[tuple[Popen[bytes], str]]:
-    """A run that has begun to change hosts and was stopped (SIGSTOP) there, and its name; killed at the end."""
+    """A run that has signed one host and was stopped (SIGSTOP) right before its next change, and its name; killed at the end."""
     before = folders(lab)
-    with started(lab, output=output) as process:
-        _until(lambda: _changes(folders(lab) - before), process, output)
+    wanted = {"point": "test_sign[etcd-1.example.com] change 1", "how": "meet", "meet": str(output.parent)}
+    with started(lab, "-p", "saboteur", output=output, beside=for_saboteur(wanted)) as process:
+        _until((output.parent / "reached").exists, process, output)
         os.killpg(process.pid, signal.SIGSTOP)
+        (output.parent / "go").touch()
         (folder,) = folders(lab) - before
         yield process, folder.name
 
@@ -57,27 +60,11 @@ def _until(condition: Callable[[], object], process: Popen[bytes], output: Path)
     wait.until(reached, "the first run begins to change hosts", 60, every=0.02)
 
 
-def _changes(new: set[Path]) -> bool:
-    return any(isinstance(e.record, ChangeIntended) for f in new for e in Journal(f / "journal.jsonl").entries())
-
-
 def assert_refused(done: Done, says: list[str]) -> None:
     assert (done.exit, done.summary["class"]) == (6, "refused"), done.output
     assert "Traceback" not in done.output, done.output
     for words in [*says, "result    nothing was changed"]:
         assert words in done.output, done.output
-
-
-def _at_rest(lab: Lab) -> dict[str, dict[str, str]]:
-    """The hosts, once what the run that stands still had asked of them is done."""
-    seen = [lab.checksums()]
-
-    def still() -> bool:
-        seen.append(lab.checksums())
-        return checksums.changes(seen[-2], seen[-1]) == []
-
-    wait.until(still, "the hosts are at rest", 30)
-    return seen[-1]
 
 
 @pytest.mark.full
@@ -112,7 +99,7 @@ def test_a_second_operator_is_refused_by_name(lab3: Lab, tmp_path: Path) -> None
     """On another machine: the first run goes on and ends well. Looking is allowed, and locks nothing."""
     writes = lost(lab3)
     with standing_still(lab3, tmp_path / "first") as (first, name):
-        at_rest = _at_rest(lab3)
+        at_rest = lab3.checksums()
         for arguments in ((), ("--abort",)):
             second = run(lab3, *arguments, reports=tmp_path / "elsewhere")
             assert_refused(second, [*OTHERS, f"run {name} by ", f"--break-lock {name}"])
@@ -182,7 +169,6 @@ def test_a_run_whose_connections_dropped_goes_on_beside_one_that_asks(lab3: Lab,
     """Nobody seems to hold the lock when the second one looks; the first has recovered the cluster when its name is typed."""
     writes = lost(lab3)
     with standing_still(lab3, tmp_path / "first") as (first, name):
-        _at_rest(lab3)
         in_parallel(lambda host: lab3.run(host, "pkill -9 -f '^sshd: root@notty'; true"), lab3.hosts)
         with asking(lab3, tmp_path) as typed:
             os.killpg(first.pid, signal.SIGCONT)
