@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from failed_starts import CAUSES, EACH_START_KILLED, Cause, mend, spoil
-from hazards import LOST, force_by_hand, stop
+from hazards import LOST, empty, force_by_hand
 from killed_runs import Point, stopped
 from meetings import met
 from runbook_runs import (
@@ -140,8 +140,8 @@ def test_a_voter_that_does_not_start(labs: Labs, tmp_path: Path, cause: Cause) -
 def test_a_voter_that_does_not_start_beside_one_that_was_forced_by_hand(labs: Labs) -> None:
     """As the chapter says: the run finds a cluster of one that takes writes, and leaves one behind where a join fails."""
     lab = labs(release="bullseye")
-    writes = lost(lab)
-    stop(lab, LOST)
+    writes = written(lab)
+    empty(lab, LOST)  # without a loss of power: after one, a force by hand may cut a write off the log
     force_by_hand(lab)
     spoil(lab)
     done = run(lab)
