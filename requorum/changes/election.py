@@ -42,7 +42,7 @@ class StartAlone(StartEtcd):
     port: PeerPort
 
     def shown(self) -> str:
-        return f"{super().shown()}\nPOST {self.port.url}/raft: MsgTimeoutNow, so that it elects at once, if it is alone"
+        return f"{super().shown()}\nPOST {self.port.url}/raft: MsgTimeoutNow, as move-leader sends it; it only saves a wait"
 
     def meanwhile(self) -> str:
         # s_client outlives its connection: it is read until the answer is there, then ended, with the group of `timeout`.
@@ -61,7 +61,7 @@ call_election() {{
     fi
     sleep 0.05
   done
-  echo "MsgTimeoutNow was not sent: its peer port has not listed it alone so far"
+  echo "MsgTimeoutNow was not sent, and etcd elects by its own timer. Members, by its peer port: ${{listed:-no answer}}"
 }}
 call_election 2>/dev/null"""
 

@@ -12,13 +12,14 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
-from builders import CLUSTER, conf, machine, name, node, peer, stopped
+from builders import CLUSTER, conf, data, machine, name, node, peer, stopped
 from local_shell import LocalShell, stand_in
 
 from requorum import operations
 from requorum.changes import PeerPort, StartAlone, StartEtcd
 from requorum.facts import protobuf
 from requorum.facts.host import HostFacts
+from requorum.facts.wal_changes import ConfChange
 
 HOST = name(0)
 OWN = 0xC4931E87715F94DA
@@ -81,7 +82,7 @@ def test_nobody_else_is_told(tmp_path: Path, listed: list[int]) -> None:
 def test_a_port_that_never_answers_does_not_hold_the_start_up(tmp_path: Path) -> None:
     """As etcd's does while it loads its data."""
     with socket.create_server(("127.0.0.1", 0)) as deaf:
-        assert "was not sent" in start(tmp_path, deaf.getsockname()[1], looks=99)
+        assert "by its peer port: no answer" in start(tmp_path, deaf.getsockname()[1], looks=99)
 
 
 def test_the_survivor_is_told_by_the_ids_of_its_log_and_with_its_own_certificate() -> None:
@@ -96,9 +97,10 @@ def test_the_survivor_is_told_by_the_ids_of_its_log_and_with_its_own_certificate
         replace(stopped(0), machine=machine(0, etcd_version="3.2.22")),
         replace(stopped(0), machine=machine(0, etcd_version="3.6.0")),
         replace(stopped(0), data=None),
+        stopped(0, data(0, changes=(ConfChange(30, "remove", node(3), "", (), term=2, forced=True),))),
         replace(stopped(0), conf=conf(0, ETCD_INITIAL_ADVERTISE_PEER_URLS="unix://localhost:238001")),
     ],
-    ids=["3.2", "3.6", "no data", "a socket"],
+    ids=["3.2", "3.6", "no data", "forced before", "a socket"],
 )
-def test_what_is_not_rehearsed_is_just_started(found: HostFacts) -> None:
+def test_any_other_is_just_started(found: HostFacts) -> None:
     assert operations.etcd.take_force_away(found, alone=found)[-1] == StartEtcd(HOST)

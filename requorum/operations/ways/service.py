@@ -32,10 +32,14 @@ def start(facts: HostFacts, loading: int) -> list[Change]:
 
 
 def start_alone(facts: HostFacts, loading: int) -> list[Change]:
-    """`start`, and tell it to elect at once; just `start` for a release with which that is not rehearsed."""
+    """`start`, and tell it to elect at once.
+
+    Just `start` for a release with which that is not rehearsed, and where the log changes the members after their founding
+    (in term 1): as it is read again, it may list this one alone long before its end (seen).
+    """
     conf, log, release = facts.conf, facts.data.log if facts.data else None, release_of(facts.machine.etcd_version)
     url = next((url for url in conf.peer_urls if url.startswith(("http:", "https:"))), "")
-    if log is None or release not in RELEASES or not url:
+    if log is None or release not in RELEASES or not url or any(change.term > 1 for change in log.conf_changes):
         return start(facts, loading)
     version, peer = "{}.{}.0".format(*release), PAIRS["peer"]
     port = PeerPort(url, log.cluster_id, log.node_id, version, conf.get(peer.cert), conf.get(peer.key))
