@@ -7,13 +7,13 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
+from hazards import LOST, empty
 from runbook_runs import assert_told, assert_whole, broken, declared_lost, run
 from test_recovery import recovered
 
 from lab import Lab
 
 Labs = Callable[..., Lab]
-LOST = ["etcd-1", "etcd-2"]
 
 pytestmark = pytest.mark.full
 
@@ -40,7 +40,7 @@ def test_it_waits_where_its_log_was_forced_before(lab3: Lab) -> None:
     """Read again, that log lists it alone before its end."""
     writes = recovered(lab3)
     lab3.wait_healthy()
-    lab3.break_hosts(LOST, "destroyed")
+    empty(lab3, LOST)
     before = _times_told(lab3)
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert _times_told(lab3) == before
