@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from requorum.facts.crc32c import crc32c, running
+from requorum.facts.protobuf import as_varint
 
 ENTRY, STATE = 2, 3  # record types
 AT_ONCE = 1 << 20
@@ -14,18 +15,9 @@ AT_ONCE = 1 << 20
 TERM, VOTE = 3, 0x8E9E05C52164694D
 
 
-def number(value: int) -> bytes:
-    """A protobuf number."""
-    out = bytearray()
-    while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    return bytes([*out, value])
-
-
 def text(tag: int, value: bytes) -> bytes:
     """A protobuf field of bytes."""
-    return number(tag << 3 | 2) + number(len(value)) + value
+    return as_varint(tag << 3 | 2) + as_varint(len(value)) + value
 
 
 def write_log(folder: Path, *, segments: int, size: int, value: int, commits: bool) -> int:
@@ -37,8 +29,8 @@ def write_log(folder: Path, *, segments: int, size: int, value: int, commits: bo
     for segment in range(segments):
         name = f"{segment:016x}-{index + 1 if segment else 0:016x}.wal"
         with (folder / name).open("wb") as file:
-            metadata = b"\x08" + number(VOTE) + b"\x10" + number(0x27AAB2C53BB8B0A1)
-            file.write(_frame(b"\x08\x04\x10" + number(crc)))
+            metadata = b"\x08" + as_varint(VOTE) + b"\x10" + as_varint(0x27AAB2C53BB8B0A1)
+            file.write(_frame(b"\x08\x04\x10" + as_varint(crc)))
             crc = crc32c(metadata, crc)
             file.write(_frame(_record(1, crc, metadata)))
             while file.tell() < size:
@@ -54,17 +46,17 @@ def write_log(folder: Path, *, segments: int, size: int, value: int, commits: bo
 
 def _bodies(first: int, count: int, value: int, commits: bool) -> Iterator[bytes]:
     """The data of a record for each entry, and perhaps of one for the commit index behind it."""
-    term = b"\x10" + number(TERM)
+    term = b"\x10" + as_varint(TERM)
     for index in range(first, first + count):
         put = text(1, b"/registry/pods/%08d" % index) + text(2, b"v" * value)
-        request = text(4, put) + text(100, b"\x08" + number(index))
-        yield b"\x08\x00" + term + b"\x18" + number(index) + text(4, request)
+        request = text(4, put) + text(100, b"\x08" + as_varint(index))
+        yield b"\x08\x00" + term + b"\x18" + as_varint(index) + text(4, request)
         if commits:
-            yield b"\x08" + number(TERM) + b"\x10" + number(VOTE) + b"\x18" + number(index)
+            yield b"\x08" + as_varint(TERM) + b"\x10" + as_varint(VOTE) + b"\x18" + as_varint(index)
 
 
 def _record(kind: int, crc: int, data: bytes) -> bytes:
-    return b"\x08" + number(kind) + b"\x10" + number(crc) + text(3, data)
+    return b"\x08" + as_varint(kind) + b"\x10" + as_varint(crc) + text(3, data)
 
 
 def _frame(message: bytes) -> bytes:

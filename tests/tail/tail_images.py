@@ -11,7 +11,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from requorum.facts.crc32c import crc32c
-from requorum.facts.protobuf import parse
+from requorum.facts.protobuf import as_varint, parse
 from requorum.facts.wal import ENTRY, STATE
 from requorum.facts.wal_segment import SECTOR, records
 
@@ -81,25 +81,17 @@ def _chained(pieces: list[Piece], new: Newest) -> bytes:
     (frame,) = struct.unpack_from("<Q", new.content)
     first = parse(new.content[8 : 8 + (frame & ((1 << 56) - 1))])
     crc = first.number(2)
-    out = _framed(b"\x08\x04\x10" + _number(crc))
+    out = _framed(b"\x08\x04\x10" + as_varint(crc))
     for piece in pieces:
         crc = crc32c(piece.data, crc)
-        data = b"\x1a" + _number(len(piece.data)) + piece.data
-        out += _framed(b"\x08" + _number(piece.type) + b"\x10" + _number(crc) + data)
+        data = b"\x1a" + as_varint(len(piece.data)) + piece.data
+        out += _framed(b"\x08" + as_varint(piece.type) + b"\x10" + as_varint(crc) + data)
     return out
 
 
 def _framed(message: bytes) -> bytes:
     padding = -len(message) % 8
     return struct.pack("<Q", len(message) | ((0x80 | padding) << 56 if padding else 0)) + message + bytes(padding)
-
-
-def _number(value: int) -> bytes:
-    out = bytearray()
-    while value > 127:
-        out.append(value & 127 | 128)
-        value >>= 7
-    return bytes([*out, value])
 
 
 def _cut_anywhere(new: Newest, chance: random.Random) -> None:
