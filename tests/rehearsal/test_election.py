@@ -15,7 +15,7 @@ from lab import Lab
 
 Labs = Callable[..., Lab]
 
-pytestmark = pytest.mark.full
+FULL = pytest.mark.full
 
 
 def _times_told(lab: Lab) -> int:
@@ -26,7 +26,9 @@ def _times_told(lab: Lab) -> int:
     return sum("received MsgTimeoutNow" in one and "became candidate" in then for one, then in pairwise(lines))
 
 
-@pytest.mark.parametrize("release", ["bullseye", "bookworm", "trixie"])
+@pytest.mark.parametrize(
+    "release", [pytest.param("bullseye", marks=FULL), "bookworm", pytest.param("trixie", marks=FULL)]
+)
 def test_it_is_told_where_every_other_host_is_fenced(labs: Labs, release: str) -> None:
     lab = labs(release=release)
     writes = broken(lab, LOST, "destroyed")
@@ -36,6 +38,7 @@ def test_it_is_told_where_every_other_host_is_fenced(labs: Labs, release: str) -
     assert_whole(lab, writes)
 
 
+@FULL
 def test_it_waits_where_its_log_was_forced_before(lab3: Lab) -> None:
     """Read again, that log lists it alone before its end."""
     writes = recovered(lab3)
@@ -47,6 +50,7 @@ def test_it_waits_where_its_log_was_forced_before(lab3: Lab) -> None:
     assert_whole(lab3, writes)
 
 
+@FULL
 def test_it_waits_where_a_host_is_silent(lab3: Lab, tmp_path: Path) -> None:
     writes = broken(lab3, LOST, "dead")
     before = _times_told(lab3)
