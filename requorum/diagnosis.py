@@ -16,7 +16,7 @@ from requorum.facts.members import Member
 from requorum.facts.v2 import V3_SILENT
 from requorum.forced_starts import SINCE_FORCED, UNKNOWN, gone_since_forced, loss_beside_a_quorum, not_given_up
 from requorum.inventory import Inventory
-from requorum.kept_down import ONLY_THEN, old_peers_first, without_memory
+from requorum.kept_down import ONLY_THEN, old_peers_first, stays_down, without_memory
 from requorum.lineage import (
     ONE_OF_TWO,
     added_last,
@@ -60,8 +60,8 @@ class Diagnosis:
     elect a leader by themselves, and may be about to. `down`: nobody answers, not even the `members`. `removals` are members
     that a living quorum is to remove. The other tuples name hosts, in the inventory's order: `members` those in the cluster,
     `others` those to keep stopped meanwhile, `old_peers` those of them whose member was removed and whose data is still there,
-    `joiners` those to take in, `missing` those that cannot be had now. `strangers` are members by name, whose hosts the
-    inventory does not have.
+    `unfenced` the old peers whose etcd runs or can start, `joiners` those to take in, `missing` those that cannot be had now.
+    `strangers` are members by name, whose hosts the inventory does not have.
     """
 
     verdict: Verdict
@@ -72,6 +72,7 @@ class Diagnosis:
     members: tuple[str, ...] = ()
     others: tuple[str, ...] = ()
     old_peers: tuple[str, ...] = ()
+    unfenced: tuple[str, ...] = ()
     joiners: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
     strangers: tuple[str, ...] = ()
@@ -111,6 +112,7 @@ def diagnose(inventory: Inventory, survey: Survey) -> Diagnosis:
     return replace(
         found,
         old_peers=_ordered(inventory, set(old)),
+        unfenced=tuple(f.name for f in peers if not stays_down(f)),
         proof=(*found.proof, *told, *(f"given up: {lost}" for lost in gone.values())),
         loss="; beyond that ".join((*gone.values(), *filter(None, [found.loss]))),
         # A run that may act fences them in step 11; this one stops before.

@@ -1,4 +1,4 @@
-"""Hosts that come back with their old data: noticed before the force, and told of after it."""
+"""Hosts that come back with their old data: noticed before the force; fenced, and told of, after it."""
 
 from __future__ import annotations
 
@@ -13,19 +13,21 @@ from functools import partial
 from mmap import ACCESS_READ, mmap
 from urllib.parse import urlsplit
 
-from requorum.diagnosis import Diagnosis, Verdict
+from requorum.diagnosis import Diagnosis, Verdict, diagnose
 from requorum.facts import neighbours
 from requorum.facts.bolt import Held, held_at
 from requorum.facts.data_error import DataError
-from requorum.facts.host import Silent
+from requorum.facts.host import HostFacts, Silent
 from requorum.facts.shell import CTL, PROBE
 from requorum.fetched import fetch_database
 from requorum.inventory import EtcdHost
 from requorum.lineage import holds_nothing
 from requorum.live import Cluster, EtcdMember
+from requorum.locking import Locked
 from requorum.remote import Remote, RemoteError, room_here
 from requorum.remote.connection import connect
 from requorum.remote.endpoint import resolve
+from requorum.run import Run
 from requorum.survey import MadeAnew, Surveyor, Unexpected, foreign_urls, silent_for
 
 START_THEM = "do as is said above, and do not force by hand; `--abort` undoes what was done until here"
@@ -41,7 +43,7 @@ def returned(cluster: Cluster) -> list[str]:
     refused is no sign: a host that was given up may well be on, without etcd.
     """
     run, reached = cluster.run, cluster.reached
-    quiet = [run.inventory.host(name) for name, facts in run.survey.items() if isinstance(facts, Silent)]
+    quiet = _quiet(run)
     if not quiet:
         return []
     urls = foreign_urls(reached)
@@ -55,7 +57,7 @@ def returned(cluster: Cluster) -> list[str]:
 
 def quorum_is_back(cluster: Cluster) -> list[str]:
     """What the verdict is now, if quorum is lost no more; empty where it is. Nobody looks where no host was silent."""
-    if not any(isinstance(facts, Silent) for facts in cluster.run.survey.values()):
+    if not _quiet(cluster.run):
         return []
     found = cluster.diagnosed_again()
     return [] if found.verdict is Verdict.LOST else _told(found)
@@ -87,6 +89,55 @@ def with_data_again(cluster: Cluster) -> list[str]:
     if found.verdict is Verdict.LOST:
         return [*again, f"{found.survivor} holds the most now: run the same command again, it forces that one"]
     return [*again, *_told(found)]
+
+
+class Latecomer(EtcdMember):
+    """The etcd of a host that was silent in the survey, and has been read since."""
+
+    def __init__(self, run: Run, facts: HostFacts) -> None:
+        super().__init__(run, facts.name)
+        self._facts = facts
+
+    @property
+    def surveyed(self) -> HostFacts:
+        """What was read when it was back."""
+        return self._facts
+
+
+def old_peers_since(cluster: Cluster) -> list[Latecomer]:
+    """The hosts of removed members that were silent in the survey, and that SSH reaches now; each is locked for this run.
+
+    None in a run that changes nothing, and none where the verdict is now one under which step 11 would not fence either.
+    Raises RemoteError, also where another run holds such a host.
+    """
+    run = cluster.run
+    if not run.changes:
+        return []
+    quiet = _quiet(run)
+    with ThreadPoolExecutor(max_workers=max(1, len(quiet))) as pool:
+        if not any(pool.map(lambda host: _over_ssh(host, run.surveyor), quiet)):
+            return []
+    survey = run.surveyor.all(run.survey)
+    found = diagnose(run.inventory, survey)
+    late = set(found.old_peers if found.acts else ()) - set(run.reached)
+    back = [facts for name, facts in survey.items() if name in late and isinstance(facts, HostFacts)]
+    for facts in back:
+        _lock(run, facts)
+    return [Latecomer(run, facts) for facts in back]
+
+
+def _lock(run: Run, facts: HostFacts) -> None:
+    found, advice = f"it is of {facts.lock.words}", "wait until that run has ended, then run the same command again"
+    if not facts.lock.alive:
+        try:
+            return run.lock_hosts({facts.name: facts})
+        except Locked as error:
+            found, advice = str(error), error.advice
+    raise RemoteError(facts.name, expected="a host whose lock is free", found=found, advice=advice)
+
+
+def _quiet(run: Run) -> list[EtcdHost]:
+    return [run.inventory.host(name) for name, facts in run.survey.items() if isinstance(facts, Silent)]
 
 
 def _over_ssh(host: EtcdHost, surveyor: Surveyor) -> list[str]:

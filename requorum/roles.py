@@ -38,6 +38,7 @@ class Roles:
         chosen: dict[str, set[str]] = {
             BASTION: {BASTION},
             "ansible": {BASTION} if self.inventory.ansible_inventory else set(),
+            "lookout": {BASTION} if set(self.inventory.host_names) - set(self.reached) else set(),
             "inventory": set(self.inventory.all_names),
             "reached": set(self.reached),
             "beside": set(self.all_reached) & set(self.inventory.beside_names),

@@ -7,7 +7,7 @@ import platform
 import secrets
 import socket
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
@@ -291,13 +291,12 @@ class Run:
         """This run holds the lock of a host that was reached."""
         return any(facts.lock.alive and facts.lock.run == run for facts in self.all_reached.values())
 
-    def lock_hosts(self) -> None:
-        """Take the lock of every reached host, as the survey saw it. Raises Locked, RemoteError."""
+    def lock_hosts(self, reached: Mapping[str, AnyFacts]) -> None:
+        """Take the lock of each of these hosts, as its facts have it. Raises Locked, RemoteError."""
 
         def take(facts: AnyFacts) -> str:
             return self.remotes[facts.name].hold(hostlock.claim(self._owner, facts.lock.line))
 
-        reached = self.all_reached
         with ThreadPoolExecutor(max_workers=max(1, len(reached))) as pool:
             answers = dict(zip(reached, pool.map(take, reached.values()), strict=True))
         for name, answer in answers.items():
@@ -309,11 +308,11 @@ class Run:
                     f"the lock of {name} has changed since it was surveyed; it is of {hostlock.parse(rest).words}",
                     "run the same command again: it looks anew",
                 )
-        self._keep_locks()
+        self._keep_locks(reached)
 
-    def _keep_locks(self) -> None:
+    def _keep_locks(self, names: Iterable[str]) -> None:
         """Whichever process has to connect again takes the host's lock again: its holder may have ended, too."""
-        for name in self.all_reached:
+        for name in names:
             self.remotes[name].keep_lock(partial(self._claim_again, name))
 
     def _claim_again(self, host: str) -> str:
@@ -339,7 +338,7 @@ class Run:
         """In a worker: hold the run's lock. Raises Locked."""
         self.lock = self._lock().share()
         if self.acts:
-            self._keep_locks()
+            self._keep_locks(self.all_reached)
 
     @property
     def _owner(self) -> Owner:

@@ -62,7 +62,7 @@ def _recovery(run: Run) -> list[str]:
     lines.append(f"Fenced:    {stopped if fenced else none}.")
     unreached = [name for name in run.inventory.host_names if name not in run.reached]
     if unreached:
-        lines.append(f"Silent:    {', '.join(unreached)}: not fenced.")
+        lines.append(f"Silent:    {', '.join(unreached)}: not fenced, unless back with old data before this run ends.")
     if run.unseen:
         lines.append(f"Silent:    {', '.join(run.unseen)}: what names members there is edited when they are back.")
     if found.removals:

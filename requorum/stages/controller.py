@@ -110,7 +110,7 @@ class Controller(Steps):
                     self._write(f"locked   by nobody: {why}; --break-lock has nothing to break", "bold")
             if acts and run.acts:
                 confirm(run, self._config, self._write)
-                run.lock_hosts()
+                run.lock_hosts(run.all_reached)
                 look_again(run, breaking)
         except RemoteError as error:
             self._refuse(session, f"{error.host}: expected {error.expected}; found {error.found}", error.advice)

@@ -187,6 +187,9 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         if final is not None and not found.changed:
             answer += "; nothing was changed" if missing or run.unseen else "; nothing to do, nothing was changed"
             answer += _emptiness(final)
+    if final is not None and (unfenced := _unfenced(run, final)):
+        answer = f"{unfenced}; {count if code == DONE else answer}"
+        result, code = ("failed", FAILED) if code == DONE else (result, code)
     return Ended(
         result=result,
         exit=code,
@@ -199,6 +202,15 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         awaits=awaits,
         by_hand=found.by_hand,
     )
+
+
+def _unfenced(run: Run, final: Diagnosis) -> str:
+    """What is to be said of old peers that came back during a recovery, and that step 80 has not fenced."""
+    late = [_short(name, run) for name in final.unfenced if name not in run.reached]
+    if not late or run.mode != "recovery":
+        return ""
+    advice = "run the same command again at once, it begins with the fence" if final.path else "; ".join(final.advice)
+    return f"back with old data, and NOT FENCED: {', '.join(late)}; {advice}"
 
 
 def _emptiness(found: Diagnosis | None) -> str:

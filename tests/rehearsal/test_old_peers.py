@@ -318,10 +318,18 @@ def test_a_forced_start_that_did_not_elect_meets_a_member_with_more(lab3: Lab, t
 # After it
 
 
-def assert_fenced_first(done: Done, hosts: list[str]) -> None:
-    """The first changes of the run are the fences."""
-    first = [change.step for change in changes(done)][: len(hosts)]
-    assert {step.partition("[")[0] for step in first} == {"test_fence_old_peer"}, first
+def boot_in_vain(lab: Lab, old: list[str]) -> None:
+    """They boot, reach the survivor, and their etcd ends by itself."""
+    lab.boot(*old)
+    for host in old:
+        wait_state(lab, host, "inactive")
+
+
+def assert_fenced_last(lab: Lab, done: Done, old: list[str]) -> None:
+    """The run during which they came back has fenced them."""
+    for host in old:
+        assert f"{host}.example.com is back, and fenced" in done.output
+        assert not lab.run(host, "systemctl start etcd; pidof etcd", check=False).stdout
 
 
 def assert_taken_in(lab: Lab, done: Done, writes: list[Write], old: list[str], *says: str) -> None:
@@ -337,19 +345,16 @@ def assert_taken_in(lab: Lab, done: Done, writes: list[Write], old: list[str], *
 @pytest.mark.parametrize("at", ["test_take_force_away", "test_fresh_snapshot"])
 @pytest.mark.parametrize("members", [3, 5])
 def test_while_the_run_goes_on(labs: Labs, tmp_path: Path, members: int, at: str) -> None:
-    """They reach the survivor, learn that they were removed, and end by themselves; the run does not mind."""
+    """They reach the survivor, learn that they were removed, and end by themselves; the run fences them at its end."""
     lab, lost = lab_and_lost(labs, members)
     writes, inventory = given_up(lab, tmp_path, lost)
     point = f"{at}[{SURVIVOR}.example.com] change 1"
-    done = met(lab, point, lambda: lab.boot(*lost), tmp_path / "meet", inventory=inventory)
+    done = met(lab, point, lambda: boot_in_vain(lab, lost), tmp_path / "meet", inventory=inventory)
     said = f"1 of {members} members; {', '.join(lost)} are back: run the same command again"
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[said])
-    for host in lost:
-        wait_state(lab, host, "inactive")
+    assert_fenced_last(lab, done, lost)
     assert_whole(lab, writes, [SURVIVOR])
-    again = run(lab, inventory=inventory)
-    assert_fenced_first(again, lost)
-    assert_taken_in(lab, again, writes, lost, "no key differs")
+    assert_taken_in(lab, run(lab, inventory=inventory), writes, lost, "no key differs")
 
 
 @pytest.mark.full
@@ -361,15 +366,12 @@ def test_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, back
     joiner, *old = lost
     lab.boot(joiner, wipe=True)
     point = f"test_join[{joiner}.example.com] change 3"
-    done = met(lab, point, lambda: lab.boot(*old), tmp_path / "meet", inventory=inventory)
+    done = met(lab, point, lambda: boot_in_vain(lab, old), tmp_path / "meet", inventory=inventory)
     said = f"2 of {members} members; {back} back: run the same command again"
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[said])
-    for host in old:
-        wait_state(lab, host, "inactive")
+    assert_fenced_last(lab, done, old)
     assert_whole(lab, writes, [SURVIVOR, joiner])
-    again = run(lab, inventory=inventory)
-    assert_fenced_first(again, old)
-    assert_taken_in(lab, again, writes, old, "no key differs")
+    assert_taken_in(lab, run(lab, inventory=inventory), writes, old, "no key differs")
 
 
 def test_old_peers_that_are_fenced_while_the_survivor_is_silent(lab3: Lab, tmp_path: Path) -> None:
@@ -377,9 +379,7 @@ def test_old_peers_that_are_fenced_while_the_survivor_is_silent(lab3: Lab, tmp_p
     writes, inventory = given_up(lab3, tmp_path)
     assert run(lab3, inventory=inventory).exit == 0
     writes += written(lab3, 20, [SURVIVOR])
-    lab3.boot(*LOST)
-    for host in LOST:
-        wait_state(lab3, host, "inactive")
+    boot_in_vain(lab3, LOST)
     killed(lab3, f"test_sign[{SURVIVOR}.example.com] change 1", inventory)
     stays = [f"{host}.example.com stays fenced: it bears no mark" for host in LOST]
     aborted = run(lab3, "--abort", inventory=inventory)

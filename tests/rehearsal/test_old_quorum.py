@@ -8,15 +8,17 @@ from pathlib import Path
 
 import pytest
 from hazards import firewall, partition
-from killed_runs import Point, stopped
+from killed_runs import Point, changes, stopped
 from meetings import mend_firewall, met
 from runbook_runs import assert_told, assert_whole, run, written
-from test_old_peers import LOST, SURVIVOR, assert_fenced_first, assert_taken_in, given_up, lab_and_lost
+from test_old_peers import LOST, SURVIVOR, assert_fenced_last, assert_taken_in, given_up, lab_and_lost
 
 from lab import Lab, writer
 from requorum.journal import Entry
 
 Labs = Callable[..., Lab]
+
+IN_CI = (3, "before the plain restart")
 
 
 @pytest.mark.full
@@ -67,18 +69,24 @@ def write_apart(lab: Lab, hosts: list[str]) -> None:
         lab.etcdctl(hosts[0], "put", f"old/{number}", "theirs")
 
 
-def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: str) -> None:
+def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str]) -> None:
     """A run fences the old peers before anything else, and stops at the firewall that keeps them from joining."""
     done = run(lab, inventory=inventory)
-    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "open port 2380 between the hosts"])
-    assert_fenced_first(done, old)
+    says = ["has a quorum of its own", "open port 2380 between the hosts"]
+    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=says)
+    assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_old_peer"}
     for host in old:
         assert not lab.run(host, "pidof etcd", check=False).stdout
 
 
-@pytest.mark.parametrize("when", ["after the end", "before the plain restart", "while the survivor is down"])
-@pytest.mark.parametrize("members", [3, 5])
-@pytest.mark.full
+@pytest.mark.parametrize(
+    ("members", "when"),
+    [
+        pytest.param(members, when, marks=() if (members, when) == IN_CI else pytest.mark.full)
+        for members in (3, 5)
+        for when in ("after the end", "before the plain restart", "while the survivor is down")
+    ],
+)
 def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Path, members: int, when: str) -> None:
     """It takes writes of its own. It is fenced before anything else; what it took is counted, and merged nowhere."""
     lab, lost = lab_and_lost(labs, members)
@@ -87,15 +95,15 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
         assert run(lab, inventory=inventory).exit == 0
         writes += written(lab, 20, [SURVIVOR])
         old_quorum_writes(lab, lost)
+        assert_fences_and_stops(lab, inventory, lost)
     else:
         point = f"test_take_force_away[{SURVIVOR}.example.com] change 1"
         act = lambda: old_quorum_writes(lab, lost)  # noqa: E731
         done = met(lab, point, act, tmp_path / "meet", inventory=inventory)
         assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["are back: run the same command again"])
+        assert_fenced_last(lab, done, lost)
         if when == "while the survivor is down":
             lab.run(SURVIVOR, "systemctl stop etcd")
-
-    assert_fences_and_stops(lab, inventory, lost, "has a quorum of its own")
 
     mend_firewall(lab, SURVIVOR)
     if when != "after the end":
@@ -128,7 +136,7 @@ def test_out_of_reach_while_another_host_joins(labs: Labs, tmp_path: Path, membe
     done = met(lab, f"test_join[{joiner}.example.com] change 3", back, tmp_path / "meet", inventory=inventory)
     says = [f"2 of {members} members", "back: run the same command again"]
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
-    assert_fences_and_stops(lab, inventory, old)
+    assert_fenced_last(lab, done, old)
     for host in (SURVIVOR, joiner):
         mend_firewall(lab, host)
     assert_taken_in(lab, run(lab, inventory=inventory), writes, old, told)

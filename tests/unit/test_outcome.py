@@ -143,6 +143,19 @@ def test_who_has_come_back_meanwhile_is_said(tmp_path: Path, back: tuple[int, ..
     assert outcome(here, final, stopped=False).answer == said
 
 
+def test_an_old_peer_that_only_the_last_look_reaches_is_no_success(tmp_path: Path) -> None:
+    here = run(tmp_path, Verdict.LOST)
+    here.journal.add(ChangeEnded(STEP, name(0), "a", "touch /a", "done", ""))
+    final = Diagnosis(Verdict.UNFINISHED, (), survivor=name(0), members=names(0), old_peers=names(1, 2))
+    assert outcome(here, final, stopped=False).exit == 0
+    final = replace(final, unfenced=names(2))
+    ended = outcome(here, final, stopped=False)
+    assert (ended.result, ended.exit) == ("failed", 1)
+    assert ended.answer.startswith("back with old data, and NOT FENCED: etcd-2; run the same command again at once")
+    by_hand = replace(final, verdict=Verdict.UNPROVEN, path=False, advice=("etcd-2: stop it",))
+    assert "NOT FENCED: etcd-2; etcd-2: stop it; " in outcome(here, by_hand, stopped=False).answer
+
+
 @pytest.mark.parametrize(
     ("blocked", "said"),
     [
