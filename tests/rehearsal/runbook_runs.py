@@ -256,7 +256,11 @@ def broken(lab: Lab, hosts: Sequence[str], how: str, *, reboot_survivor: bool = 
         lab.break_hosts(hosts, how, reboot_survivor=reboot_survivor)
         return writes
 
-    return state(lab, name, make)
+    is_new, writes = name not in saved.names(lab), state(lab, name, make)
+    if is_new and reboot_survivor and how == "destroyed":
+        # Twice an emptied host had rejoined right after the save, for which all are frozen; what was saved was right.
+        lab.restore(name)
+    return writes
 
 
 def broken_name(hosts: Sequence[str], how: str, *, reboot_survivor: bool = False) -> str:
