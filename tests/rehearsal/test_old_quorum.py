@@ -91,10 +91,12 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
     """It takes writes of its own. It is fenced before anything else; what it took is counted, and merged nowhere."""
     lab, lost = lab_and_lost(labs, members)
     writes, inventory = given_up(lab, tmp_path, lost)
-    if when == "after the end":
+    if when != "before the plain restart":
         assert run(lab, inventory=inventory).exit == 0
         writes += written(lab, 20, [SURVIVOR])
         old_quorum_writes(lab, lost)
+        if when == "while the survivor is down":
+            lab.run(SURVIVOR, "systemctl stop etcd")
         assert_fences_and_stops(lab, inventory, lost)
     else:
         point = f"test_take_force_away[{SURVIVOR}.example.com] change 1"
@@ -102,8 +104,6 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
         done = met(lab, point, act, tmp_path / "meet", inventory=inventory)
         assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["are back: run the same command again"])
         assert_fenced_last(lab, done, lost)
-        if when == "while the survivor is down":
-            lab.run(SURVIVOR, "systemctl stop etcd")
 
     mend_firewall(lab, SURVIVOR)
     if when != "after the end":
