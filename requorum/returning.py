@@ -9,6 +9,7 @@ import shlex
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from mmap import ACCESS_READ, mmap
 from urllib.parse import urlsplit
@@ -28,9 +29,18 @@ from requorum.remote import Remote, RemoteError, room_here
 from requorum.remote.connection import connect
 from requorum.remote.endpoint import resolve
 from requorum.run import Run
+from requorum.silence import Survey, likely_urls
 from requorum.survey import MadeAnew, Surveyor, Unexpected, foreign_urls, silent_for
 
+Look = Callable[[], list[str]]
+"""One question to a host or a port; it returns what it saw, in words."""
+
 START_THEM = "do as is said above, and do not force by hand; `--abort` undoes what was done until here"
+
+STOP_THEM = (
+    "stop etcd there by hand, or take the host's power: with others of its kind it makes the old quorum, and takes writes "
+    "that the cluster will never have; then mend what keeps this run from the host, and run the same command again"
+)
 
 LOOK_SECONDS = 2.0
 """What each part of a look may take: it comes right before the force, while nothing serves."""
@@ -47,12 +57,33 @@ def returned(cluster: Cluster) -> list[str]:
     if not quiet:
         return []
     urls = foreign_urls(reached)
-    looks: list[Callable[[], list[str]]] = [partial(_over_ssh, host, run.surveyor) for host in quiet]
-    looks += [partial(_from_here, url) for url in urls]
-    looks += [partial(_from_there, run.remotes[facts.name], urls) for facts in reached]
-    with ThreadPoolExecutor(max_workers=len(looks)) as pool:
-        seen = [line for lines in pool.map(lambda look: look(), looks) for line in lines]
+    looks: list[Look] = [partial(_over_ssh, host, run.surveyor) for host in quiet]
+    seen = _at_once([*looks, *_at_ports(urls, [run.remotes[facts.name] for facts in reached])])
     return [*seen, *_meaning(cluster)] if seen else []
+
+
+def still_listening(cluster: Cluster) -> list[str]:
+    """On which hosts that were silent in the survey an etcd listens now, and who saw it; empty where none does.
+
+    For when none of them is a member any more. Asked at etcd's ports, from here and from the survivor: SSH may be all
+    that is broken there. Raises RemoteError where the survivor cannot be asked.
+    """
+    run, survivor = cluster.run, cluster.survivor
+
+    def on(name: str) -> list[str]:
+        urls = likely_urls(name, survivor.surveyed, run.inventory, run.survey)
+        return [f"{name}: {line}" for line in _at_once(_at_ports(urls, [run.remotes[survivor.name]]))]
+
+    return _at_once([partial(on, host.name) for host in _quiet(run)])
+
+
+def _at_ports(urls: list[str], remotes: list[Remote]) -> list[Look]:
+    return [*(partial(_from_here, url) for url in urls), *(partial(_from_there, one, urls) for one in remotes)]
+
+
+def _at_once(looks: list[Look]) -> list[str]:
+    with ThreadPoolExecutor(max_workers=max(1, len(looks))) as pool:
+        return [line for lines in pool.map(lambda look: look(), looks) for line in lines]
 
 
 def quorum_is_back(cluster: Cluster) -> list[str]:
@@ -108,22 +139,33 @@ def old_peers_since(cluster: Cluster) -> list[Latecomer]:
     """The hosts of removed members that were silent in the survey, and that SSH reaches now; each is locked for this run.
 
     None in a run that changes nothing, and none where the verdict is now one under which step 11 would not fence either.
-    Raises RemoteError, also where another run holds such a host.
+    One that cannot be understood stays silent: the others are fenced all the same. Raises RemoteError, also where another
+    run holds such a host.
     """
     run = cluster.run
     if not run.changes:
         return []
-    quiet = _quiet(run)
-    with ThreadPoolExecutor(max_workers=max(1, len(quiet))) as pool:
-        if not any(pool.map(lambda host: _over_ssh(host, run.surveyor), quiet)):
-            return []
-    survey = run.surveyor.all(run.survey)
+    if not _at_once([partial(_over_ssh, host, run.surveyor) for host in _quiet(run)]):
+        return []
+    survey = _of_those_understood(run)
     found = diagnose(run.inventory, survey)
     late = set(found.old_peers if found.acts else ()) - set(run.reached)
     back = [facts for name, facts in survey.items() if name in late and isinstance(facts, HostFacts)]
     for facts in back:
         _lock(run, facts)
     return [Latecomer(run, facts) for facts in back]
+
+
+def _of_those_understood(run: Run) -> Survey:
+    odd: dict[str, Silent] = {}
+    while True:
+        remotes = {name: remote for name, remote in run.surveyor.remotes.items() if name not in odd}
+        try:
+            return {**replace(run.surveyor, remotes=remotes).all(run.survey), **odd}
+        except Unexpected as error:
+            if error.host not in remotes.keys() - run.reached.keys():
+                raise
+            odd[error.host] = silent_for(error.host, error)
 
 
 def _lock(run: Run, facts: HostFacts) -> None:

@@ -12,6 +12,8 @@ from requorum.inventory import Inventory, owner_of
 
 Survey = Mapping[str, "HostFacts | Silent"]
 
+_LOOPBACK = {"localhost", "127.0.0.1", "::1"}
+
 
 def reasons(survey: Survey) -> tuple[str, ...]:
     """Why each silent host is silent, and what to do."""
@@ -67,6 +69,20 @@ def places_of_host(name: str, inventory: Inventory, survey: Survey) -> set[str]:
             if owner_of(member.name, inventory.host_names) == name or places_of(member) & found:
                 found |= places_of(member)
     return found
+
+
+def likely_urls(name: str, like: HostFacts, inventory: Inventory, survey: Survey) -> list[str]:
+    """Where the etcd of a silent host would listen: at its addresses, on the ports of another member.
+
+    After the force nobody lists it any more. An address that a reached host has too (the loopback, where SSH is
+    forwarded) tells nothing of it.
+    """
+    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    taken = {inventory.host(facts.name).address for facts in reached} | _LOOPBACK
+    taken |= {urlsplit(url).hostname or "" for f in reached for url in (*f.conf.peer_urls, *f.conf.client_urls)}
+    places = (places_of_host(name, inventory, survey) - {name} | {inventory.host(name).address}) - taken
+    ports = [url for url in map(urlsplit, (*like.conf.peer_urls, *like.conf.client_urls)) if url.scheme[:4] == "http"]
+    return sorted({f"{url.scheme}://{f'[{at}]' if ':' in at else at}:{url.port}" for at in places for url in ports})
 
 
 def given_up(name: str, inventory: Inventory, survey: Survey, member: Member | DbMember | None = None) -> bool:

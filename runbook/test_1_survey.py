@@ -15,6 +15,7 @@ from requorum.flannel import FlannelHosts
 from requorum.lineage import would_mislead
 from requorum.live import Cluster, EtcdMember
 from requorum.masters import Masters
+from requorum.returning import STOP_THEM, still_listening
 from requorum.space import cannot_hold, takes_no_writes
 from requorum.stages import ACTS, ALWAYS, ANSWERS, action, eventually, note, postcondition, precondition, step
 
@@ -31,6 +32,10 @@ def test_verdict(cluster: Cluster, masters: Masters, authority: Authority) -> No
         f"a verdict that allows to go on; it is {found.verdict.value}", otherwise="\n".join(found.advice)
     ):
         assert found.path, "\n".join(found.proof)
+    if found.verdict is Verdict.HEALTHY and found.missing:  # a run that acts looks at its end: step 80
+        with precondition("no etcd listens on a host that was silent, and is no member", otherwise=STOP_THEM):
+            listening = still_listening(cluster)
+            assert not listening, "\n".join(listening)
     if found.acts:
         note(f"survivor {found.survivor}; loss: {found.loss}")
         for line in (*masters.silence, *masters.unnamed, *authority.lost):

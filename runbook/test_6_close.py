@@ -11,7 +11,7 @@ from requorum.joining import silent_beside
 from requorum.live import Cluster, EtcdMember
 from requorum.masters import MEND, STALE, Masters
 from requorum.records import BY_HAND
-from requorum.returning import old_peers_since
+from requorum.returning import STOP_THEM, old_peers_since, still_listening
 from requorum.stages import ACTS, action, eventually, note, postcondition, precondition, proven, step
 from requorum.v2_store import V2Store
 from requorum.wellness import not_at_boot, perhaps_at_boot, to_be_taken_back
@@ -201,10 +201,13 @@ def test_fence_latecomers(cluster: Cluster) -> None:
     """As step 11, for hosts that were silent then: no run ends beside an old quorum that it can stop."""
     with precondition("whoever was silent, and is back with a removed member's data, can be read and locked"):
         back = old_peers_since(cluster)
-    with action("raise the fence on each of them, stop etcd") as hand:
+    with action("raise the fence on each of them, stop etcd", otherwise=STOP_THEM) as hand:
         failed = {old.name: hand.attempt(operations.fence.raise_fence(old.surveyed)) for old in back}
         assert not any(failed.values()), "\n".join(f"{name}: {why}" for name, why in failed.items() if why)
     with postcondition("no etcd runs on any of them, its ports are closed, and systemd knows the fence"):
         assert eventually(lambda: [old.name for old in back if not old.is_fenced()], within=30) == []
         for old in back:
             note(f"{old.name} is back, and fenced; the same command tells what it holds")
+    with postcondition("no etcd listens on a host that was silent, and is no member", otherwise=STOP_THEM):
+        listening = still_listening(cluster)
+        assert not listening, "\n".join(listening)

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from runbook_runs import PROJECT, Done, command, environment, folders
+from runbook_runs import HANGS, PROJECT, Done, command, environment, folders
 
 from lab import Lab, wait
 from requorum.journal import Entry, Journal, Tail
@@ -84,6 +84,21 @@ def stopped(
         process.wait(120)
         # Before `started` sweeps: workers of a killed controller may live on, and the next run has to cope with them.
         return Done(process.returncode, output.read_text(encoding="utf-8"), folder, time.monotonic() - began)
+
+
+def frozen(
+    lab: Lab, at: Point, act: Callable[[], object], *, output: Path, inventory: Path, beside: dict[str, str]
+) -> Done:
+    """A run with the saboteur in it, whose one point is needed later: it stands still, about `at`, while `act` is done."""
+    before, began = folders(lab), time.monotonic()
+    with started(lab, "-p", "saboteur", output=output, inventory=inventory, beside=beside) as process:
+        folder = _folder(lab, before, process)
+        _wait_for(at.reached, folder, process, output)
+        process.send_signal(signal.SIGSTOP)
+        act()
+        process.send_signal(signal.SIGCONT)
+        process.wait(HANGS)
+    return Done(process.returncode, output.read_text(encoding="utf-8"), folder, time.monotonic() - began)
 
 
 def _folder(lab: Lab, before: set[Path], process: subprocess.Popen[bytes]) -> Path:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 from runbook_runs import Done, for_saboteur, run
@@ -15,8 +16,16 @@ from requorum.records import ChangeIntended
 
 def met(lab: Lab, point: str, act: Callable[[], object], folder: Path, *, inventory: Path | None = None) -> Done:
     """A run that waits right before the command called `point` (as in `points.txt`) while `act` is done."""
+    with meeting(point, act, folder) as beside:
+        ended = run(lab, "-p", "saboteur", inventory=inventory, beside=beside)
+        assert (folder / "reached").exists(), f"the run did not come to {point}:\n{ended.output}"
+    return ended
+
+
+@contextmanager
+def meeting(point: str, act: Callable[[], object], folder: Path) -> Iterator[dict[str, str]]:
+    """Do `act` once a run waits at `point`. Gives what the environment of that run has besides."""
     folder.mkdir(exist_ok=True)
-    beside = for_saboteur({"point": point, "how": "meet", "meet": str(folder)})
 
     def meet() -> None:
         wait.until((folder / "reached").exists, f"the run comes to {point}", within=120, every=0.02)
@@ -27,10 +36,8 @@ def met(lab: Lab, point: str, act: Callable[[], object], folder: Path, *, invent
 
     with ThreadPoolExecutor(max_workers=1) as pool:
         done = pool.submit(meet)
-        ended = run(lab, "-p", "saboteur", inventory=inventory, beside=beside)
-        assert (folder / "reached").exists(), f"the run did not come to {point}:\n{ended.output}"
+        yield for_saboteur({"point": point, "how": "meet", "meet": str(folder)})
     done.result()
-    return ended
 
 
 class Then:

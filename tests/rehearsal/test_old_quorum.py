@@ -57,7 +57,7 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
 
 def old_quorum_writes(lab: Lab, hosts: list[str]) -> None:
     """The survivor is out of their reach; they boot, make the old quorum, and take 30 writes of their own."""
-    firewall(lab, SURVIVOR, both_ways=True)
+    firewall(lab, lab.hosts[0].short, both_ways=True)
     lab.boot(*hosts)
     write_apart(lab, hosts)
 
@@ -69,12 +69,11 @@ def write_apart(lab: Lab, hosts: list[str]) -> None:
         lab.etcdctl(hosts[0], "put", f"old/{number}", "theirs")
 
 
-def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str]) -> None:
+def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: str) -> None:
     """A run fences the old peers before anything else, and stops at the firewall that keeps them from joining."""
     done = run(lab, inventory=inventory)
-    says = ["has a quorum of its own", "open port 2380 between the hosts"]
-    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=says)
-    assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_old_peer"}
+    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "open port 2380 between the hosts"])
+    assert {change.step.partition("[")[0] for change in changes(done)} <= {"test_fence_old_peer"}
     for host in old:
         assert not lab.run(host, "pidof etcd", check=False).stdout
 
@@ -97,7 +96,7 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
         old_quorum_writes(lab, lost)
         if when == "while the survivor is down":
             lab.run(SURVIVOR, "systemctl stop etcd")
-        assert_fences_and_stops(lab, inventory, lost)
+        assert_fences_and_stops(lab, inventory, lost, "has a quorum of its own")
     else:
         point = f"test_take_force_away[{SURVIVOR}.example.com] change 1"
         act = lambda: old_quorum_writes(lab, lost)  # noqa: E731

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
-from builders import conf, data, deaf, emptied, facts, mark, members, name, peer, silent, stopped
+from builders import client, conf, data, deaf, emptied, facts, inventory, mark, members, name, peer, silent, stopped
 from hanging_up import hanging_up
 from local_shell import LocalShell
 
@@ -19,6 +19,7 @@ from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 from requorum.live import Cluster
 from requorum.remote import ConnectionLost, Remote, RemoteError, Unreachable
 from requorum.returning import quorum_is_back, returned, with_data_again
+from requorum.silence import likely_urls
 from requorum.survey import MadeAnew, Surveyor, foreign_urls
 
 RESTARTABLE = Diagnosis(Verdict.RESTARTABLE, (), ("etcd-0: systemctl start etcd",), path=False)
@@ -53,10 +54,10 @@ def cluster(
     survey: dict[str, HostFacts | Silent] = {name(0): facts(0, conf=known), name(1): silent(1) if quiet else deaf(1)}
     reached = [found for found in survey.values() if isinstance(found, HostFacts)]
     host = EtcdHost(name(1), "127.0.0.1", True, replace(Ssh(), port=ssh or closed()))
-    inventory = Inventory(Path("prod.yaml"), "0" * 64, "prod", Etcd("auto", (host,)))
+    listed = Inventory(Path("prod.yaml"), "0" * 64, "prod", Etcd("auto", (host,)))
     surveyor = Surveyor({name(1): cast("Remote", SimpleNamespace(batch=batch))}, "/backup", lost=frozenset({name(1)}))
     remotes = {name(0): Shell(), name(1): Shell()}
-    run = SimpleNamespace(survey=survey, inventory=inventory, remotes=remotes, surveyor=surveyor)
+    run = SimpleNamespace(survey=survey, inventory=listed, remotes=remotes, surveyor=surveyor)
     return cast("Cluster", SimpleNamespace(run=run, reached=reached, diagnosed_again=lambda: now))
 
 
@@ -162,3 +163,20 @@ def test_members_are_looked_for_also_where_a_force_that_did_not_elect_has_taken_
     sign = replace(mark(), members=tuple(f"{0xA0 + n:x} {peer(n)}" for n in range(3)))
     alone = replace(stopped(0, data(0, members(0)), mark=sign), conf=conf(0, among=[0]))
     assert foreign_urls([alone]) == [peer(1), peer(2)]
+
+
+@pytest.mark.parametrize(
+    ("address", "urls"),
+    [
+        ("10.0.0.11", [client(1), peer(1)]),
+        ("fd00::11", ["http://[fd00::11]:2379", "http://[fd00::11]:2380"]),
+        ("127.0.0.1", []),
+        ("10.0.0.10", []),
+    ],
+    ids=["its own", "IPv6", "SSH is forwarded", "the survivor's"],
+)
+def test_a_removed_member_is_looked_for_at_its_address_and_the_survivors_ports(address: str, urls: list[str]) -> None:
+    whole, alone = inventory(2), facts(0, conf=conf(0, among=[0]))
+    first, second = whole.etcd.hosts
+    moved = replace(whole, etcd=replace(whole.etcd, hosts=(first, replace(second, address=address))))
+    assert likely_urls(name(1), alone, moved, {name(0): alone, name(1): silent(1)}) == urls
