@@ -11,6 +11,8 @@ from runbook_runs import chance
 from sabotage import DISK_MIB, FULL, Point, lost, one_round, parse, recorded, rounds, sabotaged
 
 from lab import Lab
+from lab.parallel import in_parallel
+from lab.writer import Write
 
 ROUNDS = rounds()
 
@@ -60,4 +62,11 @@ def test_the_same_command_ends_as_an_undisturbed_run(
 ) -> None:
     lab = labs(whole=False, disk_mib=DISK_MIB if how in FULL else 0)
     with matrix_results.recorded(lab, point, how) as came:
-        came.append(one_round(lab, point, how, tmp_path))
+        came.append(one_round(lab, point, how, tmp_path, broken_by=_without_quorum))
+
+
+def _without_quorum(lab: Lab) -> list[Write]:
+    """`lost`, held: had an emptied host rejoined, the round would pass without a forced start."""
+    writes = lost(lab)
+    assert not any(in_parallel(lab.healthy, lab.hosts)), "the lab has not lost its quorum"
+    return writes

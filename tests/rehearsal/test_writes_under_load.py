@@ -14,8 +14,8 @@ from runbook_runs import SEED, assert_told, chance, declared_lost, left_behind, 
 from lab import Lab, writer
 
 TRIALS = 20
-SAMPLE = (0,)
-"""Which of the trials CI runs: one with three members."""
+SAMPLE = (10,)
+"""Which of the trials CI runs: three members; with seed 1 all lose power, and two come back empty, and join."""
 
 
 @pytest.mark.parametrize(
