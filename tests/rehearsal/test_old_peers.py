@@ -16,6 +16,7 @@ from sabotage import sabotaged
 from lab import Lab, writer
 from lab.parallel import in_parallel
 from lab.writer import Write
+from requorum.facts.unit import FORCE_ENVIRONMENT
 
 Labs = Callable[..., Lab]
 
@@ -305,6 +306,7 @@ def test_a_forced_start_that_did_not_elect_meets_a_member_with_more(lab3: Lab, t
     lab3.boot(SURVIVOR)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     killed(lab3, FORCED_START, inventory)
+    lab3.run(SURVIVOR, f"sed -i /^ETCD_ELECTION_TIMEOUT=/d {FORCE_ENVIRONMENT}")  # with that one it elects after 0.1 s
     force_without_election(lab3, "systemctl start --no-block etcd")
     lab3.break_hosts([SURVIVOR], "dead")
     lab3.boot(SURVIVOR, LOST[0])
