@@ -38,8 +38,9 @@ Look = Callable[[], list[str]]
 START_THEM = "do as is said above, and do not force by hand; `--abort` undoes what was done until here"
 
 STOP_THEM = (
-    "stop etcd there by hand, or take the host's power: with others of its kind it makes the old quorum, and takes writes "
-    "that the cluster will never have; then mend what keeps this run from the host, and run the same command again"
+    "make sure that the address is still that host's; stop and disable etcd there by hand, or take the host's power: with "
+    "others of its kind it makes the old quorum, and takes writes that the cluster will never have. Then mend what is named, "
+    "and run the same command again"
 )
 
 LOOK_SECONDS = 2.0
@@ -63,18 +64,28 @@ def returned(cluster: Cluster) -> list[str]:
 
 
 def still_listening(cluster: Cluster) -> list[str]:
-    """On which hosts that were silent in the survey an etcd listens now, and who saw it; empty where none does.
+    """Where the etcd of a host that was silent in the survey listens now, and what SSH finds; empty where none does.
 
     For when none of them is a member any more. Asked at etcd's ports, from here and from the survivor: SSH may be all
     that is broken there. Raises RemoteError where the survivor cannot be asked.
     """
     run, survivor = cluster.run, cluster.survivor
 
-    def on(name: str) -> list[str]:
-        urls = likely_urls(name, survivor.surveyed, run.inventory, run.survey)
-        return [f"{name}: {line}" for line in _at_once(_at_ports(urls, [run.remotes[survivor.name]]))]
+    def at(url: str, name: str) -> list[str]:
+        seen = _at_once(_at_ports([url], [run.remotes[survivor.name]]))
+        return [f"{name or 'where a removed member was'}: {line}" for line in seen[:1]]
 
-    return _at_once([partial(on, host.name) for host in _quiet(run)])
+    urls = likely_urls(survivor.surveyed, run.inventory, run.survey)
+    listening = _at_once([partial(at, url, name) for url, name in urls.items()])
+    return [*listening, *_at_once([partial(_why_unfenced, host, run) for host in _quiet(run)])] if listening else []
+
+
+def _why_unfenced(host: EtcdHost, run: Run) -> list[str]:
+    try:
+        facts = run.surveyor.one(host.name)
+    except RemoteError as error:
+        return [f"{host.name} cannot be read: {error.found}; {error.advice}"]
+    return [] if facts.fenced else [f"{host.name} can be read: the same command says what it is a member of"]
 
 
 def _at_ports(urls: list[str], remotes: list[Remote]) -> list[Look]:

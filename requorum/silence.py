@@ -7,12 +7,13 @@ from urllib.parse import urlsplit
 
 from requorum.facts.bolt import DbMember
 from requorum.facts.host import HostFacts, Silent
+from requorum.facts.mark import urls_of
 from requorum.facts.members import Member
 from requorum.inventory import Inventory, owner_of
 
 Survey = Mapping[str, "HostFacts | Silent"]
 
-_LOOPBACK = {"localhost", "127.0.0.1", "::1"}
+_NOWHERE = {"", "localhost", "127.0.0.1", "::1"}
 
 
 def reasons(survey: Survey) -> tuple[str, ...]:
@@ -71,18 +72,26 @@ def places_of_host(name: str, inventory: Inventory, survey: Survey) -> set[str]:
     return found
 
 
-def likely_urls(name: str, like: HostFacts, inventory: Inventory, survey: Survey) -> list[str]:
-    """Where the etcd of a silent host would listen: at its addresses, on the ports of another member.
+def likely_urls(survivor: HostFacts, inventory: Inventory, survey: Survey) -> dict[str, str]:
+    """Where the etcd of a silent host would listen, on the survivor's ports; and that host, empty where that is not known.
 
-    After the force nobody lists it any more. An address that a reached host has too (the loopback, where SSH is
-    forwarded) tells nothing of it.
+    At its address, which may be one for SSH alone, and where the members were before the force. An address that a reached
+    host has too (the loopback, where SSH is forwarded) tells nothing.
     """
     reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
-    taken = {inventory.host(facts.name).address for facts in reached} | _LOOPBACK
+    taken = {inventory.host(facts.name).address for facts in reached} | _NOWHERE
     taken |= {urlsplit(url).hostname or "" for f in reached for url in (*f.conf.peer_urls, *f.conf.client_urls)}
-    places = (places_of_host(name, inventory, survey) - {name} | {inventory.host(name).address}) - taken
-    ports = [url for url in map(urlsplit, (*like.conf.peer_urls, *like.conf.client_urls)) if url.scheme[:4] == "http"]
-    return sorted({f"{url.scheme}://{f'[{at}]' if ':' in at else at}:{url.port}" for at in places for url in ports})
+    before = [url for line in (survivor.forced_by.members if survivor.forced_by else ()) for url in urls_of(line)]
+    places = {urlsplit(url).hostname or "": "" for url in before}
+    for name in (name for name, facts in survey.items() if isinstance(facts, Silent)):
+        places |= dict.fromkeys(places_of_host(name, inventory, survey) - {name} | {inventory.host(name).address}, name)
+    own = map(urlsplit, (*survivor.conf.client_urls, *survivor.conf.peer_urls))
+    ports = [url for url in own if url.scheme.startswith("http")]
+    return {
+        f"{url.scheme}://{f'[{at}]' if ':' in at else at}:{url.port}": places[at]
+        for at in sorted(places.keys() - taken)
+        for url in ports
+    }
 
 
 def given_up(name: str, inventory: Inventory, survey: Survey, member: Member | DbMember | None = None) -> bool:

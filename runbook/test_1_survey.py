@@ -45,7 +45,7 @@ def test_verdict(cluster: Cluster, masters: Masters, authority: Authority) -> No
 @step(11, "Fence the host of a removed member", on="old_peers", when=ACTS, parallel=True)
 def test_fence_old_peer(etcd: EtcdMember) -> None:
     """38.1.2: its member was removed. Where it does not reach the survivor, it makes the old quorum with its like."""
-    with action("raise the fence, stop etcd") as hand:
+    with action("raise the fence, stop etcd", otherwise=STOP_THEM) as hand:
         hand.make(operations.fence.raise_fence(etcd.surveyed))
     with postcondition("no etcd runs here, its ports are closed, and systemd knows the fence"):
         assert eventually(etcd.is_fenced, within=30) == True  # noqa: E712 (read again until it is)

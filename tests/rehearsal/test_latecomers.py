@@ -111,12 +111,27 @@ def test_an_old_quorum_that_ssh_does_not_reach(lab3: Lab, tmp_path: Path, how: s
             lab3.run(host, SHUT[how])
 
     says = [LIVES, *(f"{host}.example.com: {lab3.host(host).peer_url} listens" for host in LOST), "the host's power"]
+    says += [f"{host}.example.com cannot be read: " for host in LOST]
     done = met(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert_told(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="healthy", says=says)
     lab3.power_off(*LOST)
     assert_told(run(lab3, inventory=inventory), exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
     assert_whole(lab3, writes, [SURVIVOR])
+
+
+def test_an_old_quorum_at_other_addresses_than_the_inventorys(lab3: Lab, tmp_path: Path) -> None:
+    """SSH has a network of its own, which is down: the survivor remembers where its peers were."""
+    _, inventory = given_up(lab3, tmp_path)
+    assert run(lab3, inventory=inventory).exit == 0
+    old_quorum_writes(lab3, LOST)
+    text = inventory.read_text(encoding="utf-8")
+    for address in (lab3.host(host).address for host in LOST):
+        network, _, number = address.rpartition(".")
+        text = text.replace(address, f"{network}.{int(number) + 100}")
+    inventory.write_text(text, encoding="utf-8")
+    says = [LIVES, *(f"where a removed member was: {lab3.host(host).peer_url} listens" for host in LOST)]
+    assert_told(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="healthy", says=says)
 
 
 def test_one_that_cannot_be_read_does_not_spare_the_other(lab3: Lab, tmp_path: Path) -> None:

@@ -179,4 +179,16 @@ def test_a_removed_member_is_looked_for_at_its_address_and_the_survivors_ports(a
     whole, alone = inventory(2), facts(0, conf=conf(0, among=[0]))
     first, second = whole.etcd.hosts
     moved = replace(whole, etcd=replace(whole.etcd, hosts=(first, replace(second, address=address))))
-    assert likely_urls(name(1), alone, moved, {name(0): alone, name(1): silent(1)}) == urls
+    assert likely_urls(alone, moved, {name(0): alone, name(1): silent(1)}) == dict.fromkeys(urls, name(1))
+
+
+def test_and_where_it_was_before_the_force() -> None:
+    """The inventory's address may be one for SSH alone."""
+    sign = replace(mark(), members=(f"a0 {peer(0)}", "a1 http://192.168.0.1:2380", "a2 "))
+    alone = replace(facts(0, conf=conf(0, among=[0])), forced_by=sign)
+    assert likely_urls(alone, inventory(2), {name(0): alone, name(1): silent(1)}) == {
+        client(1): name(1),
+        peer(1): name(1),
+        "http://192.168.0.1:2379": "",
+        "http://192.168.0.1:2380": "",
+    }
