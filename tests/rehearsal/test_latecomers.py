@@ -40,7 +40,8 @@ def test_killed_while_it_fences_an_old_quorum(lab3: Lab, tmp_path: Path, change:
     back = lambda: old_quorum_writes(lab3, LOST)  # noqa: E731
     killed = frozen(lab3, AFTER_THE_FORCE, back, output=tmp_path / "first", inventory=inventory, beside=kill)
     assert killed.exit == -9, killed.output
-    assert_fences_and_stops(lab3, inventory, LOST)
+    if change < CHANGES:
+        assert_fences_and_stops(lab3, inventory, LOST)
     mend_firewall(lab3, SURVIVOR)
     assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "30 of them only here")
 

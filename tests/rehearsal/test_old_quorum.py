@@ -73,7 +73,7 @@ def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: st
     """A run fences the old peers before anything else, and stops at the firewall that keeps them from joining."""
     done = run(lab, inventory=inventory)
     assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "open port 2380 between the hosts"])
-    assert {change.step.partition("[")[0] for change in changes(done)} <= {"test_fence_old_peer"}
+    assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_old_peer"}
     for host in old:
         assert not lab.run(host, "pidof etcd", check=False).stdout
 
