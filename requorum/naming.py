@@ -9,7 +9,7 @@ from typing import Protocol
 from requorum.facts.beside import AnyFacts
 from requorum.facts.bolt import DbMember
 from requorum.facts.host import HostFacts, Silent
-from requorum.facts.master_config import host_of
+from requorum.facts.master_config import THIS_MACHINE, host_of
 from requorum.facts.members import Member, MemberList
 from requorum.inventory import Inventory, owner_of
 
@@ -47,10 +47,6 @@ class Configured(Protocol):
     @property
     def config(self) -> NamesMembers:
         """Its configuration."""
-
-
-THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
-"""What means another host on each of them."""
 
 
 def places(inventory: Inventory, survey: Mapping[str, HostFacts | Silent]) -> Places:

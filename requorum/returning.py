@@ -70,13 +70,10 @@ def still_listening(cluster: Cluster) -> list[str]:
     that is broken there. Raises RemoteError where the survivor cannot be asked.
     """
     run, survivor = cluster.run, cluster.survivor
-
-    def at(url: str, name: str) -> list[str]:
-        seen = _at_once(_at_ports([url], [run.remotes[survivor.name]]))
-        return [f"{name or 'where a removed member was'}: {line}" for line in seen[:1]]
-
     urls = likely_urls(survivor.surveyed, run.inventory, run.survey)
-    listening = _at_once([partial(at, url, name) for url, name in urls.items()])
+    seen = _at_once(_at_ports(list(urls), [run.remotes[survivor.name]]))
+    first = {line.partition(" ")[0]: line for line in reversed(seen)}  # by URL: one witness is enough
+    listening = [f"{name or 'where a removed member was'}: {first[url]}" for url, name in urls.items() if url in first]
     return [*listening, *_at_once([partial(_why_unfenced, host, run) for host in _quiet(run)])] if listening else []
 
 

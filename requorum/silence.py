@@ -8,12 +8,11 @@ from urllib.parse import urlsplit
 from requorum.facts.bolt import DbMember
 from requorum.facts.host import HostFacts, Silent
 from requorum.facts.mark import urls_of
+from requorum.facts.master_config import THIS_MACHINE
 from requorum.facts.members import Member
 from requorum.inventory import Inventory, owner_of
 
 Survey = Mapping[str, "HostFacts | Silent"]
-
-_NOWHERE = {"", "localhost", "127.0.0.1", "::1"}
 
 
 def reasons(survey: Survey) -> tuple[str, ...]:
@@ -79,7 +78,7 @@ def likely_urls(survivor: HostFacts, inventory: Inventory, survey: Survey) -> di
     host has too (the loopback, where SSH is forwarded) tells nothing.
     """
     reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
-    taken = {inventory.host(facts.name).address for facts in reached} | _NOWHERE
+    taken = {inventory.host(facts.name).address for facts in reached} | {"", *THIS_MACHINE}
     taken |= {urlsplit(url).hostname or "" for f in reached for url in (*f.conf.peer_urls, *f.conf.client_urls)}
     before = [url for line in (survivor.forced_by.members if survivor.forced_by else ()) for url in urls_of(line)]
     places = {urlsplit(url).hostname or "": "" for url in before}

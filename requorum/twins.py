@@ -10,9 +10,8 @@ from collections.abc import Sequence
 from requorum.elsewhere import set_aside
 from requorum.facts.etcd_conf import PATH
 from requorum.facts.host import HostFacts
-from requorum.facts.master_config import host_of
+from requorum.facts.master_config import THIS_MACHINE, host_of
 from requorum.lineage import own_id
-from requorum.naming import THIS_MACHINE
 
 
 def twins(hosts: Sequence[HostFacts]) -> tuple[list[str], list[str]]:

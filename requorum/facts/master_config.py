@@ -159,6 +159,10 @@ def _composed(text: str, proves: bool) -> yaml.Node | None:
     return root
 
 
+THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
+"""What means another host on each of them."""
+
+
 def host_of(url: str) -> str:
     """The host in a url, in small letters; empty where there is none, or half of an address in brackets."""
     try:

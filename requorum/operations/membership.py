@@ -7,10 +7,9 @@ from collections.abc import Iterable
 from requorum.changes import AddMember, Change, PromoteMember, RemoveMember, UpdatePeerUrls
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import numbers_of
-from requorum.facts.master_config import host_of
+from requorum.facts.master_config import THIS_MACHINE, host_of
 from requorum.facts.members import Member
 from requorum.fitness import LEARNERS_FORCED
-from requorum.naming import THIS_MACHINE
 
 
 def has_learners(through: HostFacts, members: Iterable[HostFacts], since: tuple[int, ...] = LEARNERS_FORCED) -> bool:
