@@ -165,6 +165,8 @@ def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, tuple[int, byte
         if main > revision:
             break
         key = _user_key(value)
+        if not key:  # the empty record of `snapshot restore --bump-revision`; no client sees it
+            continue
         if tombstone:
             live.pop(key, None)
         else:

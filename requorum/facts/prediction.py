@@ -119,6 +119,8 @@ def read_keyspace(image: Image, wanted: Callable[[bytes], bool]) -> Keyspace:
         main, tombstone = revision_of(item)
         found = parse(value)
         key = found.bytes(1)
+        if not key:  # the empty record of `snapshot restore --bump-revision`; no client sees it
+            continue
         if tombstone:
             space.keys.pop(key, None)
             space.values.pop(key, None)
