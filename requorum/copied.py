@@ -4,10 +4,16 @@ from __future__ import annotations
 
 import re
 import shlex
+from mmap import ACCESS_READ, mmap
 from pathlib import PurePosixPath
 
 from requorum.changes.backup import SUMS
+from requorum.facts.bolt import keys_at, read_image
+from requorum.facts.data_error import DataError
+from requorum.fetched import fetch_database
 from requorum.live import Cluster, EtcdMember
+from requorum.remote import room_here
+from requorum.survey import Unexpected
 
 _DATABASE = re.compile(r"^\w+  \./member/snap/db$", re.MULTILINE)
 _SEGMENT = re.compile(r"^\w+  \./(.*/)?[0-9a-f]+-[0-9a-f]+\.wal$", re.MULTILINE)
@@ -41,3 +47,46 @@ def lacking(cluster: Cluster, etcd: EtcdMember) -> list[str]:
         for copy, held, what in wanted
         if not held(remote.run(f"cat {shlex.quote(f'{copy}/{SUMS}')}", seconds=30).stdout)
     ]
+
+
+def discard_advice(copy: PurePosixPath) -> str:
+    """Return the advice for a finished copy that fails its check: a rerun would find the same copy."""
+    path = shlex.quote(str(copy))
+    return f"Check the disk (dmesg, df -h). Move the copy aside, then rerun to make a new one:\nmv -T {path} {path}.rejected"
+
+
+def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPath) -> tuple[int, str]:
+    """Return the revision of a copied database or a snapshot, and a note if `snapshot status` could not read it.
+
+    The file has been verified by its checksum. If etcd's tool fails without reporting damage, every record is read here
+    instead. Raises Unexpected for a damaged file.
+    """
+    try:
+        return etcd.snapshot_revision(str(database)), ""
+    except Unexpected as error:
+        failure = error.found
+    advice = (
+        f"{discard_advice(database.parents[2] if database.name == 'db' else database.parent)}\n"
+        "If the new copy fails too, the member's own database is damaged: move its data aside and use another member."
+    )
+    if _reports_damage(failure):
+        raise Unexpected(etcd.name, expected=f"an intact {database}", found=failure, advice=advice)
+    try:
+        with room_here() as folder:
+            image = fetch_database(cluster.run.remotes[etcd.name], str(database), folder)
+            with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
+                count, revision = len(keys_at(content)), read_image(content).revision
+    except (DataError, ValueError) as error:  # ValueError: an empty file cannot be mapped
+        raise Unexpected(
+            etcd.name, expected=f"an intact {database}", found=f"{failure}\n{error}", advice=advice
+        ) from None
+    reason = failure.strip().partition("\n")[0]
+    return revision, f"`snapshot status` failed on {database} ({reason}). Requorum read its {count} keys instead."
+
+
+def _reports_damage(failure: str) -> bool:
+    """Return whether bbolt's check found a fault other than leaked pages, which old tools report for any newer database."""
+    _, found, faults = failure.partition("integrity check failed")
+    return bool(found) and any(
+        "unreachable unfreed" not in line for line in faults.strip().splitlines()[1:] or [faults]
+    )

@@ -218,7 +218,7 @@ def _fetched_log(remote: Remote, wal_dir: str, newest: int) -> Iterator[list[tup
                 remote.name,
                 expected=f"the newest {newest} segments of the log in {wal_dir}",
                 found=str(error),
-                advice="run the same command again; nothing was changed",
+                advice="check that the WAL can be read (dmesg), and that no login script prints anything; then rerun",
             ) from None
         yield [(path.name, opened.enter_context(_mapped(path, kept))) for path, kept in paths]
 

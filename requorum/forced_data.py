@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Iterable
 from mmap import ACCESS_READ, mmap
 from typing import Literal
 
 from requorum.diagnosis import Verdict
-from requorum.facts.bolt import keys_at
-from requorum.fetched import fetch_database
-from requorum.live import Cluster
+from requorum.facts.bolt import keys_at, read_db
+from requorum.facts.data_error import DataError
+from requorum.fetched import fetch_database, read_database
+from requorum.live import Cluster, EtcdMember
 from requorum.remote import room_here
 from requorum.survey import Unexpected
 
@@ -19,13 +21,13 @@ LOOK = (
     "without this proof, move that copy away: the same command then says that the proof was not made"
 )
 _COMPACTED = "revision has been compacted"
+_FUTURE = "required revision is a future revision"
 
 
 def unlike_backup(cluster: Cluster) -> tuple[list[str], str]:
-    """The keys that differ at the copy's revision; and why that is not known, empty where it is.
+    """Return the keys that differ at the copy's revision, and what could not be compared (empty if everything was).
 
-    A run that carries a recovery on after its force proves it where it still can be proven: the copy of the run that
-    forced is there, and its revision is not compacted away.
+    A resumed recovery compares with the copy that was made before the forced start.
     """
     forces = cluster.diagnosis.verdict is Verdict.LOST
     database = (
@@ -35,20 +37,12 @@ def unlike_backup(cluster: Cluster) -> tuple[list[str], str]:
     )
     if not database:
         return [], no_copy(cluster, "data")
-    try:
-        return _differing(cluster, database), ""
-    except Unexpected as error:
-        if forces or _COMPACTED not in error.found:
-            raise
-        return [], f"the revision of {database} has been compacted away since"
+    return _compare(cluster, database)
 
 
 def not_made(why: str) -> str:
-    """What a reader has to know where there is no proof."""
-    return (
-        "this run does not hold the survivor's data against the backup, and the run that forced it may have ended before it "
-        f"did: {why}"
-    )
+    """Return the note for a comparison that is missing or incomplete."""
+    return f"The survivor's data was not fully compared with the backup: {why}"
 
 
 def no_copy(cluster: Cluster, what: str) -> str:
@@ -67,13 +61,41 @@ def in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) -> st
     return str(place.directory / last[0]) if last else ""
 
 
-def _differing(cluster: Cluster, database: str) -> list[str]:
+def _compare(cluster: Cluster, database: str) -> tuple[list[str], str]:
     survivor = cluster.survivor
-    revision = survivor.snapshot_revision(database)
-    # First: it serves again, and the masters have it compacted every five minutes. A large copy may travel for longer.
-    held = survivor.keys_at(revision)
-    with room_here() as folder:
-        image = fetch_database(cluster.run.remotes[survivor.name], database, folder)
-        with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
-            kept = keys_at(content, revision)
-    return sorted(key.decode(errors="replace") for key in kept.keys() | held.keys() if kept.get(key) != held.get(key))
+    remote = cluster.run.remotes[survivor.name]
+    try:
+        # Not `snapshot status`: it reports the last record, which a compaction at a deletion removes.
+        revision = read_database(remote, database.removesuffix("/db"), read_db()).revision
+        # Before the copy is fetched: the API servers compact every five minutes, and a large copy can take longer.
+        held, compacted = _keys_since(survivor, revision)
+        with room_here() as folder:
+            image = fetch_database(remote, database, folder)
+            with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
+                kept = keys_at(content, revision)
+    except DataError as error:
+        raise Unexpected(survivor.name, expected=f"a readable {database}", found=str(error), advice=LOOK) from None
+    except Unexpected as error:
+        if _FUTURE in error.found:
+            return [f"every key: the survivor is behind the backup's revision {revision}"], ""
+        if not survivor.answers():
+            raise
+        return [], f"etcdctl could not list the survivor's keys: {error.found}"
+    if not compacted:
+        return _text(key for key in kept.keys() | held.keys() if kept.get(key) != held.get(key)), ""
+    differing = _text(key for key, changed in held.items() if changed <= revision and kept.get(key) != changed)
+    return differing, f"revision {revision} has been compacted, so only the keys not written since then were compared"
+
+
+def _keys_since(survivor: EtcdMember, revision: int) -> tuple[dict[bytes, int], bool]:
+    """Return the keys at a revision, or the current keys if it has been compacted; and whether it has."""
+    try:
+        return survivor.keys_at(revision), False
+    except Unexpected as error:
+        if _COMPACTED not in error.found:
+            raise
+        return survivor.keys_at(0), True
+
+
+def _text(keys: Iterable[bytes]) -> list[str]:
+    return sorted(key.decode(errors="replace") for key in keys)

@@ -38,7 +38,10 @@ Found = TypeVar("Found")
 _BETWEEN = "--- and ---"
 _LIVING = f"{process.COMMAND}\necho '{_BETWEEN}'\n{machine.PORTS_COMMAND}"
 
-WITHOUT_TAIL = "run the same command again, or ask for help; `keep_tail: false` may lose acknowledged writes"
+WITHOUT_TAIL = (
+    "correct the cause shown above, or choose another member with `etcd.survivor`, and rerun. As a last resort set "
+    "`etcd.keep_tail: false`, which may lose acknowledged writes"
+)
 
 
 class EtcdMember:
@@ -225,7 +228,7 @@ ctl del "$key" >&2
         return self._read(command, members.parse_hash, seconds=600 if of_keys else 90)
 
     def keys_at(self, revision: int) -> dict[bytes, int]:
-        """Every key at a revision, with the revision that wrote it."""
+        """Every key at a revision (0: the current one), with the revision that wrote it."""
         script = f"{CTL}PATIENCE=600s ctl get '' --prefix --keys-only --rev={revision} -w json | {PACKED}"
         return self._read(f"set -o pipefail\n{script}", lambda output: mod_revisions(unpacked(output)), seconds=630)
 

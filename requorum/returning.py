@@ -278,7 +278,10 @@ def _on_survivor(cluster: Cluster, survivor: EtcdMember, revision: int) -> dict[
             }
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise Unexpected(
-                survivor.name, expected="keys in JSON", found=repr(error), advice="run the same command again"
+                survivor.name,
+                expected="keys in JSON",
+                found=repr(error),
+                advice=f"look at etcd's log: {survivor.log_words}",
             ) from None
         except RemoteError as error:
             if "compacted" not in error.found:

@@ -6,7 +6,8 @@ import shlex
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import PurePosixPath
 
-from requorum.changes.v2 import AFTER, BACKUP, BEFORE, COPY, UNUSABLE
+from requorum.changes.v2 import AFTER, BACKUP, BEFORE, COPY, LIVE_COPY, UNREAD, UNUSABLE
+from requorum.copied import discard_advice
 from requorum.diagnosis import Verdict
 from requorum.facts import v2_keys
 from requorum.facts.shell import CTL
@@ -14,11 +15,24 @@ from requorum.facts.v2 import CTL2
 from requorum.facts.v2_keys import READ2, V2Keys, shown, unlike_living, unlike_member, unlike_values
 from requorum.forced_data import in_last_copy, no_copy, not_made
 from requorum.live import Cluster, EtcdMember
-from requorum.remote import room_here
+from requorum.remote import RemoteError, room_here
 from requorum.run import Run
 from requorum.survey import Unexpected
 
 _END = "requorum: end of"
+
+_LOOK = r"""
+look() {  # succeeds if etcd knows an event of this key after $since; prints where its history begins if that is later
+  local output attempt cleared='has been cleared \[([0-9]+)/'
+  for attempt in 1 2 3; do
+    output=$(ctl2_within 3 watch --after-index "$since" "$1" 2>&1 > /dev/null) && return 0
+    [[ $output =~ $cleared ]] || return 1
+    since=$((BASH_REMATCH[1] + 50 * (attempt - 1)))  # under load the history moves on meanwhile
+    echo "start=$since"
+  done
+  return 1
+}
+"""
 
 
 class V2Store:
@@ -53,55 +67,91 @@ class V2Store:
             f"the etcdctl of {facts.name} has no `backup` of the v2 API: its keys are read, and compared all the same"
         ]
 
+    def advice(self, etcd: EtcdMember) -> str:
+        """Return what to do if the copied data differs from what the member serves."""
+        return (
+            f"The member's disk and its memory differ. Do not restart it yet; its keys are saved in {AFTER}.\n"
+            f"{discard_advice(self.place(etcd))}\n"
+            "If the difference remains, restart etcd there to go on with what is on the disk, and write these keys again later."
+        )
+
     def damaged(self, etcd: EtcdMember) -> list[str]:
-        """In what the copies of the v2 store differ from one another, and from what the member served; empty where proven."""
+        """Return how the copied data differs from what the member served. That is a real difference, and stops the run."""
         read = self._kept(etcd, self.place(etcd))
-        copy, backup = read.get(COPY), read.get(BACKUP)
-        before, after = read.get(BEFORE), read.get(AFTER)
         found: list[str] = []
-        if copy and backup:
-            found += [f"what etcdctl wrote: {words}" for words in unlike_values(backup.values, copy.values)]
-        if backup and before and after and not copy:
-            found += [f"what etcdctl wrote: {words}" for words in unlike_living(backup, before, after)]
-        if copy and after:  # no quorum: the member had applied no more than its log holds
-            found += [f"what was copied: {words}" for words in self._lost(copy, after, etcd)]
-        return shown(found)
+        if {LIVE_COPY, BEFORE, AFTER} <= read.keys():
+            found = unlike_living(read[LIVE_COPY], read[BEFORE], read[AFTER])
+        elif {COPY, AFTER} <= read.keys():
+            found, _ = self._lost(read[COPY], read[AFTER], etcd)
+        return shown([f"what was copied: {words}" for words in found])
 
     def not_kept(self, etcd: EtcdMember) -> list[str]:
-        """Why what etcdctl wrote is no part of the backup, and what is; nothing where it is one."""
-        why = self._fetched(etcd, f"cat {shlex.quote(str(self.place(etcd) / UNUSABLE))} 2>/dev/null || true").strip()
-        held = "the copied data, and every key as read from it," if self.lost else "every key, as the member serves it,"
-        said = "; ".join(why.splitlines())
-        return [f"what etcdctl wrote is not kept (etcd issue 9890): {said}; {held} is the backup"] if why else []
+        """Return a note for each part of the backup that is missing or wrong, with what to use instead."""
+        place = self.place(etcd)
+        instead = "The copy of the data directory" if self.lost else "The list of keys"
+        notes = [f"A comparison of v2 keys was skipped: {why}" for why in self._reasons(etcd, place / UNREAD)]
+        notes += [
+            f"The output of `etcdctl backup` was discarded: {why}" for why in self._reasons(etcd, place / UNUSABLE)
+        ]
+        if wrong := self._errors_of_etcdctl(self._kept(etcd, place)):
+            notes.append(
+                f"The output of `etcdctl backup` is wrong; do not restore {place}/data: {'; '.join(shown(wrong))}"
+            )
+        return [f"{words}. {instead} is the v2 backup." for words in notes]
 
     def proven_by(self, etcd: EtcdMember) -> str:
-        """How many keys the backup holds, in words."""
+        """Return how many keys the backup contains, in words."""
         read = self._kept(etcd, self.place(etcd))
-        held = read.get(BACKUP) or read.get(COPY) or read.get(AFTER)
-        copied = "" if BACKUP in read or COPY in read else ", as the member serves them; no copy of the store"
-        return f"{len(held.nodes) if held else 0} keys and directories that do not expire{copied}"
+        held = read.get(COPY) or read.get(LIVE_COPY) or read.get(AFTER)
+        if held is None:
+            return "no list of keys; the v2 data is in the copy of the data directory"
+        usable = BACKUP in read and not self._errors_of_etcdctl(read)
+        return f"{len(held.nodes)} keys and directories that do not expire{'' if usable else ', as a list only'}"
+
+    @staticmethod
+    def _errors_of_etcdctl(read: dict[str, V2Keys]) -> list[str]:
+        """Return how the output of `etcdctl backup` differs from its input."""
+        source = read.get(COPY) or read.get(LIVE_COPY)
+        if BACKUP in read and source:
+            return unlike_values(read[BACKUP].values, source.values)
+        if {BACKUP, BEFORE, AFTER} <= read.keys():  # a backup of release 0.1.0, made from the running member
+            return unlike_living(read[BACKUP], read[BEFORE], read[AFTER])
+        return []
+
+    def _reasons(self, etcd: EtcdMember, file: PurePosixPath) -> list[str]:
+        """Return the content of a file of reasons as one line; nothing if there is no such file."""
+        text = self._fetched(etcd, f"cat {shlex.quote(str(file))} 2>/dev/null || true").strip()
+        return ["; ".join(text.splitlines())] if text else []
 
     def unlike_backup(self, etcd: EtcdMember) -> tuple[list[str], str]:
-        """The keys in which the survivor differs from its copied v2 store, and not because they were written to since.
+        """Return the keys in which the survivor differs from its copy without a later write, and what was not compared.
 
-        And what is not proven, in words. A run that carries on after the force finds what clients have removed since, too,
-        and etcd tells that of single keys only, and of the last thousand changes.
+        etcd remembers its last 1,000 v2 events. A key that is gone is a difference only if they cover the time since
+        the copy, and only in the run that forced: a resumed run also finds what clients have deleted meanwhile.
         """
         if not self.used:
             return [], ""
         copy = str(self.place(etcd) / COPY) if self.lost else in_last_copy(self._cluster, "v2", COPY)
         kept = self._kept(etcd, PurePosixPath(copy).parent).get(COPY) if copy else None
         if kept is None and self.lost:
-            return [f"{copy} is not there on {etcd.name}"], ""
+            skipped = self._reasons(etcd, self.place(etcd) / UNREAD)
+            return ([], not_made(skipped[0])) if skipped else ([f"{copy} is not there on {etcd.name}"], "")
         if kept is None:
             return [], not_made(no_copy(self._cluster, "v2 keys"))
-        now = self._read(etcd)
+        try:
+            now = self._read(etcd)
+        except RemoteError as error:
+            if not etcd.answers():
+                raise
+            return [], not_made(f"etcdctl could not list the survivor's v2 keys: {error.found}")
         if self.lost:
-            return shown(self._lost(kept, now, etcd)), ""
-        gone = ", ".join(shown(self._unexplained(etcd, kept.gone_in(now), kept.newest)))
+            differing, uncertain = self._lost(kept, now, etcd)
+        else:
+            differing, uncertain = kept.lost_in(now), self._unexplained(etcd, kept.gone_in(now), kept.newest)[0]
+        gone = ", ".join(shown(uncertain))
         where = f"in the v2 keys of {copy}, and not there any more"
         what = "If no client has removed them since the force, look into that copy"
-        return shown(kept.lost_in(now)), f"{gone}: {where}. {what}" if gone else ""
+        return shown(differing), f"{gone}: {where}. {what}" if gone else ""
 
     def differing(self) -> list[str]:
         """The keys in which members that answer differ from the survivor, where they are to serve the v2 API."""
@@ -123,24 +173,29 @@ class V2Store:
             f"{facts.name}: {words}" for facts in self._cluster.reached for words in facts.v2.unlike(facts.api.members)
         ]
 
-    def _lost(self, kept: V2Keys, now: V2Keys, etcd: EtcdMember) -> list[str]:
-        """What is otherwise now than it was; a key that is gone is lost unless etcd's own history says what became of it."""
-        gone = kept.gone_in(now)
-        return kept.lost_in(now) + [f"{path}: it is not there" for path in self._unexplained(etcd, gone, kept.newest)]
+    def _lost(self, kept: V2Keys, now: V2Keys, etcd: EtcdMember) -> tuple[list[str], list[str]]:
+        """Return the differences that no later write explains, and the missing keys that etcd's history cannot judge."""
+        gone, history_start = self._unexplained(etcd, kept.gone_in(now), kept.newest)
+        if history_start > kept.first:
+            return kept.lost_in(now), gone
+        return kept.lost_in(now) + [f"{path}: it is not there" for path in gone], []
 
-    def _unexplained(self, etcd: EtcdMember, paths: list[str], since: int) -> list[str]:
-        """Those of these keys of which the member knows no change after an index."""
+    def _unexplained(self, etcd: EtcdMember, paths: list[str], since: int) -> tuple[list[str], int]:
+        """Return the keys for which the member knows no event after an index, and the index at which its history begins.
+
+        The second is 0 if the history reaches back to `since`.
+        """
         if not paths:
-            return []
+            return [], 0
         lines = [
             f"look {shlex.quote(path)} || {{ echo {number}; missing=$((missing + 1)); }}\n[ $missing -lt 5 ] || exit 0"
             for number, path in enumerate(paths)
         ]
-        script = f"""{CTL}{CTL2}missing=0
-look() {{ ctl2_within 3 watch --after-index {since} "$1" >/dev/null 2>&1; }}
-""" + "\n".join(lines)
+        script = f"{CTL}{CTL2}missing=0 since={since}\n{_LOOK}" + "\n".join(lines)
         answer = self._run.remotes[etcd.name].run(script, seconds=60 + len(paths))
-        return [paths[int(number)] for number in answer.stdout.split()]
+        words = answer.stdout.split()
+        starts = [int(word.removeprefix("start=")) for word in words if word.startswith("start=")]
+        return [paths[int(word)] for word in words if word.isdigit()], max(starts, default=0)
 
     def _read(self, etcd: EtcdMember) -> V2Keys:
         script = f"{CTL}{CTL2}{READ2}read2"
@@ -150,7 +205,7 @@ look() {{ ctl2_within 3 watch --after-index {since} "$1" >/dev/null 2>&1; }}
         """The readings beside the backup in a folder, by their names; none where there is no backup."""
         folder = shlex.quote(str(place))
         script = f"""[ -d {folder} ] || exit 0; cd {folder} || exit
-for name in {COPY} {BACKUP} {BEFORE} {AFTER}; do [ ! -f $name ] || {{ cat $name; echo "{_END} $name"; }}; done"""
+for name in {COPY} {LIVE_COPY} {BACKUP} {BEFORE} {AFTER}; do [ ! -f $name ] || {{ cat $name; echo "{_END} $name"; }}; done"""
         found: dict[str, V2Keys] = {}
         lines: list[str] = []
         for line in self._fetched(etcd, script).split("\n"):

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 
 from requorum import operations
 from requorum.ansible import AnsibleGroup
-from requorum.copied import lacking
+from requorum.copied import discard_advice, lacking, verified_revision
 from requorum.fitness import of_host, unlike_surveyed
 from requorum.live import Cluster, EtcdMember
 from requorum.masters import NO_OC, Masters
@@ -27,9 +27,15 @@ from requorum.stages import (
 from requorum.v2_store import V2Store
 
 MEND = "mend each of these on its host, then run the same command again"
-SHARED = "do several hosts share the backup directory? Give each its own (`backup.directory`), and run the same command again"
-NO_COPY = (
-    "is a part of the data elsewhere, and not there now? Mend that, move the copy aside, and run the same command again"
+SHARED = "If several hosts share the backup directory, give each its own (`backup.directory`)."
+NO_COPY = "If part of the data is on a disk that is not mounted, mount it."
+NO_FETCH = (
+    "Check the free space on the host and on this machine (df -h), or set another `backup.directory`. If only the download "
+    "fails, set `backup.fetch: false`. Then rerun."
+)
+NO_V2 = (
+    "If the disk is full, free space or set another `backup.directory`. If the sandbox etcd crashed, this member cannot "
+    "start on its data either: choose another member with `etcd.survivor`, or restore a snapshot. Then rerun."
 )
 
 
@@ -76,9 +82,10 @@ def keep_tools(etcd: EtcdMember, cluster: Cluster, hand: Hand) -> None:
 @step(21, "Back up the configuration", on="touched", when=ACTS, parallel=True)
 def test_back_up_configuration(etcd: EtcdMember, cluster: Cluster) -> None:
     """38.1.1.1: certificates and configuration differ per member; all of them, and a copy away from the host."""
-    with action("copy /etc/etcd, and fetch the copy") as hand:
+    with action("copy /etc/etcd, and fetch the copy", otherwise=NO_FETCH) as hand:
         hand.make(operations.backup.keep_configuration(etcd.surveyed, cluster.backup))
-    with postcondition("the copy is this member's, and holds every file as it was copied", otherwise=SHARED):
+    advice = f"{SHARED}\n{discard_advice(cluster.backup.configuration)}"
+    with postcondition("the copy is this member's, and holds every file as it was copied", otherwise=advice):
         # Not as it is now: a recovery that is carried on has edited etcd.conf since.
         assert etcd.damaged_in(cluster.backup.configuration) == []
         assert etcd.conf_in(cluster.backup.configuration).name == etcd.surveyed.conf.name
@@ -114,16 +121,19 @@ def test_back_up_data(etcd: EtcdMember, cluster: Cluster) -> None:
     """38.1.1.2: database and write-ahead log of every member that has any, and a copy away from the host."""
     if etcd.surveyed.by_oc and etcd.surveyed.has_data:
         note(NO_OC)
-    with action("copy the data directory, where it holds any, and fetch the copy") as hand:
+    with action("copy the data directory, where it holds any, and fetch the copy", otherwise=NO_FETCH) as hand:
         hand.make(operations.backup.keep_data(etcd.surveyed, cluster.backup))
-    with postcondition("the copy holds a log and a database, where the member has them", otherwise=NO_COPY):
+    advice = discard_advice(cluster.backup.data(etcd.surveyed))
+    with postcondition(
+        "the copy holds a log and a database, where the member has them", otherwise=f"{NO_COPY}\n{advice}"
+    ):
         assert lacking(cluster, etcd) == []
     with postcondition(
-        "etcd's own tool reads the copy, if there was data, at a revision that the survey read or passed"
+        "the copy can be read, if there was data, at a revision that the survey read or passed", otherwise=advice
     ):
         # Below it where the copy is an interrupted run's: since then a clean stop may have written into the database
         # what the copied log holds.
-        copied, surveyed = cluster.copied_revision(etcd), cluster.surveyed_revision(etcd)
+        copied, surveyed = copied_revision(etcd, cluster), cluster.surveyed_revision(etcd)
         assert min(1, surveyed) <= copied <= surveyed, f"the copy is at revision {copied}, the survey read {surveyed}"
         if copied:
             proven(
@@ -131,13 +141,26 @@ def test_back_up_data(etcd: EtcdMember, cluster: Cluster) -> None:
             )
 
 
+def copied_revision(etcd: EtcdMember, cluster: Cluster) -> int:
+    """Return the revision in the copy of a member's database; 0 if the member has none that can be read."""
+    return revision_of(etcd, cluster, cluster.backup.database(etcd.surveyed)) if cluster.surveyed_revision(etcd) else 0
+
+
+def revision_of(etcd: EtcdMember, cluster: Cluster, database: PurePosixPath) -> int:
+    """Return the revision of a copy, and report it if etcd's own tool could not read the copy."""
+    revision, remark = verified_revision(cluster, etcd, database)
+    if remark:
+        note(remark)
+    return revision
+
+
 @step(25, "Save a snapshot", on="speaker", when=QUORUM)
 def test_save_snapshot(etcd: EtcdMember, cluster: Cluster, masters: Masters) -> None:
     """38.1.1.2: a quorum answers, so etcd itself writes the backup."""
     with action("have a member save a snapshot, and fetch it") as hand:
         hand.make(operations.backup.save_snapshot(etcd.surveyed, cluster.backup, "before"))
-    with postcondition("etcd's own tool reads it"):
-        revision = cluster.snapshot_revision(etcd, "before")
+    with postcondition("the snapshot can be read"):
+        revision = revision_of(etcd, cluster, cluster.backup.snapshot("before", etcd.surveyed) / "snapshot.db")
         copy = cluster.backup.fetched_copy(etcd.name, "snapshot-before")
         proven(cluster.backup.snapshot("before", etcd.surveyed), copy, f"revision {revision}")
         if fallback := masters.saved_without_oc(etcd.surveyed, cluster.backup.snapshot("before", etcd.surveyed)):
@@ -160,9 +183,11 @@ def test_keep_ansible_inventory(ansible: AnsibleGroup) -> None:
 @step(27, "Back up the CA", on="authority", when=ACTS)
 def test_back_up_ca(etcd: EtcdMember, cluster: Cluster) -> None:
     """It may lie on a member that nothing else is done to; its database changes where certificates are made."""
-    with action("copy /etc/etcd, and fetch the copy") as hand:
+    with action("copy /etc/etcd, and fetch the copy", otherwise=NO_FETCH) as hand:
         hand.make(operations.backup.keep_configuration(etcd.surveyed, cluster.backup))
-    with postcondition("the copy holds every file as it was copied"):
+    with postcondition(
+        "the copy holds every file as it was copied", otherwise=discard_advice(cluster.backup.configuration)
+    ):
         assert etcd.damaged_in(cluster.backup.configuration) == []
         copy = cluster.backup.fetched_copy(etcd.name, "config")
         proven(cluster.backup.configuration, copy, "the configuration and the CA as surveyed")
@@ -173,26 +198,31 @@ def test_back_up_v2(etcd: EtcdMember, cluster: Cluster, v2: V2Store) -> None:
     """38.1.1.2: `etcdctl backup`; a snapshot does not hold what the v2 API has written, Flannel's configuration for one."""
     for line in v2.notes():
         note(line)
-    with action("back up the v2 store, read every key of the copies in a scratch etcd, and fetch them") as hand:
+    with action(
+        "back up the v2 store, list the keys of each copy in a sandbox etcd, and fetch them", otherwise=NO_V2
+    ) as hand:
         # Without a quorum, one that has restarted since the survey serves nobody.
         facts = replace(etcd.surveyed, v2=etcd.now("v2").v2) if v2.lost else etcd.surveyed
         hand.make(operations.backup.keep_v2(facts, cluster.backup, running=not v2.lost))
-    with postcondition("every copy, if there is one, holds every v2 key, as the member serves them"):
+    with postcondition("the copied data has every v2 key that the member serves", otherwise=v2.advice(etcd)):
         assert v2.damaged(etcd) == []
         proven(v2.place(etcd), cluster.backup.fetched_copy(etcd.name, "v2"), v2.proven_by(etcd))
-    for line in v2.not_kept(etcd):
-        note(line)
+        for line in v2.not_kept(etcd):
+            note(line)
 
 
 @step(29, "Back up the data that is taken out", on="newcomers", when=QUORUM, parallel=True)
 def test_back_up_old_data(etcd: EtcdMember, cluster: Cluster) -> None:
     """38.1.1.2: of a host that joins anew, what it still holds; step 50 moves it aside, and this is another copy."""
-    with action("copy the data directory, where it holds any, and fetch the copy") as hand:
+    with action("copy the data directory, where it holds any, and fetch the copy", otherwise=NO_FETCH) as hand:
         hand.make(operations.backup.keep_data(etcd.surveyed, cluster.backup))
-    with postcondition("the copy holds a log and a database, where the member has them", otherwise=NO_COPY):
+    advice = discard_advice(cluster.backup.data(etcd.surveyed))
+    with postcondition(
+        "the copy holds a log and a database, where the member has them", otherwise=f"{NO_COPY}\n{advice}"
+    ):
         assert lacking(cluster, etcd) == []
-    with postcondition("etcd's own tool reads the copy, where the survey could read the data"):
-        copied = cluster.copied_revision(etcd)
+    with postcondition("the copy can be read, where the survey could read the data", otherwise=advice):
+        copied = copied_revision(etcd, cluster)
         assert copied >= min(1, cluster.surveyed_revision(etcd))
         if copied:
             proven(

@@ -121,10 +121,12 @@ trap 'exit 1' HUP INT TERM
 mkdir -p "$(dirname "$scratch")" && mkdir -m 0700 "$scratch" && mkdir -p "$scratch"/data/member/{{snap,wal}} || return 1"""
 
 
-def copy(snap: str, wal: str) -> str:
-    """Shell: what etcd reads of a member's data goes into the folder. `snap`, `wal`: words, the two directories."""
-    return f"""cd {snap} && find . -maxdepth 1 -type f \\( -name db -o -name '*.snap' -o -name '*.snap.db' \\) \
-  -print0 | xargs -0 -r cp -a --sparse=always -t "$scratch/data/member/snap" || return 1
+def copy(snap: str, wal: str, database: str = "") -> str:
+    """Shell: copy a member's data into the sandbox. The arguments are quoted; `database` replaces the one in `snap`."""
+    own = "-false" if database else "-name db"
+    other = f'\ncp --sparse=always {database} "$scratch/data/member/snap/db" || return 1' if database else ""
+    return f"""cd {snap} && find . -maxdepth 1 -type f \\( {own} -o -name '*.snap' -o -name '*.snap.db' \\) \
+  -print0 | xargs -0 -r cp -a --sparse=always -t "$scratch/data/member/snap" || return 1{other}
 cd {wal} && find . -maxdepth 1 -type f -name '*.wal' -print0 |
   xargs -0 -r cp -a --sparse=always -t "$scratch/data/member/wal" || return 1
 cd / || return 1"""

@@ -1,4 +1,4 @@
-"""The backup of a v2 store: by `etcdctl backup`, and every key as read from each copy in a scratch etcd."""
+"""Back up a v2 store with `etcdctl backup`, and list the keys of each copy in a sandbox etcd."""
 
 from __future__ import annotations
 
@@ -11,137 +11,179 @@ from requorum.facts.host import HostFacts
 from requorum.facts.v2 import CTL2
 from requorum.facts.v2_keys import READ2
 
-COPY, BACKUP, BEFORE, AFTER = "copy.keys", "backup.keys", "before.keys", "after.keys"
-"""Every key as a scratch etcd reads it from the copied data, and from what `etcdctl backup` wrote; and as the running
-member read them right before and right after that."""
+COPY = "copy.keys"
+"""The keys in the copy of the data directory that was made while there was no quorum."""
+LIVE_COPY = "live-copy.keys"
+"""The keys in a temporary copy of the data of a member that has quorum."""
+BACKUP = "backup.keys"
+"""The keys in the output of `etcdctl backup`."""
+BEFORE, AFTER = "before.keys", "after.keys"
+"""The keys that the running member served just before and just after its data was read."""
 
 UNUSABLE = "unusable"
-"""Why what `etcdctl backup` wrote is not kept: etcd does not start with it, or without the Raft snapshot in it."""
+"""The file that says why the output of `etcdctl backup` was discarded."""
+UNREAD = "unread"
+"""The file that says why a list of keys is missing."""
 
 _ASK = f"""
 ask() {{
   ctl2() {{
     env -i PATH="$PATH" ETCDCTL_API=2 "$etcdctl" --no-sync --endpoints={scratch.ENDPOINT} \
-      --timeout="${{limit}}s" --total-timeout="${{limit}}s" "$@"  # by itself it gives a large store up after 5 s
+      --timeout="${{limit}}s" --total-timeout="${{limit}}s" "$@"  # the default of 5 s is too short for a large store
   }}
 {READ2}
   local got
-  until got=$(read2 2>&1); do sleep 0.05; done  # for as long as the scratch etcd lives
+  until got=$(read2 2>&1); do  # ends with the sandbox at the latest
+    [[ $got != *"Insufficient credentials"* ]] || {{ echo "$got" >&2; return 1; }}
+    sleep 0.05
+  done
   printf '%s\\n' "$got"
 }}
 """
 
-_KNOWN = r"missing log entry|state\.commit [0-9]+ is out of range|recover(ing)?( v3)? backend from snapshot"
-"""How etcd ends with such a backup. What ends it otherwise (its time, a full disk, a kill) says nothing of the backup."""
-
-READ_BACKUP = f"""snapshot() {{ compgen -G "$part/data/member/snap/*.snap" > /dev/null; }}
-taken() {{ ! snapshot || grep -qE 'recovered (v2 )?store from snapshot' "$scratch/log"; }}
-if try 2> "$part/said"; then
-  taken || echo 'etcd starts without the Raft snapshot that is in it' > "$part/{UNUSABLE}" || {{ drop; return 1; }}
-elif snapshot && grep -qE '{_KNOWN}' "$scratch/log"; then
-  sed -n '/^{scratch.ENDED}/,$p' "$part/said" > "$part/{UNUSABLE}" || {{ drop; return 1; }}
-else
-  cat "$part/said" >&2; echo "{BACKUP}: see above" >&2; drop; return 1
-fi
-rm -f "$part/said"
-[ ! -s "$part/{UNUSABLE}" ] || rm -rf "$part/data" "$part/{BACKUP}"
+OPTIONAL = """
+optional() {  # REASONS WHAT COMMAND...: run a command; if it fails, add the reason to a file. A full disk ends the script.
+  local reasons=$1 what=$2
+  shift 2
+  "$@" 2> "$part/stderr" && { rm -f "$part/stderr"; return 0; }
+  if grep -qsiE 'no space left|quota exceeded' "$part/stderr" "$scratch/log" ||
+    ! echo "$what: $(tail -n 6 "$part/stderr" | cut -c 1-400)" >> "$part/$reasons"; then
+    echo "$what:" >&2; cat "$part/stderr" >&2; drop; exit 1
+  fi
+  rm -f "$part/stderr"
+  return 1
+}
 """
-"""Shell: read what etcdctl wrote, by `try`; a backup with a Raft snapshot that etcd does not take goes again."""
+"""Shell: `optional`, for a part of the backup that the recovery can do without. Needs `part`, `scratch` and `drop`."""
+
+_CRASHED = """grep -qsE 'panic|"level":"fatal"| C \\|' "$scratch/log\""""
+
+_USES_SNAPSHOT = """
+uses_snapshot() {
+  ! compgen -G "$part/data/member/snap/*.snap" > /dev/null ||
+    grep -qE 'recovered (v2 )?store from snapshot' "$scratch/log" ||
+    { echo 'etcd ignores the Raft snapshot in it (etcd issue 9890)' >&2; return 1; }
+}
+"""
+
+_ETCDCTL_BACKUP = """
+etcdctl_backup() {
+  local output
+  output=$(ETCDCTL_API=2 "$(tool etcdctl)" backup --data-dir="$scratch/data" --backup-dir="$part/data" 2>&1) && return 0
+  grep -iE -m 3 'fatal|panic|fail|error|no space' <<< "$output" >&2 || head -n 3 <<< "$output" >&2
+  return 1
+}
+"""
 
 
 @dataclass(frozen=True)
 class BackUpV2(Change):
-    """Have etcdctl back up a v2 store (where this etcdctl can), and read every key of each copy that there is.
+    """Start a sandbox etcd on a copy of the data, list its v2 keys, and run `etcdctl backup` on the sandbox's data.
 
-    `source` is the data directory of a member that runs (`running`), or else a copy of one. A running member is asked for
-    its keys, too (`serves`). The scratch etcd is the member's own, of this `version`, and may take `loading` seconds to load
-    the database.
-    The folder gets its name and its checksums only when it is whole. Nothing is compared here.
+    `etcdctl backup` is never given the member's own WAL. Up to 3.4 it drops the v3 entries and subtracts their number from
+    the commit index, including entries above that index. The result loses committed v2 writes, or etcd cannot start on it.
+    The sandbox's forced start leaves a WAL without uncommitted entries, for which the subtraction is correct.
 
-    What `etcdctl backup` wrote goes again where it holds a Raft snapshot with which etcd does not start (etcd issue 9890).
-    Up to 3.4 it takes the entries of the v3 API out of the log, and so many off the commit index, also for those above it:
-    the index falls below the snapshot, which etcd then ignores. `UNUSABLE` says so; the other readings are there.
+    A list of keys or an etcdctl backup that cannot be made is left out, with the reason in `UNREAD` or `UNUSABLE`, as long
+    as the v2 data is saved in another form. The directory gets its name and checksums only when it is complete.
+    `V2Store` compares the lists.
     """
 
     source: str
+    """The data directory of the running member, or its verified copy."""
     wal: str
+    """The WAL directory; empty for `member/wal` in `source`."""
     owner: str
+    """The sandbox runs as the owner of this path."""
     to: str
     scratch: str
     version: str
     running: bool
+    """The cluster has quorum, and `source` is the member's own directory."""
     serves: bool
+    """The member answers v2 reads."""
     by_etcdctl: bool
+    """This etcdctl has the `backup` command."""
     loading: int = 0
+    """Extra seconds for the sandbox to load the database."""
+    database: str = ""
+    """A snapshot to use instead of the database in `source`, which a running member writes to."""
+    must_start: bool = False
+    """The data will be forced exactly as it is, so a crash of the sandbox is a failure."""
 
     def shown(self) -> str:
-        source, to, own = quote(self.source), quote(self.to), f" --wal-dir {quote(self.wal)}" if self.wal else ""
-        lines = [f"ETCDCTL_API=2 etcdctl backup --data-dir {source}{own} --backup-dir {to}/data"]
-        if not self.by_etcdctl:
-            lines = [f"this etcdctl has no backup of the v2 API: every key is read, into {to}"]
-        return "\n".join(
-            [*lines, f"read every v2 key of each copy, in a scratch etcd in {quote(self.scratch)} that reaches nobody"]
-        )
+        sandbox, to = quote(self.scratch), quote(self.to)
+        own_wal = f" and {quote(self.wal)}" if self.wal else ""
+        lines = [
+            f"start a sandbox etcd in {sandbox} on a copy of {quote(self.source)}{own_wal}; list its v2 keys in {to}"
+        ]
+        if self.by_etcdctl:
+            lines.append(f"ETCDCTL_API=2 etcdctl backup --data-dir {sandbox}/data --backup-dir {to}/data")
+            lines.append("start a sandbox etcd on that backup; list its v2 keys")
+        return "\n".join(lines)
 
     def test(self) -> str:
         return f"[ -f {quote(self.to)}/{SUMS} ]"
 
     def act(self) -> str:
-        to, part, source = quote(self.to), quote(self.to + ".part"), quote(self.source)
+        source = quote(self.source)
         wal = quote(self.wal) if self.wal else f"{source}/member/wal"
         lines = [
             "set -o pipefail",
-            CTL2,
-            READ2,
-            scratch.SAME,
-            scratch.STOP,
-            scratch.INSIDE,
-            _ASK,
-            f"to={to} part={part}",
-            'drop() { rm -rf "$part"; return 1; }  # what is not whole takes no room',
+            *(CTL2, READ2, scratch.SAME, scratch.STOP, scratch.INSIDE, _ASK, OPTIONAL, _USES_SNAPSHOT, _ETCDCTL_BACKUP),
+            f"to={quote(self.to)} part={quote(self.to + '.part')} scratch={quote(self.scratch)}",
+            'drop() { rm -rf "$part"; return 1; }',
+            'list_member() { read2 > "$part/$1" || { rm -f "$part/$1"; return 1; }; }',
+            self._sandbox("list_copy", f"{source}/member/snap", wal, self._copy_keys, self.database),
+            self._sandbox("list_backup", '"$part/data/member/snap"', '"$part/data/member/wal"', BACKUP),
             'rm -rf "$part" && mkdir -p "$(dirname "$to")" && mkdir -m 0700 "$part" || return 1',
+            *self._list_keys(),
         ]
-        if self.serves:
-            lines.append(f'read2 > "$part/{BEFORE}" || {{ drop; return 1; }}')
-        if self.serves and self.running:
-            # That the newest entry is committed comes to the disk with the next one (a read through Raft is one), and what
-            # is not committed there etcd leaves out when it starts with the backup.
-            lines.append("ctl2 ls --quorum / > /dev/null || { drop; return 1; }")
         if self.by_etcdctl:
-            own = f"--wal-dir={wal} --backup-wal-dir=" + '"$part/data/member/wal"' if self.wal else ""
-            lines.append(f"""for attempt in 1 2 3; do  # a log that is being written to can look torn
-  rm -rf "$part/data"
-  said=$(ETCDCTL_API=2 "$(tool etcdctl)" backup --data-dir={source} {own} --backup-dir="$part/data" 2>&1) && break
-  [ $attempt -lt 3 ] || {{  # its last lines are where it was in its own source
-    echo "etcdctl backup:" >&2
-    grep -iE -m 3 'fatal|panic|fail|error|no space' <<< "$said" >&2 || head -n 3 <<< "$said" >&2
-    drop; return 1; }}
-done""")
-        if self.serves:
-            lines.append(f'read2 > "$part/{AFTER}" || {{ drop; return 1; }}')
-        if not self.running:
-            lines.append(f"""{self._try(f"{source}/member/snap", wal, COPY)}
-try || {{ echo "{COPY}: see above" >&2; drop; return 1; }}""")
-        if self.by_etcdctl:
-            lines.append(f"""{self._try('"$part/data/member/snap"', '"$part/data/member/wal"', BACKUP)}
-{READ_BACKUP}""")
+            lines.append(f"""if [ -f "$part/{self._copy_keys}" ]; then
+  optional {UNUSABLE} "etcdctl backup failed" etcdctl_backup &&
+    optional {UNUSABLE} "its keys could not be listed" list_backup &&
+    optional {UNUSABLE} "it is incomplete" uses_snapshot || rm -rf "$part/data" "$part/{BACKUP}"
+fi""")
         lines.append(f"""clean || {{ drop; return 1; }}
 (cd "$part" && find . -type f ! -name {SUMS} -print0 | sort -z | xargs -0 -r sha256sum > {SUMS}) &&
   find "$part" -type f -print0 | xargs -0 -r sync && mv -T "$part" "$to" && sync "$(dirname "$to")" && return 0
 drop""")
         return "\n".join(lines)
 
-    def _try(self, snap: str, wal: str, name: str) -> str:
-        return f"""try() {{
+    @property
+    def _copy_keys(self) -> str:
+        return LIVE_COPY if self.running else COPY
+
+    def _list_keys(self) -> list[str]:
+        """Return the shell lines that list the keys of the member and of its copy, and fail if that is not enough."""
+        member = f'optional {UNREAD} "the member did not list its v2 keys" list_member'
+        give_up = f'{{ cat "$part/{UNREAD}" >&2; drop; return 1; }}'
+        lines = [f"{member} {BEFORE}"] if self.serves else []
+        if self.serves and self.running:
+            # A commit index reaches the disk with the next entry. A quorum read is such an entry.
+            lines.append("ctl2 ls --quorum / > /dev/null || { drop; return 1; }")
+        lines.append(f'optional {UNREAD} "the v2 keys of the copy could not be listed" list_copy')
+        if self.must_start:
+            lines.append(f'[ -f "$part/{COPY}" ] || ! {_CRASHED} || {give_up}')
+        if self.serves:
+            lines.append(f"{member} {AFTER}")
+        if self.running:  # there is no copy of the data directory to fall back on
+            lines.append(f'[ -f "$part/{LIVE_COPY}" ] || [ -f "$part/{AFTER}" ] || {give_up}')
+        return lines
+
+    def _sandbox(self, function: str, snap: str, wal: str, keys: str, database: str = "") -> str:
+        """Return a shell function that starts the sandbox on a copy of `snap` and `wal`, and saves its v2 keys."""
+        return f"""{function}() {{
 {scratch.prepare(quote(self.scratch), quote(self.owner), self.version, self.loading)}
-{scratch.copy(snap, wal)}
+{scratch.copy(snap, wal, quote(database) if database else "")}
 {scratch.answer("--enable-v2")}
-cp "$scratch/answer" "$part/{name}"
+cp "$scratch/answer" "$part/{keys}"
 }}"""
 
     @property
     def seconds(self) -> float:
-        """Some gigabytes on a slow disk, and two scratch etcds."""
+        """Allow for several gigabytes on a slow disk, and two sandboxes."""
         return 900 + 2 * (scratch.SECONDS + self.loading)
 
     def after(self, facts: HostFacts) -> HostFacts:

@@ -269,7 +269,9 @@ class precondition(_Word):  # noqa: N801 (a word of the runbook's language)
 
     word: Word = "precondition"
 
-    def __init__(self, text: str, *, after: int | None = None, otherwise: str = "mend this, and run again") -> None:
+    def __init__(
+        self, text: str, *, after: int | None = None, otherwise: str = "correct what was found, then rerun"
+    ) -> None:
         super().__init__(text, otherwise)
         self.after = after
 

@@ -84,7 +84,7 @@ def cluster(folder: Path, *, verdict: Verdict = Verdict.UNFINISHED) -> Cluster:
 def held_against(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The databases that were compared."""
     found: list[str] = []
-    monkeypatch.setattr(forced_data, "_differing", lambda _, database: found.append(database) or [])
+    monkeypatch.setattr(forced_data, "_compare", lambda _, database: found.append(database) or ([], ""))
     return found
 
 
@@ -110,52 +110,66 @@ def test_where_there_is_no_copy_it_is_told(tmp_path: Path, held_against: list[st
     assert held_against == []
 
 
-@pytest.mark.parametrize(
-    ("verdict", "found", "told"),
-    [
-        (Verdict.UNFINISHED, "etcdserver: mvcc: required revision has been compacted", True),
-        (Verdict.LOST, "etcdserver: mvcc: required revision has been compacted", False),
-        (Verdict.UNFINISHED, "context deadline exceeded", False),
-    ],
-)
-def test_what_was_compacted_since_is_told(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, verdict: Verdict, found: str, told: bool
-) -> None:
-    def fails(*_: object) -> list[str]:
-        raise Unexpected(name(0), expected="an answer", found=found, advice="look")
-
-    monkeypatch.setattr(forced_data, "_differing", fails)
-    (tmp_path / f"etcd-data-2.100-{RECOVERY}/member/snap").mkdir(parents=True)
-    (tmp_path / f"etcd-data-2.100-{RECOVERY}/member/snap/db").touch()
-    if not told:
-        with pytest.raises(Unexpected):
-            unlike_backup(cluster(tmp_path, verdict=verdict))
-        return
-    differing, why = unlike_backup(cluster(tmp_path, verdict=verdict))
-    assert (differing, "has been compacted away" in why) == ([], True)
+COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 
 
-def test_the_survivor_is_asked_before_its_copy_travels(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A copy of some gigabytes may take longer than the masters leave an old revision."""
+def compared(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, held: dict[int, dict[bytes, int] | str], *, healthy: bool = True
+) -> tuple[list[str], str]:
+    """Compare a survivor that answers `held` (keys or an error, by revision) with a copy at revision 7."""
     fetched: list[Path] = []
 
     def fetch(script: str, to: Path, *, seconds: float) -> None:
-        assert "gzip" in script, "as large as it is, it does not pass a line that its packed backup has passed"
+        assert "gzip" in script
         to.write_bytes(gzip.compress(b"a database"))
         fetched.append(to)
 
-    def held(_: int) -> dict[bytes, int]:
-        if fetched:
-            raise Unexpected(name(0), expected="keys", found="required revision has been compacted", advice="look")
-        return {b"a": 2, b"b": 3}
+    def keys_at(revision: int) -> dict[bytes, int]:
+        assert not fetched, (
+            "the survivor is asked first: fetching a large copy can take longer than a compaction interval"
+        )
+        answer = held[revision]
+        if isinstance(answer, str):
+            raise Unexpected(name(0), expected="keys", found=answer, advice="look")
+        return answer
 
-    survivor = SimpleNamespace(name=name(0), surveyed=deaf(0), snapshot_revision=lambda _: 7, keys_at=held)
+    survivor = SimpleNamespace(name=name(0), surveyed=deaf(0), keys_at=keys_at, answers=lambda: healthy)
     found = cluster(tmp_path, verdict=Verdict.LOST)
     monkeypatch.setattr(found, "survivor", survivor)
     monkeypatch.setitem(found.run.remotes, name(0), SimpleNamespace(fetch=fetch))  # type: ignore[arg-type]
-    monkeypatch.setattr(forced_data, "keys_at", lambda _, revision: {b"a": 2, b"b": 4} if revision == 7 else {})
-    assert unlike_backup(found) == (["b"], "")
-    assert len(fetched) == 1
+    monkeypatch.setattr(forced_data, "read_database", lambda *_: SimpleNamespace(revision=7))
+    monkeypatch.setattr(
+        forced_data, "keys_at", lambda _, revision: {b"a": 2, b"b": 4, b"c": 5} if revision == 7 else {}
+    )
+    return unlike_backup(found)
+
+
+def test_keys_are_compared_at_the_revision_of_the_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert compared(tmp_path, monkeypatch, {7: {b"a": 2, b"b": 3}}) == (["b", "c"], "")
+
+
+@pytest.mark.parametrize(("b", "differing"), [(4, []), (9, []), (3, ["b"])])
+def test_after_a_compaction_the_unchanged_keys_are_still_compared(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, b: int, differing: list[str]
+) -> None:
+    found, why = compared(tmp_path, monkeypatch, {7: COMPACTED, 0: {b"a": 2, b"b": b, b"new": 8}})
+    assert found == differing
+    assert "revision 7 has been compacted" in why
+
+
+def test_a_survivor_behind_its_copy_is_a_difference(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    [difference], _ = compared(tmp_path, monkeypatch, {7: "etcdserver: mvcc: required revision is a future revision"})
+    assert "behind the backup's revision 7" in difference
+
+
+def test_a_failed_listing_stops_the_run_only_if_etcd_is_unhealthy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    too_large = "grpc: received message larger than max"
+    differing, why = compared(tmp_path, monkeypatch, {7: too_large})
+    assert (differing, too_large in why) == ([], True)
+    with pytest.raises(Unexpected):
+        compared(tmp_path, monkeypatch, {7: "context deadline exceeded"}, healthy=False)
 
 
 def test_owing(tmp_path: Path) -> None:

@@ -358,5 +358,5 @@ def test_the_words_of_the_loss() -> None:
 
 def test_the_tail_is_not_given_up_for_a_disk_that_was_full() -> None:
     """The first way out of a failed trial loses nothing, and the other one says that it may."""
-    assert WITHOUT_TAIL.startswith("run the same command again")
-    assert WITHOUT_TAIL.endswith("`keep_tail: false` may lose acknowledged writes")
+    assert WITHOUT_TAIL.startswith("correct the cause")
+    assert WITHOUT_TAIL.endswith("`etcd.keep_tail: false`, which may lose acknowledged writes")

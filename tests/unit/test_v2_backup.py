@@ -71,7 +71,7 @@ def test_the_script_is_bash(running: bool, backs_up: bool, wal: dict[str, str]) 
     kept = operations.backup.keep_v2(on(said=said, **wal), HERE, running=running)[0]
     done = subprocess.run(["bash", "-n"], input=kept.script(), capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
-    assert ('"$(tool etcdctl)" backup --data-dir' in kept.script()) == backs_up
+    assert ('"etcdctl backup failed" etcdctl_backup' in kept.script()) == backs_up
     assert ("etcdctl backup" in kept.shown()) == backs_up
 
 
@@ -121,48 +121,28 @@ def test_member_lists_that_disagree_are_named() -> None:
     assert line.startswith("etcd-1.example.com: the member a2: the v2 API says nothing")
 
 
-PANIC, RANGE = (
-    "panic: missing log entry [last: 0, append at: 204]",
-    "panic: 5b state.commit 203 is out of range [204, 205]",
-)
-TOOK, IGNORED = "recovered store from snapshot at index 204", "starting member"
-
-
 @pytest.mark.parametrize(
-    ("snapshot", "log", "said", "code", "unusable"),
+    ("stderr", "log", "continues"),
     [
-        (True, TOOK, "", 0, None),
-        (True, '{"msg":"recovered v2 store from snapshot"}', "", 0, None),
-        (False, IGNORED, "", 0, None),
-        (True, IGNORED, "", 0, "etcd starts without the Raft snapshot that is in it\n"),
-        (True, PANIC, f"line 2: Killed\nthe scratch etcd ended:\n{PANIC}\n", 0, f"the scratch etcd ended:\n{PANIC}\n"),
-        (True, RANGE, f"the scratch etcd ended:\n{RANGE}\n", 0, f"the scratch etcd ended:\n{RANGE}\n"),
-        (False, PANIC, f"the scratch etcd ended:\n{PANIC}\n", 1, None),
-        (True, TOOK, "the scratch etcd ended:\nreceived terminated signal\n", 1, None),
-        (True, "create wal error: no space left on device", "the scratch etcd ended:\nno space\n", 1, None),
-        (True, TOOK, "no space left on device\n", 1, None),
+        ("panic: missing log entry", "", True),
+        ("Error: 110: The request requires user authentication", "", True),
+        ("cp: No space left on device", "", False),
+        ("the scratch etcd ended:", "create wal error: no space left on device", False),
     ],
 )
-def test_what_etcdctl_wrote_is_kept_only_where_etcd_starts_with_its_snapshot(
-    tmp_path: Path, snapshot: bool, log: str, said: str, code: int, unusable: str | None
+def test_an_optional_part_may_fail_unless_the_disk_is_full(
+    tmp_path: Path, stderr: str, log: str, continues: bool
 ) -> None:
-    """etcd issue 9890. What nothing explains stops the run."""
     part = tmp_path / "part"
-    (part / "data/member/snap").mkdir(parents=True)
-    (tmp_path / "log").write_text(f"{log}\n", encoding="utf-8")
-    if snapshot:
-        (part / "data/member/snap/0000000000000003-00000000000000cc.snap").touch()
-    ends = f"printf %s {shlex.quote(said)} >&2; return 1" if said else f'touch "$part/{v2.BACKUP}"'
-    script = f"part={part} scratch={tmp_path}\ntry() {{ {ends}; }}\ndrop() {{ rm -rf $part; return 1; }}\n"
-    done = subprocess.run(
-        ["bash", "-c", f"{script}act() {{\n{v2.READ_BACKUP}\n}}\nact"], capture_output=True, text=True, check=False
-    )
-    assert done.returncode == code, done.stderr
-    if code:
-        assert said in done.stderr
-        assert not part.exists()
-        return
-    kept = part / v2.UNUSABLE
-    assert (kept.read_text(encoding="utf-8") if kept.exists() else None) == unusable
-    assert {(part / "data").exists(), (part / v2.BACKUP).exists()} == {unusable is None}
-    assert not (part / "said").exists()
+    part.mkdir()
+    (tmp_path / "log").write_text(log, encoding="utf-8")
+    script = f"""part={part} scratch={tmp_path}
+drop() {{ rm -rf "$part"; return 1; }}
+fails() {{ echo {shlex.quote(stderr)} >&2; return 1; }}
+{v2.OPTIONAL}
+optional reasons "it worked" true && ! optional reasons "it failed" fails && cat "$part/reasons"
+"""
+    done = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False)
+    assert (done.returncode == 0, part.exists()) == (continues, continues)
+    assert done.stdout == (f"it failed: {stderr}\n" if continues else "")
+    assert (stderr in done.stderr) != continues
