@@ -11,6 +11,7 @@ import json
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
+from urllib.parse import urlencode
 
 from lab.errors import LabError
 
@@ -56,8 +57,11 @@ class Client:
         return parsed
 
     def _send(self, path: str, body: dict[str, object]) -> tuple[int, bytes]:
+        return self._request("POST", path, json.dumps(body))
+
+    def _request(self, method: str, path: str, body: str | None = None) -> tuple[int, bytes]:
         try:
-            self._connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+            self._connection.request(method, path, body, {"Content-Type": "application/json"})
             answer = self._connection.getresponse()
             return answer.status, answer.read()
         except (OSError, http.client.HTTPException) as error:
@@ -68,6 +72,14 @@ class Client:
         """Write a key; return the revision etcd acknowledged. LabError: not acknowledged, which is *unknown*."""
         encoded = {"key": _encode(key), "value": _encode(value), "lease": str(lease)}
         return _revision(self._post("/kv/put", dict(encoded)))
+
+    def set_v2(self, key: str, value: str, ttl: int = 0) -> int:
+        """Write a key through the v2 API and return its index. Raises LabError if the write is not acknowledged."""
+        query = urlencode({"value": value, **({"ttl": ttl} if ttl else {})})
+        status, text = self._request("PUT", f"/v2/keys{key}?{query}")
+        if status not in (200, 201):
+            raise LabError(f"{self.address}:2379/v2/keys{key}: {status} {text.decode(errors='replace').strip()}")
+        return int(json.loads(text)["node"]["modifiedIndex"])
 
     def grant(self, seconds: int) -> int:
         """Begin a lease; return its ID. LabError: not acknowledged."""

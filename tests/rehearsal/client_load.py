@@ -12,13 +12,15 @@ from lab.client import Client
 from lab.errors import LabError
 
 LEASED = "/leased/"
+V2 = "/v2-load/"
+"""The keys that are written through the v2 API; the others are written through v3."""
 PAUSE = 0.04
 """Seconds that a client waits between two writes: the hosts share the processors with the recovery."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """One write of a key that was written by nobody else and never before; `revision` is None where it is unknown."""
+    """One write of a key that was written by nobody else and never before; `revision` (v2: index) is None where it is unknown."""
 
     key: str
     value: str
@@ -27,7 +29,10 @@ class Sent:
 
 
 class Load:
-    """So many clients, each on all members in turn by chance, from `with` to its end."""
+    """So many clients, each on all members in turn by chance, from `with` to its end.
+
+    If the lab serves the v2 API, a quarter of the writes use it.
+    """
 
     def __init__(self, lab: Lab, clients: int, chance: random.Random) -> None:
         self._lab, self._stop = lab, threading.Event()
@@ -69,11 +74,13 @@ class Load:
             if self._stop.wait(PAUSE):
                 break
             client = chance.choice(clients)
-            leased = chance.random() < 0.1
-            key = f"{LEASED if leased else '/load/'}{number}/{count:06d}"
-            value = f"value {chance.randrange(10**9)}"
+            kind = LEASED if chance.random() < 0.1 else "/load/"
+            if self._lab.record.spec.v2 and chance.random() < 0.25:
+                kind = V2
+            key, value = f"{kind}{number}/{count:06d}", f"value {chance.randrange(10**9)}"
             began = time.monotonic()
-            self._sent[number].append(Sent(key, value, began, _put(client, key, value, leases if leased else None)))
+            revision = _put(client, key, value, leases if kind == LEASED else None)
+            self._sent[number].append(Sent(key, value, began, revision))
         for client in clients:
             client.close()
 
@@ -81,6 +88,8 @@ class Load:
 def _put(client: Client, key: str, value: str, leases: list[int] | None) -> int | None:
     """The acknowledged revision; with a lease of some seconds, where there is a list of leases to take it from."""
     try:
+        if key.startswith(V2):
+            return client.set_v2(key, value)
         if leases is None:
             return client.put(key.encode(), value.encode())
         if len(leases) < 3:

@@ -18,7 +18,8 @@ from runbook_runs import Done  # noqa: E402
 from tail_cluster import Etcd  # noqa: E402
 from tail_host import LocalHost, facts_of, read  # noqa: E402
 from tail_images import KINDS, Newest  # noqa: E402
-from tail_oracle import begins_with_first_entry, keys_in_log  # noqa: E402
+from tail_images import commit_below as commit_below  # noqa: E402
+from tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log  # noqa: E402
 
 from lab import Lab, wait  # noqa: E402
 from lab.parallel import in_parallel  # noqa: E402
@@ -30,6 +31,7 @@ from requorum.facts.wal import read_entries  # noqa: E402
 from requorum.fetched import prove  # noqa: E402
 
 HERE = Etcd(Path("/usr/bin"))
+V2_KEYS = rb"/v2-load/\d+/\d{6}"
 KEYS = rb"/load/\d+/\d+"
 """What the clients of a load write once each; leased keys apart, which end by themselves."""
 
@@ -89,6 +91,12 @@ def grow_tail(lab: Lab, host: str) -> None:
     lab.wait_peers_listen([host])
 
 
+def index_of_last_entry_with(data: Path, text: bytes) -> int:
+    """Return the index of the last WAL entry that contains `text`."""
+    _, entries = read_entries([(path.name, path.read_bytes()) for path in data.glob("member/wal/*.wal")], 0)
+    return max(entry.index for entry in entries if text in entry.data)
+
+
 def assert_tail_kept(done: Done) -> None:
     """The survivor's log had entries above its commit index, so that step 41 has tried them on a copy."""
     found = re.search(r"candidate \S+: last entry (\d+) of term \d+, commit index (\d+)", done.output)
@@ -138,7 +146,7 @@ def _keys_in(data: Path) -> set[str]:
         if isinstance(request, Put):
             found.add(request.key)
     keys = {key.decode(errors="replace") for key in found}
-    return keys | keys_in_log(wal, KEYS) if begins_with_first_entry(wal) else keys
+    return keys | keys_in_log(wal, KEYS) | v2_keys_in_log(wal, V2_KEYS) if begins_with_first_entry(wal) else keys
 
 
 def without_leader(lab: Lab, hosts: Sequence[Host]) -> None:

@@ -80,7 +80,7 @@ def test_the_same_command_carries_on(lab3: Lab, tmp_path: Path, how: str, worker
 PROOF_OF_DATA = "test_data_is_the_backups[etcd-0.example.com]"
 BEFORE_ITS_START = "test_take_force_away[etcd-0.example.com] change 5"
 """Stopped, and not started again: the survivor answers nothing when the same command looks."""
-NOT_MADE = "this run does not hold the survivor's data against the backup"
+NOT_MADE = "The survivor's data was not fully compared with the backup"
 
 
 @pytest.mark.parametrize(

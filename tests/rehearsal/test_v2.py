@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from hazards import may_go_on
 from killed_runs import Point, stopped
+from power_loss import commit_below, index_of_last_entry_with
 from runbook_runs import Done, assert_told, assert_whole, chance, left_behind, run, state, written
 from sabotage import sabotaged
 from v2_clients import V2Load, assert_served, fill, served, v2
@@ -96,22 +96,21 @@ def snapshotted(lab: Lab) -> list[Write]:
     return written(lab)
 
 
-@pytest.mark.parametrize(
-    ("release", "kept"),
-    [("bullseye", False), ("bookworm", False), ("trixie", True)],
-)
+@pytest.mark.parametrize("release", list(WITH_V2))
 @pytest.mark.full
-def test_a_log_that_begins_with_a_snapshot(labs: Labs, release: str, kept: bool) -> None:
-    """etcd issue 9890: up to 3.4 nobody can start what etcdctl writes of it. The copied data counts, and it is said."""
+def test_a_log_that_begins_with_a_snapshot(labs: Labs, release: str) -> None:
+    """etcd issue 9890: up to 3.4, etcd cannot start on an `etcdctl backup` of the member's own WAL."""
     lab = lab_of(labs, release)
     writes = snapshotted(lab)
     lab.break_hosts(LOST, "destroyed", reboot_survivor=True)
     done = run(lab)
     assert_recovered(lab, done, writes)
-    says = r"what etcdctl wrote is not kept \(etcd issue 9890\): \S.*; the copied data, and every key .* is the backup"
-    assert bool(re.search(says, done.output)) == (not kept), done.output
-    names = lab.run(SURVIVOR, "ls /backup/etcd-v2-*").stdout.split()
-    assert ("backup.keys" in names, "data" in names, "copy.keys" in names) == (kept, kept, True)
+    assert lab.run(SURVIVOR, "ls /backup/etcd-v2-*").stdout.split() == [
+        "SHA256SUMS",
+        "backup.keys",
+        "copy.keys",
+        "data",
+    ]
 
 
 @pytest.mark.full
@@ -124,7 +123,9 @@ def test_degraded_and_the_log_begins_with_a_snapshot(labs: Labs) -> None:
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members", "Back up the v2 data"])
     assert_whole(lab, writes)
     assert_served(lab, {})
-    assert {"before.keys", "after.keys"} <= set(lab.run(SURVIVOR, "ls /backup/etcd-v2-*").stdout.split())
+    assert {"before.keys", "after.keys", "live-copy.keys", "backup.keys"} <= set(
+        lab.run(SURVIVOR, "ls /backup/etcd-v2-*").stdout.split()
+    )
 
 
 @pytest.mark.system("v2 data beside v3")
@@ -161,13 +162,17 @@ def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
 @pytest.mark.parametrize(
     ("spoil", "says"),
     [
-        ('truncate -s 100 "$to"/member/wal/*.wal', ["what etcdctl wrote: /app", "it is not there"]),
-        ('sed -i s/value/VALUE/g "$to"/member/wal/*.wal', ["crc mismatch", "backup.keys: see above"]),
+        (
+            'truncate -s 100 "$to"/member/wal/*.wal',
+            ["`etcdctl backup` is wrong; do not restore", "/app: it is not there"],
+        ),
+        ('sed -i s/value/VALUE/g "$to"/member/wal/*.wal', ["`etcdctl backup` was discarded", "crc mismatch"]),
+        ("echo 'panic: a quirk' >&2; exit 2", ["`etcdctl backup` was discarded", "panic: a quirk"]),
     ],
-    ids=["it holds no key", "etcd does not start"],
+    ids=["it holds no key", "etcd does not start", "etcdctl fails"],
 )
-def test_a_backup_that_is_not_what_the_member_holds(labs: Labs, spoil: str, says: list[str]) -> None:
-    """Nothing is forced on it: the run stops in stage 2, says what differs, and what was begun can be undone."""
+def test_a_bad_etcdctl_backup_is_reported_and_the_recovery_continues(labs: Labs, spoil: str, says: list[str]) -> None:
+    """The verified copy of the data directory has the same keys."""
     lab = lab_of(labs, "bookworm")
     writes = lost(lab)
     put_before_etcdctl(
@@ -180,11 +185,56 @@ for word; do case $word in --backup-dir=*) to=${{word#*=}};; esac; done
 """,
     )
     done = run(lab)
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=["FAILED   28", *says])
+    assert_recovered(lab, done, writes)
+    for words in (*says, "The copy of the data directory is the v2 backup"):
+        assert words in done.output, done.output
+
+
+@pytest.mark.full
+def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> None:
+    """A fake etcdctl changes one value in what the running member serves."""
+    lab = lab_of(labs, "bookworm")
+    writes = lost(lab)
+    put_before_etcdctl(
+        lab,
+        """#!/bin/bash
+[[ $* == *https://*' -o json ls -r /' ]] || exec /usr/bin/etcdctl "$@"
+/usr/bin/etcdctl "$@" | sed 's/"value 1"/"another"/'
+""",
+    )
+    done = run(lab)
+    says = ["FAILED   28", "what was copied: /app/many/01", "mv -T /backup/etcd-v2-"]
+    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert "the point of no return: the old cluster ends here" not in done.output
-    lab.run(SURVIVOR, "rm /usr/local/bin/etcdctl; rm -rf /backup/etcd-v2-*")
-    again = run(lab)
-    assert_recovered(lab, again, writes)
+    [advised] = {line.strip() for line in done.output.splitlines() if line.strip().startswith("mv -T ")}
+    lab.run(SURVIVOR, f"rm /usr/local/bin/etcdctl; {advised}")
+    assert_recovered(lab, run(lab), writes)
+
+
+@pytest.mark.full
+def test_a_deletion_in_the_tail_after_a_long_history(labs: Labs) -> None:
+    """etcd has forgotten the events after the newest permanent key, and still knows the deletion."""
+    lab = lab_of(labs, "bookworm")
+    writes = written(lab, 20)
+    client = lab.client(SURVIVOR)
+    client.set_v2("/deleted", "x")
+    for _ in range(1100):
+        client.set_v2("/lease", "x", ttl=3600)
+    client.close()
+    lab.run(SURVIVOR, f"{v2(lab)}v2 rm /lease && v2 rm /deleted")
+    lab.power_off(*lab.hosts)
+    data = lab.data_directory(SURVIVOR)
+    commit_below(data, index_of_last_entry_with(data, b"/deleted"))
+    for host in LOST:
+        lab.destroy_data(host)
+    lab.boot(*lab.hosts)
+    lab.wait_peers_listen([SURVIVOR])
+    done = run(lab)
+    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert "/deleted" in lab.run(SURVIVOR, "cat /backup/etcd-v2-*/copy.keys").stdout
+    assert "not there any more" not in done.output
+    assert served(lab, SURVIVOR) == {}
+    assert_whole(lab, writes)
 
 
 @pytest.mark.full

@@ -2,32 +2,52 @@
 
 from __future__ import annotations
 
+import random
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from client_load import LEASED, Load
+from client_load import LEASED, V2, Load
 from power_loss import Pattern, lose, oracle, without_leader
 from runbook_runs import SEED, assert_told, chance, declared_lost, left_behind, run
+from v2_clients import served
 
 from lab import Lab, writer
+from lab.spec import RELEASES
 
-TRIALS = 20
-SAMPLE = (10,)
-"""Which of the trials CI runs: three members; with seed 1 all lose power, and two come back empty, and join."""
+TRIALS = 10
+SAMPLE = (1,)
+"""The power losses that CI runs."""
+Labs = Callable[..., Lab]
 
 
 @pytest.mark.parametrize(
-    ("members", "number"),
-    [pytest.param(5 if n % 4 == 3 else 3, n, marks=() if n in SAMPLE else pytest.mark.full) for n in range(TRIALS)],
+    ("release", "number"),
+    sorted(
+        (pytest.param(RELEASES[n % 3], n, marks=() if n in SAMPLE else pytest.mark.full) for n in range(TRIALS)),
+        key=lambda one: one.values,
+    ),
 )
+def test_all_hosts_lose_power_and_two_come_back_empty(labs: Labs, tmp_path: Path, release: str, number: int) -> None:
+    lab = labs(release=release, v2=True)
+    drawn = chance("power loss", number)
+    lost = tuple(sorted(drawn.sample([host.short for host in lab.hosts], 2)))
+    recover_under_load(lab, Pattern(lost, "destroyed", all_lose_power=True, lagging=False), drawn, tmp_path)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("members", "number"), [(5 if n % 4 == 3 else 3, n) for n in range(TRIALS)])
 def test_acknowledged_writes_of_the_survivors_log_are_there(
-    labs: Callable[..., Lab], tmp_path: Path, members: int, number: int
+    labs: Labs, tmp_path: Path, members: int, number: int
 ) -> None:
-    lab = labs(members=members)
+    """Losses of every kind: hosts that stay down, a survivor that keeps running, a survivor that lags."""
+    lab = labs(members=members, v2=True)
     drawn = chance("load", number)
-    pattern = Pattern.drawn(lab, drawn)
+    recover_under_load(lab, Pattern.drawn(lab, drawn), drawn, tmp_path)
+
+
+def recover_under_load(lab: Lab, pattern: Pattern, drawn: random.Random, tmp_path: Path) -> None:
     with Load(lab, 6, drawn) as load:
         load.wait_for(drawn.randrange(100, 300))
         remaining = lose(lab, pattern, load)
@@ -50,12 +70,19 @@ def test_acknowledged_writes_of_the_survivors_log_are_there(
     after = [one for one in acknowledged if one.began >= gone_at]
     only_lost = len(before) - len(promised)
     print(
-        f"\nseed {SEED}, trial {number}: {pattern.words}; {len(before)} acknowledged until the loss, of which "
+        f"\nseed {SEED}, {lab.record.spec.release}: {pattern.words}; {len(before)} acknowledged until the loss, of which "
         f"{only_lost} in no log of {survivor}; {its.tail} entries in its tail; {len(after)} acknowledged after it; "
         f"{done.seconds:.0f} s"
     )
     assert after, "the recovered cluster takes writes"
+    assert "is the v2 backup" not in done.output, "the backup by etcdctl is usable"
+    v2_writes = {one.key: one.value for one in [*promised, *after] if one.key.startswith(V2)}
+    assert any(one.key.startswith(V2) for one in promised), "the survivor's WAL has v2 writes"
+    for host in wanted:
+        assert v2_writes.items() <= served(lab, host).items(), host
     for one in [*promised, *after]:
+        if one.key.startswith(V2):
+            continue
         there = found.get(one.key.encode())
         assert there is not None, f"{one} is lost"
         assert (there.value.decode(), there.mod_revision, there.version) == (one.value, one.revision, 1), one

@@ -30,11 +30,22 @@ def begins_with_first_entry(folder: Path) -> bool:
 
 def keys_in_log(folder: Path, keys: bytes = PLAIN) -> set[str]:
     """The keys, of those that look so, that the valid records of a `member/wal` put, without what a later one took back."""
-    assert begins_with_first_entry(folder), "the log does not begin with its first entry"
-    segments = sorted(folder.glob("*.wal"))
     # Key and value of a PutRequest, each behind its length; a key may end where its length says so only.
     put = re.compile(rb"\x0a(.)(" + keys + rb")\x12", re.DOTALL)
-    found: dict[int, list[str]] = {}
+    return {key.decode() for text in _entries(folder) for size, key in put.findall(text) if size[0] == len(key)}
+
+
+def v2_keys_in_log(folder: Path, keys: bytes) -> set[str]:
+    """The same for writes through the v2 API, whose paths etcd stores below `/1`."""
+    put = re.compile(rb"\x12\x03PUT\x1a./1(" + keys + rb")", re.DOTALL)
+    return {key.decode() for text in _entries(folder) for key in put.findall(text)}
+
+
+def _entries(folder: Path) -> list[bytes]:
+    """The data of each valid entry that no later one has replaced."""
+    assert begins_with_first_entry(folder), "the log does not begin with its first entry"
+    segments = sorted(folder.glob("*.wal"))
+    found: dict[int, bytes] = {}
     crc = 0
     for segment in segments:
         for kind, wanted, data in _records(segment.read_bytes()):
@@ -47,8 +58,8 @@ def keys_in_log(folder: Path, keys: bytes = PLAIN) -> set[str]:
                 index, text = int(entry[3]), bytes(entry.get(4, b""))
                 for taken_back in [one for one in found if one > index]:
                     del found[taken_back]
-                found[index] = [key.decode() for size, key in put.findall(text) if size[0] == len(key)]
-    return {key for each in found.values() for key in each}
+                found[index] = text
+    return list(found.values())
 
 
 def _records(log: bytes) -> Iterator[tuple[int, int, bytes]]:
