@@ -8,7 +8,7 @@ from mmap import ACCESS_READ, mmap
 from pathlib import PurePosixPath
 
 from requorum.changes.backup import SUMS
-from requorum.facts.bolt import keys_at, read_image
+from requorum.facts.bolt import check_all_buckets, keys_at, read_image
 from requorum.facts.data_error import DataError
 from requorum.fetched import fetch_database
 from requorum.live import Cluster, EtcdMember
@@ -16,6 +16,7 @@ from requorum.remote import room_here
 from requorum.survey import Unexpected
 
 _DATABASE = re.compile(r"^\w+  \./member/snap/db$", re.MULTILINE)
+_DAMAGE = re.compile(r"integrity check failed|freepages|\bpage\b|invalid database|checksum")
 _SEGMENT = re.compile(r"^\w+  \./(.*/)?[0-9a-f]+-[0-9a-f]+\.wal$", re.MULTILINE)
 
 
@@ -52,7 +53,8 @@ def lacking(cluster: Cluster, etcd: EtcdMember) -> list[str]:
 def discard_advice(copy: PurePosixPath) -> str:
     """Return the advice for a finished copy that fails its check: a rerun would find the same copy."""
     path = shlex.quote(str(copy))
-    return f"Check the disk (dmesg, df -h). Move the copy aside, then rerun to make a new one:\nmv -T {path} {path}.rejected"
+    move = f"mv -T {path} {path}.rejected-$(date +%s)"
+    return f"Check the disk (dmesg, df -h). Move the copy aside, then rerun to make a new one:\n{move}"
 
 
 def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPath) -> tuple[int, str]:
@@ -75,6 +77,7 @@ def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPat
         with room_here() as folder:
             image = fetch_database(cluster.run.remotes[etcd.name], str(database), folder)
             with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
+                check_all_buckets(content)
                 count, revision = len(keys_at(content)), read_image(content).revision
     except (DataError, ValueError) as error:  # ValueError: an empty file cannot be mapped
         raise Unexpected(
@@ -85,8 +88,8 @@ def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPat
 
 
 def _reports_damage(failure: str) -> bool:
-    """Return whether bbolt's check found a fault other than leaked pages, which old tools report for any newer database."""
-    _, found, faults = failure.partition("integrity check failed")
-    return bool(found) and any(
-        "unreachable unfreed" not in line for line in faults.strip().splitlines()[1:] or [faults]
-    )
+    """Return whether bbolt found a bad page. Leaked pages do not count: old tools report them for any newer database."""
+    lines = [line for line in failure.splitlines() if "unreachable unfreed" not in line]
+    if "unreachable unfreed" in failure:
+        lines = [line for line in lines if "integrity check failed" not in line]
+    return any(_DAMAGE.search(line) for line in lines)

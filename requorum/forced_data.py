@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from mmap import ACCESS_READ, mmap
-from typing import Literal
+from typing import Literal, TypeVar
 
 from requorum.diagnosis import Verdict
 from requorum.facts.bolt import keys_at, read_db
 from requorum.facts.data_error import DataError
 from requorum.fetched import fetch_database, read_database
 from requorum.live import Cluster, EtcdMember
-from requorum.remote import room_here
+from requorum.remote import RemoteError, room_here
 from requorum.survey import Unexpected
+
+Result = TypeVar("Result")
 
 LOOK = (
     "look at these keys in the copy on the survivor (in the directory for backups: etcd-data-*, of v2 keys etcd-v2-*); to go on "
@@ -68,7 +70,7 @@ def _compare(cluster: Cluster, database: str) -> tuple[list[str], str]:
         # Not `snapshot status`: it reports the last record, which a compaction at a deletion removes.
         revision = read_database(remote, database.removesuffix("/db"), read_db()).revision
         # Before the copy is fetched: the API servers compact every five minutes, and a large copy can take longer.
-        held, compacted = _keys_since(survivor, revision)
+        held, compacted = retry_once(lambda: _keys_since(survivor, revision))
         with room_here() as folder:
             image = fetch_database(remote, database, folder)
             with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
@@ -84,7 +86,18 @@ def _compare(cluster: Cluster, database: str) -> tuple[list[str], str]:
     if not compacted:
         return _text(key for key in kept.keys() | held.keys() if kept.get(key) != held.get(key)), ""
     differing = _text(key for key, changed in held.items() if changed <= revision and kept.get(key) != changed)
-    return differing, f"revision {revision} has been compacted, so only the keys not written since then were compared"
+    return (
+        differing,
+        f"revision {revision} has been compacted, so only the keys that still exist and were not written since were compared",
+    )
+
+
+def retry_once(read: Callable[[], Result]) -> Result:
+    """Call `read`, and once more if it fails: a comparison is not skipped for a passing error."""
+    try:
+        return read()
+    except RemoteError:
+        return read()
 
 
 def _keys_since(survivor: EtcdMember, revision: int) -> tuple[dict[bytes, int], bool]:

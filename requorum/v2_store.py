@@ -13,7 +13,7 @@ from requorum.facts import v2_keys
 from requorum.facts.shell import CTL
 from requorum.facts.v2 import CTL2
 from requorum.facts.v2_keys import READ2, V2Keys, shown, unlike_living, unlike_member, unlike_values
-from requorum.forced_data import in_last_copy, no_copy, not_made
+from requorum.forced_data import in_last_copy, no_copy, not_made, retry_once
 from requorum.live import Cluster, EtcdMember
 from requorum.remote import RemoteError, room_here
 from requorum.run import Run
@@ -72,7 +72,8 @@ class V2Store:
         return (
             f"The member's disk and its memory differ. Do not restart it yet; its keys are saved in {AFTER}.\n"
             f"{discard_advice(self.place(etcd))}\n"
-            "If the difference remains, restart etcd there to go on with what is on the disk, and write these keys again later."
+            "If the difference remains, restart etcd there, move the new copy aside in the same way, and rerun. "
+            "The recovery then uses what is on the disk; write the differing keys again afterwards."
         )
 
     def damaged(self, etcd: EtcdMember) -> list[str]:
@@ -139,9 +140,9 @@ class V2Store:
         if kept is None:
             return [], not_made(no_copy(self._cluster, "v2 keys"))
         try:
-            now = self._read(etcd)
+            now = retry_once(lambda: self._read(etcd))
         except RemoteError as error:
-            if not etcd.answers():
+            if type(error) not in (RemoteError, Unexpected) or not etcd.answers():  # the others are not etcdctl's
                 raise
             return [], not_made(f"etcdctl could not list the survivor's v2 keys: {error.found}")
         if self.lost:

@@ -108,8 +108,6 @@ class BackUpV2(Change):
     """Extra seconds for the sandbox to load the database."""
     database: str = ""
     """A snapshot to use instead of the database in `source`, which a running member writes to."""
-    must_start: bool = False
-    """The data will be forced exactly as it is, so a crash of the sandbox is a failure."""
 
     def shown(self) -> str:
         sandbox, to = quote(self.scratch), quote(self.to)
@@ -164,7 +162,7 @@ drop""")
             # A commit index reaches the disk with the next entry. A quorum read is such an entry.
             lines.append("ctl2 ls --quorum / > /dev/null || { drop; return 1; }")
         lines.append(f'optional {UNREAD} "the v2 keys of the copy could not be listed" list_copy')
-        if self.must_start:
+        if not self.running:  # the forced start would crash in the same way, after the point of no return
             lines.append(f'[ -f "$part/{COPY}" ] || ! {_CRASHED} || {give_up}')
         if self.serves:
             lines.append(f"{member} {AFTER}")

@@ -143,6 +143,14 @@ def keys_at(image: Image, revision: int | None = None) -> dict[bytes, int]:
     return {key: main for key, (main, _) in _live_at(image, db, db.revision if revision is None else revision).items()}
 
 
+def check_all_buckets(image: Image) -> None:
+    """Read every record of every bucket of a whole database. Raises DataError for a damaged page."""
+    meta = newest_meta(image[:HEAD])
+    for one in buckets_of(list(scan(image, meta, Bucket(meta.root, None)))).values():
+        for _ in scan(image, meta, one):
+            pass
+
+
 def held_at(image: Image) -> tuple[dict[bytes, Held], int]:
     """Every key that lives at the newest revision, and that revision. Raises DataError for a damaged file."""
     db = read_image(image)

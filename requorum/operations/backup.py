@@ -166,6 +166,5 @@ def keep_v2(facts: HostFacts, place: BackupPlace, *, running: bool) -> list[Chan
         by_etcdctl=facts.v2.backs_up,
         loading=seconds_to_load(facts),
         database=str(place.snapshot("before", facts) / "snapshot.db") if running else "",
-        must_start=not running and not (facts.data and facts.data.has_tail),
     )
     return [kept, *_fetched(facts, place.v2(facts), "v2", place)]

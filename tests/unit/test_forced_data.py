@@ -172,6 +172,17 @@ def test_a_failed_listing_stops_the_run_only_if_etcd_is_unhealthy(
         compared(tmp_path, monkeypatch, {7: "context deadline exceeded"}, healthy=False)
 
 
+def test_a_passing_error_does_not_skip_the_comparison() -> None:
+    errors = [Unexpected(name(0), expected="keys", found="leader changed", advice="")]
+
+    def read() -> str:
+        if errors:
+            raise errors.pop()
+        return "keys"
+
+    assert forced_data.retry_once(read) == "keys"
+
+
 def test_owing(tmp_path: Path) -> None:
     assert FORCED.owes_proof
     assert not facts(0, mark=mark()).owes_proof

@@ -37,7 +37,13 @@ def test_a_readable_copy_is_accepted_with_a_note(tmp_path: Path, failure: str) -
 
 
 @pytest.mark.parametrize(
-    ("size", "failure"), [(None, f"{CHECK}page 5: multiple references"), (9000, "panic"), (0, "invalid database")]
+    ("size", "failure"),
+    [
+        (None, f"{CHECK}page 5: multiple references"),
+        (None, "panic: freepages: failed to get all reachable pages"),
+        (9000, "panic"),
+        (0, "invalid database"),
+    ],
 )
 def test_a_damaged_copy_is_refused(tmp_path: Path, size: int | None, failure: str) -> None:
     with pytest.raises(Unexpected) as refused:
