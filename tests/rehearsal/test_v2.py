@@ -194,7 +194,9 @@ for word; do case $word in --backup-dir=*) to=${{word#*=}};; esac; done
 def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> None:
     """A fake etcdctl changes one value in what the running member serves."""
     lab = lab_of(labs, "bookworm")
-    writes = lost(lab)
+    fill(lab, SURVIVOR)
+    writes = written(lab)
+    lab.break_hosts(LOST, "destroyed")  # not a saved state: restoring one restarts etcd, which then serves nothing
     put_before_etcdctl(
         lab,
         """#!/bin/bash
@@ -227,8 +229,9 @@ def test_a_deletion_in_the_tail_after_a_long_history(labs: Labs) -> None:
     commit_below(data, index_of_last_entry_with(data, b"/deleted"))
     for host in LOST:
         lab.destroy_data(host)
-    lab.boot(*lab.hosts)
+    lab.boot(SURVIVOR)
     lab.wait_peers_listen([SURVIVOR])
+    lab.boot(*LOST)
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert "/deleted" in lab.run(SURVIVOR, "cat /backup/etcd-v2-*/copy.keys").stdout
@@ -345,7 +348,7 @@ def test_looking_changes_nothing(labs: Labs) -> None:
     may_go_on(lab)
     planned = run(lab, "--plan")
     assert planned.exit == 0, planned.output
-    assert "etcdctl backup --data-dir /backup/etcd-data-" in planned.report.read_text(encoding="utf-8")
+    assert "etcdctl backup --data-dir /backup/etcd-scratch-" in planned.report.read_text(encoding="utf-8")
 
 
 def put_before_etcdctl(lab: Lab, script: str, host: str = SURVIVOR) -> None:

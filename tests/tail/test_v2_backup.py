@@ -38,8 +38,8 @@ def write_data(etcd: Etcd, data: Path, v2_writes: int, flags: tuple[str, ...]) -
 
 @pytest.mark.parametrize(
     ("v2_writes", "uncommitted", "flags"),
-    [(0, 2, ()), (0, 10, ()), (5, 3, ()), (40, 10, ("--snapshot-count", "35"))],
-    ids=["commit index near zero", "commit index below zero", "v2 writes dropped", "with a Raft snapshot"],
+    [(0, 3, ()), (0, 10, ()), (5, 3, ()), (40, 10, ("--snapshot-count", "35"))],
+    ids=["commit index zero", "commit index below zero", "v2 writes dropped", "with a Raft snapshot"],
 )
 def test_the_backup_has_every_committed_key(
     etcds: list[Etcd], tmp_path: Path, v2_writes: int, uncommitted: int, flags: tuple[str, ...]
