@@ -1,0 +1,107 @@
+"""Both compatibility promises, against the first release as it is in git: its programs work, and its data opens."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from runbook_runs import (
+    HANGS,
+    PROJECT,
+    assert_told,
+    assert_undone,
+    assert_whole,
+    broken,
+    command,
+    environment,
+    folders,
+    left_behind,
+    run,
+)
+
+from lab import Lab
+
+RELEASE = "ca055b3"
+LOST = ["etcd-1", "etcd-2"]
+
+
+@pytest.fixture
+def released(tmp_path: Path) -> Path:
+    """A checkout of the release."""
+    checkout = tmp_path / "released"
+    checkout.mkdir()
+    archive = subprocess.run(["git", "archive", RELEASE], cwd=PROJECT, capture_output=True, check=True).stdout
+    subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
+    return checkout
+
+
+def run_in(checkout: Path, lab: Lab, *arguments: str, killed_before: str = "") -> subprocess.CompletedProcess[str]:
+    """Run pytest in another checkout, which then imports that checkout's library."""
+    variables = environment()
+    if killed_before:
+        arguments += ("-p", "saboteur")
+        variables["PYTHONPATH"] = str(checkout / "tests/rehearsal")
+        variables["REQUORUM_SABOTAGE"] = json.dumps({"point": killed_before, "how": "before"})
+    return subprocess.run(
+        command(lab, *arguments),
+        cwd=checkout,
+        env=variables,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=HANGS,
+        check=False,
+    )
+
+
+def assert_opens_whole(folder: Path, checkout: Path) -> None:
+    """Today's reader finds in a run folder of the release all that the release's own reader finds."""
+    summaries = []
+    for reader in (checkout, PROJECT):
+        copy = shutil.copytree(folder, checkout.parent / f"read-{len(summaries)}" / folder.name)
+        done = subprocess.run(
+            [sys.executable, "-m", "requorum.audit", copy], cwd=reader, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        summary = json.loads((copy / "summary.json").read_text(encoding="utf-8"))
+        summaries.append(summary | {"allure results": len(list(copy.glob("allure-results/*-result.json")))})
+        assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
+    then, now = summaries
+    assert {key: now[key] for key in then} == then
+
+
+def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, released: Path) -> None:
+    shutil.rmtree(released / "requorum")
+    shutil.copytree(PROJECT / "requorum", released / "requorum")
+    writes = broken(lab3, LOST, "destroyed", reboot_survivor=True)
+    for arguments in (["--plan"], [], ["checks/"]):
+        done = run_in(released, lab3, *arguments)
+        assert done.returncode == 0, done.stdout
+    assert_whole(lab3, writes)
+    assert left_behind(lab3) == []
+
+
+def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, released: Path) -> None:
+    writes, earlier = broken(lab3, LOST, "destroyed", reboot_survivor=True), folders(lab3)
+    killed = run_in(released, lab3, killed_before="test_data_is_the_backups[etcd-0.example.com] read 1")
+    assert killed.returncode == -9, killed.stdout
+    [folder] = folders(lab3) - earlier
+    done = run(lab3)
+    assert_told(done, exit=0, outcome="recovered", verdict="unfinished")
+    assert done.summary["recovery"] == folder.name
+    assert_whole(lab3, writes)
+    assert left_behind(lab3) == []
+    assert_opens_whole(folder, released)
+
+
+def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, released: Path) -> None:
+    broken(lab3, LOST, "destroyed", reboot_survivor=True)
+    before = lab3.checksums()
+    killed = run_in(released, lab3, killed_before="test_force_new_cluster[etcd-0.example.com] read 1")
+    assert killed.returncode == -9, killed.stdout
+    assert_undone(lab3, before)
