@@ -115,10 +115,8 @@ def test_take_force_away(etcd: EtcdMember, cluster: Cluster) -> None:
     Only this proves the force: killed before its election, the removals are not committed. A voter that somebody has
     added by hand meanwhile stays one: what starts here does not force, and the two elect.
     """
-    # Steps 42 and 43 have just proven that it is the only member, and that no other host runs etcd.
-    alone = etcd.surveyed if cluster.diagnosis.verdict is Verdict.LOST and cluster.whole else None
     with action("remove the force, start etcd without it") as hand:
-        hand.make(operations.etcd.take_force_away(etcd.now("process"), seconds_to_load(etcd.surveyed), alone=alone))
+        hand.make(operations.etcd.take_force_away(etcd.now("process"), seconds_to_load(etcd.surveyed)))
         hand.make(operations.etcd.lift_no_space(etcd.surveyed))
     if is_raised(etcd.surveyed, NOSPACE):
         note(LEFT)

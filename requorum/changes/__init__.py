@@ -11,7 +11,6 @@ from requorum.changes.certificates import (
     TakeCertificatesBack,
 )
 from requorum.changes.change import Change, ChangeFailed, ClientChange, Shell
-from requorum.changes.election import PeerPort, StartAlone
 from requorum.changes.files import EditFile, RemoveFile, RemoveUnfinished, WriteFile
 from requorum.changes.flannel import RestartFlannel
 from requorum.changes.force import SetForce
@@ -54,7 +53,6 @@ __all__ = [
     "MoveAside",
     "MoveBack",
     "ParkManifest",
-    "PeerPort",
     "PlaceCertificates",
     "PromoteMember",
     "ProveOnCopy",
@@ -76,7 +74,6 @@ __all__ = [
     "SetForce",
     "Shell",
     "SignRequest",
-    "StartAlone",
     "StartEtcd",
     "StartPod",
     "StopEtcd",

@@ -90,16 +90,11 @@ def let_start(facts: HostFacts) -> list[Change]:
     return [*never_force(facts), *(way_of(facts).unfence(facts) if facts.unit.fenced else [])]
 
 
-def take_force_away(facts: HostFacts, loading: int = 0, *, alone: HostFacts | None = None) -> list[Change]:
-    """38.1.3, what the chapter forgets: no start path forces any more, and etcd runs without it. `loading`: as above.
-
-    `alone`: its facts with their data, where this run has seen it serve as the only member, and every other host fenced.
-    Then it need not wait for a leader.
-    """
+def take_force_away(facts: HostFacts, loading: int = 0) -> list[Change]:
+    """Remove `--force-new-cluster` from every start path, and restart etcd if it runs with the flag."""
     way = way_of(facts)
     restart = way.stop(facts) if facts.forced else []
-    start = way.start_alone(alone, loading) if alone else way.start(facts, loading)
-    return [*way.unforce(facts), *way.unfence(facts), *restart, *start]
+    return [*way.unforce(facts), *way.unfence(facts), *restart, *way.start(facts, loading)]
 
 
 def lift_no_space(facts: HostFacts) -> list[Change]:

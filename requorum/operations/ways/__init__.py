@@ -20,9 +20,6 @@ class Way(Protocol):
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         """Start etcd, and wait until it serves; so many seconds longer, for it loads its data first."""
 
-    def start_alone(self, facts: HostFacts, loading: int) -> list[Change]:
-        """`start`, of the only member, while every other host is fenced: sooner, where this way can."""
-
     def start_at_boot(self, facts: HostFacts) -> list[Change]:
         """Have it start when the host does."""
 

@@ -16,7 +16,6 @@ __all__ = [
     "force",
     "run",
     "start",
-    "start_alone",
     "start_at_boot",
     "stop",
     "unfence",
@@ -28,9 +27,6 @@ __all__ = [
 def start(facts: HostFacts, loading: int) -> list[Change]:
     """Start the unit, and wait until etcd serves: systemd knows only of docker."""
     return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, asked=True)]
-
-
-start_alone = start
 
 
 def force(facts: HostFacts) -> list[Change]:

@@ -14,7 +14,6 @@ __all__ = [
     "force",
     "run",
     "start",
-    "start_alone",
     "start_at_boot",
     "stop",
     "unfence",
@@ -34,9 +33,6 @@ fence = stop
 def start(facts: HostFacts, loading: int) -> list[Change]:
     """Move the manifest back, and wait until etcd serves."""
     return [StartPod(facts.name, facts.unit.runtime.unit, patience=StartPod.patience + loading)]
-
-
-start_alone = start
 
 
 def run(facts: HostFacts) -> list[Change]:

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from requorum.changes import Change, PeerPort, ReloadUnits, RemoveFile, StartAlone, StartEtcd, WriteFile
-from requorum.changes.election import RELEASES
+from requorum.changes import Change, ReloadUnits, RemoveFile, StartEtcd, WriteFile
 from requorum.facts import unit
-from requorum.facts.certificates import PAIRS
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import release_of
 from requorum.operations.ways.units import fence, run, start_at_boot, stop, unfence, unfence_only
 
 __all__ = [
@@ -15,7 +12,6 @@ __all__ = [
     "force",
     "run",
     "start",
-    "start_alone",
     "start_at_boot",
     "stop",
     "unfence",
@@ -29,21 +25,6 @@ _ELECTION = ("heartbeat-interval", "election-timeout")
 def start(facts: HostFacts, loading: int) -> list[Change]:
     """Start etcd, and wait until it serves, which it tells systemd."""
     return [StartEtcd(facts.name, StartEtcd.patience + loading)]
-
-
-def start_alone(facts: HostFacts, loading: int) -> list[Change]:
-    """`start`, and tell it to elect at once.
-
-    Just `start` for a release with which that is not rehearsed, and where the log changes the members after their founding
-    (in term 1): as it is read again, it may list this one alone long before its end (seen).
-    """
-    conf, log, release = facts.conf, facts.data.log if facts.data else None, release_of(facts.machine.etcd_version)
-    url = next((url for url in conf.peer_urls if url.startswith(("http:", "https:"))), "")
-    if log is None or release not in RELEASES or not url or any(change.term > 1 for change in log.conf_changes):
-        return start(facts, loading)
-    version, peer = "{}.{}.0".format(*release), PAIRS["peer"]
-    port = PeerPort(url, log.cluster_id, log.node_id, version, conf.get(peer.cert), conf.get(peer.key))
-    return [StartAlone(facts.name, StartEtcd.patience + loading, port=port)]
 
 
 def force(facts: HostFacts) -> list[Change]:
