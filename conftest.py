@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 import testinfra.host
 
+from requorum.plugin.state import run_of
 from requorum.remote import testinfra_host
-from requorum.stages.active import run_of
 
-pytest_plugins = ("requorum.stages.plugin",)
+pytest_plugins = ("requorum.plugin.hooks",)
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 
-from requorum.facts.crc32c import crc32c, running
-from requorum.facts.protobuf import as_varint
+from requorum.etcd.storage.protobuf import as_varint
+from requorum.etcd.storage.wal.crc32c import crc32c, running
 
 ENTRY, STATE = 2, 3  # record types
 AT_ONCE = 1 << 20

@@ -15,8 +15,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.log_made import write_log
-from requorum.facts.bolt import Db
-from requorum.facts.data_dir import judge
+from requorum.etcd.storage.backend import Db
+from requorum.etcd.storage.data_dir import inspect_data
 
 MIB = 1 << 20
 SIZES = (40, 400, 10_000)
@@ -71,7 +71,7 @@ def _read(folder: str, last: str, held: str) -> int:
         segments = [(path.name, content) for path, content in zip(paths, maps, strict=True)]
         with Peak() as peak:
             began = time.process_time()
-            data = judge(segments, replace(DATABASE, consistent_index=int(held)))
+            data = inspect_data(segments, replace(DATABASE, consistent_index=int(held)))
             seconds = time.process_time() - began
     if data.error or data.log is None or data.log.last_index != int(last):
         print(f"expected {last} entries, found {data.error or data.log}")

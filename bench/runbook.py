@@ -12,8 +12,8 @@ from tempfile import TemporaryDirectory
 from bench.timed import Timed, timed
 from lab import Lab
 from lab.errors import LabError
-from requorum.journal import Journal
-from requorum.records import CommandRan, StepBegan, StepEnded
+from requorum.audit.journal import Journal
+from requorum.audit.records import CommandRan, StepBegan, StepEnded
 
 BEFORE, BETWEEN, REST = "(survey, plan)", "(between steps)", "(start of Python, reports)"
 NO_TESTS = 5

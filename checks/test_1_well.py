@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from requorum.causes import NOSPACE_CURE
-from requorum.clients import Client
-from requorum.diagnosis import Verdict
-from requorum.live import Cluster, EtcdMember
-from requorum.stages import ALWAYS, ANSWERS, eventually, note, postcondition, precondition, step
-from requorum.wellness import (
+from requorum.diagnosis.health import (
     CERTIFICATE_DAYS,
-    left_behind,
+    boot_state_note,
+    check_no_leftovers,
+    check_no_pending_restarts,
+    check_not_declared_lost,
+    check_starts_at_boot,
+    enable_at_boot_advice,
     member_lists,
-    not_at_boot,
-    out_of_reach,
-    owed_here,
-    perhaps_at_boot,
-    still_declared_lost,
-    to_start_at_boot,
+    reachability,
 )
+from requorum.diagnosis.start_failures import NOSPACE_REMEDY
+from requorum.diagnosis.verdict import Verdict
+from requorum.engine.client_host import ClientHost
+from requorum.engine.cluster import Cluster, EtcdMember
+from requorum.plugin import ALWAYS, ANSWERS, eventually, note, postcondition, precondition, step
 
 DRY_RUN = (
     "the same command with `runbook/ --preconditions` for `checks/` tells whether the runbook can mend it, "
@@ -30,10 +30,10 @@ def test_reached(cluster: Cluster, target: str) -> None:
     """A host that nobody can log in to cannot be recovered either."""
     beside = cluster.run.beside.get(target)
     facts, lost = beside or cluster.run.survey[target], beside is None and cluster.declared_lost(target)
-    silence, advice = out_of_reach(facts, lost=lost)
+    silence, advice = reachability(facts, lost=lost)
     with precondition("a host that can be logged in to", otherwise=advice):
         assert not silence, silence
-    if told := still_declared_lost(facts, cluster.diagnosis.members, lost=lost):
+    if told := check_not_declared_lost(facts, cluster.diagnosis.members, lost=lost):
         note(told)
 
 
@@ -49,8 +49,8 @@ def test_healthy(cluster: Cluster) -> None:
 def test_answers(etcd: EtcdMember) -> None:
     """A linearizable read: only a member that reaches a leader with quorum answers it."""
     facts = etcd.surveyed
-    with postcondition("an answer to a linearizable read", otherwise=f"look at etcd's log: {etcd.log_words}"):
-        assert facts.api.answers, f"no answer; etcd is {facts.unit.state}: {facts.api.error}"
+    with postcondition("an answer to a linearizable read", otherwise=f"look at etcd's log: {etcd.log_command}"):
+        assert facts.api.is_healthy, f"no answer; etcd is {facts.unit.state}: {facts.api.error}"
 
 
 @step(13, "The members agree on who they are", on="bastion", when=ANSWERS)
@@ -73,7 +73,7 @@ def test_same_data(cluster: Cluster) -> None:
 @step(15, "No alarm is raised", on="members", when=ANSWERS, parallel=True)
 def test_no_alarm(etcd: EtcdMember) -> None:
     """With NOSPACE etcd refuses every write; CORRUPT says that members hold different data."""
-    advice = f"NOSPACE: {NOSPACE_CURE}. CORRUPT: compare the members first"
+    advice = f"NOSPACE: {NOSPACE_REMEDY}. CORRUPT: compare the members first"
     with postcondition("no alarm", otherwise=advice):
         status = etcd.surveyed.api.status
         assert status is not None, etcd.surveyed.api.error
@@ -85,17 +85,17 @@ def test_nothing_left(etcd: EtcdMember) -> None:
     """A force that stays throws every other member out at the next start; a fence keeps etcd down."""
     advice = f"where a recovery is under way, carry on with it: {DRY_RUN}. What was done by hand, take away by hand"
     with postcondition("no fence, no force, no mark", otherwise=advice):
-        assert not left_behind(etcd.surveyed), "\n".join(left_behind(etcd.surveyed))
+        assert not check_no_leftovers(etcd.surveyed), "\n".join(check_no_leftovers(etcd.surveyed))
 
 
 @step(17, "Etcd starts at boot", on="reached", when=ALWAYS, parallel=True)
 def test_starts_at_boot(etcd: EtcdMember) -> None:
     """Quorum is lost at the second reboot where it does not."""
     with postcondition(
-        "etcd enabled", otherwise=f"{to_start_at_boot(etcd.surveyed)}; where a recovery is under way: {DRY_RUN}"
+        "etcd enabled", otherwise=f"{enable_at_boot_advice(etcd.surveyed)}; where a recovery is under way: {DRY_RUN}"
     ):
-        assert not not_at_boot(etcd.surveyed), not_at_boot(etcd.surveyed)
-    if unknown := perhaps_at_boot(etcd.surveyed):
+        assert not check_starts_at_boot(etcd.surveyed), check_starts_at_boot(etcd.surveyed)
+    if unknown := boot_state_note(etcd.surveyed):
         note(unknown)
 
 
@@ -110,7 +110,7 @@ def test_certificates(etcd: EtcdMember) -> None:
 
 
 @step(19, "No restart is owed beside the cluster", on="beside", when=ALWAYS, parallel=True)
-def test_nothing_left_beside(client: Client) -> None:
+def test_nothing_left_beside(client: ClientHost) -> None:
     """A master or a flanneld that was edited and not restarted goes on with the members of before."""
     with postcondition("no restart is owed", otherwise=f"carry on with the recovery: {DRY_RUN}"):
-        assert not owed_here(client.surveyed), "\n".join(owed_here(client.surveyed))
+        assert not check_no_pending_restarts(client.surveyed), "\n".join(check_no_pending_restarts(client.surveyed))

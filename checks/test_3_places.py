@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from requorum.ansible import AnsibleGroup
-from requorum.clients import Client
-from requorum.facts.flannel import BY_HAND
-from requorum.flannel import FlannelHosts
-from requorum.live import Cluster, EtcdMember
-from requorum.masters import Masters
-from requorum.naming import places
-from requorum.stages import ANSWERS, note, postcondition, step
-from requorum.wellness import members_not_in_conf, no_members_in_conf
+from requorum.diagnosis.endpoints import host_addresses
+from requorum.diagnosis.health import check_no_extra_initial_members, check_no_missing_initial_members
+from requorum.engine.client_host import ClientHost
+from requorum.engine.cluster import Cluster, EtcdMember
+from requorum.platforms.ansible.fixture import AnsibleGroup
+from requorum.platforms.flannel.facts import BY_HAND
+from requorum.platforms.flannel.fixture import FlannelHosts
+from requorum.platforms.openshift.fixture import Masters
+from requorum.plugin import ANSWERS, note, postcondition, step
 
 
 @step(30, "The Ansible inventory names the members", on="ansible", when=ANSWERS)
@@ -31,7 +31,7 @@ def test_ansible_inventory(ansible: AnsibleGroup, cluster: Cluster) -> None:
 
 
 @step(31, "The master names the members", on="masters", when=ANSWERS, parallel=True)
-def test_master_names_members(client: Client, masters: Masters) -> None:
+def test_master_names_members(client: ClientHost, masters: Masters) -> None:
     """An API that knows too few members is gone with them; one that knows former members waits for them."""
     restart = masters.surveyed(client.name).restart_command
     advice = (
@@ -43,7 +43,7 @@ def test_master_names_members(client: Client, masters: Masters) -> None:
 
 
 @step(32, "Flannel names the members", on="flannel", when=ANSWERS, parallel=True)
-def test_flannel_names_members(client: Client, flannel: FlannelHosts) -> None:
+def test_flannel_names_members(client: ClientHost, flannel: FlannelHosts) -> None:
     """A flanneld that knows too few members is gone with them, and its host's containers at its next restart."""
     advice = f"edit /etc/sysconfig/flanneld on that host, then {BY_HAND}"
     with postcondition("every member, and nobody else, in the endpoints of flanneld", otherwise=advice):
@@ -54,14 +54,17 @@ def test_flannel_names_members(client: Client, flannel: FlannelHosts) -> None:
 @step(33, "etcd.conf names members alone", on="members", when=ANSWERS, parallel=True)
 def test_etcd_conf_names_members(etcd: EtcdMember, cluster: Cluster) -> None:
     """A member that loses its data starts by this list, beside hosts that are gone. Who joined later may be missing in it."""
-    listed, known = cluster.survivor.now("members").members, places(cluster.run.inventory, cluster.run.survey)
+    listed, known = (
+        cluster.survivor.read_facts("members").members,
+        host_addresses(cluster.run.inventory, cluster.run.survey),
+    )
     advice = (
         "take it out of ETCD_INITIAL_CLUSTER in /etc/etcd/etcd.conf on that host; etcd need not be restarted for it"
     )
     with postcondition("nobody but members in ETCD_INITIAL_CLUSTER", otherwise=advice):
-        found = no_members_in_conf(etcd.surveyed, listed, known)
+        found = check_no_extra_initial_members(etcd.surveyed, listed, known)
         assert not found, "\n".join(found)
-    for line in members_not_in_conf(etcd.surveyed, listed, known):
+    for line in check_no_missing_initial_members(etcd.surveyed, listed, known):
         note(line)
     if etcd.surveyed.machine.is_master and etcd.name not in cluster.run.inventory.master_names:
         note(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.stages import ANSWERS, eventually, postcondition, step
-from requorum.v2_store import V2Store
+from requorum.engine.v2_store import V2Store
+from requorum.plugin import ANSWERS, eventually, postcondition, step
 
 
 @step(40, "The members hold the same v2 keys", on="v2", when=ANSWERS)

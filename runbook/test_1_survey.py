@@ -6,18 +6,26 @@ Read-only, but for one thing: old peers of a cluster that was forced are fenced 
 from __future__ import annotations
 
 from requorum import operations
-from requorum.ansible import AnsibleGroup
-from requorum.authority import Authority
-from requorum.clients import Client
-from requorum.diagnosis import Verdict
-from requorum.fitness import LEAVE_OUT, cannot_be_forced, cannot_join, early_index, shared_backup, unfit, unread_notes
-from requorum.flannel import FlannelHosts
-from requorum.lineage import would_mislead
-from requorum.live import Cluster, EtcdMember
-from requorum.masters import Masters
-from requorum.returning import STOP_THEM, still_listening
-from requorum.space import cannot_hold, takes_no_writes
-from requorum.stages import ACTS, ALWAYS, ANSWERS, action, eventually, note, postcondition, precondition, step
+from requorum.diagnosis.capacity import check_capacity, check_quota
+from requorum.diagnosis.lineage import check_advertised_address
+from requorum.diagnosis.preflight import (
+    LEAVE_OUT,
+    check_backup_not_shared,
+    check_forceable,
+    check_host,
+    check_joinable,
+    consistent_index_notes,
+    unknown_version_notes,
+)
+from requorum.diagnosis.verdict import Verdict
+from requorum.engine.ca import Authority
+from requorum.engine.client_host import ClientHost
+from requorum.engine.cluster import Cluster, EtcdMember
+from requorum.engine.stale_members import STOP_THEM, check_unreachable_stopped
+from requorum.platforms.ansible.fixture import AnsibleGroup
+from requorum.platforms.flannel.fixture import FlannelHosts
+from requorum.platforms.openshift.fixture import Masters
+from requorum.plugin import ACTS, ALWAYS, ANSWERS, action, eventually, note, postcondition, precondition, step
 
 MEND = "mend each of these on its host, then run the same command again"
 MEND_OR_LEAVE_OUT = f"mend this, {LEAVE_OUT}; then run the same command again"
@@ -34,7 +42,7 @@ def test_verdict(cluster: Cluster, masters: Masters, authority: Authority) -> No
         assert found.path, "\n".join(found.proof)
     if found.verdict is Verdict.HEALTHY and found.missing:  # a run that acts looks at its end: step 80
         with precondition("no etcd listens on a host that was silent, and is no member", otherwise=STOP_THEM):
-            listening = still_listening(cluster)
+            listening = check_unreachable_stopped(cluster)
             assert not listening, "\n".join(listening)
     if found.acts:
         note(f"survivor {found.survivor}; loss: {found.loss}")
@@ -45,8 +53,8 @@ def test_verdict(cluster: Cluster, masters: Masters, authority: Authority) -> No
 @step(11, "Fence the host of a removed member", on="old_peers", when=ACTS, parallel=True)
 def test_fence_old_peer(etcd: EtcdMember) -> None:
     """38.1.2: its member was removed. Where it does not reach the survivor, it makes the old quorum with its like."""
-    with action("raise the fence, stop etcd", otherwise=STOP_THEM) as hand:
-        hand.make(operations.fence.raise_fence(etcd.surveyed))
+    with action("raise the fence, stop etcd", otherwise=STOP_THEM) as executor:
+        executor.apply(operations.fence.fence_host(etcd.surveyed))
     with postcondition("no etcd runs here, its ports are closed, and systemd knows the fence"):
         assert eventually(etcd.is_fenced, within=30) == True  # noqa: E712 (read again until it is)
 
@@ -58,15 +66,15 @@ def test_fit(etcd: EtcdMember, cluster: Cluster) -> None:
     The survivor's etcd also has to start again: on its data, with its certificates, by its unit; and to take writes then.
     """
     with precondition("a host that can be changed safely", otherwise=MEND):
-        problems = unfit(etcd.surveyed, cluster.backup.directory, survivor=cluster.diagnosis.survivor)
-        problems += shared_backup(etcd.surveyed, cluster.run.backed_up, cluster.backup.directory)
+        problems = check_host(etcd.surveyed, cluster.backup.directory, survivor=cluster.diagnosis.survivor)
+        problems += check_backup_not_shared(etcd.surveyed, cluster.run.backed_up, cluster.backup.directory)
         if etcd.name == cluster.diagnosis.survivor:
-            problems += would_mislead(etcd.surveyed, cluster.run.inventory)
-            problems += cannot_be_forced(etcd.surveyed) if cluster.diagnosis.verdict is Verdict.LOST else []
+            problems += check_advertised_address(etcd.surveyed, cluster.run.inventory)
+            problems += check_forceable(etcd.surveyed) if cluster.diagnosis.verdict is Verdict.LOST else []
         if etcd.name in (cluster.diagnosis.survivor, *cluster.diagnosis.joiners):
-            problems += takes_no_writes(etcd.surveyed, cluster.survivor.surveyed)
+            problems += check_quota(etcd.surveyed, cluster.survivor.surveyed)
         assert not problems, "\n".join(problems)
-    for line in (*unread_notes(etcd.surveyed), *early_index(etcd.surveyed)):
+    for line in (*unknown_version_notes(etcd.surveyed), *consistent_index_notes(etcd.surveyed)):
         note(line)
 
 
@@ -79,14 +87,14 @@ def test_can_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> N
     survivor = cluster.survivor
     with precondition("a host that can become a member", otherwise=MEND_OR_LEAVE_OUT):
         made = authority.kinds(etcd)
-        problems = cannot_join(etcd.surveyed, survivor.surveyed, authority.problems(etcd), made=made)
+        problems = check_joinable(etcd.surveyed, survivor.surveyed, authority.problems(etcd), made=made)
         if etcd.name in cluster.diagnosis.others or not etcd.surveyed.has_data:  # else it goes on with what it has
-            problems += cannot_hold(etcd.surveyed, survivor.surveyed)
+            problems += check_capacity(etcd.surveyed, survivor.surveyed)
         assert not problems, "\n".join(problems)
     for line in authority.notes(etcd):
         note(line)
     with precondition("a way to the peer port of the other, from here and from the survivor", otherwise=OPEN):
-        there, here = etcd.unreached(survivor), survivor.unreached(etcd)
+        there, here = etcd.unreachable_peer_urls(survivor), survivor.unreachable_peer_urls(etcd)
         assert not there, f"{', '.join(there)} (of {survivor.name}) cannot be reached from {etcd.name}"
         assert not here, f"{', '.join(here)} (of {etcd.name}) cannot be reached from {survivor.name}"
 
@@ -100,7 +108,7 @@ def test_same_data(cluster: Cluster) -> None:
 
 
 @step(15, "Check that the master may be changed", on="masters", when=ACTS, parallel=True)
-def test_master(client: Client, masters: Masters) -> None:
+def test_master(client: ClientHost, masters: Masters) -> None:
     """38.1.2: what names members in its configuration is understood, and what its API is asked with is there."""
     with precondition("a master whose configuration names hosts of the inventory, with its tools and certificates"):
         problems = masters.problems(client.name)
@@ -122,7 +130,7 @@ def test_ansible_inventory(ansible: AnsibleGroup) -> None:
 
 
 @step(17, "Check Flannel's configuration", on="flannel", when=ACTS, parallel=True)
-def test_flannel(client: Client, flannel: FlannelHosts) -> None:
+def test_flannel(client: ClientHost, flannel: FlannelHosts) -> None:
     """Flannel finds etcd by a list of members, too, and keeps its data in the v2 store."""
     with precondition("a flanneld whose endpoints are hosts of the inventory, and for which no docker waits"):
         problems = flannel.problems(client)

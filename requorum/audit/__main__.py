@@ -6,7 +6,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from requorum.audit import JOURNAL, read_story, write_all
+from requorum.audit.render import JOURNAL, read_report, write_all
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -18,7 +18,7 @@ def main(arguments: list[str] | None = None) -> int:
     folder: Path = parser.parse_args(arguments).folder
     try:
         report = write_all(folder)
-        chain = read_story(folder).chain
+        chain = read_report(folder).chain
     except OSError as error:
         sys.stderr.write(
             f"expected the folder of a run with a readable {JOURNAL}, found {error.strerror or error}: "

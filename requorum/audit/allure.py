@@ -23,21 +23,21 @@ from allure_commons.model2 import (
     TestStepResult,
 )
 
-from requorum.audit.answer import Answer, again, answer
-from requorum.audit.moments import clock, duration, milliseconds
-from requorum.audit.story import (
-    ChangeStory,
-    CommandStory,
+from requorum.audit.conclusion import Conclusion, conclude, rerun_command
+from requorum.audit.model import (
+    ChangeReport,
+    CommandReport,
     Event,
-    NoteStory,
+    NoteReport,
     Outcome,
-    StepStory,
-    Story,
-    WaitStory,
-    WordStory,
+    PhaseReport,
+    Report,
+    StepReport,
+    WaitReport,
 )
-from requorum.display import first_words, visible
-from requorum.records import Run
+from requorum.audit.records import Run
+from requorum.audit.text import command_title, visible
+from requorum.audit.times import clock, duration, milliseconds
 
 _SPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
 """The name space of our ids (a UUID made once, for this purpose)."""
@@ -87,10 +87,10 @@ class _Writer:
         text = json.dumps(data, ensure_ascii=True, sort_keys=True, indent=1)
         (self.folder / TestResult.file_pattern.format(prefix=result.uuid)).write_text(text, encoding="utf-8")
 
-    def command(self, told: CommandStory) -> TestStepResult:
+    def command(self, told: CommandReport) -> TestStepResult:
         """A command with everything it said in one attachment."""
         code = "no answer" if told.exit is None else f"exit {told.exit}"
-        item = _item(f"{clock(told.at)} UTC  {first_words(told.command)}  → {code}",
+        item = _item(f"{clock(told.at)} UTC  {command_title(told.command)}  → {code}",
                      Status.BROKEN if told.exit is None else Status.PASSED, told.at, told.at)  # fmt: skip
         item.start = item.stop - told.milliseconds
         text = f"{told.command}\n\n{code}, {duration(told.milliseconds / 1000)}, {told.host}, ended {told.at}\n"
@@ -98,7 +98,7 @@ class _Writer:
         item.attachments.append(self.attachment(told.record, "command and output", text))
         return item
 
-    def change(self, told: ChangeStory) -> TestStepResult:
+    def change(self, told: ChangeReport) -> TestStepResult:
         """A change, shown in a step of its own, then its commands."""
         status = {"failed": Status.FAILED, "unknown": Status.BROKEN}.get(told.result, Status.PASSED)
         item = _item(
@@ -113,18 +113,18 @@ class _Writer:
     def event(self, told: Event) -> TestStepResult:
         """Whatever happened, as a step."""
         match told:
-            case CommandStory():
+            case CommandReport():
                 return self.command(told)
-            case ChangeStory():
+            case ChangeReport():
                 return self.change(told)
-            case WaitStory():
+            case WaitReport():
                 limit = duration(told.seconds)
                 name = f"{clock(told.began)} UTC  waited for {told.what}, at most {limit}"
                 return _item(name, Status.PASSED if told.until else Status.BROKEN, told.began, told.until or self.last)
-            case NoteStory():
+            case NoteReport():
                 return _item(f"{clock(told.at)} UTC  note: {told.text}", Status.PASSED, told.at, told.at)
 
-    def word(self, told: WordStory) -> TestStepResult:
+    def word(self, told: PhaseReport) -> TestStepResult:
         """One of the three words, with what happened in it."""
         name = f"{clock(told.began)} UTC  {told.word}: {told.text}"
         item = _item(name, _STATUS[told.outcome], told.began, told.ended or self.last)
@@ -132,7 +132,7 @@ class _Writer:
         item.steps = [self.event(event) for event in told.events]
         return item
 
-    def step(self, story: Story, told: StepStory, order: int) -> TestResult:
+    def step(self, story: Report, told: StepReport, order: int) -> TestResult:
         """One step on one host."""
         began = told.began or told.ended or self.last
         title = f"{told.name} [{told.host}]"
@@ -144,7 +144,7 @@ class _Writer:
         result.steps = [*map(self.word, told.words), *map(self.event, told.events)]
         return result
 
-    def survey(self, story: Story, host: str, events: list[Event]) -> TestResult:
+    def survey(self, story: Report, host: str, events: list[Event]) -> TestResult:
         """The survey of one host: facts, then commands."""
         result = self._result(story, f"survey[{host}]", f"Survey [{host}]", "Survey", host, 0)
         surveyed = next((s for s in story.hosts if s.host.host == host), None)
@@ -162,7 +162,7 @@ class _Writer:
             result.steps.insert(0, facts)
         return result
 
-    def _result(self, story: Story, name: str, title: str, suite: str, host: str, order: int) -> TestResult:
+    def _result(self, story: Report, name: str, title: str, suite: str, host: str, order: int) -> TestResult:
         cluster = story.run.cluster if story.run else "unknown cluster"
         result = TestResult(uuid=_id(self.run, name), name=visible(title), fullName=f"{cluster}: {name}")
         result.testCaseId = result.historyId = _id(cluster, name)
@@ -173,7 +173,7 @@ class _Writer:
         return result
 
 
-def _details(told: WordStory) -> StatusDetails | None:
+def _details(told: PhaseReport) -> StatusDetails | None:
     lines = [f"{told.word}: {told.text}"]
     lines += [f"expected: {told.expected}"] if told.expected else []
     lines += [f"found: {told.found}"] if told.found else []
@@ -181,7 +181,7 @@ def _details(told: WordStory) -> StatusDetails | None:
     return StatusDetails(message=visible("\n".join(lines))) if told.outcome in ("failed", "interrupted") else None
 
 
-def _reason(told: StepStory) -> StatusDetails | None:
+def _reason(told: StepReport) -> StatusDetails | None:
     if told.outcome == "passed":
         return None
     if told.broken_word:
@@ -198,10 +198,10 @@ def _property(text: str) -> str:
     return visible(text).replace("\\", "\\\\").replace("\n", " ")
 
 
-def _write_run(folder: Path, story: Story, run: Run, told: Answer) -> None:
+def _write_run(folder: Path, story: Report, run: Run, told: Conclusion) -> None:
     environment = {
         "answer": told.title, "cluster": run.cluster, "run": run.run, "recovery": run.recovery, "mode": run.mode,
-        "operator": f"{run.operator} on {run.machine}", "command": again(run), "inventory": run.inventory,
+        "operator": f"{run.operator} on {run.machine}", "command": rerun_command(run), "inventory": run.inventory,
         "inventory.sha256": run.inventory_sha256, "began": story.began, "last.record": story.last,
         "verdict": story.verdicts[-1].verdict.verdict if story.verdicts else "none",
         "survivor": story.survivor or "none",
@@ -222,16 +222,16 @@ def _write_json(path: Path, data: object) -> None:
     path.write_text(json.dumps(data, indent=1, ensure_ascii=True) + "\n", encoding="utf-8")
 
 
-def _survey(story: Story) -> Iterable[tuple[str, list[Event]]]:
+def _survey(story: Report) -> Iterable[tuple[str, list[Event]]]:
     """Each host with what ran there outside of the steps, in the order of the survey."""
     hosts: dict[str, list[Event]] = {surveyed.host.host: [] for surveyed in story.hosts}
     for event in story.survey:
-        host = "" if isinstance(event, WaitStory) else event.host
+        host = "" if isinstance(event, WaitReport) else event.host
         hosts.setdefault(host or "the operator's machine", []).append(event)
     return hosts.items()
 
 
-def write_results(story: Story, folder: Path) -> None:
+def write_results(story: Report, folder: Path) -> None:
     """Write the results of the story into an existing, empty folder.
 
     Raises OSError where a file cannot be written.
@@ -243,6 +243,6 @@ def write_results(story: Story, folder: Path) -> None:
         writer.result(writer.survey(story, host, events))
     for order, step in enumerate(story.steps, start=1):
         writer.result(writer.step(story, step, order))
-    _write_run(folder, story, story.run, answer(story))
+    _write_run(folder, story, story.run, conclude(story))
     categories = [{"name": n, "matchedStatuses": [s], "messageRegex": r} for n, s, r in _CATEGORIES]
     _write_json(folder / "categories.json", categories)

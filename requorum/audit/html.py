@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from requorum.audit.answer import Answer, answer
+from requorum.audit.conclusion import Conclusion, conclude
 from requorum.audit.markup import Content, Markup, tag
-from requorum.audit.moments import between, date_and_clock, duration
+from requorum.audit.model import Report
 from requorum.audit.overview import (
     answer_section,
     backups_section,
@@ -16,27 +16,27 @@ from requorum.audit.overview import (
 )
 from requorum.audit.pieces import bullets
 from requorum.audit.steps import steps_section, survey_section
-from requorum.audit.story import Story
 from requorum.audit.style import STYLE
+from requorum.audit.times import between, date_and_clock, duration
 
 _POLICY = "default-src 'none'; style-src 'unsafe-inline'"
 
 
-def _over(story: Story) -> Markup:
+def _over(story: Report) -> Markup:
     cluster = story.run.cluster if story.run else "unknown cluster"
     mode = story.run.mode if story.run else ""
     return tag("div", tag("span", "etcd cluster ", tag("b", cluster)), tag("span", mode),
                tag("span", date_and_clock(story.began)), tag("span", "Requorum"), class_="over")  # fmt: skip
 
 
-def _alarm(story: Story) -> Content:
+def _alarm(story: Report) -> Content:
     if not story.chain.fault:
         return None
     text = f"The journal's chain does not hold from line {story.chain.line} on: {story.chain.fault}."
     return tag("p", text, class_="alarm", role="alert")
 
 
-def _foot(story: Story) -> Markup:
+def _foot(story: Report) -> Markup:
     chain = story.chain
     held = f"{chain.records} records"
     if chain.fault:
@@ -60,9 +60,9 @@ def _foot(story: Story) -> Markup:
     )  # fmt: skip
 
 
-def page(story: Story, told: Answer | None = None) -> str:
+def page(story: Report, told: Conclusion | None = None) -> str:
     """The whole page as text; `told` is the story's answer, computed where it is not given."""
-    told = told or answer(story)
+    told = told or conclude(story)
     cluster = story.run.cluster if story.run else "unknown cluster"
     head = tag(
         "head",

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from itertools import groupby
 
-from requorum.audit.answer import Answer, again
+from requorum.audit.conclusion import Conclusion, rerun_command
 from requorum.audit.markup import Content, Markup, join, tag
-from requorum.audit.moments import between, date_and_clock, duration
+from requorum.audit.model import Report, StepReport, SurveyReport
 from requorum.audit.pieces import (
     anchor,
     bullets,
@@ -18,27 +18,27 @@ from requorum.audit.pieces import (
     result_pill,
     time,
 )
-from requorum.audit.story import StepStory, Story, Surveyed
-from requorum.display import in_a_line
+from requorum.audit.text import one_line
+from requorum.audit.times import between, date_and_clock, duration
 
 
-def _why(story: Story, step: StepStory) -> Markup:
+def _why(story: Report, step: StepReport) -> Markup:
     """One line for a step that stopped the run, with the way to it."""
     word = step.broken_word
     link = tag("a", f"{step.name}, {step.host}", href=f"#{anchor(story.steps, step)}")
     if word is None:
-        return join([link, f": {step.outcome}. {in_a_line(step.reason)}"])
+        return join([link, f": {step.outcome}. {one_line(step.reason)}"])
     means = step.means if step.outcome == "failed" else "interrupted"
     expected = "" if word.expected == word.text else word.expected
     found = word.found.replace(step.way_back, "").strip().replace("\n", "; ")  # a line of its own: etcd's log is long
     told = [("Expected", expected), ("Found", found), ("Then", step.way_back)]
     if not word.expected and not word.found:
         told = [("Reason", step.reason)]
-    lines = (tag("div", f"{label}: {in_a_line(text)}") for label, text in told if text)
+    lines = (tag("div", f"{label}: {one_line(text)}") for label, text in told if text)
     return join([link, f": {word.word} “{word.text}” ({means})", *lines])
 
 
-def _backup(story: Story) -> Content:
+def _backup(story: Report) -> Content:
     """Where the backup is: as recorded, else the backup's steps (section 38.1.1) that finished."""
     if story.backups:
         hosts = tag("div", ", ".join(sorted({b.host for b in story.backups})), class_="small soft")
@@ -51,7 +51,7 @@ def _backup(story: Story) -> Content:
     return join(tag("div", link) for link in links)
 
 
-def _members(story: Story, answer: Answer) -> Content:
+def _members(story: Report, answer: Conclusion) -> Content:
     total = len(answer.healthy) + len(answer.missing)
     if not total:
         return "not looked at" if story.run else None
@@ -59,7 +59,7 @@ def _members(story: Story, answer: Answer) -> Content:
     return join([f"{len(answer.healthy)} of {total}", names])
 
 
-def _last(story: Story, answer: Answer) -> Content:
+def _last(story: Report, answer: Conclusion) -> Content:
     step = answer.last_finished
     if step is None:
         return None
@@ -67,7 +67,7 @@ def _last(story: Story, answer: Answer) -> Content:
     return join([link, tag("div", f"{step.host}, {date_and_clock(step.ended)}", class_="small soft")])
 
 
-def _writable(story: Story, answer: Answer) -> Content:
+def _writable(story: Report, answer: Conclusion) -> Content:
     if not answer.writable_at:
         return None
     after = between(story.began, answer.writable_at)
@@ -79,7 +79,7 @@ def _heading(text: str, content: Content) -> list[Content]:
     return [tag("h2", text), content]
 
 
-def answer_section(story: Story, answer: Answer) -> Markup:
+def answer_section(story: Report, answer: Conclusion) -> Markup:
     """May I go on or stop; what stopped it, what is unknown, the next command, then the facts it rests on."""
     unknown = [join([tag("code", c.host), f" {c.title}"]) for c in answer.unknown]
     parts: list[Content] = [
@@ -108,7 +108,7 @@ def answer_section(story: Story, answer: Answer) -> Markup:
     return join([tag("section", *parts, class_=f"answer {answer.tone}"), below])
 
 
-def verdict_section(story: Story) -> Markup:
+def verdict_section(story: Report) -> Markup:
     """The verdict with its proof, and when it was proven again; what was changed since has made another of it."""
     if not story.verdicts:
         return Markup("")
@@ -123,7 +123,7 @@ def verdict_section(story: Story) -> Markup:
     )
 
 
-def run_section(story: Story) -> Markup:
+def run_section(story: Report) -> Markup:
     """Who, when, with what, and the operator's word."""
     run, agreed = story.run, story.confirmed
     if run is None:
@@ -142,7 +142,7 @@ def run_section(story: Story) -> Markup:
         tag("h2", "Run"),
         pairs(
             ("Operator", f"{run.operator} on {run.machine}"),
-            ("Command", tag("code", again(run))),
+            ("Command", tag("code", rerun_command(run))),
             ("Mode", run.mode),
             ("Began", date_and_clock(story.began)),
             ("Ended" if story.ended else "Last record", end),
@@ -161,11 +161,11 @@ def _table(class_: str, head: list[Markup], rows: list[Markup]) -> Markup:
     return tag("div", table, class_="scroll", tabindex="0")
 
 
-def _found(surveyed: Surveyed, label: str) -> str:
+def _found(surveyed: SurveyReport, label: str) -> str:
     return next((value for name, value in surveyed.host.found if name == label), "–")
 
 
-def hosts_section(story: Story) -> Markup:
+def hosts_section(story: Report) -> Markup:
     """The hosts as surveyed, side by side; a host that was surveyed again has another column."""
     if not story.hosts:
         return Markup("")
@@ -183,7 +183,7 @@ def hosts_section(story: Story) -> Markup:
     return tag("section", tag("h2", "Hosts as surveyed"), _table("hosts", head, rows))
 
 
-def timeline_section(story: Story) -> Markup:
+def timeline_section(story: Report) -> Markup:
     """Every step on every host in one line, stage by stage, those not reached too."""
     if not story.steps:
         return Markup("")
@@ -200,7 +200,7 @@ def timeline_section(story: Story) -> Markup:
     return tag("section", tag("h2", "Timeline"), told, _table("timeline", head, rows))
 
 
-def _timeline_row(story: Story, step: StepStory) -> Markup:
+def _timeline_row(story: Report, step: StepReport) -> Markup:
     touched = sum(change.touched for change in step.changes)
     return tag(
         "tr",
@@ -213,7 +213,7 @@ def _timeline_row(story: Story, step: StepStory) -> Markup:
     )
 
 
-def changes_section(story: Story) -> Markup:
+def changes_section(story: Report) -> Markup:
     """Everything that was done to the hosts, in order, in one line each; what held already is left to the steps."""
     if not story.touched:
         return Markup("")
@@ -231,7 +231,7 @@ def changes_section(story: Story) -> Markup:
     return tag("section", tag("h2", "What was changed"), _table("timeline", head, rows))
 
 
-def backups_section(story: Story) -> Markup:
+def backups_section(story: Report) -> Markup:
     """Every backup that counts: what it was proven to hold, where it lies, and its copy beside this page."""
     if not story.backups:
         return Markup("")

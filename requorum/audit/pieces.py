@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.audit.markup import Content, Markup, join, tag
-from requorum.audit.moments import clock, date_and_clock
-from requorum.audit.story import Outcome, StepStory
-from requorum.display import SHOWN, is_difference, shortened, visible
-from requorum.records import ChangeResult
+from requorum.audit.model import Outcome, StepReport
+from requorum.audit.records import ChangeResult
+from requorum.audit.text import DISPLAY_LIMIT, is_diff, shorten, visible
+from requorum.audit.times import clock, date_and_clock
 
 OUTCOME_TONE: dict[Outcome, str] = {
     "passed": "good", "failed": "bad", "interrupted": "bad", "blocked": "warn", "deferred": "calm",
@@ -44,7 +44,7 @@ def time(at: str) -> Markup:
     return tag("time", clock(at), datetime=at, title=date_and_clock(at), class_="soft nowrap")
 
 
-def anchor(steps: tuple[StepStory, ...], step: StepStory) -> str:
+def anchor(steps: tuple[StepReport, ...], step: StepReport) -> str:
     """The step's place in the page."""
     return f"step-{steps.index(step) + 1}"
 
@@ -67,7 +67,7 @@ def facts(*items: tuple[str, Content]) -> Markup:
 
 def output(text: str, record: int = 0) -> Markup:
     """Output of a command; of a long one the beginning and the end, and where the rest is."""
-    head, left_out, tail = shortened(text)
+    head, left_out, tail = shorten(text)
     if not left_out:
         return tag("pre", text)
     where = f"… {left_out:,} characters left out; journal.jsonl, record {record}, has them …"
@@ -76,7 +76,7 @@ def output(text: str, record: int = 0) -> Markup:
 
 def shown(text: str, record: int) -> Markup:
     """A change as it is shown: a command, or a file difference with its lines coloured."""
-    if not is_difference(text) or len(text) > SHOWN:
+    if not is_diff(text) or len(text) > DISPLAY_LIMIT:
         return output(text, record)
     lines = (tag("span", line or " ", class_=_line_class(line)) for line in visible(text).splitlines())
     return tag("pre", *lines, class_="diff")

@@ -5,18 +5,27 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.audit.markup import Content, Markup, join, tag
-from requorum.audit.moments import between, date_and_clock, duration
+from requorum.audit.model import (
+    ChangeReport,
+    CommandReport,
+    Event,
+    NoteReport,
+    PhaseReport,
+    Report,
+    StepReport,
+    WaitReport,
+)
 from requorum.audit.pieces import anchor, outcome_pill, output, pill, result_pill, shown, time
-from requorum.audit.story import ChangeStory, CommandStory, Event, NoteStory, StepStory, Story, WaitStory, WordStory
-from requorum.display import first_words
+from requorum.audit.text import command_title
+from requorum.audit.times import between, date_and_clock, duration
 
 
-def command(told: CommandStory) -> Markup:
+def command(told: CommandReport) -> Markup:
     """A command, folded: what ran, its exit code, how long; inside, the whole command and its output."""
     code = "no answer" if told.exit is None else f"exit {told.exit}"
     state = pill(code, "calm" if told.exit == 0 else "bad" if told.exit is None else "warn")
     line: list[Content] = [
-        tag("code", first_words(told.command)),
+        tag("code", command_title(told.command)),
         " ",
         state,
         f" {duration(told.milliseconds / 1000)}, {told.host}",
@@ -31,7 +40,7 @@ def command(told: CommandStory) -> Markup:
     return tag("details", tag("summary", *line), *inside)
 
 
-def commands(told: Iterable[CommandStory]) -> Markup:
+def commands(told: Iterable[CommandReport]) -> Markup:
     """Commands one after the other; more than three are folded together."""
     each = [command(one) for one in told]
     if len(each) <= 3:
@@ -39,7 +48,7 @@ def commands(told: Iterable[CommandStory]) -> Markup:
     return tag("details", tag("summary", f"{len(each)} commands"), *each, class_="list")
 
 
-def _change(told: ChangeStory) -> Markup:
+def _change(told: ChangeReport) -> Markup:
     line = [
         time(told.began),
         tag("span", told.title, class_="what"),
@@ -52,7 +61,7 @@ def _change(told: ChangeStory) -> Markup:
                class_="event")  # fmt: skip
 
 
-def _wait(told: WaitStory) -> Markup:
+def _wait(told: WaitReport) -> Markup:
     took = duration(between(told.began, told.until)) if told.until else "no end recorded"
     text = f"waited for {told.what}"
     limit = tag("span", f"{took}, at most {duration(told.seconds)}", class_="soft")
@@ -60,7 +69,7 @@ def _wait(told: WaitStory) -> Markup:
     return tag("div", line, class_="event")
 
 
-def _note(told: NoteStory) -> Markup:
+def _note(told: NoteReport) -> Markup:
     line = tag("div", time(told.at), tag("span", told.text, class_="what"), class_="line")
     return tag("div", line, class_="event note")
 
@@ -68,24 +77,24 @@ def _note(told: NoteStory) -> Markup:
 def events(told: Iterable[Event]) -> Markup:
     """What happened, in order; commands that follow each other stay together."""
     parts: list[Markup] = []
-    waiting: list[CommandStory] = []
+    waiting: list[CommandReport] = []
     for event in told:
-        if isinstance(event, CommandStory):
+        if isinstance(event, CommandReport):
             waiting.append(event)
             continue
         parts.append(commands(waiting))
         waiting = []
         match event:
-            case ChangeStory():
+            case ChangeReport():
                 parts.append(_change(event))
-            case WaitStory():
+            case WaitReport():
                 parts.append(_wait(event))
-            case NoteStory():
+            case NoteReport():
                 parts.append(_note(event))
     return join([*parts, commands(waiting)])
 
 
-def _word(told: WordStory, means: str) -> Markup:
+def _word(told: PhaseReport, means: str) -> Markup:
     broken = told.outcome in ("failed", "interrupted")
     head = [tag("span", told.word, class_="kind"), tag("span", told.text, class_="text")]
     if told.outcome != "passed":
@@ -104,14 +113,14 @@ def _word(told: WordStory, means: str) -> Markup:
     return tag("div", tag("div", *head, class_="head"), compared, events(told.events), class_=class_)
 
 
-def _brief(story: Story, step: StepStory) -> Markup:
+def _brief(story: Report, step: StepReport) -> Markup:
     """A step that never began: its name, and why."""
     parts = [tag("h3", step.name), outcome_pill(step.outcome), tag("span", step.host, class_="soft")]
     reason = tag("span", step.reason, class_="at soft small") if step.reason else None
     return tag("article", tag("header", *parts, reason), class_="step brief", id=anchor(story.steps, step))
 
 
-def _step(story: Story, step: StepStory) -> Markup:
+def _step(story: Report, step: StepReport) -> Markup:
     if not step.began and not step.words and not step.events:
         return _brief(story, step)
     took = date_and_clock(step.began) if step.began else ""
@@ -136,14 +145,14 @@ def _step(story: Story, step: StepStory) -> Markup:
                class_="step", id=anchor(story.steps, step))  # fmt: skip
 
 
-def survey_section(story: Story) -> Markup:
+def survey_section(story: Report) -> Markup:
     """What ran outside of the steps, which is the survey."""
     if not story.survey:
         return Markup("")
     return tag("section", tag("h2", "Survey"), events(story.survey))
 
 
-def steps_section(story: Story) -> Markup:
+def steps_section(story: Report) -> Markup:
     """Every step on every host; those not reached are only named."""
     if not story.steps:
         return Markup("")

@@ -7,8 +7,8 @@ import json
 from collections import Counter
 from dataclasses import dataclass
 
-from requorum.audit.answer import INTERRUPTED
-from requorum.audit.story import Story
+from requorum.audit.conclusion import INTERRUPTED
+from requorum.audit.model import Report
 
 JOURNAL_BROKEN = "journal-broken"
 """The class of a run whose journal does not hold, whatever it says."""
@@ -56,7 +56,7 @@ class Summary:
         return json.dumps({"schema": 1, **fields}, indent=2, sort_keys=True, ensure_ascii=True) + "\n"
 
 
-def summarize(story: Story, report: str = "report.html") -> Summary:
+def summarize(story: Report, report: str = "report.html") -> Summary:
     """The summary of a story; `report` is the page's path, relative to the run's folder."""
     run, ended, chain = story.run, story.ended, story.chain
     verdict = story.verdicts[-1].verdict.verdict if story.verdicts else ""

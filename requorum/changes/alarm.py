@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.change import Change
+from requorum.changes.base import Change
 from requorum.facts.host import HostFacts
 
 
 @dataclass(frozen=True)
-class LiftNoSpace(Change):
+class DisarmNoSpace(Change):
     """Have etcd take writes again: with a larger quota it still refuses them until somebody lifts NOSPACE.
 
     `alarm disarm` lifts whatever is raised; CORRUPT is not to go with it.
     """
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return "etcdctl alarm disarm"
 
     def test(self) -> str:

@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import IO
 
-from requorum.changes.change import Change, ChangeFailed, Shell, quote
-from requorum.changes.scratch import STOP
+from requorum.changes.base import Change, ChangeFailedError, Shell, quote
+from requorum.changes.sandbox import STOP
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import TOOL
 
@@ -44,7 +44,7 @@ class CopyTree(Change):
     to: str
     leave_out: str = "openshift-backup*"
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"cp -a {quote(self.source)}/. {quote(self.to)}/"
 
     def test(self) -> str:
@@ -111,12 +111,12 @@ return 1"""
 
 
 @dataclass(frozen=True)
-class RemoveHalfCopies(Change):
+class RemovePartialCopies(Change):
     """Remove what a power loss, or the end of its time, has left of copies: each can be as large as the data."""
 
     paths: tuple[str, ...]
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"rm -r {' '.join(map(quote, self.paths))}"
 
     def test(self) -> str:
@@ -137,8 +137,8 @@ done"""
         return 300
 
     def after(self, facts: HostFacts) -> HostFacts:
-        left = tuple(path for path in facts.machine.half_copies if path not in self.paths)
-        return replace(facts, machine=replace(facts.machine, half_copies=left))
+        left = tuple(path for path in facts.machine.partial_copies if path not in self.paths)
+        return replace(facts, machine=replace(facts.machine, partial_copies=left))
 
 
 @dataclass(frozen=True)
@@ -153,7 +153,7 @@ class FetchTree(Change):
         """Some gigabytes over a slow line."""
         return 1800
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"fetch {quote(self.source)} to {quote(self.to)}"
 
     def test(self) -> str:
@@ -174,10 +174,10 @@ class FetchTree(Change):
             part.parent.mkdir(parents=True, exist_ok=True)
             shell.fetch(self.act(), part, seconds=self.seconds)
         except OSError as error:
-            raise ChangeFailed(f"{part} cannot be written here: {error.strerror or error}") from error
+            raise ChangeFailedError(f"{part} cannot be written here: {error.strerror or error}") from error
         problem = _checked(part)
         if problem:
-            raise ChangeFailed(f"{self.shown()}\n{problem}")
+            raise ChangeFailedError(f"{self.describe()}\n{problem}")
         os.replace(part, to)
         return True
 
@@ -229,7 +229,7 @@ class SaveSnapshot(Change):
 
     to: str
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"etcdctl snapshot save {quote(self.to)}/snapshot.db"
 
     def test(self) -> str:

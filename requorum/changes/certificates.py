@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.change import LABELLED, UNFINISHED, Change, new_file, quote
+from requorum.changes.base import LABELLED, UNFINISHED, Change, new_file, quote
 from requorum.facts import ca
+from requorum.facts.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TARGETS
 from requorum.facts.host import HostFacts
-from requorum.facts.issuing import FOLDER, NOTHING, PLACED, TARGETS
 
 ISSUED = rf"""
 issued() {{  # the certificate that the CA has issued under a name ($1) for the key of a request ($2), by its database
@@ -61,7 +61,7 @@ class MakeRequest(Change):
             f"subjectAltName = {','.join(self.names)}\n"
         )
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return (
             f"openssl req -new -newkey rsa:2048 -nodes -keyout {FOLDER}/{self.kind}.key -out {FOLDER}/{self.kind}.csr    "
             f"(CN={self.common_name}, {','.join(self.names)})"
@@ -105,7 +105,7 @@ class SignRequest(Change):
     def _issued(self) -> str:
         return f"issued {quote(self.common_name)} {quote(self.request)}"
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return (
             f"openssl ca -name {ca.NAME} -config {ca.CONFIG} -extensions {ca.SECTIONS[self.kind]} -batch    "
             f"(CN={self.common_name}, {','.join(self.names)})"
@@ -158,7 +158,7 @@ cmp -s -n "$(stat -c %s {ca.DATABASE}.old)" {ca.DATABASE}.old {ca.DATABASE} || {
 
 
 @dataclass(frozen=True)
-class PlaceCertificates(Change):
+class InstallCertificates(Change):
     """Put certificates, keys and CA where etcd.conf says, once every one of them is proven.
 
     `files`: name in the folder, path. `proofs`: kind, and the CA that must have signed it. What is replaced is kept in
@@ -171,7 +171,7 @@ class PlaceCertificates(Change):
     owner: str
     aside: str
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         paths = ", ".join(quote(path) for _, path in self.files)
         return f"cp {FOLDER}/… to {paths}    (0600, {self.owner}; what was there: {quote(self.aside)})"
 
@@ -217,12 +217,12 @@ touch {PLACED} && sync {FOLDER}"""
 
 
 @dataclass(frozen=True)
-class TakeCertificatesBack(Change):
+class RestoreCertificates(Change):
     """Undo `PlaceCertificates`: what was kept aside comes back; what was put where nothing was goes, if nobody changed it."""
 
     aside: str
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"put back what lies in {quote(self.aside)}; remove what was made and put where nothing was"
 
     def test(self) -> str:
@@ -248,10 +248,10 @@ sync /etc/etcd && rm -rf --one-file-system -- "$aside" && rm -f {TARGETS} {PLACE
 
 
 @dataclass(frozen=True)
-class ForgetCertificates(Change):
+class RemoveCertificateRequests(Change):
     """Remove the folder in which certificates were made, with the second copy of the keys that lies there."""
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"rm -r {FOLDER}"
 
     def test(self) -> str:
@@ -261,4 +261,4 @@ class ForgetCertificates(Change):
         return f'rm -rf --one-file-system -- {FOLDER} && sync "$(dirname {FOLDER})"'
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return replace(facts, issuing=NOTHING)
+        return replace(facts, issuing=NO_REQUESTS)

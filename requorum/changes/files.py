@@ -8,14 +8,19 @@ import hashlib
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from requorum.changes.change import LABELLED, UNFINISHED, ClientChange, new_file, quote
-from requorum.facts import etcd_conf, flannel, manifest, mark, master, master_config, unit
-from requorum.facts.beside import Facts
+from requorum.changes.base import LABELLED, UNFINISHED, ClientChange, new_file, quote
+from requorum.etcd.config import env_file
+from requorum.facts import marker, service
+from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
+from requorum.platforms.flannel import facts as flannel_facts
+from requorum.platforms.openshift import config
+from requorum.platforms.openshift import facts as openshift_facts
 from requorum.remote import redact
+from requorum.runtimes.static_pod import manifest
 
 
-def replaced(written: str, *, mode: str = "0644", beside: str = '"$path"') -> str:
+def atomic_write(written: str, *, mode: str = "0644", beside: str = '"$path"') -> str:
     """Shell: the file at ``$path`` becomes what `written` prints, whole: a cut leaves the old or the new one.
 
     It keeps its owner, mode and SELinux label, and a link to it stays a link. `mode` is that of a new file; `beside`:
@@ -49,7 +54,7 @@ class WriteFile(ClientChange):
 
     _BESIDE: ClassVar[str] = '"$path"'
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         old, new = (
             _bytes(text).decode("utf-8", "backslashreplace").splitlines(keepends=True)
             for text in (self.before or "", self.content)
@@ -67,7 +72,7 @@ class WriteFile(ClientChange):
             guard = f"""[ "$(sha256sum < "$path")" = {quote(_sha(self.before) + "  -")} ] || {{
   echo "$path is not what it was when it was read: somebody else edits it" >&2; return 1; }}
 """
-        return f"path={quote(self.path)}\n{guard}{replaced(self._written(), mode=self.mode, beside=self._BESIDE)}"
+        return f"path={quote(self.path)}\n{guard}{atomic_write(self._written(), mode=self.mode, beside=self._BESIDE)}"
 
     def _written(self) -> str:
         """Shell: says the content."""
@@ -75,17 +80,17 @@ class WriteFile(ClientChange):
 
     def after(self, facts: Facts) -> Facts:
         if isinstance(facts, HostFacts):
-            if self.path == etcd_conf.PATH:
-                return replace(facts, conf=etcd_conf.parse(self.content))
-            if self.path == mark.PATH:
-                return replace(facts, mark=mark.parse(self.content))
-            if self.path == mark.FORCED_PATH:
-                return replace(facts, forced_by=mark.parse(self.content))
-        if facts.master and self.path == master_config.PATH:
-            return replace(facts, master=replace(facts.master, config=master_config.parse(self.content)))
-        if facts.master and self.path in master.OWED:
-            return replace(facts, master=facts.master.owing(master.OWED[self.path]))
-        if facts.flannel and self.path in flannel.FILES:
+            if self.path == env_file.PATH:
+                return replace(facts, conf=env_file.parse(self.content))
+            if self.path == marker.PATH:
+                return replace(facts, marker=marker.parse(self.content))
+            if self.path == marker.FORCED_PATH:
+                return replace(facts, forced_by=marker.parse(self.content))
+        if facts.master and self.path == config.PATH:
+            return replace(facts, master=replace(facts.master, config=config.parse(self.content)))
+        if facts.master and self.path in openshift_facts.RESTART_PENDING:
+            return replace(facts, master=facts.master.with_pending_restart(openshift_facts.RESTART_PENDING[self.path]))
+        if facts.flannel and self.path in flannel_facts.FILES:
             return replace(facts, flannel=facts.flannel.with_file(self.path, self.content))
         return facts  # a drop-in counts once systemd has read it: ReloadUnits
 
@@ -111,7 +116,7 @@ class RemoveFile(ClientChange):
 
     path: str
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"rm {quote(self.path)}"
 
     def test(self) -> str:
@@ -125,21 +130,21 @@ return 0"""
 
     def after(self, facts: Facts) -> Facts:
         if isinstance(facts, HostFacts):
-            if self.path == unit.FORCE:
+            if self.path == service.FORCE:
                 return replace(facts, unit=replace(facts.unit, force_file=False))
             if self.path == facts.unit.runtime.fence:
                 return replace(facts, unit=replace(facts.unit, fence_file=False))
-            if self.path == mark.FORCED_PATH:
+            if self.path == marker.FORCED_PATH:
                 return replace(facts, forced_by=None)
-            if self.path == mark.PATH:
-                return replace(facts, mark=None)
+            if self.path == marker.PATH:
+                return replace(facts, marker=None)
             if facts.unit.pod and self.path == manifest.KEPT:
                 return replace(facts, unit=replace(facts.unit, pod=replace(facts.unit.pod, kept=None)))
-        if facts.master and self.path == master.FOUND:
+        if facts.master and self.path == openshift_facts.ORIGINAL:
             return replace(facts, master=replace(facts.master, found=None))
-        if facts.master and self.path in master.OWED:
-            return replace(facts, master=facts.master.settled(master.OWED[self.path]))
-        if facts.flannel and self.path in flannel.FILES:
+        if facts.master and self.path in openshift_facts.RESTART_PENDING:
+            return replace(facts, master=facts.master.settled(openshift_facts.RESTART_PENDING[self.path]))
+        if facts.flannel and self.path in flannel_facts.FILES:
             return replace(facts, flannel=facts.flannel.with_file(self.path, None))
         return facts
 
@@ -150,7 +155,7 @@ class RemoveUnfinished(ClientChange):
 
     places: tuple[str, ...] = ("/etc/etcd", "/etc/origin", "/etc/sysconfig", "/etc/systemd/system", "/var/lib/requorum")
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"rm …{UNFINISHED} below {', '.join(map(quote, self.places))}"
 
     def _left(self) -> str:

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from requorum.changes.change import Change, quote
+from requorum.changes.base import Change, quote
+from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
-from requorum.facts.members import Member
 
 
 @dataclass(frozen=True)
@@ -52,7 +52,7 @@ class AddMember(MemberChange):
 
     learner: bool = True
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         flag = " --learner" if self.learner else ""
         return f"etcdctl member add {quote(self.name)}{flag} --peer-urls={quote(','.join(self.peer_urls))}"
 
@@ -83,7 +83,7 @@ class PromoteMember(MemberChange):
 
     client_urls: tuple[str, ...] = ()
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"etcdctl member promote <ID of {quote(self.name)}>"
 
     def test(self) -> str:
@@ -118,7 +118,7 @@ class RemoveMember(MemberChange):
 
     id: int
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"etcdctl member remove {self.id:x}    ({self.name})"
 
     def test(self) -> str:
@@ -137,7 +137,7 @@ class UpdatePeerUrls(MemberChange):
 
     id: int
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"etcdctl member update {self.id:x} --peer-urls={quote(','.join(self.peer_urls))}"
 
     def test(self) -> str:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
-from requorum.changes.change import Change, quote
-from requorum.changes.force import force_only_once
+from requorum.changes.base import Change, quote
+from requorum.changes.config import force_only_once
+from requorum.facts.api import Api, Member, MemberList, Status
 from requorum.facts.host import HostFacts
-from requorum.facts.members import Api, Member, MemberList, Status
-from requorum.facts.process import LIVES, Process
-from requorum.facts.runtime import SERVICE, Runtime
-from requorum.facts.unit import FORCE, FORCE_ENVIRONMENT
+from requorum.facts.process import IS_RUNNING, Process
+from requorum.facts.runtime import SERVICE, RuntimeFacts
+from requorum.facts.service import FORCE, FORCE_ENVIRONMENT
 
 _GONE_SECONDS = 40
 """What a killed process is given to be gone: its disk may be slow."""
@@ -67,7 +67,7 @@ class ReloadUnits(Change):
     drop_in: str
     present: bool
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return "systemctl daemon-reload"
 
     def test(self) -> str:
@@ -100,11 +100,11 @@ class StopEtcd(Change):
     unit: str = SERVICE
     container: str = ""
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"systemctl stop {self.unit} (SIGKILL if it has not ended after {self.patience:g} s)"
 
     def test(self) -> str:
-        return f"""{LIVES}
+        return f"""{IS_RUNNING}
 case $(systemctl show {self.unit} -p ActiveState) in
   ActiveState=inactive|ActiveState=failed) ;;
   *) return 1;;
@@ -159,7 +159,7 @@ class StartEtcd(Change):
     unit: str = SERVICE
     asked: bool = False
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"systemctl start {self.unit}"
 
     def test(self) -> str:
@@ -173,7 +173,7 @@ class StartEtcd(Change):
     def act(self) -> str:
         seconds = int(self.patience)
         longer = _longer_start(self.unit, seconds) if seconds > _SYSTEMD_SECONDS else ""
-        runtime = Runtime(unit=self.unit)
+        runtime = RuntimeFacts(unit=self.unit)
         return f"""{longer}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
 end=$((SECONDS + {seconds}))
@@ -210,11 +210,11 @@ class RunEtcd(Change):
 
     unit: str = SERVICE
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"systemctl start --no-block {self.unit}"
 
     def test(self) -> str:
-        return f"""{LIVES}
+        return f"""{IS_RUNNING}
 case $(systemctl show {self.unit} -p MainPID) in MainPID=0) return 1;; esac
 etcd_lives"""
 
@@ -231,7 +231,7 @@ class EnableEtcd(Change):
 
     unit: str = SERVICE
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"systemctl enable {self.unit}"
 
     def test(self) -> str:
@@ -250,7 +250,7 @@ class DisableEtcd(Change):
 
     unit: str = SERVICE
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return f"systemctl disable {self.unit}"
 
     def test(self) -> str:

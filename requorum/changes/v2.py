@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes import scratch
+from requorum.changes import sandbox as scratch
 from requorum.changes.backup import SUMS
-from requorum.changes.change import Change, quote
+from requorum.changes.base import Change, quote
+from requorum.etcd.storage.v2_keys import READ2
 from requorum.facts.host import HostFacts
-from requorum.facts.v2 import CTL2
-from requorum.facts.v2_keys import READ2
+from requorum.facts.v2_api import CTL2
 
 COPY = "copy.keys"
 """The keys in the copy of the data directory that was made while there was no quorum."""
@@ -109,7 +109,7 @@ class BackUpV2(Change):
     database: str = ""
     """A snapshot to use instead of the database in `source`, which a running member writes to."""
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         sandbox, to = quote(self.scratch), quote(self.to)
         own_wal = f" and {quote(self.wal)}" if self.wal else ""
         lines = [

@@ -13,8 +13,9 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from requorum.etcd.config.env_file import PATH
+from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.ca import public_pem
-from requorum.facts.etcd_conf import PATH, EtcdConf
 from requorum.facts.process import TRUE
 from requorum.facts.runtime import FIND
 from requorum.facts.shell import CONF
@@ -49,12 +50,12 @@ class Pair:
         """The variable that named the CA before (OpenShift up to 3.5); etcd takes it until 3.3."""
         return self.ca.replace("TRUSTED_", "")
 
-    def urls_in(self, conf: EtcdConf) -> tuple[str, ...]:
+    def urls_in(self, conf: EtcdConfig) -> tuple[str, ...]:
         """The urls that it has to name: those at which TLS is spoken."""
         urls = conf.client_urls if self.urls == "client" else conf.peer_urls
         return tuple(url for url in urls if url.startswith("https:"))
 
-    def wanted_in(self, conf: EtcdConf) -> tuple[str, ...]:
+    def wanted_in(self, conf: EtcdConfig) -> tuple[str, ...]:
         """The variables that etcd.conf has to set for it; a CA for clients only where they have to show a certificate."""
         open_to_all = self.urls == "client" and conf.get("ETCD_CLIENT_CERT_AUTH") not in TRUE
         return (self.cert, self.key) if open_to_all else (self.cert, self.key, self.ca)
@@ -132,7 +133,7 @@ class Certificates:
         except ValueError:
             return []
 
-    def problems(self, conf: EtcdConf, now: datetime, *, but: Collection[str] = ()) -> tuple[str, ...]:
+    def problems(self, conf: EtcdConfig, now: datetime, *, but: Collection[str] = ()) -> tuple[str, ...]:
         """What would keep this member from being trusted by peers and clients at `now`; empty where nothing does.
 
         `but`: of these pairs (`server`, `peer`), and of a CA of theirs that is not there, nothing is said.
@@ -151,13 +152,13 @@ class Certificates:
             missing = [v for v in pair.wanted_in(conf) if self.file(v) is None]
             if missing:
                 found.append(f"etcd.conf does not set {', '.join(missing)}, and its {pair.urls} URL is https")
-                if pair.ca in missing and pair.old_ca in conf.values:
+                if pair.ca in missing and pair.old_ca in conf.environment:
                     found[-1] += f"; it has {pair.old_ca}, the old name: {NEW_NAMES}"
             elif kind not in but:
                 found += self._pair_problems(pair, urls, now)
         return tuple(found if found or but else self._refused(conf))
 
-    def _refused(self, conf: EtcdConf) -> list[str]:
+    def _refused(self, conf: EtcdConfig) -> list[str]:
         """Why the member would not take the certificate that it is asked with on its own host (`requorum.facts.shell`)."""
         server = PAIRS["server"]
         shown, ca = self.file(PAIRS["peer"].cert) or self.file(server.cert), self.file(server.ca)
@@ -191,7 +192,7 @@ class Certificates:
     def unnamed(self, names: Iterable[str]) -> tuple[str, ...]:
         """The names, of those by which clients call this member, that its certificate does not have."""
         leaf = self.held(PAIRS["server"].cert)
-        return tuple(sorted(name for name in set(names) if not named(name, names_in(leaf[0])))) if leaf else ()
+        return tuple(sorted(name for name in set(names) if not matches_name(name, names_in(leaf[0])))) if leaf else ()
 
     def ending(self, now: datetime, before: datetime) -> tuple[str, ...]:
         """The certificates, CAs among them, that end until `before`. Raises ValueError for no PEM.
@@ -213,7 +214,7 @@ RENEWAL = "docs/certificates.md, *When they have ended*"
 _RENEW = f"; {RENEWAL}, has the commands that renew it"
 
 
-def distrust(one: Certificates, one_name: str, other: Certificates, other_name: str) -> list[str]:
+def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_name: str) -> list[str]:
     """Why two members would not take each other for peers, by their CAs; what is not readable is told elsewhere."""
     found = []
     for mine, my_name, theirs, their_name in ((one, one_name, other, other_name), (other, other_name, one, one_name)):
@@ -251,7 +252,7 @@ def _pair_problems(
     found += [
         f"{cert.path} does not name {urlsplit(url).hostname} (it names {', '.join(sorted(names)) or 'nothing'})"
         for url in urls
-        if not named(urlsplit(url).hostname or "", names)
+        if not matches_name(urlsplit(url).hostname or "", names)
     ]
     return found
 
@@ -321,7 +322,7 @@ def names_in(leaf: x509.Certificate) -> set[str]:
     return addresses | {name.lower() for name in san.get_values_for_type(x509.DNSName)}
 
 
-def named(host: str, names: Collection[str]) -> bool:
+def matches_name(host: str, names: Collection[str]) -> bool:
     """A certificate with these names (`names_in`) has this one, or this address; a `*` stands for one label."""
     if is_address(host):
         return str(ip_address(host)) in names

@@ -6,11 +6,11 @@ import re
 import shlex
 from dataclasses import dataclass, replace
 
-from requorum.facts import master_config
-from requorum.facts.nearby import NEARBY
-from requorum.facts.process import LIVES
+from requorum.facts.nearby_data import NEARBY
+from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import ETCD, LOG, NO_TOOLS, TOOL
 from requorum.facts.shell import CONF, NEEDED
+from requorum.platforms.openshift import config
 
 COMMITTED = "committed"
 """Beside a segment that was kept before its log was committed: inode and time of the one that took its place."""
@@ -84,7 +84,7 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         + LOG
         + TOOL
         + ETCD
-        + LIVES
+        + IS_RUNNING
         + NEARBY
         + (
             f"find_runtime\nbackup={shlex.quote(backup_directory)}\n"
@@ -135,7 +135,7 @@ user=
             + f"ports=\netcd_lives || ports=$({PORTS_COMMAND.strip()})\netcd_lives && ports=\n"
             + 'echo "ports=$ports"\n'
             + (_VERSIONS if versions else "")
-            + f"[ ! -e {master_config.PATH} ] || echo master=yes\n"
+            + f"[ ! -e {config.PATH} ] || echo master=yes\n"
             + r"""
 free data_free "${data:-/var/lib/etcd}"
 needed= wal_needed= used=0
@@ -277,7 +277,7 @@ class Machine:
     data_foreign: str = ""
     backup_inside: str = ""
     backup_remote: str = ""
-    half_copies: tuple[str, ...] = ()
+    partial_copies: tuple[str, ...] = ()
     data_needed: tuple[str, ...] = ()
     wal_needed: tuple[str, ...] = ()
     wal_entries: tuple[str, ...] = ()
@@ -360,7 +360,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             data_foreign=values["data_foreign"],
             backup_inside=values.get("backup_inside", ""),
             backup_remote=values.get("backup_remote", ""),
-            half_copies=_split(values.get("half_copies", ""), "//"),
+            partial_copies=_split(values.get("half_copies", ""), "//"),
             data_needed=_split(values.get("data_needed", ""), "//"),
             wal_needed=_split(values.get("wal_needed", ""), "//"),
             wal_entries=_split(values.get("wal_entries", ""), "/"),

@@ -36,7 +36,7 @@ TRUE = ("1", "t", "T", "TRUE", "true", "True")
 """What says yes to etcd: as Go's strconv.ParseBool reads it."""
 
 
-LIVES = (
+IS_RUNNING = (
     ASKED
     + f"""
 etcd_lives() {{  # with `$1`: since so many seconds

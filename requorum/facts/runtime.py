@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from requorum.facts.etcd_conf import FORCE_LINES, FORCE_MARK, PATH
+from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
 
 Kind = Literal["service", "container", "static-pod"]
 
@@ -142,7 +142,7 @@ etcd_log() {  # the newest lines of etcd's log, `$1` of them; what comes in time
 
 
 @dataclass(frozen=True, slots=True)
-class Runtime:
+class RuntimeFacts:
     """What runs etcd on a host.
 
     `unit` is the systemd unit: etcd's own, or, of a static pod, that of the node service. `beside`: other ways to run
@@ -199,7 +199,7 @@ class Runtime:
         return self.kind != "service"
 
     @property
-    def log_words(self) -> str:
+    def log_command(self) -> str:
         """What shows etcd's log."""
         return "master-logs etcd etcd" if self.kind == "static-pod" else f"journalctl -u {self.short}"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.facts.etcd_conf import PATH
+from requorum.etcd.config.env_file import PATH
 from requorum.facts.runtime import TOOL
 
 PROBE = "requorum/probe"

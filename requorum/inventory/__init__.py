@@ -23,7 +23,7 @@ from requorum.inventory.model import (
     Ssh,
     owner_of,
 )
-from requorum.inventory.problem import InventoryError, Problem
+from requorum.inventory.problem import InventoryError, InventoryProblem
 from requorum.inventory.resolve import unresolvable
 from requorum.inventory.schema import read_inventory
 
@@ -33,11 +33,11 @@ __all__ = [
     "EtcdHost",
     "Inventory",
     "InventoryError",
+    "InventoryProblem",
     "MasterHost",
     "Masters",
     "NodeHost",
     "Nodes",
-    "Problem",
     "Runtime",
     "Ssh",
     "load",

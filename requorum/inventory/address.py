@@ -60,7 +60,7 @@ def address_fault(text: str) -> Fault | None:
     return None
 
 
-def same_place(address: str) -> str:
+def canonical_address(address: str) -> str:
     """One spelling for all spellings of an address, to find two hosts that are one."""
     ip = _ip(address)
     if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:

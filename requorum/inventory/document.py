@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from requorum.inventory.problem import InventoryError, Problem, printable, without_hidden
+from requorum.inventory.problem import InventoryError, InventoryProblem, printable, without_hidden
 
 LARGEST = 1 << 18
 """Bytes; the inventory of a hundred hosts is some 10 KiB."""
@@ -149,4 +149,4 @@ def _nearest(path: Path) -> str:
 
 
 def _whole(path: Path, expected: str, found: str, fix: str, line: int = 1) -> InventoryError:
-    return InventoryError((Problem(path, line, _WHOLE, expected, found, fix),))
+    return InventoryError((InventoryProblem(path, line, _WHOLE, expected, found, fix),))

@@ -119,14 +119,14 @@ class Inventory:
         return apart + (self.nodes.hosts if self.nodes else ())
 
     @property
-    def beside_names(self) -> tuple[str, ...]:
+    def client_host_names(self) -> tuple[str, ...]:
         """The names of the hosts beside the cluster, in their order."""
         return tuple(host.name for host in self.beside)
 
     @property
     def all_names(self) -> tuple[str, ...]:
         """The names of all hosts: those of etcd, then those beside the cluster."""
-        return (*self.host_names, *self.beside_names)
+        return (*self.host_names, *self.client_host_names)
 
     @property
     def host_names(self) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ _LONGEST = 80
 _MOST_HIDDEN = 3
 
 
-def shown(text: str) -> str:
+def quoted(text: str) -> str:
     """The text in quotes, on one line, shortened, safe for any terminal."""
     cut = text if len(text) <= _LONGEST else text[: _LONGEST - 1] + "…"
     return f"'{printable(cut)}'"
@@ -41,7 +41,7 @@ def _name(char: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class InventoryProblem:
     """One thing wrong: where, what was expected, what was found, and what to write instead."""
 
     path: Path
@@ -59,7 +59,7 @@ class Problem:
 class InventoryError(Exception):
     """The inventory cannot be used; `problems` are all that were found, in the order of the file."""
 
-    def __init__(self, problems: tuple[Problem, ...]) -> None:
+    def __init__(self, problems: tuple[InventoryProblem, ...]) -> None:
         super().__init__(problems)
         self.problems = problems
 
@@ -72,11 +72,11 @@ class Problems:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._all: list[Problem] = []
+        self._all: list[InventoryProblem] = []
 
     def add(self, line: int, field: str, expected: str, found: str, fix: str) -> None:
         """Note one problem; `line` counts from 1."""
-        self._all.append(Problem(self.path, line, field, expected, found, fix))
+        self._all.append(InventoryProblem(self.path, line, field, expected, found, fix))
 
     def error(self) -> InventoryError | None:
         """All problems as one error, in the order of the file, each told once; None where there are none."""

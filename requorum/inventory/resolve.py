@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from paramiko.ssh_exception import SSHException
 
-from requorum.inventory.address import same_place
+from requorum.inventory.address import canonical_address
 from requorum.inventory.model import EtcdHost, Inventory, MasterHost, NodeHost
-from requorum.inventory.problem import Problem, printable, shown
+from requorum.inventory.problem import InventoryProblem, printable, quoted
 from requorum.inventory.ssh_config import read_config
 
 _SSH_PORT = 22
@@ -41,10 +41,14 @@ class _Answer:
 
 def ask_system(name: str) -> frozenset[str]:
     """The addresses of a name, as this machine's resolver gives them; OSError where it has none."""
-    return frozenset(same_place(str(found[4][0])) for found in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM))
+    return frozenset(
+        canonical_address(str(found[4][0])) for found in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    )
 
 
-def unresolvable(inventory: Inventory, *, deadline: float = 10.0, ask: Resolver = ask_system) -> tuple[Problem, ...]:
+def unresolvable(
+    inventory: Inventory, *, deadline: float = 10.0, ask: Resolver = ask_system
+) -> tuple[InventoryProblem, ...]:
     """A problem for every host whose address does not resolve here, or resolves to that of another host.
 
     deadline: seconds for all answers together. A host that ssh_config reaches through a jump host or a proxy command
@@ -53,7 +57,7 @@ def unresolvable(inventory: Inventory, *, deadline: float = 10.0, ask: Resolver 
     """
     targets = _targets(inventory)
     answers = _ask_all(sorted({target.name for target in targets.values()}), deadline, ask)
-    problems: list[Problem] = []
+    problems: list[InventoryProblem] = []
     earlier: list[_Host] = []
     for host in (*inventory.etcd.hosts, *inventory.beside):
         target = targets.get(host.name)
@@ -65,21 +69,21 @@ def unresolvable(inventory: Inventory, *, deadline: float = 10.0, ask: Resolver 
             fault = answer.fault or f"no answer from the resolver within {deadline:g} s"
             fix = "correct the name, write an IP address in the field 'address', or add the name to /etc/hosts"
             problems.append(
-                Problem(
+                InventoryProblem(
                     inventory.path,
                     host.line,
                     _field(host),
                     "an address that resolves on this machine",
-                    f"{shown(target.name)}: {printable(fault)}",
+                    f"{quoted(target.name)}: {printable(fault)}",
                     fix,
                 )
             )
         for other in earlier:
             same = answer.addresses & answers[targets[other.name].name].addresses
             if same and target.port == targets[other.name].port:
-                found = f"{shown(target.name)}, at {min(same)} like {shown(other.name)} in line {other.line}"
+                found = f"{quoted(target.name)}, at {min(same)} like {quoted(other.name)} in line {other.line}"
                 problems.append(
-                    Problem(
+                    InventoryProblem(
                         inventory.path,
                         host.line,
                         _field(host),

@@ -10,7 +10,7 @@ from typing import get_args
 
 import yaml
 
-from requorum.inventory.address import address_fault, name_fault, same_place
+from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.inventory.login import Login, behind_forwarding, read_login, read_path
 from requorum.inventory.model import (
     Backup,
@@ -25,7 +25,7 @@ from requorum.inventory.model import (
     Runtime,
     Ssh,
 )
-from requorum.inventory.problem import Problems, shown
+from requorum.inventory.problem import Problems, quoted
 from requorum.inventory.value import Value
 
 _TOP = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm")
@@ -121,8 +121,8 @@ def _etcd(value: Value | None, login: Login, folder: Path) -> Etcd | None:
     if survivor is not None and rejoin is not None and survivor in rejoin:
         fields["rejoin"].complain(
             "hosts other than the survivor",
-            f"remove {shown(survivor)} from the list: it is a member throughout",
-            f"the survivor {shown(survivor)}",
+            f"remove {quoted(survivor)} from the list: it is a member throughout",
+            f"the survivor {quoted(survivor)}",
         )
     accept_loss = _truth(fields, "accept_loss", default=False)
     if accept_loss and survivor is None:
@@ -149,7 +149,7 @@ def _hosts(value: Value | None, login: Login, folder: Path, *, with_lost: bool) 
 
 def _host(name: str, value: Value, login: Login, folder: Path, with_lost: bool) -> _Declared:
     if (fault := name_fault(name)) is not None:
-        value.complain(fault.expected, fault.fix, shown(name))
+        value.complain(fault.expected, fault.fix, quoted(name))
     known = ("address", "lost", "certificates", "ssh") if with_lost else ("address", "ssh")
     if isinstance(value.node, yaml.ScalarNode) and value.node.tag.endswith(":null"):
         value.complain(f"a mapping with {', '.join(known)}", "write {} where there is nothing to say")
@@ -184,12 +184,12 @@ def _distinct(hosts: tuple[_Declared, ...], known: tuple[_Known, ...] = ()) -> N
     for number, host in enumerate(hosts):
         for other in (*known, *hosts[:number]):
             if host.name.lower() == other.name.lower():
-                found = f"{shown(host.name)}, which is {shown(other.name)} in line {other.line}: case does not count"
+                found = f"{quoted(host.name)}, which is {quoted(other.name)} in line {other.line}: case does not count"
                 host.value.complain("a name of its own for every host", "give it its own name, or remove it", found)
                 break
-            is_same = same_place(host.address) == same_place(other.address)
+            is_same = canonical_address(host.address) == canonical_address(other.address)
             if is_same and not behind_forwarding(host.ssh, other.ssh):
-                found = f"{shown(host.address)}, also that of {shown(other.name)} in line {other.line}"
+                found = f"{quoted(host.address)}, also that of {quoted(other.name)} in line {other.line}"
                 host.value.complain(
                     "an address of its own for every host",
                     "correct one of them, or remove the host that is there twice",
@@ -219,7 +219,7 @@ def _survivor(value: Value | None, hosts: tuple[_Declared, ...]) -> str | None:
         value.complain(
             "a survivor that is not lost",
             f"choose another host or auto, or remove `lost: true` in line {host.value.line}",
-            f"{shown(name)}, declared lost",
+            f"{quoted(name)}, declared lost",
         )
     return name
 
@@ -234,7 +234,7 @@ def _rejoin(value: Value | None, hosts: tuple[_Declared, ...]) -> tuple[str, ...
         if name is None:
             continue
         if name in names:
-            item.complain("each host once", "remove one of them", f"{shown(name)} a second time")
+            item.complain("each host once", "remove one of them", f"{quoted(name)} a second time")
         else:
             _of_these(item, name, hosts, "a host of this inventory")
             names.append(name)
@@ -249,14 +249,14 @@ def _of_these(value: Value, name: str, hosts: tuple[_Declared, ...], expected: s
     value.complain(
         expected,
         _nearest(name, names, "write a name as it stands in etcd.hosts"),
-        f"{shown(name)}, which is not in etcd.hosts",
+        f"{quoted(name)}, which is not in etcd.hosts",
     )
     return None
 
 
 def _nearest(name: str, known: tuple[str, ...], otherwise: str) -> str:
     near = difflib.get_close_matches(name, known, n=1)
-    return f"did you mean {shown(near[0])}?" if near else otherwise
+    return f"did you mean {quoted(near[0])}?" if near else otherwise
 
 
 def _masters(value: Value | None, etcd: Etcd | None, login: Login, folder: Path) -> Masters | None:
@@ -276,9 +276,9 @@ def _masters(value: Value | None, etcd: Etcd | None, login: Login, folder: Path)
             found.append(MasterHost(host.name, host.address, host.ssh, host.line))
             continue
         said = _said(host)
-        if "address" in said and same_place(host.address) != same_place(member.address):
+        if "address" in said and canonical_address(host.address) != canonical_address(member.address):
             fix = "correct one of them, or write {}: the address in etcd.hosts counts"
-            host.value.complain(f"{shown(member.address)}, as in line {member.line}", fix, shown(host.address))
+            host.value.complain(f"{quoted(member.address)}, as in line {member.line}", fix, quoted(host.address))
         if "ssh" in said:
             fix = f"say how to log in to this host in line {member.line}, and write {{}} here"
             host.value.complain("no field 'ssh' for a host that is in etcd.hosts", fix, "a login of its own")
@@ -304,7 +304,7 @@ def _nodes(value: Value | None, etcd: Etcd | None, masters: Masters | None, logi
     for host in declared:
         if host.name in known:
             where = "etcd.hosts" if host.name in members else "masters.hosts"
-            found = f"{shown(host.name)}, which is in {where}, line {known[host.name].line}"
+            found = f"{quoted(host.name)}, which is in {where}, line {known[host.name].line}"
             fix = "remove it here: Flannel is looked for on every host of the inventory"
             host.value.complain("a host that runs neither etcd nor a master", fix, found)
     _distinct(tuple(host for host in declared if host.name not in known), tuple(known.values()))

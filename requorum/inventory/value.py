@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import yaml
 
-from requorum.inventory.problem import Problems, printable, shown, without_hidden
+from requorum.inventory.problem import Problems, printable, quoted, without_hidden
 
 _YAML = "tag:yaml.org,2002:"
 _TRUTH = {"yes": True, "true": True, "on": True, "no": False, "false": False, "off": False}
@@ -84,7 +84,7 @@ class Value:
                 near = difflib.get_close_matches(name.lower(), known, n=1, cutoff=0.5)
                 hint = f"did you mean '{near[0]}'?" if near else "remove it"
                 fix = without_hidden(name) or hint
-                value.complain(f"one of {', '.join(known)}", fix, f"the unknown field {shown(name)}")
+                value.complain(f"one of {', '.join(known)}", fix, f"the unknown field {quoted(name)}")
         return {name: value for name, value in found.items() if name in known}
 
     def entries(self, expected: str, fix: str, *, bracketed: bool = False) -> dict[str, Value] | None:
@@ -111,7 +111,7 @@ class Value:
                 fix = f'put it in quotes: "{printable(name)}":' if _is_plain(key) else "write a plain name"
                 self._note(line, "a name (text) before the colon", _described(key), fix)
             elif name in lines:
-                found = f"{shown(name)} a second time; the first is in line {lines[name]}"
+                found = f"{quoted(name)} a second time; the first is in line {lines[name]}"
                 self.problems.add(
                     line, self._named(name, bracketed), "each name once in a mapping", found, "keep one of them"
                 )
@@ -180,7 +180,7 @@ def _tagged(node: yaml.Node) -> bool:
 
 def _described(node: yaml.Node) -> str:
     if _tagged(node):
-        return f"the tag {shown(node.tag.replace(_YAML, '!!'))}"
+        return f"the tag {quoted(node.tag.replace(_YAML, '!!'))}"
     if isinstance(node, yaml.MappingNode):
         return "a mapping"
     if isinstance(node, yaml.SequenceNode):
@@ -188,4 +188,4 @@ def _described(node: yaml.Node) -> str:
     if _is_scalar(node, "null"):
         return "nothing (null)"
     kind = _KINDS.get(node.tag.replace(_YAML, ""))
-    return f"{kind} {printable(str(node.value))[:80]}" if kind else shown(str(node.value))
+    return f"{kind} {printable(str(node.value))[:80]}" if kind else quoted(str(node.value))

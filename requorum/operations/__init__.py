@@ -1,29 +1,5 @@
-"""Operations: functions from facts to changes. No I/O; a change is made by a hand, and nowhere else."""
+"""Operations: pure functions from facts to a list of changes. Only the executor applies them."""
 
-from requorum.operations import (
-    ansible,
-    backup,
-    certificates,
-    etcd,
-    fence,
-    flannel,
-    marking,
-    masters,
-    membership,
-    probe,
-    tools,
-)
+from requorum.operations import backup, certificates, etcd, fence, image_tools, marker, membership
 
-__all__ = [
-    "ansible",
-    "backup",
-    "certificates",
-    "etcd",
-    "fence",
-    "flannel",
-    "marking",
-    "masters",
-    "membership",
-    "probe",
-    "tools",
-]
+__all__ = ["backup", "certificates", "etcd", "fence", "image_tools", "marker", "membership"]

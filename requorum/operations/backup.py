@@ -6,26 +6,19 @@ import re
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from requorum.changes import (
-    BackUpV2,
-    Change,
-    CopyTree,
-    FetchTree,
-    RemoveHalfCopies,
-    RestoreFile,
-    SaveSnapshot,
-    SaveSnapshotByOc,
-)
-from requorum.facts import etcd_conf, master_api
-from requorum.facts.etcd_conf import EtcdConf
+from requorum.changes import BackUpV2, Change, CopyTree, FetchTree, RemovePartialCopies, RestoreFile, SaveSnapshot
+from requorum.diagnosis.capacity import seconds_to_load
+from requorum.etcd.config import env_file
+from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
-from requorum.space import seconds_to_load
+from requorum.platforms.openshift import api as master_api
+from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
 
 CONFIGURATION = PurePosixPath("/etc/etcd")
 
 
 @dataclass(frozen=True)
-class BackupPlace:
+class BackupPaths:
     """Where the backups of one recovery go: a directory on each host, and a folder here (None: not fetched)."""
 
     directory: PurePosixPath
@@ -65,9 +58,9 @@ class BackupPlace:
         return self.fetched / f"{host}-{what}.tar.gz" if self.fetched else None
 
     @property
-    def before_way_back(self) -> BackupPlace:
+    def before_join_rollback(self) -> BackupPaths:
         """For the survivor's data when it is forced once more; it stays on the host."""
-        return BackupPlace(self.directory, f"{self.recovery}-way-back", None)
+        return BackupPaths(self.directory, f"{self.recovery}-way-back", None)
 
     def snapshot(self, when: str, facts: HostFacts) -> PurePosixPath:
         """The folder of a snapshot that etcd saved in a run which found the member so; `when` tells one from another."""
@@ -90,27 +83,27 @@ def _state(facts: HostFacts) -> str:
     return _end_of_log(facts) or (f"{status.raft_term}.{status.raft_index}-" if status is not None else "")
 
 
-def _fetched(facts: HostFacts, copy: PurePosixPath, what: str, place: BackupPlace) -> list[Change]:
+def _fetched(facts: HostFacts, copy: PurePosixPath, what: str, place: BackupPaths) -> list[Change]:
     """38.1.1: external storage, here the machine that runs the runbook."""
     archive = place.fetched_copy(facts.name, what)
     return [FetchTree(facts.name, str(copy), str(archive))] if archive else []
 
 
-def keep_configuration(facts: HostFacts, place: BackupPlace) -> list[Change]:
+def back_up_configuration(facts: HostFacts, place: BackupPaths) -> list[Change]:
     """38.1.1.1: /etc/etcd of a member, certificates and all, with owner and mode."""
     copy = CopyTree(facts.name, str(CONFIGURATION), str(place.configuration))
     return [copy, *_fetched(facts, place.configuration, "config", place)]
 
 
-def restore_configuration(facts: HostFacts, place: BackupPlace, kept: EtcdConf) -> list[Change]:
+def restore_configuration(facts: HostFacts, place: BackupPaths, kept: EtcdConfig) -> list[Change]:
     """Undo what was edited: etcd.conf as the backup has it; `kept` is that one, as it was read a moment ago."""
     if kept.sha256 == facts.conf.sha256:
         return []
-    copy = place.configuration / PurePosixPath(etcd_conf.PATH).name
-    return [RestoreFile(facts.name, etcd_conf.PATH, str(copy), kept.sha256, facts.conf.sha256)]
+    copy = place.configuration / PurePosixPath(env_file.PATH).name
+    return [RestoreFile(facts.name, env_file.PATH, str(copy), kept.sha256, facts.conf.sha256)]
 
 
-def keep_data(facts: HostFacts, place: BackupPlace) -> list[Change]:
+def back_up_data(facts: HostFacts, place: BackupPaths) -> list[Change]:
     """38.1.1.2: database and write-ahead log of a member; nothing to do where it has none."""
     if not facts.has_data:
         return []
@@ -123,19 +116,19 @@ def keep_data(facts: HostFacts, place: BackupPlace) -> list[Change]:
     return changes
 
 
-def remove_half_copies(facts: HostFacts) -> list[Change]:
+def remove_partial_copies(facts: HostFacts) -> list[Change]:
     """Those of the recovery that is under way here, at its end: nobody makes them whole any more. Whole ones stay.
 
     A disk that takes no write any more is no reason to keep its mark: this is to be attempted, right before that is struck.
     """
-    if facts.mark is None:
+    if facts.marker is None:
         return []
-    own = re.compile(rf"/etcd-[^/]+-{re.escape(facts.mark.recovery)}(-way-back)?(\.part|/[^/]+)?$")
-    found = tuple(path for path in facts.machine.half_copies if own.search(path))
-    return [RemoveHalfCopies(facts.name, found)] if found else []
+    own = re.compile(rf"/etcd-[^/]+-{re.escape(facts.marker.recovery)}(-way-back)?(\.part|/[^/]+)?$")
+    found = tuple(path for path in facts.machine.partial_copies if own.search(path))
+    return [RemovePartialCopies(facts.name, found)] if found else []
 
 
-def save_snapshot(facts: HostFacts, place: BackupPlace, when: str) -> list[Change]:
+def save_snapshot(facts: HostFacts, place: BackupPaths, when: str) -> list[Change]:
     """38.1.1.2: a snapshot by etcd itself; of a static pod on a master, through the API, into what the pod can write to."""
     folder = place.snapshot(when, facts)
     saved = SaveSnapshot(facts.name, str(folder))
@@ -144,7 +137,7 @@ def save_snapshot(facts: HostFacts, place: BackupPlace, when: str) -> list[Chang
     return [saved, *_fetched(facts, folder, f"snapshot-{when}", place)]
 
 
-def keep_v2(facts: HostFacts, place: BackupPlace, *, running: bool) -> list[Change]:
+def back_up_v2(facts: HostFacts, place: BackupPaths, *, running: bool) -> list[Change]:
     """`etcdctl backup` of the v2 API, and every key of each copy; nothing where etcd is not to serve that API here.
 
     `running`: a quorum answers, and the member goes on; else the copy is read that `keep_data` made.

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.changes import AddMember, Change, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.diagnosis.preflight import LEARNERS_FORCED
+from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import numbers_of
-from requorum.facts.master_config import THIS_MACHINE, host_of
-from requorum.facts.members import Member
-from requorum.fitness import LEARNERS_FORCED
+from requorum.parsing.urls import THIS_MACHINE, host_of
 
 
 def has_learners(through: HostFacts, members: Iterable[HostFacts], since: tuple[int, ...] = LEARNERS_FORCED) -> bool:
@@ -25,7 +25,7 @@ def has_learners(through: HostFacts, members: Iterable[HostFacts], since: tuple[
 
 def _version(facts: HostFacts) -> tuple[int, ...]:
     """That of the etcd which serves in a quorum, or of the one which is started next: the older one; empty if unknown."""
-    serves = facts.api.status.version if facts.api.answers and facts.api.status else ""
+    serves = facts.api.status.version if facts.api.is_healthy and facts.api.status else ""
     return min((numbers_of(version) for version in (serves, facts.machine.etcd_version) if version), default=())
 
 
@@ -60,7 +60,7 @@ def remove(through: HostFacts, members: Iterable[Member]) -> list[Change]:
     return [RemoveMember(through.name, m.name, m.peer_urls, m.id) for m in members]
 
 
-def take_out(through: HostFacts, before: HostFacts, joiner: HostFacts) -> list[Change]:
+def remove_joiner(through: HostFacts, before: HostFacts, joiner: HostFacts) -> list[Change]:
     """The way back from a join: remove what it has added, by ID.
 
     `before`: what the same member listed before this run. Who voted then has data that counts, and stays. Raises
@@ -76,7 +76,7 @@ def remove_all_but_itself(facts: HostFacts) -> list[Change]:
     return remove(facts, [m for m in facts.members if m.id != facts.member_id])
 
 
-def advertise(facts: HostFacts) -> list[Change]:
+def update_peer_urls(facts: HostFacts) -> list[Change]:
     """38.1.3: the listed peer URL becomes the advertised one; after a force it can read ``http://localhost:2380``.
 
     Raises MissingFact without an answer.

@@ -1,42 +1,42 @@
 """The one way to a host: commands over SSH with deadlines, strict host keys, and a word to the journal about each."""
 
-from requorum.remote.backend import Backend, testinfra_host
+from requorum.remote.client import Remote
 from requorum.remote.errors import (
-    ChangedHostKey,
-    ConnectionLost,
-    DeadlinePassed,
-    NotAdmitted,
+    ChangedHostKeyError,
+    ConnectionLostError,
+    DeadlineError,
+    LoginRefusedError,
     RemoteError,
-    SudoRefused,
-    UnknownHostKey,
-    Unreachable,
+    SudoRefusedError,
+    UnknownHostKeyError,
+    UnreachableError,
 )
-from requorum.remote.here import Here
+from requorum.remote.local import LocalRunner
 from requorum.remote.redact import redact
-from requorum.remote.remote import Remote
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_file
-from requorum.remote.room import HERE, NoRoomHere, room_here
+from requorum.remote.temp_dir import THIS_NODE, LocalDiskFullError, temp_directory
+from requorum.remote.testinfra import Backend, testinfra_host
 
 __all__ = [
-    "HERE",
+    "THIS_NODE",
     "Backend",
-    "ChangedHostKey",
+    "ChangedHostKeyError",
     "CommandEnded",
-    "ConnectionLost",
-    "DeadlinePassed",
-    "Here",
-    "NoRoomHere",
-    "NotAdmitted",
+    "ConnectionLostError",
+    "DeadlineError",
+    "LocalDiskFullError",
+    "LocalRunner",
+    "LoginRefusedError",
     "OnCommand",
     "Output",
     "Remote",
     "RemoteError",
     "Result",
-    "SudoRefused",
-    "UnknownHostKey",
-    "Unreachable",
+    "SudoRefusedError",
+    "UnknownHostKeyError",
+    "UnreachableError",
     "as_file",
     "redact",
-    "room_here",
+    "temp_directory",
     "testinfra_host",
 ]

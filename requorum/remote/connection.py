@@ -16,11 +16,17 @@ from pathlib import Path
 
 import paramiko
 
+from requorum.remote.auth import log_in
 from requorum.remote.endpoint import Endpoint
-from requorum.remote.errors import ChangedHostKey, NotAdmitted, RemoteError, UnknownHostKey, Unreachable
+from requorum.remote.errors import (
+    ChangedHostKeyError,
+    LoginRefusedError,
+    RemoteError,
+    UnknownHostKeyError,
+    UnreachableError,
+)
+from requorum.remote.jump_queue import Turns
 from requorum.remote.known_hosts import KnownKeys, fingerprint, lookup, with_port
-from requorum.remote.login import log_in
-from requorum.remote.turns import Turns
 
 KEEPALIVE_SECONDS = 15
 SILENCE_SECONDS = 30  # after this long without an acknowledgement the kernel gives the connection up
@@ -74,9 +80,9 @@ def _tune(sock: socket.socket) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, SILENCE_SECONDS * 1000)
 
 
-def _unreachable(endpoint: Endpoint, found: str, advice: str) -> Unreachable:
+def _unreachable(endpoint: Endpoint, found: str, advice: str) -> UnreachableError:
     where = f"{endpoint.address} port {endpoint.port}"
-    return Unreachable(endpoint.host, expected=f"an SSH server at {where}", found=found, advice=advice)
+    return UnreachableError(endpoint.host, expected=f"an SSH server at {where}", found=found, advice=advice)
 
 
 def _dial(endpoint: Endpoint, seconds: float) -> socket.socket:
@@ -137,7 +143,7 @@ def _check_key(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys | None) 
     check = f"compare it on the console of {endpoint.host} with {keys}"
     if same:
         entry = same[0]
-        raise ChangedHostKey(
+        raise ChangedHostKeyError(
             endpoint.host,
             expected="a host key that is not revoked",
             found=f"{shown}, revoked in {entry.file} line {entry.line}",
@@ -146,14 +152,14 @@ def _check_key(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys | None) 
     if known is None or all(entry.type != kind for entry in known.keys):
         others = sorted({entry.type for entry in known.keys}) if known else []
         but = f" (only {', '.join(others)} of it is known)" if others else ""
-        raise UnknownHostKey(
+        raise UnknownHostKeyError(
             endpoint.host,
             expected=f"a host key known for {names} in {', '.join(map(str, endpoint.known_hosts))}",
             found=f"{shown}, which is not known{but}",
             advice=f"{check}; if it is the same: {trust}",
         )
     entry = next(entry for entry in known.keys if entry.type == kind)
-    raise ChangedHostKey(
+    raise ChangedHostKeyError(
         endpoint.host,
         expected=f"the {kind} key known for {known.name} from {entry.file} line {entry.line}",
         found=f"{shown}, where {fingerprint(entry.blob)} is known",
@@ -189,16 +195,16 @@ def _shake_hands(endpoint: Endpoint, transport: paramiko.Transport, seconds: flo
     _check_key(endpoint, key, known)
 
 
-def _proxy_ended(endpoint: Endpoint, why: str) -> Unreachable:
+def _proxy_ended(endpoint: Endpoint, why: str) -> UnreachableError:
     """A ProxyCommand ends in the same way whether the host hangs up or cannot be reached."""
     advice = "is the host up, and does the ProxyCommand of ssh_config work? Try it by hand"
     return _unreachable(endpoint, f"no SSH handshake, the ProxyCommand ended: {why}", advice)
 
 
-def _hung_up(endpoint: Endpoint, why: str) -> NotAdmitted:
+def _hung_up(endpoint: Endpoint, why: str) -> LoginRefusedError:
     """Whoever ends a handshake lives."""
     where = f"{endpoint.address} port {endpoint.port}"
-    return NotAdmitted(
+    return LoginRefusedError(
         endpoint.host,
         expected=f"an SSH server at {where}",
         found=f"{where} takes the connection, which ends before a login: {why}",
@@ -239,12 +245,12 @@ def _reach(endpoint: Endpoint, through: Connection | None, seconds: float) -> Co
 def _open_one(endpoint: Endpoint, through: Connection | None, seconds: float, login_seconds: float) -> Connection:
     try:
         connection = _reach(endpoint, through, seconds)
-    except NotAdmitted as hung_up:
+    except LoginRefusedError as hung_up:
         # An sshd to which many log in drops some of them at random.
         time.sleep(HUNG_UP_SECONDS)
         try:
             connection = _reach(endpoint, through, seconds)
-        except Unreachable:
+        except UnreachableError:
             raise hung_up from None  # also where it is silent now: it has answered
     transport = connection.transport
     transport.auth_timeout = login_seconds
@@ -269,7 +275,7 @@ def _telling_whose(jump: Endpoint, endpoint: Endpoint) -> Iterator[None]:
     try:
         yield
     except RemoteError as error:
-        says = ", shows" if isinstance(error, (UnknownHostKey, ChangedHostKey)) else ":"
+        says = ", shows" if isinstance(error, (UnknownHostKeyError, ChangedHostKeyError)) else ":"
         whose = f"the jump host {jump.host} ({jump.address} port {jump.port}), on the way to {endpoint.host}"
         raise type(error)(
             endpoint.host,

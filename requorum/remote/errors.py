@@ -33,29 +33,29 @@ def _rebuild(kind: type[RemoteError], fields: tuple[str, str, str, str], jump: b
     return kind(host, expected=expected, found=found, advice=advice, jump=jump)
 
 
-class Unreachable(RemoteError):
+class UnreachableError(RemoteError):
     """No connection: the name does not resolve, or the port refuses, is silent or has no route. Nothing was sent."""
 
 
-class NotAdmitted(Unreachable):
+class LoginRefusedError(UnreachableError):
     """The host is there, and does not let us in: it takes none of our keys, or hangs up before. Nothing was run."""
 
 
-class UnknownHostKey(RemoteError):
+class UnknownHostKeyError(RemoteError):
     """No key of this host is known, so it could be anyone. Nothing was sent but the first handshake."""
 
 
-class ChangedHostKey(RemoteError):
+class ChangedHostKeyError(RemoteError):
     """The host shows another key than the known one: reinstalled, another machine, or an attack."""
 
 
-class SudoRefused(RemoteError):
+class SudoRefusedError(RemoteError):
     """The user may not run the command as root without a password. The command did not begin."""
 
 
-class DeadlinePassed(RemoteError):
+class DeadlineError(RemoteError):
     """The command was stopped on the host, with its children, because its time was up. It may have done a part."""
 
 
-class ConnectionLost(RemoteError):
+class ConnectionLostError(RemoteError):
     """The answer did not arrive. The command may or may not have run: its outcome is unknown."""

@@ -16,7 +16,7 @@ import shlex
 from collections.abc import Sequence
 from typing import TypeVar
 
-from requorum import hostlock
+from requorum.remote import lock as hostlock
 from requorum.remote.result import Output, as_text
 
 Key = TypeVar("Key", bound=str)

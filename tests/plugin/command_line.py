@@ -28,7 +28,7 @@ TRACES = ("Traceback", "INTERNALERROR", ' File "', "Error:")
 """What a reader at 3 a.m. must never see. `ERROR:` of pytest is in capitals."""
 
 _SERVER = multiprocessing.get_context("forkserver")
-_SERVER.set_forkserver_preload(["pytest", "requorum.stages", "requorum.live", "requorum.audit"])
+_SERVER.set_forkserver_preload(["pytest", "requorum.plugin", "requorum.engine.cluster", "requorum.audit"])
 _QUIET = ("-W", "ignore:Module already imported:pytest.PytestAssertRewriteWarning")
 """The server's imports are no news."""
 

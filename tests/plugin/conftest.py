@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import small_project
-from small_project import Project
+
+from tests.plugin import small_project
+from tests.plugin.small_project import Project
 
 
 @pytest.fixture

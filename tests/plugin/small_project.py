@@ -19,10 +19,9 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-import command_line
-from command_line import Answer, Started
-
-from requorum.journal import Journal
+from requorum.audit.journal import Journal
+from tests.plugin import command_line
+from tests.plugin.command_line import Answer, Started
 
 CONFTEST = """
 from __future__ import annotations
@@ -36,18 +35,18 @@ from pathlib import Path
 import pytest
 import testinfra.host
 
-from requorum.diagnosis import Diagnosis, Verdict
-from requorum.hand import Model
-from requorum.live import Cluster
+from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.changes.executor import Model
+from requorum.engine.cluster import Cluster
 from requorum.remote import testinfra_host
-from requorum.run import Run
-from requorum.stages import options
-from requorum.stages.active import run_of
-from requorum.undoing import Undoing
+from requorum.engine.run import Run
+from requorum.plugin import options
+from requorum.plugin.state import run_of
+from requorum.diagnosis.rollback import RollbackPlan
 
 HERE = Path(__file__).parent
 options.PROJECT, options.RUNBOOK, options.CHECKS = HERE, HERE / "runbook", HERE / "checks"
-pytest_plugins = ("requorum.stages.plugin",)
+pytest_plugins = ("requorum.plugin.hooks",)
 
 
 def look(run, breaking=""):
@@ -63,14 +62,14 @@ def look(run, breaking=""):
     while faults.get("look") == "wait" and not (HERE / "go").exists() and time.monotonic() < end:
         time.sleep(0.01)
     if run.mode == "abort" and undo != "nothing":
-        run.undoing = Undoing(
+        run.rollback_plan = RollbackPlan(
             "r1", "a", "ada@desk", ("a", "b"), ("a: etcd is started", "b: the fence is lifted"),
             ("the point of no return has passed",) if undo == "problem" else (), ("finish it",) if undo else (),
         )
 
 
-Run.look = look
-Cluster.diagnosed_again = lambda cluster: replace(
+Run.inspect_hosts = look
+Cluster.diagnose_again = lambda cluster: replace(
     cluster.diagnosis, verdict=Verdict.HEALTHY, members=("a", "b", "c")
 )
 
@@ -87,9 +86,9 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.changes import Change, ChangeFailed
-from requorum.remote import ConnectionLost
-from requorum.stages import ABORT, ALWAYS, LOST, action, postcondition, precondition, step
+from requorum.changes import Change, ChangeFailedError
+from requorum.remote import ConnectionLostError
+from requorum.plugin import ABORT, ALWAYS, LOST, action, postcondition, precondition, step
 
 HERE = Path(__file__).parent.parent
 FAULTS = json.loads(os.environ.get("FAULTS", "{}"))
@@ -100,7 +99,7 @@ class Touch(Change):
     number: int
     fault: str
 
-    def shown(self):
+    def describe(self):
         return f"touch /{self.number}" + " " * (20000 if self.fault == "full" else 0)
 
     def test(self):
@@ -113,9 +112,9 @@ class Touch(Change):
 
     def do(self, shell):
         if self.fault == "failed":
-            raise ChangeFailed("exit 1: touch: read-only file system")
+            raise ChangeFailedError("exit 1: touch: read-only file system")
         if self.fault == "unknown":
-            raise ConnectionLost(self.host, expected="an answer", found="none", advice="look")
+            raise ConnectionLostError(self.host, expected="an answer", found="none", advice="look")
         if self.fault == "interrupt":
             raise KeyboardInterrupt
         (HERE / "made" / f"{self.number} {self.host}").touch()
@@ -144,8 +143,8 @@ def go_through(number, host):
             raise KeyboardInterrupt
     if fault == "full":
         fill_the_disk()
-    with action("touch it") as hand:
-        hand.make([Touch(host, number, fault)])
+    with action("touch it") as executor:
+        executor.apply([Touch(host, number, fault)])
     with postcondition("it is touched"):
         assert fault != "postcondition", "it is gone again"
         if fault == "cut after":
@@ -175,7 +174,7 @@ def test_joiners(etcd):
 
 @step(90, "Look whether it can be undone", on="bastion", when=ABORT)
 def test_can_be_undone(cluster):
-    undoing = cluster.run.undoing
+    undoing = cluster.run.rollback_plan
     with precondition("it can be undone", otherwise="; ".join(undoing.advice)):
         assert not undoing.problems, undoing.problems[0]
 

@@ -31,11 +31,11 @@ import pytest
 import requorum
 
 # The barriers alone: the whole package takes longer to import than a run of this runbook takes.
-stages = sys.modules["requorum.stages"] = types.ModuleType("requorum.stages")
-stages.__path__ = [str(Path(requorum.__file__).parent / "stages")]
+stages = sys.modules["requorum.plugin"] = types.ModuleType("requorum.plugin")
+stages.__path__ = [str(Path(requorum.__file__).parent / "plugin")]
 
-from requorum.stages import barriers
-from requorum.stages.order import Place
+from requorum.plugin import barriers
+from requorum.plugin.ordering import Place
 
 HERE = Path(__file__).parent
 HOSTS = ("b", "a", "c")  # the inventory's order

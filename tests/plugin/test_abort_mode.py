@@ -5,11 +5,11 @@ from __future__ import annotations
 import getpass
 from pathlib import Path
 
-import command_line
 import pytest
-from small_project import Project
 
-from requorum.records import ChangeIntended, Confirmed, Ended
+from requorum.audit.records import ChangeIntended, Confirmed, Ended
+from tests.plugin import command_line
+from tests.plugin.small_project import Project
 
 
 def test_its_own_steps_in_order_and_no_others(project: Project) -> None:

@@ -12,11 +12,11 @@ from typing import cast
 from unittest.mock import Mock
 
 import pytest
-import small_runbook
-from small_runbook import Rehearsal
 
-from requorum.stages.order import Place, Placed, groups_of
-from requorum.stages.permits import CONTROLLER, FOLDER, Gate, Permits
+from requorum.plugin.ordering import Place, Placed, groups_of
+from requorum.plugin.permits import CONTROLLER, FOLDER, Gate, Permits
+from tests.plugin import small_runbook
+from tests.plugin.small_runbook import Rehearsal
 
 PLAIN, WORKERS = ("-p", "no:xdist"), ("-n3",)
 ORDER = [f"{number} {host}" for number in (10, 20, 30, 40) for host in "bac"]

@@ -10,7 +10,8 @@ import os
 from pathlib import Path
 
 import pytest
-from command_line import CHECKS, ROOT, RUNBOOK, environment, real, run
+
+from tests.plugin.command_line import CHECKS, ROOT, RUNBOOK, environment, real, run
 
 USAGE, REFUSED = 4, 6
 GOOD = "cluster: prod\nssh: {port: 1}\netcd: {hosts: {a.example.com: {address: 127.0.0.1}}}\n"
@@ -143,7 +144,7 @@ COMMAND_LINES: list[tuple[str, list[str]]] = [
     ("-p no:assertion", ["-p no:assertion is refused", "leave it out"]),
     ("-p no:requorum-steps", ["-p no:requorum-steps is refused"]),
     ("-p no:requorum-barriers", ["-p no:requorum-barriers is refused"]),
-    ("-p no:requorum.stages.plugin", ["unrecognized arguments: --inventory"]),
+    ("-p no:requorum.plugin.hooks", ["unrecognized arguments: --inventory"]),
     ("--noconftest", ["unrecognized arguments: --inventory"]),
     ("-o python_functions=test_verdict", ["a recovery runs whole", "would be left out", "nothing was done"]),
     ("-o python_files=test_1*", ["a recovery runs whole", "would be left out", "nothing was done"]),

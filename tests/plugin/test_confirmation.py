@@ -7,9 +7,9 @@ import os
 import signal
 
 import pytest
-from small_project import ORDER, Project
 
-from requorum.records import ChangeIntended, Confirmed, Ended
+from requorum.audit.records import ChangeIntended, Confirmed, Ended
+from tests.plugin.small_project import ORDER, Project
 
 
 @pytest.mark.parametrize(

@@ -10,14 +10,14 @@ from threading import Barrier
 
 import pytest
 
+from requorum.audit.journal import Journal, JournalError
+from requorum.audit.records import PhaseEnded
+from requorum.engine.run import Run
 from requorum.facts import disk
 from requorum.inventory import load
-from requorum.journal import Journal, JournalError
-from requorum.records import WordEnded
-from requorum.remote import HERE, room_here
-from requorum.run import Run
-from requorum.stages import full_disks, postcondition, precondition
-from requorum.stages.step import Now, StepFailed, enter, unwritten
+from requorum.plugin import full_disks, postcondition, precondition
+from requorum.plugin.step import Now, StepFailedError, enter, unwritten
+from requorum.remote import THIS_NODE, temp_directory
 
 
 @dataclass
@@ -74,13 +74,13 @@ def test_the_disk_of_the_reports_counts(run: Run, monkeypatch: pytest.MonkeyPatc
 def test_a_word_that_fails_says_so_and_writes_it_down(run: Run) -> None:
     enter(Now(run, "test_x[a]", "a"))
     try:
-        with pytest.raises(StepFailed) as failed, postcondition("it writes", otherwise="look at the host"):
+        with pytest.raises(StepFailedError) as failed, postcondition("it writes", otherwise="look at the host"):
             raise AssertionError("it does not")
     finally:
         enter(None)
     assert failed.value.found == "it does not\nthe disk of /backup, /etc on b is full"
     assert failed.value.advice.splitlines()[1:] == ["look at the host"]
-    ended = [entry.record for entry in Journal(run.journal.path).entries() if isinstance(entry.record, WordEnded)]
+    ended = [entry.record for entry in Journal(run.journal.path).entries() if isinstance(entry.record, PhaseEnded)]
     assert [record.found for record in ended] == [failed.value.found]
 
 
@@ -89,11 +89,15 @@ def test_a_full_temporary_directory_here_is_no_host_s(run: Run, monkeypatch: pyt
     monkeypatch.setattr(full_disks, "_places", lambda run: {})
     enter(Now(run, "test_x[a]", "a"))
     try:
-        with pytest.raises(StepFailed) as failed, precondition("it reads", otherwise="give the tail up"), room_here():
+        with (
+            pytest.raises(StepFailedError) as failed,
+            precondition("it reads", otherwise="give the tail up"),
+            temp_directory(),
+        ):
             raise OSError(errno.ENOSPC, "No space left on device")
     finally:
         enter(None)
-    assert (failed.value.host, failed.value.found.splitlines()[1:]) == (HERE, [f"a disk on {HERE} was full"])
+    assert (failed.value.host, failed.value.found.splitlines()[1:]) == (THIS_NODE, [f"a disk on {THIS_NODE} was full"])
     assert "TMPDIR" in failed.value.advice
     assert "tail" not in failed.value.advice
 
@@ -115,7 +119,7 @@ def test_a_journal_on_a_full_disk_does_not_hide_the_failure(
     at = Now(run, "test_x[a]", "a")
     enter(at)
     try:
-        with pytest.raises((StepFailed, JournalError)) as raised:
+        with pytest.raises((StepFailedError, JournalError)) as raised:
             word()
         error = raised.value
         failed = unwritten(error, at) if isinstance(error, JournalError) else error  # as the step's own wrapper does

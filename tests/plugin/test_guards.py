@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from command_line import ROOT, RUNBOOK, run
-from small_project import ORDER, STEPS, Project
 
-from requorum.records import Noted
+from requorum.audit.records import Noted
+from tests.plugin.command_line import ROOT, RUNBOOK, run
+from tests.plugin.small_project import ORDER, STEPS, Project
 
 GOOD = "cluster: prod\nssh: {port: 1}\netcd: {hosts: {a.example.com: {address: 127.0.0.1}}}\n"
 HOST = "import pytest\n\n@pytest.fixture\ndef host():\n    return 'this machine'\n"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from command_line import CHECKS, RUNBOOK, run
 
-from requorum.locking import Lock
+from requorum.engine.lock import Lock
+from tests.plugin.command_line import CHECKS, RUNBOOK, run
 
 LOOKING = [(CHECKS,), (CHECKS, "-n2"), (RUNBOOK, "--plan"), (RUNBOOK, "--preconditions"), (RUNBOOK, "--collect-only")]
 CHANGING = [(RUNBOOK,), (RUNBOOK, "--abort")]

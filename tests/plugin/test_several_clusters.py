@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from command_line import CHECKS, ROOT, RUNBOOK, run
+
+from tests.plugin.command_line import CHECKS, ROOT, RUNBOOK, run
 
 USAGE, FAILED, INTERRUPTED = 4, 1, 2
 

@@ -10,17 +10,17 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from small_project import ORDER, Project
 
+from requorum.audit.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
 from requorum.changes import Change
-from requorum.diagnosis import Diagnosis, Verdict
+from requorum.changes.executor import Executor
+from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
-from requorum.hand import Hand
 from requorum.inventory import load
-from requorum.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, StepEnded, WordEnded
-from requorum.run import Run
-from requorum.stages import action, note, postcondition, precondition
-from requorum.stages.step import NotToday, Now, StepFailed, enter
+from requorum.plugin import action, note, postcondition, precondition
+from requorum.plugin.step import Now, StepFailedError, StepSkippedError, enter
+from tests.plugin.small_project import ORDER, Project
 
 LINE = re.compile(r"\d\d:\d\d:\d\dZ (ok|FAILED|UNKNOWN|later|waiting|note|plan) +\d+  \S+: \S.*")
 """What the follower prints for a step."""
@@ -34,7 +34,7 @@ class Touch(Change):
 
     made = 0
 
-    def shown(self) -> str:
+    def describe(self) -> str:
         return "touch /x"
 
     def test(self) -> str:
@@ -73,8 +73,8 @@ def test_precondition_action_postcondition_is_the_order(begin: Callable[[Mode], 
     begin("recovery")
     with precondition("it may begin"):
         pass
-    with action("do it") as hand:
-        hand.make([Touch("a")])
+    with action("do it") as executor:
+        executor.apply([Touch("a")])
     with postcondition("it is done"):
         pass
     assert Touch.made == 1
@@ -119,30 +119,30 @@ def test_no_word_is_said_outside_of_a_step() -> None:
 
 def test_the_writer_is_of_no_use_outside_of_the_action(begin: Callable[[Mode], Now]) -> None:
     begin("recovery")
-    with action("do it") as hand:
-        hand.make([])
+    with action("do it") as executor:
+        executor.apply([])
     with pytest.raises(RuntimeError, match="a change outside of the step's action: touch /x"):
-        hand.make([Touch("a")])
+        executor.apply([Touch("a")])
     assert Touch.made == 0
 
 
 @pytest.mark.parametrize("mode", ["preconditions", "checks"])
 def test_an_action_is_not_entered_where_nothing_is_to_be_changed(begin: Callable[[Mode], Now], mode: Mode) -> None:
     begin(mode)
-    with pytest.raises(NotToday), action("do it"):
+    with pytest.raises(StepSkippedError), action("do it"):
         raise AssertionError("it was entered")
 
 
 def test_a_precondition_without_after_is_never_deferred(begin: Callable[[Mode], Now]) -> None:
     begin("preconditions")
-    with pytest.raises(StepFailed) as failed, precondition("it may begin"):
+    with pytest.raises(StepFailedError) as failed, precondition("it may begin"):
         raise AssertionError("it may not")
     assert failed.value.failure == "nothing changed"
 
 
 def test_in_a_recovery_nothing_is_deferred(begin: Callable[[Mode], Now]) -> None:
     begin("recovery")
-    with pytest.raises(StepFailed), precondition("it may begin", after=10):
+    with pytest.raises(StepFailedError), precondition("it may begin", after=10):
         raise AssertionError("it may not")
 
 
@@ -154,14 +154,14 @@ def test_a_change_that_is_made_and_cannot_be_written_down_is_unknown(
 
     def full(record: object) -> None:
         if isinstance(record, ChangeEnded):
-            from requorum.journal import JournalError
+            from requorum.audit.journal import JournalError
 
             raise JournalError("no space left")
         add(record)  # type: ignore[arg-type]
 
     monkeypatch.setattr(at.run.journal, "add", full)
-    with pytest.raises(StepFailed) as failed, action("do it") as hand:
-        hand.make([Touch("a"), Touch("a")])
+    with pytest.raises(StepFailedError) as failed, action("do it") as executor:
+        executor.apply([Touch("a"), Touch("a")])
     assert failed.value.failure == "state unknown"
     assert "it was made, and that cannot be written down: no space left" in failed.value.found
     assert Touch.made == 1
@@ -170,9 +170,9 @@ def test_a_change_that_is_made_and_cannot_be_written_down_is_unknown(
 # The way back
 
 
-def failing(text: str) -> Callable[[Hand], str]:
-    def way_back(hand: Hand) -> str:
-        hand.make([Touch("a")])
+def failing(text: str) -> Callable[[Executor], str]:
+    def way_back(executor: Executor) -> str:
+        executor.apply([Touch("a")])
         if text:
             raise AssertionError(text)
         return "a is out again"
@@ -190,7 +190,7 @@ def test_the_way_back_is_taken_where_the_step_fails(begin: Callable[[Mode], Now]
         with postcondition("it is done"):
             raise AssertionError("it is not")
 
-    with pytest.raises(StepFailed) as failed:
+    with pytest.raises(StepFailedError) as failed:
         step()
     assert failed.value.failure == "taken back"
     assert failed.value.found.endswith("\nthe way back was taken: a is out again")
@@ -201,7 +201,7 @@ def test_the_way_back_is_taken_where_the_step_fails(begin: Callable[[Mode], Now]
 
 def test_a_way_back_that_fails_says_where(begin: Callable[[Mode], Now]) -> None:
     begin("recovery")
-    with pytest.raises(StepFailed) as failed, action("do it", way_back=failing("no quorum")):
+    with pytest.raises(StepFailedError) as failed, action("do it", way_back=failing("no quorum")):
         raise AssertionError("it cannot be done")
     assert failed.value.failure == "state unknown"
     assert "it cannot be done\nTHE WAY BACK DID NOT COME TO ITS END" in failed.value.found
@@ -306,7 +306,7 @@ def test_preconditions_defers_what_an_earlier_step_establishes(project: Project)
     answer = project.run("--preconditions", at_20_b="precondition")
     answer.assert_told(0, "later    20  b: the host is ready: step 10 establishes it", "nothing was changed")
     assert project.made == []
-    assert {record.word for record in project.records(WordEnded)} == {"precondition"}
+    assert {record.word for record in project.records(PhaseEnded)} == {"precondition"}
     deferred = [record for record in project.records(StepEnded) if record.outcome == "deferred"]
     assert [record.step for record in deferred] == ["test_others[b]"]
 

@@ -19,9 +19,11 @@ import pytest
 
 from lab import Lab, LabError, Spec, requirements, state
 
-pytest.register_assert_rewrite("runbook_runs", "hazards")  # what differs is in the message
+pytest.register_assert_rewrite(
+    "tests.rehearsal.runbook_runs", "tests.rehearsal.hazards"
+)  # what differs is in the message
 
-import systems_results  # noqa: E402 - it imports what is rewritten
+from tests.rehearsal import systems_results  # noqa: E402 - it imports what is rewritten
 
 Labs = Callable[..., Lab]
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from hazards import firewall, put
-from meetings import mend_firewall
-
 from lab import Lab
+from tests.rehearsal.hazards import firewall, put
+from tests.rehearsal.meetings import mend_firewall
 
 JOINER = "etcd-1"
 DATA = "/var/lib/etcd"

@@ -15,12 +15,12 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
-from runbook_runs import Done, assert_told, assert_whole, left_behind, run, state, written
 
 from lab import Lab, checksums, machine, network, shell, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
+from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, left_behind, run, state, written
 
 LOST = ["etcd-1", "etcd-2"]
 """The hosts that a hazard of three members takes away; etcd-0 is left."""

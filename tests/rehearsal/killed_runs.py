@@ -12,11 +12,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from runbook_runs import HANGS, PROJECT, Done, command, environment, folders
-
 from lab import Lab, wait
-from requorum.journal import Entry, Journal, Tail
-from requorum.records import ChangeEnded, ChangeIntended, Planned, StepBegan, StepEnded
+from requorum.audit.journal import Entry, Journal, Tail
+from requorum.audit.records import ChangeEnded, ChangeIntended, Planned, StepBegan, StepEnded
+from tests.rehearsal.runbook_runs import HANGS, PROJECT, Done, command, environment, folders
 
 SIGNALS: dict[str, tuple[signal.Signals, bool]] = {
     "ctrl-c": (signal.SIGINT, True),

@@ -25,12 +25,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from runbook_runs import PROJECT, SEED
-from sabotage import FAULTS, FULL, KILLS, Point
-from sabotage import recorded as points
 
 from lab import Lab
 from lab.state import write_atomically
+from tests.rehearsal.runbook_runs import PROJECT, SEED
+from tests.rehearsal.sabotage import FAULTS, FULL, KILLS, Point
+from tests.rehearsal.sabotage import recorded as points
 
 FILE = os.environ.get("REQUORUM_MATRIX", "")
 TABLE = PROJECT / "docs/kill-matrix.md"

@@ -7,11 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from runbook_runs import Done, for_saboteur, run
-
 from lab import Lab, network, shell, wait
-from requorum.journal import Entry
-from requorum.records import ChangeIntended
+from requorum.audit.journal import Entry
+from requorum.audit.records import ChangeIntended
+from tests.rehearsal.runbook_runs import Done, for_saboteur, run
 
 
 def met(lab: Lab, point: str, act: Callable[[], object], folder: Path, *, inventory: Path | None = None) -> Done:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import timedelta
 
-from hazards import certified, stop, take_port, write_conf
-
 from lab import Lab, wait
+from tests.rehearsal.hazards import certified, stop, take_port, write_conf
 
 PAST = timedelta(days=-1)
 

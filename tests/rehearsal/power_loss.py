@@ -5,30 +5,25 @@ from __future__ import annotations
 import random
 import re
 import shutil
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-for folder in ("tail", "unit", "unit/facts"):
-    sys.path.append(str(Path(__file__).parents[1] / folder))
-
-from client_load import Load  # noqa: E402
-from runbook_runs import Done  # noqa: E402
-from tail_cluster import Etcd  # noqa: E402
-from tail_host import LocalHost, facts_of, read  # noqa: E402
-from tail_images import KINDS, Newest  # noqa: E402
-from tail_images import commit_below as commit_below  # noqa: E402
-from tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log  # noqa: E402
-
-from lab import Lab, wait  # noqa: E402
-from lab.parallel import in_parallel  # noqa: E402
-from lab.spec import Host  # noqa: E402
-from requorum.facts.bolt import keys_at, read_image  # noqa: E402
-from requorum.facts.prediction import Prediction  # noqa: E402
-from requorum.facts.requests import Put, read_request  # noqa: E402
-from requorum.facts.wal import read_entries  # noqa: E402
-from requorum.fetched import prove  # noqa: E402
+from lab import Lab, wait
+from lab.parallel import in_parallel
+from lab.spec import Host
+from requorum.engine.fetch import compute_expected_state
+from requorum.etcd.storage.backend import keys_at, read_image
+from requorum.etcd.storage.expected_state import Prediction
+from requorum.etcd.storage.requests import Put, read_request
+from requorum.etcd.storage.wal.log import read_entries
+from tests.rehearsal.client_load import Load
+from tests.rehearsal.runbook_runs import Done
+from tests.tail.tail_cluster import Etcd
+from tests.tail.tail_host import LocalHost, facts_of, read
+from tests.tail.tail_images import KINDS, Newest
+from tests.tail.tail_images import commit_below as commit_below
+from tests.tail.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
 
 HERE = Etcd(Path("/usr/bin"))
 V2_KEYS = rb"/v2-load/\d+/\d{6}"
@@ -57,7 +52,7 @@ class Pattern:
         return cls(lost, chance.choice(("dead", "destroyed")), chance.random() < 0.6, chance.random() < 0.25)
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         too = "; the others lose power at the same moment, and come back" if self.all_lose_power else ""
         return f"{', '.join(self.lost)} {self.how}{too}" + ("; the others were frozen before" if self.lagging else "")
 
@@ -125,7 +120,7 @@ def oracle(lab: Lab, host: Host, folder: Path) -> Oracle:
         data = read(where, one)
         if data.error:
             return False
-        proof = prove(where, one, data, data.end_of_tail)  # type: ignore[arg-type]
+        proof = compute_expected_state(where, one, data, data.end_of_tail)  # type: ignore[arg-type]
         found.append(Oracle(_keys_in(copy), proof.prediction, data.end_of_tail - (data.commit or 0)))
         return True
 

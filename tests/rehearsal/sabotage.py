@@ -15,7 +15,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from runbook_runs import (
+from lab import Lab, disks, saved, wait
+from lab.writer import Write
+from tests.rehearsal.runbook_runs import (
     PROJECT,
     Done,
     assert_told,
@@ -28,9 +30,6 @@ from runbook_runs import (
     left_behind,
     run,
 )
-
-from lab import Lab, disks, saved, wait
-from lab.writer import Write
 
 LOST = ("etcd-1", "etcd-2")
 POINTS = Path(__file__).with_name("points.txt")

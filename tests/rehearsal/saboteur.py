@@ -27,10 +27,10 @@ from typing import Any
 import pytest
 
 from requorum.changes import Change
-from requorum.hand import Hand
-from requorum.remote import remote as sending
-from requorum.remote.remote import Remote
-from requorum.remote.session import Marked, SessionLostError
+from requorum.changes.executor import Executor
+from requorum.remote import client as sending
+from requorum.remote.channel import Marked, SessionLostError
+from requorum.remote.client import Remote
 
 MEET_SECONDS = 120.0
 RUNNING, MADE = "while the change ran", "right after the change, its answer unread"
@@ -56,9 +56,9 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     wanted = json.loads(os.environ["REQUORUM_SABOTAGE"])
-    make, attempt, execute = Hand._make, Remote._attempt, sending.execute
+    make, attempt, execute = Executor._make, Remote._attempt, sending.execute
 
-    def marked(self: Hand, change: Change) -> None:
+    def marked(self: Executor, change: Change) -> None:
         with _marked():
             make(self, change)
 
@@ -70,7 +70,7 @@ def pytest_configure(config: pytest.Config) -> None:
         sink = stdout if watch is None else _Watched(stdout, lambda: watch(channel))
         return execute(channel, *words, stdout=sink, **more)
 
-    Hand._make = marked
+    Executor._make = marked
     Remote._attempt = sabotaged
     sending.execute = executed
 

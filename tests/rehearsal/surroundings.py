@@ -8,10 +8,9 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from hazards import put
-
 from lab import Lab
-from requorum.facts import mark
+from requorum.facts import marker
+from tests.rehearsal.hazards import put
 
 
 def with_hosts(lab: Lab, to: Path, lines: dict[str, str], **ssh: object) -> Path:
@@ -29,7 +28,7 @@ def with_hosts(lab: Lab, to: Path, lines: dict[str, str], **ssh: object) -> Path
 def mark_text(lab: Lab, recovery: str, survivor: str) -> str:
     """The mark of somebody's recovery, as a run writes it."""
     at = "2026-11-05T03:00:00Z"
-    return mark.Mark(recovery, lab.record.spec.name, lab.host(survivor).name, "ada@desk", at).text()
+    return marker.Marker(recovery, lab.record.spec.name, lab.host(survivor).name, "ada@desk", at).text()
 
 
 def fingerprint(lab: Lab, host: str) -> str:

@@ -21,14 +21,13 @@ from dataclasses import asdict, dataclass
 from datetime import datetime, timezone
 from pathlib import Path
 
-from matrix_results import commit
-from runbook_runs import PROJECT, Done
-
 from lab import Lab
 from lab.spec import Spec
 from lab.state import write_atomically
-from requorum.journal import Journal
-from requorum.records import ChangeEnded, ChangeIntended, StepBegan, StepEnded
+from requorum.audit.journal import Journal
+from requorum.audit.records import ChangeEnded, ChangeIntended, StepBegan, StepEnded
+from tests.rehearsal.matrix_results import commit
+from tests.rehearsal.runbook_runs import PROJECT, Done
 
 FILE = os.environ.get("REQUORUM_SYSTEMS", "")
 TABLE = PROJECT / "docs/systems.md"

@@ -7,11 +7,21 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import edited, line_of
-from runbook_runs import Done, assert_told, assert_whole, broken, declared_lost, left_behind, not_undone, run, written
-from sabotage import LOST, lost, sabotaged
 
 from lab import Lab, checksums
+from tests.rehearsal.hazards import edited, line_of
+from tests.rehearsal.runbook_runs import (
+    Done,
+    assert_told,
+    assert_whole,
+    broken,
+    declared_lost,
+    left_behind,
+    not_undone,
+    run,
+    written,
+)
+from tests.rehearsal.sabotage import LOST, lost, sabotaged
 
 Labs = Callable[..., Lab]
 State = dict[str, dict[str, str]]

@@ -7,9 +7,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from ansible_core import Ansible, assert_left
-from killed_runs import Point, stopped
-from runbook_runs import (
+
+from lab import Lab, checksums, masters
+from lab.spec import ON_MASTERS
+from tests.ansible_core import Ansible, assert_left
+from tests.rehearsal.killed_runs import Point, stopped
+from tests.rehearsal.runbook_runs import (
     assert_told,
     assert_whole,
     broken,
@@ -19,9 +22,6 @@ from runbook_runs import (
     reports_of,
     run,
 )
-
-from lab import Lab, checksums, masters
-from lab.spec import ON_MASTERS
 
 LOST = ["etcd-0", "etcd-1"]
 SURVIVOR = "etcd-2.example.com"

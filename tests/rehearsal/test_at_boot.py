@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from runbook_runs import assert_told, assert_whole, left_behind, run, written
 
 from lab import Lab, masters, pods
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, left_behind, run, written
 
 Labs = Callable[..., Lab]
 

@@ -9,13 +9,23 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
-from hazards import edited, line_of
-from runbook_runs import Done, assert_told, assert_whole, declared_lost, left_behind, not_undone, run, state, written
-from sabotage import sabotaged
 
 from lab import Lab, checksums, masters
 from lab.spec import IN_CONTAINERS, ON_MASTERS, Host
 from lab.writer import Write
+from tests.rehearsal.hazards import edited, line_of
+from tests.rehearsal.runbook_runs import (
+    Done,
+    assert_told,
+    assert_whole,
+    declared_lost,
+    left_behind,
+    not_undone,
+    run,
+    state,
+    written,
+)
+from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from killed_runs import Point, stopped
-from runbook_runs import Done, assert_told, broken, chance, folders, run
 
 from lab import Lab, checksums
-from requorum.journal import Entry
-from requorum.records import StepEnded
+from requorum.audit.journal import Entry
+from requorum.audit.records import StepEnded
+from tests.rehearsal.killed_runs import Point, stopped
+from tests.rehearsal.runbook_runs import Done, assert_told, broken, chance, folders, run
 
 LOOKS = (("--preconditions",), ("--plan",), ("checks/",), ("--collect-only", "-q"))
 """The ways to look, each with its arguments."""

@@ -9,7 +9,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from runbook_runs import (
+
+from lab import Lab
+from tests.rehearsal.runbook_runs import (
     HANGS,
     PROJECT,
     assert_told,
@@ -22,8 +24,6 @@ from runbook_runs import (
     left_behind,
     run,
 )
-
-from lab import Lab
 
 RELEASE = "ca055b3"
 LOST = ["etcd-1", "etcd-2"]

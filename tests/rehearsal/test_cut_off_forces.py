@@ -6,14 +6,23 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import assert_never_forced, force_without_election, put, wait_state
-from meetings import met
-from runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run, state, written
-from test_old_peers import TOLD_APART, killed
-from test_runtimes import FORCED
 
 from lab import Lab
 from lab.writer import Write
+from tests.rehearsal.hazards import assert_never_forced, force_without_election, put, wait_state
+from tests.rehearsal.meetings import met
+from tests.rehearsal.runbook_runs import (
+    assert_told,
+    assert_whole,
+    broken,
+    declared_lost,
+    left_behind,
+    run,
+    state,
+    written,
+)
+from tests.rehearsal.test_runtimes import FORCED
+from tests.rehearsal.test_stale_members import TOLD_APART, killed
 
 Labs = Callable[..., Lab]
 LOST = ["etcd-1", "etcd-2"]

@@ -12,13 +12,23 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import refused, remove_member, start, wait_state
-from killed_runs import Point, changes, stopped
-from runbook_runs import Done, assert_told, assert_whole, broken, declared_lost, left_behind, not_undone, run, written
-from steady_load import SteadyLoad, errors, longest_wait, unlike_a_leader_change
 
 from lab import Lab, images, masters, pods, rootfs, wait, writer
 from lab.spec import ON_MASTERS
+from tests.rehearsal.hazards import refused, remove_member, start, wait_state
+from tests.rehearsal.killed_runs import Point, changes, stopped
+from tests.rehearsal.runbook_runs import (
+    Done,
+    assert_told,
+    assert_whole,
+    broken,
+    declared_lost,
+    left_behind,
+    not_undone,
+    run,
+    written,
+)
+from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unlike_a_leader_change
 
 Labs = Callable[..., Lab]
 

@@ -6,17 +6,26 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from failed_starts import CAUSES, EACH_START_KILLED, JOINER, KILLER, Cause, mend, spoil
-from hazards import empty, firewall, leave, put, refused, start, tree, wait_state
-from killed_runs import Point, changes, entries, stopped
-from meetings import Then, mend_firewall, met
-from runbook_runs import Done, assert_told, assert_whole, broken, declared_lost, left_behind, run, written
-from sabotage import sabotaged
 
 from lab import Lab
 from lab.writer import Write
-from requorum.facts.unit import FENCE
-from requorum.records import BackupProven
+from requorum.audit.records import BackupVerified
+from requorum.facts.service import FENCE
+from tests.rehearsal.failed_starts import CAUSES, EACH_START_KILLED, JOINER, KILLER, Cause, mend, spoil
+from tests.rehearsal.hazards import empty, firewall, leave, put, refused, start, tree, wait_state
+from tests.rehearsal.killed_runs import Point, changes, entries, stopped
+from tests.rehearsal.meetings import Then, mend_firewall, met
+from tests.rehearsal.runbook_runs import (
+    Done,
+    assert_told,
+    assert_whole,
+    broken,
+    declared_lost,
+    left_behind,
+    run,
+    written,
+)
+from tests.rehearsal.sabotage import sabotaged
 
 SURVIVOR = "etcd-0"
 THIRD = "etcd-2"
@@ -122,7 +131,7 @@ def test_the_quorum_is_lost_again_days_later(lab3: Lab, tmp_path: Path) -> None:
     done = run(lab3)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert first.summary["recovery"] == done.summary["recovery"]
-    found = [e.record for e in entries(done) if isinstance(e.record, BackupProven)]
+    found = [e.record for e in entries(done) if isinstance(e.record, BackupVerified)]
     (copy,) = [one for one in found if one.step == f"test_back_up_data[{SURVIVOR}.example.com]"]
     assert int(copy.holds.removeprefix("revision ")) >= revision, copy
     kept = lab3.run(SURVIVOR, "ls -d /backup/etcd-data-*").stdout.split()

@@ -6,8 +6,12 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
-from hazards import refused
-from runbook_runs import (
+
+from lab import Lab, checksums, flannel, masters
+from lab.parallel import in_parallel
+from lab.spec import ON_MASTERS, Host
+from tests.rehearsal.hazards import refused
+from tests.rehearsal.runbook_runs import (
     assert_told,
     assert_undone,
     assert_whole,
@@ -18,11 +22,7 @@ from runbook_runs import (
     run,
     written,
 )
-from sabotage import sabotaged
-
-from lab import Lab, checksums, flannel, masters
-from lab.parallel import in_parallel
-from lab.spec import ON_MASTERS, Host
+from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 NOTES = "ls /var/lib/requorum 2>/dev/null || true"

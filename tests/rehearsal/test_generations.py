@@ -6,11 +6,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from failed_starts import CAUSES, EACH_START_KILLED, Cause, mend, spoil
-from hazards import LOST, empty, force_by_hand
-from killed_runs import Point, stopped
-from meetings import met
-from runbook_runs import (
+
+from lab import Lab
+from lab.writer import Write
+from tests.rehearsal.failed_starts import CAUSES, EACH_START_KILLED, Cause, mend, spoil
+from tests.rehearsal.hazards import LOST, empty, force_by_hand
+from tests.rehearsal.killed_runs import Point, stopped
+from tests.rehearsal.meetings import met
+from tests.rehearsal.runbook_runs import (
     Done,
     assert_told,
     assert_whole,
@@ -21,7 +24,7 @@ from runbook_runs import (
     state,
     written,
 )
-from test_failed_joins import (
+from tests.rehearsal.test_failed_joins import (
     JOINER,
     START,
     SURVIVOR,
@@ -35,9 +38,6 @@ from test_failed_joins import (
     voter_dies,
     voter_mended,
 )
-
-from lab import Lab
-from lab.writer import Write
 
 Labs = Callable[..., Lab]
 

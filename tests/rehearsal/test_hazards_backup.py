@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from hazards import LOST, refused
-from runbook_runs import broken
 
 from lab import Lab
+from tests.rehearsal.hazards import LOST, refused
+from tests.rehearsal.runbook_runs import broken
 
 
 @pytest.mark.full

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from hazards import empty, put, refused, start, stop, whole
-from runbook_runs import assert_told, assert_whole, run, written
 
 from lab import Lab, checksums, wait
+from tests.rehearsal.hazards import empty, put, refused, start, stop, whole
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
 
 full = pytest.mark.full
 

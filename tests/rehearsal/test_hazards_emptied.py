@@ -8,7 +8,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
-from hazards import (
+
+from lab import Lab, checksums, wait, writer
+from lab.parallel import in_parallel
+from lab.writer import Write
+from requorum.audit.journal import Journal
+from requorum.audit.records import StepBegan, StepEnded
+from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
     change_a_value,
@@ -25,13 +31,7 @@ from hazards import (
     whole,
     write_conf,
 )
-from runbook_runs import assert_told, assert_whole, broken, declared_lost, run, state, written
-
-from lab import Lab, checksums, wait, writer
-from lab.parallel import in_parallel
-from lab.writer import Write
-from requorum.journal import Journal
-from requorum.records import StepBegan, StepEnded
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, run, state, written
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full

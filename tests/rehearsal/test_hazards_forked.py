@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from hazards import LOST, force_by_hand, refused, start, stop
-from runbook_runs import Done, assert_told, assert_whole, run, state, written
 
 from lab import Lab
 from lab.writer import Write
+from tests.rehearsal.hazards import LOST, force_by_hand, refused, start, stop
+from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, run, state, written
 
 
 def _forced_by_hand(lab: Lab) -> list[Write]:

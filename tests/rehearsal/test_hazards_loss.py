@@ -7,7 +7,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import (
+
+from lab import Lab, wait
+from lab.parallel import in_parallel
+from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
     change_a_value,
@@ -28,11 +31,8 @@ from hazards import (
     whole,
     write_conf,
 )
-from not_running import CAUSES
-from runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
-
-from lab import Lab, wait
-from lab.parallel import in_parallel
+from tests.rehearsal.not_running import CAUSES
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full

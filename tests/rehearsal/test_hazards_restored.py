@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from hazards import ASIDE, empty, refused, start, stop
-from runbook_runs import assert_told, assert_whole, run, state, written
 
 from lab import Lab
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
+from tests.rehearsal.hazards import ASIDE, empty, refused, start, stop
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, state, written
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full

@@ -10,13 +10,13 @@ from collections.abc import Callable
 from datetime import timedelta
 
 import pytest
-from hazards import LOST, certified, empty, put, recovers, refused, stop, take_port, whole, write_conf
-from runbook_runs import assert_told, assert_whole, broken, left_behind, run
-from sabotage import sabotaged
 
 from lab import Lab, machine, wait
 from lab.parallel import in_parallel
 from lab.writer import Write
+from tests.rehearsal.hazards import LOST, certified, empty, put, recovers, refused, stop, take_port, whole, write_conf
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, left_behind, run
+from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 FULL = pytest.mark.full

@@ -11,23 +11,13 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from hazards import (
-    LOST,
-    certified,
-    firewall,
-    may_go_on,
-    put,
-    put_other_etcd,
-    refused,
-    stop,
-    write_conf,
-)
-from power_loss import assert_tail_kept, grow_tail
-from runbook_runs import assert_told, broken, run
-from surroundings import fingerprint, known_as, mark_text, user_with, with_hosts
 
 from lab import Lab, pki
-from requorum.facts import mark, unit
+from requorum.facts import marker, service
+from tests.rehearsal.hazards import LOST, certified, firewall, may_go_on, put, put_other_etcd, refused, stop, write_conf
+from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
+from tests.rehearsal.runbook_runs import assert_told, broken, run
+from tests.rehearsal.surroundings import fingerprint, known_as, mark_text, user_with, with_hosts
 
 FULL = pytest.mark.full
 DROP_IN = "/etc/systemd/system/etcd.service.d/temp.conf"
@@ -97,8 +87,8 @@ def test_the_survivor_of_an_unfinished_run_is_silent(lab3: Lab) -> None:
     """It may be forced, alive and written to: the old members must not be started, though they are a quorum."""
     broken(lab3, LOST, "stopped")
     for host in ("etcd-1", "etcd-2"):
-        put(lab3, host, mark.PATH, mark_text(lab3, "20261105T030000Z", "etcd-0"), mode="0600")
-        put(lab3, host, unit.FENCE, "[Unit]\nAssertPathExists=/this-host-is-fenced-by-requorum\n")
+        put(lab3, host, marker.PATH, mark_text(lab3, "20261105T030000Z", "etcd-0"), mode="0600")
+        put(lab3, host, service.FENCE, "[Unit]\nAssertPathExists=/this-host-is-fenced-by-requorum\n")
         lab3.run(host, "systemctl daemon-reload")
     lab3.power_off("etcd-0")
     says = [
@@ -113,11 +103,11 @@ def test_the_survivor_of_an_unfinished_run_is_silent(lab3: Lab) -> None:
 @pytest.mark.full
 def test_unfinished_runs_of_two_survivors(lost: Lab) -> None:
     """Two operators, two machines: which of them has forced cannot be seen from here."""
-    put(lost, "etcd-0", mark.PATH, mark_text(lost, "20261105T030000Z", "etcd-0"), mode="0600")
-    put(lost, "etcd-1", mark.PATH, mark_text(lost, "20261105T040000Z", "etcd-1"), mode="0600")
+    put(lost, "etcd-0", marker.PATH, mark_text(lost, "20261105T030000Z", "etcd-0"), mode="0600")
+    put(lost, "etcd-1", marker.PATH, mark_text(lost, "20261105T040000Z", "etcd-1"), mode="0600")
     said = "bears the mark of recovery 20261105T0{}0000Z by ada@desk, survivor {}.example.com"
     says = [f"etcd-{n}.example.com {said.format(3 + n, f'etcd-{n}')}" for n in (0, 1)]
-    says.append(f"on the hosts that bear the other mark: rm {mark.PATH}")
+    says.append(f"on the hosts that bear the other mark: rm {marker.PATH}")
     refused(lost, "unproven", says)
 
 

@@ -10,7 +10,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from hazards import (
+
+from lab import Lab, wait, writer
+from requorum.etcd.storage.protobuf import parse
+from requorum.etcd.storage.wal.log import ENTRY
+from tests.rehearsal.hazards import (
     LATER,
     LOST,
     assert_never_forced,
@@ -25,11 +29,7 @@ from hazards import (
     whole,
     write_conf,
 )
-from runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run, written
-
-from lab import Lab, wait, writer
-from requorum.facts.protobuf import parse
-from requorum.facts.wal import ENTRY
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run, written
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from hazards import LOST, refused
-from runbook_runs import state, written
 
 from lab import Lab
 from lab.writer import Write
+from tests.rehearsal.hazards import LOST, refused
+from tests.rehearsal.runbook_runs import state, written
 
 
 def users_on(lab: Lab) -> list[Write]:

@@ -7,7 +7,13 @@ from collections.abc import Callable
 from pathlib import Path, PurePosixPath
 
 import pytest
-from hazards import (
+
+from lab import Lab, writer
+from lab.parallel import in_parallel
+from lab.writer import Write
+from requorum.audit.records import CommandRan
+from requorum.facts.service import FENCE
+from tests.rehearsal.hazards import (
     ASIDE,
     LATER,
     LOST,
@@ -21,15 +27,18 @@ from hazards import (
     wait_state,
     write_conf,
 )
-from killed_runs import SIGNALS, Point, assert_no_overlap, assert_reported, entries, stopped
-from runbook_runs import assert_told, assert_whole, broken, chance, declared_lost, left_behind, run, written
-from sabotage import sabotaged
-
-from lab import Lab, writer
-from lab.parallel import in_parallel
-from lab.writer import Write
-from requorum.facts.unit import FENCE
-from requorum.records import CommandRan
+from tests.rehearsal.killed_runs import SIGNALS, Point, assert_no_overlap, assert_reported, entries, stopped
+from tests.rehearsal.runbook_runs import (
+    assert_told,
+    assert_whole,
+    broken,
+    chance,
+    declared_lost,
+    left_behind,
+    run,
+    written,
+)
+from tests.rehearsal.sabotage import sabotaged
 
 POINTS: dict[int, tuple[Point, ...]] = {
     3: (Point("test_fence"), Point("test_fence", 3), Point("test_fence", 6), Point("test_drop_others")),

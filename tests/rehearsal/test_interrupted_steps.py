@@ -6,11 +6,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import wait_state
-from runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
-from sabotage import sabotaged
 
 from lab import Lab, masters, pods
+from tests.rehearsal.hazards import wait_state
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
+from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from hazards import edited, recovers
-from test_old_peers import LOST, SURVIVOR, with_a_tail_of_its_own
 
 from lab import Lab, writer
+from tests.rehearsal.hazards import edited, recovers
+from tests.rehearsal.test_stale_members import LOST, SURVIVOR, with_a_tail_of_its_own
 
 
 @pytest.mark.full

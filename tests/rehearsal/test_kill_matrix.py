@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import matrix_results
 import pytest
-from runbook_runs import chance
-from sabotage import DISK_MIB, FULL, Point, lost, one_round, parse, recorded, rounds, sabotaged
 
 from lab import Lab
 from lab.parallel import in_parallel
 from lab.writer import Write
+from tests.rehearsal import matrix_results
+from tests.rehearsal.runbook_runs import chance
+from tests.rehearsal.sabotage import DISK_MIB, FULL, Point, lost, one_round, parse, recorded, rounds, sabotaged
 
 ROUNDS = rounds()
 

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import stale_runs
-from runbook_runs import chance
-from sabotage import KILLS, Point, one_round
 
 from lab import Lab
+from tests.rehearsal.hazards import stale_runs
+from tests.rehearsal.runbook_runs import chance
+from tests.rehearsal.sabotage import KILLS, Point, one_round
 
 CHANGES = {
     ("test_fence", "etcd-4"): 3,

@@ -13,9 +13,15 @@ from pathlib import Path
 from subprocess import STDOUT, Popen
 
 import pytest
-from hazards import LOST, edited, start, stop, whole
-from killed_runs import started
-from runbook_runs import (
+
+from lab import Lab, checksums, wait
+from lab.parallel import in_parallel
+from requorum.audit.journal import Journal
+from requorum.audit.records import StepBegan
+from requorum.plugin.confirm import FRESH_SECONDS
+from tests.rehearsal.hazards import LOST, edited, start, stop, whole
+from tests.rehearsal.killed_runs import started
+from tests.rehearsal.runbook_runs import (
     PROJECT,
     Done,
     assert_told,
@@ -27,13 +33,7 @@ from runbook_runs import (
     left_behind,
     run,
 )
-from sabotage import lost
-
-from lab import Lab, checksums, wait
-from lab.parallel import in_parallel
-from requorum.journal import Journal
-from requorum.records import StepBegan
-from requorum.stages.confirmation import FRESH_SECONDS
+from tests.rehearsal.sabotage import lost
 
 LOCK = "/run/lock/requorum.lock"
 OTHERS = ["another run is under way on etcd-0.example.com, etcd-1.example.com, etcd-2.example.com: run ", "since 20"]

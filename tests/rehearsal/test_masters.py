@@ -7,7 +7,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
-from runbook_runs import (
+
+from lab import Lab, checksums, masters
+from lab.parallel import in_parallel
+from lab.spec import Host
+from tests.rehearsal.runbook_runs import (
     assert_told,
     assert_undone,
     assert_whole,
@@ -18,11 +22,7 @@ from runbook_runs import (
     run,
     written,
 )
-from sabotage import sabotaged
-
-from lab import Lab, checksums, masters
-from lab.parallel import in_parallel
-from lab.spec import Host
+from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 TICKET = "# ticket 4711: reviewed"

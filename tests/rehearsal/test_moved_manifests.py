@@ -5,14 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from hazards import put
-from runbook_runs import assert_told, assert_whole, broken, left_behind, run
-from sabotage import sabotaged
-from test_masters import assert_masters_serve
-from test_runtimes import MANIFEST, assert_recovered, files, forget_containers, given, lost_hosts, survivor_of
 
 from lab import Lab, masters, pods
 from requorum.facts.runtime import ASIDE
+from tests.rehearsal.hazards import put
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, left_behind, run
+from tests.rehearsal.sabotage import sabotaged
+from tests.rehearsal.test_masters import assert_masters_serve
+from tests.rehearsal.test_runtimes import (
+    MANIFEST,
+    assert_recovered,
+    files,
+    forget_containers,
+    given,
+    lost_hosts,
+    survivor_of,
+)
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full

@@ -7,14 +7,21 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import firewall, partition
-from killed_runs import Point, changes, stopped
-from meetings import mend_firewall, met
-from runbook_runs import assert_told, assert_whole, run, written
-from test_old_peers import LOST, SURVIVOR, assert_fenced_last, assert_taken_in, given_up, lab_and_lost
 
 from lab import Lab, writer
-from requorum.journal import Entry
+from requorum.audit.journal import Entry
+from tests.rehearsal.hazards import firewall, partition
+from tests.rehearsal.killed_runs import Point, changes, stopped
+from tests.rehearsal.meetings import mend_firewall, met
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
+from tests.rehearsal.test_stale_members import (
+    LOST,
+    SURVIVOR,
+    assert_fenced_last,
+    assert_taken_in,
+    given_up,
+    lab_and_lost,
+)
 
 Labs = Callable[..., Lab]
 

@@ -7,9 +7,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import firewall
-from meetings import mend_firewall, met
-from runbook_runs import (
+
+from lab import Lab, checksums
+from lab.spec import Host
+from lab.writer import Write
+from tests.rehearsal.hazards import firewall
+from tests.rehearsal.meetings import mend_firewall, met
+from tests.rehearsal.runbook_runs import (
     Done,
     assert_told,
     assert_whole,
@@ -22,10 +26,6 @@ from runbook_runs import (
     state,
     written,
 )
-
-from lab import Lab, checksums
-from lab.spec import Host
-from lab.writer import Write
 
 Labs = Callable[..., Lab]
 

@@ -6,9 +6,15 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from hazards import put_other_etcd
-from power_loss import assert_tail_kept, grow_tail
-from runbook_runs import (
+
+from lab import Lab, masters, pods, wait
+from lab.parallel import in_parallel
+from lab.spec import ON_MASTERS
+from lab.writer import Write
+from requorum.platforms.openshift.fixture import NO_OC
+from tests.rehearsal.hazards import put_other_etcd
+from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
+from tests.rehearsal.runbook_runs import (
     Done,
     assert_told,
     assert_whole,
@@ -19,16 +25,10 @@ from runbook_runs import (
     run,
     written,
 )
-from sabotage import sabotaged
-from systems_results import RELEASES, TOPOLOGIES, cell, etcd_of, side_by_side, too_slow
-from test_masters import assert_masters_serve
-from test_static_pods import set_times
-
-from lab import Lab, masters, pods, wait
-from lab.parallel import in_parallel
-from lab.spec import ON_MASTERS
-from lab.writer import Write
-from requorum.masters import NO_OC
+from tests.rehearsal.sabotage import sabotaged
+from tests.rehearsal.systems_results import RELEASES, TOPOLOGIES, cell, etcd_of, side_by_side, too_slow
+from tests.rehearsal.test_masters import assert_masters_serve
+from tests.rehearsal.test_static_pods import set_times
 
 Labs = Callable[..., Lab]
 

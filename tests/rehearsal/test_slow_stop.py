@@ -6,12 +6,12 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from killed_runs import entries
-from runbook_runs import Done, assert_told, assert_whole, declared_lost, run, written
 
 from lab import Lab, wait
 from lab.writer import Write
-from requorum.records import ChangeEnded, ChangeIntended
+from requorum.audit.records import ChangeEnded, ChangeIntended
+from tests.rehearsal.killed_runs import entries
+from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, declared_lost, run, written
 
 SURVIVOR = "etcd-0"
 LOST = ("etcd-1", "etcd-2")

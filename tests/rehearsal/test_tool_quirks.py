@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from power_loss import assert_tail_kept, grow_tail
-from runbook_runs import assert_told, assert_whole, run, written
 
 from lab import Lab, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
+from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
 
 Labs = Callable[..., Lab]
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]

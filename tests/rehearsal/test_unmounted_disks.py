@@ -6,13 +6,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import start
-from meetings import met
-from runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
-from test_old_peers import DO_NOT_FORCE
-from test_runtimes import given, lost_hosts, survivor_of
 
 from lab import Lab, wait
+from tests.rehearsal.hazards import start
+from tests.rehearsal.meetings import met
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
+from tests.rehearsal.test_runtimes import given, lost_hosts, survivor_of
+from tests.rehearsal.test_stale_members import DO_NOT_FORCE
 
 Labs = Callable[..., Lab]
 MEMBER = "/var/lib/etcd/member"

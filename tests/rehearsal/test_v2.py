@@ -6,16 +6,16 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from hazards import may_go_on
-from killed_runs import Point, stopped
-from power_loss import commit_below, index_of_last_entry_with
-from runbook_runs import Done, assert_told, assert_whole, chance, left_behind, run, state, written
-from sabotage import sabotaged
-from v2_clients import V2Load, assert_served, fill, served, v2
 
 from lab import Lab, checksums, masters
 from lab.spec import ON_MASTERS
 from lab.writer import Write
+from tests.rehearsal.hazards import may_go_on
+from tests.rehearsal.killed_runs import Point, stopped
+from tests.rehearsal.power_loss import commit_below, index_of_last_entry_with
+from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, chance, left_behind, run, state, written
+from tests.rehearsal.sabotage import sabotaged
+from tests.rehearsal.v2_clients import V2Load, assert_served, fill, served, v2
 
 Labs = Callable[..., Lab]
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 import re
 
 import pytest
-from hazards import LOST, leave, recovers, refused, tree
-from runbook_runs import assert_told, assert_whole, broken, left_behind, run, written
-from sabotage import sabotaged
 
 from lab import Lab
 from lab.parallel import in_parallel
+from tests.rehearsal.hazards import LOST, leave, recovers, refused, tree
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, left_behind, run, written
+from tests.rehearsal.sabotage import sabotaged
 
 HOME = "/var/lib/etcd-log"
 MOVE = f"""set -e

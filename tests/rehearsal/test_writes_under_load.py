@@ -8,13 +8,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from client_load import LEASED, V2, Load
-from power_loss import Pattern, lose, oracle, without_leader
-from runbook_runs import SEED, assert_told, chance, declared_lost, left_behind, run
-from v2_clients import served
 
 from lab import Lab, writer
 from lab.spec import RELEASES
+from tests.rehearsal.client_load import LEASED, V2, Load
+from tests.rehearsal.power_loss import Pattern, lose, oracle, without_leader
+from tests.rehearsal.runbook_runs import SEED, assert_told, chance, declared_lost, left_behind, run
+from tests.rehearsal.v2_clients import served
 
 TRIALS = 10
 SAMPLE = (1,)
@@ -70,7 +70,7 @@ def recover_under_load(lab: Lab, pattern: Pattern, drawn: random.Random, tmp_pat
     after = [one for one in acknowledged if one.began >= gone_at]
     only_lost = len(before) - len(promised)
     print(
-        f"\nseed {SEED}, {lab.record.spec.release}: {pattern.words}; {len(before)} acknowledged until the loss, of which "
+        f"\nseed {SEED}, {lab.record.spec.release}: {pattern.description}; {len(before)} acknowledged until the loss, of which "
         f"{only_lost} in no log of {survivor}; {its.tail} entries in its tail; {len(after)} acknowledged after it; "
         f"{done.seconds:.0f} s"
     )

@@ -3,21 +3,14 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path[:0] = [
-    str(Path(__file__).parent),
-    str(Path(__file__).parents[1] / "unit"),
-    str(Path(__file__).parents[1] / "unit/facts"),
-]
-
-from etcd_versions import SUITES, NotThere, get  # noqa: E402
-from tail_cluster import Etcd  # noqa: E402
-from tail_results import Results  # noqa: E402
+from tests.tail.etcd_versions import SUITES, NotThere, get
+from tests.tail.tail_cluster import Etcd
+from tests.tail.tail_results import Results
 
 SEED = os.environ.get("REQUORUM_SEED", "1")
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")

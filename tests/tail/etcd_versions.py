@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tail_cluster import Etcd
+from tests.tail.tail_cluster import Etcd
 
 SUITES = ("bullseye", "bookworm", "trixie")
 MIRROR = "http://deb.debian.org/debian"

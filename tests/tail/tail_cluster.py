@@ -60,7 +60,7 @@ class Etcd:
         return self.version[:3] not in ("3.2", "3.3")
 
     @property
-    def tells_hash(self) -> bool:
+    def supports_hash(self) -> bool:
         return self.version[:3] != "3.2"
 
     @property
@@ -141,7 +141,7 @@ class Member:
 
     def hash_at(self, revision: int) -> int:
         """Of what it holds there; where etcd tells none, of its keys."""
-        if self.etcd.tells_hash:
+        if self.etcd.supports_hash:
             return int(self.client().call("maintenance/hash", revision=str(revision))["hash"])
         held = self.client(30).call("kv/range", key=b64(b"\0"), range_end=b64(b"\0"), revision=str(revision))
         return zlib.crc32(json.dumps(held.get("kvs", [])).encode())

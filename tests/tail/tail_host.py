@@ -6,20 +6,19 @@ import subprocess
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
-from builders import conf, facts
-from tail_cluster import Etcd
-
-from requorum.changes import ChangeFailed, KeepTail, ProveOnCopy
-from requorum.facts.bolt import Db, read_image
-from requorum.facts.data_dir import DataDir
-from requorum.facts.data_error import DataError
+from requorum.changes import ChangeFailedError, CommitWal, VerifyOnCopy
+from requorum.diagnosis.survivor import candidates
+from requorum.engine.fetch import compute_expected_state, read_data
+from requorum.etcd.storage.backend import Db, read_image
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.expected_state import Prediction
 from requorum.facts.host import HostFacts
-from requorum.facts.prediction import Prediction
-from requorum.fetched import prove, read_data
-from requorum.operations.backup import BackupPlace
-from requorum.operations.etcd import keep_tail
-from requorum.ranking import candidates
+from requorum.operations.backup import BackupPaths
+from requorum.operations.etcd import commit_wal
 from requorum.remote import RemoteError
+from tests.tail.tail_cluster import Etcd
+from tests.unit.builders import conf, facts
 
 PREDICTED, NOTHING, REFUSED, UNLIKE = "as predicted", "nothing to keep", "refused", "UNLIKE"
 
@@ -75,7 +74,7 @@ class Outcome:
         return REFUSED if self.refused else PREDICTED if self.prediction else NOTHING
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         return f"{self.word}: {self.unlike or self.refused or f'{self.kept} kept, {self.prediction}'}"
 
 
@@ -105,16 +104,16 @@ def kept(etcd: Etcd, data: Path, around: tuple[str, ...] = ()) -> Outcome:
     if not found.has_tail:
         return Outcome(0, None)
     commit = found.end_of_tail
-    place = BackupPlace(PurePosixPath(f"{data}.backup"), "r1", None)
+    place = BackupPaths(PurePosixPath(f"{data}.backup"), "r1", None)
     try:
-        proof = prove(host, one, found, commit)  # type: ignore[arg-type]
-        for change in keep_tail(one, found, place, whole=True, proof=proof):
-            if isinstance(change, ProveOnCopy | KeepTail):  # no unit runs this etcd, so there is none to fence
+        proof = compute_expected_state(host, one, found, commit)  # type: ignore[arg-type]
+        for change in commit_wal(one, found, place, whole=True, proof=proof):
+            if isinstance(change, VerifyOnCopy | CommitWal):  # no unit runs this etcd, so there is none to fence
                 change.do(host)
     except RemoteError as error:
         return Outcome(0, None, refused=error.found)
     except DataError as error:
         return Outcome(0, None, refused=str(error))
-    except ChangeFailed as error:
+    except ChangeFailedError as error:
         return Outcome(0, None, unlike=str(error))
     return Outcome(commit - (found.commit or 0), proof.prediction)

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from requorum.facts.crc32c import crc32c
-from requorum.facts.protobuf import as_varint, parse
-from requorum.facts.wal import ENTRY, STATE
-from requorum.facts.wal_segment import SECTOR, records
+from requorum.etcd.storage.protobuf import as_varint, parse
+from requorum.etcd.storage.wal.crc32c import crc32c
+from requorum.etcd.storage.wal.log import ENTRY, STATE
+from requorum.etcd.storage.wal.segment import SECTOR, records
 
 
 @dataclass(frozen=True)

@@ -11,15 +11,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tail_cluster import Cluster, Etcd, Member, b64, until
-from tail_host import REFUSED, Outcome, kept
-from tail_images import KINDS, image
-from tail_load import Load
-from tail_logs import logs
-from tail_oracle import keys_in_log
-
-from requorum.facts.keyspace import Key
-from requorum.facts.prediction import read_answer
+from requorum.etcd.storage.expected_state import read_answer
+from requorum.etcd.storage.mvcc import Key
+from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.tail.tail_host import REFUSED, Outcome, kept
+from tests.tail.tail_images import KINDS, image
+from tests.tail.tail_load import Load
+from tests.tail.tail_logs import logs
+from tests.tail.tail_oracle import keys_in_log
 
 POWER_LOSS = ("as killed", "cut after the last synced entry")
 """What is left of a log whose records were all synced when etcd says so."""
@@ -42,8 +41,8 @@ class Trial:
     etcd_starts: bool = False
 
     @property
-    def words(self) -> str:
-        return f"{self.seconds:5.2f} s  {self.version}  {self.load:17}  {self.image:45}  {self.outcome.words}"
+    def description(self) -> str:
+        return f"{self.seconds:5.2f} s  {self.version}  {self.load:17}  {self.image:45}  {self.outcome.description}"
 
 
 def trials(
@@ -95,7 +94,7 @@ class Loss:
     wrong: str
 
     @property
-    def words(self) -> str:
+    def description(self) -> str:
         return (
             f"{self.version}  {self.image:32}  {self.acknowledged} acknowledged, {self.elsewhere} held by lost members "
             f"only, {self.tail} entries kept; lost: stock {self.stock}, Requorum {self.ours}  {self.wrong}"
@@ -123,7 +122,7 @@ def lose(etcd: Etcd, seed: str, folder: Path, *, join: bool) -> Loss:
         with forced(etcd, ours, survivor) as member:
             revision, keys = held(member)
             if outcome.prediction:
-                wrong = wrong or "; ".join(outcome.prediction.unlike(revision, keys))
+                wrong = wrong or "; ".join(outcome.prediction.differences(revision, keys))
             if any(keys[key.encode()].version != 1 for key in promised & _names(keys)):
                 wrong = wrong or "an entry was applied twice"
             if join and not wrong:

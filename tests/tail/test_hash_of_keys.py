@@ -6,10 +6,9 @@ import base64
 import subprocess
 from pathlib import Path
 
-from tail_cluster import Cluster, Etcd, Member, b64, until
-
-from requorum.facts import etcd_conf
-from requorum.facts.members import Hash, hash_command, parse_hash
+from requorum.etcd.config import env_file
+from requorum.facts.api import Hash, hash_command, parse_hash
+from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 
 KEYS = 1500
 """More than are read at once."""
@@ -19,7 +18,7 @@ AWKWARD = ("a line\n", "'quoted' $HOME `x` \\", '{"key":"eA==","more":true', "é
 def hash_of(member: Member, revision: int, *, of_keys: bool = True) -> subprocess.CompletedProcess[str]:
     conf = member.folder / f"{member.name}.conf"
     conf.write_text(f"ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:{member.client_port}\n")
-    script = hash_command(revision, of_keys=of_keys).replace(etcd_conf.PATH, str(conf))
+    script = hash_command(revision, of_keys=of_keys).replace(env_file.PATH, str(conf))
     return subprocess.run(
         ["bash"], input=script, env={"PATH": member.etcd.path}, capture_output=True, text=True, timeout=120, check=False
     )

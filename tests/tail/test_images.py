@@ -6,11 +6,12 @@ import os
 from pathlib import Path
 
 import pytest
-from tail_cluster import Etcd
-from tail_host import PREDICTED, UNLIKE
-from tail_logs import LOADS
-from tail_results import Results
-from tail_trials import Trial, trials
+
+from tests.tail.tail_cluster import Etcd
+from tests.tail.tail_host import PREDICTED, UNLIKE
+from tests.tail.tail_logs import LOADS
+from tests.tail.tail_results import Results
+from tests.tail.tail_trials import Trial, trials
 
 RARE = ("members", "received snapshot")
 IMAGES = int(os.environ.get("REQUORUM_TAIL_IMAGES", "500"))
@@ -20,9 +21,9 @@ def run(etcds: list[Etcd], seed: str, loads: tuple[str, ...], count: int, folder
     """Each is told as it is made; none may differ from what was predicted."""
     found = []
     for one in trials(etcds, seed, loads, count, folder, a_log=a_log):
-        print(one.words[:300], flush=True)
+        print(one.description[:300], flush=True)
         found.append(one)
-    unlike = [one.words for one in found if one.outcome.word == UNLIKE]
+    unlike = [one.description for one in found if one.outcome.word == UNLIKE]
     assert unlike == []
     return found
 

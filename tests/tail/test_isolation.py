@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tail_cluster import Cluster, Etcd, Member, until
-from tail_host import PREDICTED, kept
-from tail_images import image
-from tail_load import Load
-from tail_trials import forced
+from tests.tail.tail_cluster import Cluster, Etcd, Member, until
+from tests.tail.tail_host import PREDICTED, kept
+from tests.tail.tail_images import image
+from tests.tail.tail_load import Load
+from tests.tail.tail_trials import forced
 
 UP = """
 for file in /proc/sys/net/ipv6/conf/*/disable_ipv6; do echo 1 > $file; done  # it sends by itself
@@ -84,7 +84,7 @@ def test_no_packet_leaves_the_namespace(etcds: list[Etcd], seed: str, tmp_path: 
             with network() as around:
                 assert sent(around) == NOTHING
                 outcome = kept(etcd, one, around)
-                assert outcome.word == PREDICTED, outcome.words
+                assert outcome.word == PREDICTED, outcome.description
                 assert sent(around) == NOTHING
                 subprocess.run([*around, "bash", "-c", "echo > /dev/udp/127.0.0.1/9"], check=True)
                 assert sent(around)["lo"] > 0, "the counters count"

@@ -6,9 +6,10 @@ import os
 from pathlib import Path
 
 import pytest
-from tail_cluster import Etcd
-from tail_results import Results
-from tail_trials import Loss, lose
+
+from tests.tail.tail_cluster import Etcd
+from tests.tail.tail_results import Results
+from tests.tail.tail_trials import Loss, lose
 
 LOSSES = int(os.environ.get("REQUORUM_TAIL_LOSSES", "50"))
 
@@ -17,9 +18,9 @@ def run(etcds: list[Etcd], seed: str, count: int, folder: Path) -> list[Loss]:
     found = []
     for number in range(count):
         one = lose(etcds[number % len(etcds)], f"{seed}-{number}", folder / str(number), join=number % 5 == 0)
-        print(one.words, flush=True)
+        print(one.description, flush=True)
         found.append(one)
-    assert [one.words for one in found if one.wrong or one.ours] == []
+    assert [one.description for one in found if one.wrong or one.ours] == []
     return found
 
 

@@ -11,11 +11,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from wal_writer import Writer, field, number
 
 from bench import log_made
-from requorum.facts.crc32c import running
-from requorum.facts.founding import EVERY
+from requorum.etcd.storage.bootstrap import EVERY
+from requorum.etcd.storage.wal.crc32c import running
+from tests.unit.etcd.wal_writer import Writer, field, number
 
 MIB = 1 << 20
 LIMIT = 160 * MIB
@@ -25,13 +25,12 @@ CHILD = """
 import resource, sys, threading, time
 from dataclasses import replace
 from pathlib import Path
-sys.path[:0] = sys.argv[1:4]
-from builders import conf, facts
-from tail_host import LocalHost
-from tail_cluster import Etcd
-from samples import Sample
-from requorum.facts.bolt import read_image
-from requorum.fetched import read_data
+from requorum.engine.fetch import read_data
+from requorum.etcd.storage.backend import read_image
+from tests.tail.tail_cluster import Etcd
+from tests.tail.tail_host import LocalHost
+from tests.unit.builders import conf, facts
+from tests.unit.facts.samples import Sample
 peak, done = 0, threading.Event()
 def look():
     global peak
@@ -40,10 +39,10 @@ def look():
             peak = max(peak, *(int(line.split()[1]) for line in status if line.startswith("RssAnon")))
 threading.Thread(target=look).start()
 database = replace(read_image(Sample("3.4.23").db("m0")), consistent_index=1)
-resource.setrlimit(resource.RLIMIT_DATA, (int(sys.argv[5]), int(sys.argv[5])))
+resource.setrlimit(resource.RLIMIT_DATA, (int(sys.argv[2]), int(sys.argv[2])))
 began = time.monotonic()
 try:
-    where = conf(0, ETCD_DATA_DIR=sys.argv[4])
+    where = conf(0, ETCD_DATA_DIR=sys.argv[1])
     data = read_data(LocalHost(Etcd(Path("/usr/bin"))), where.wal_dir, where.snap_dir, database)
 finally:
     done.set()
@@ -82,8 +81,7 @@ def write_log(folder: Path, segments: int) -> int:
 def read_in_child(folder: Path, last: int, tail: int) -> str:
     """What the child says of time and memory; it has read the log up to its last entry, so many of them as a tail."""
     here = Path(__file__).parent
-    paths = [str(here), str(here.parent / "unit"), str(here.parent / "unit/facts")]
-    words = [sys.executable, "-c", CHILD, *paths, str(folder), str(LIMIT)]
+    words = [sys.executable, "-c", CHILD, str(folder), str(LIMIT)]
     environment = {**os.environ, "PYTHONPATH": str(here.parents[1])}
     done = subprocess.run(words, capture_output=True, text=True, check=False, env=environment)
     samples = min(last, EVERY) + max(0, last // EVERY - 1)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from tail_cluster import Cluster, Etcd, b64, until
-from tail_host import PREDICTED, kept
-from tail_images import commit_below
+from tests.tail.tail_cluster import Cluster, Etcd, b64, until
+from tests.tail.tail_host import PREDICTED, kept
+from tests.tail.tail_images import commit_below
 
 ENTRIES = 30
 """After so many etcd makes a snapshot."""
@@ -40,5 +40,5 @@ def test_it_is_kept_with_its_own_database_and_refused_with_an_older_one(etcds: l
         shutil.copytree(own, older)
         shutil.copyfile(earlier, older / "member/snap/db")
         with_own, with_older = kept(etcd, own), kept(etcd, older)
-        assert with_own.word == PREDICTED, with_own.words
-        assert f"its tail holds the snapshot {index}" in with_older.refused, with_older.words
+        assert with_own.word == PREDICTED, with_own.description
+        assert f"its tail holds the snapshot {index}" in with_older.refused, with_older.description

@@ -8,14 +8,14 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest
-from builders import conf
-from tail_cluster import Cluster, Etcd, b64
-from tail_host import LocalHost, facts_of, read
-from tail_images import commit_below
 
-from requorum.facts import v2_keys
-from requorum.facts.v2 import V2
-from requorum.operations.backup import BackupPlace, keep_v2
+from requorum.etcd.storage import v2_keys
+from requorum.facts.v2_api import V2
+from requorum.operations.backup import BackupPaths, back_up_v2
+from tests.tail.tail_cluster import Cluster, Etcd, b64
+from tests.tail.tail_host import LocalHost, facts_of, read
+from tests.tail.tail_images import commit_below
+from tests.unit.builders import conf
 
 V3_WRITES = 12
 
@@ -60,10 +60,10 @@ def test_the_backup_has_every_committed_key(
             data=found,
             v2=V2(there=True, speaks=True, backs_up=True),
         )
-        place = BackupPlace(PurePosixPath(data.with_name("backup")), "r1", None)
+        place = BackupPaths(PurePosixPath(data.with_name("backup")), "r1", None)
         shutil.copytree(data, place.data(facts))
 
-        [backup] = keep_v2(facts, place, running=False)
+        [backup] = back_up_v2(facts, place, running=False)
         backup.do(host)
 
         made = Path(place.v2(facts))

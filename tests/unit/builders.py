@@ -8,19 +8,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from requorum.facts import etcd_conf
-from requorum.facts.bolt import Db, DbMember
+from requorum.etcd.config import env_file
+from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.storage.backend import Db, DbMember
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.etcd.storage.wal.log import Log, LogEnd
+from requorum.facts.api import Api, Member, MemberList, Status
 from requorum.facts.certificates import Certificates
-from requorum.facts.data_dir import DataDir
-from requorum.facts.etcd_conf import EtcdConf
-from requorum.facts.host import HostFacts, Silent
+from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import Machine
-from requorum.facts.mark import Mark
-from requorum.facts.members import Api, Member, MemberList, Status
+from requorum.facts.marker import Marker
 from requorum.facts.process import Process
-from requorum.facts.unit import FENCE, FORCE, Unit
-from requorum.facts.wal import Log, LogEnd
-from requorum.facts.wal_changes import ConfChange
+from requorum.facts.service import FENCE, FORCE, Unit
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 
 CLUSTER = 0xC1
@@ -79,7 +79,7 @@ def answers(n: int, listed: tuple[Member, ...], *, leader: int = 0, cluster: int
 DEAF = Api(None, None, linear=False, error="etcd is not active")
 
 
-def conf(n: int, among: Iterable[int] = THREE, **more: str) -> EtcdConf:
+def conf(n: int, among: Iterable[int] = THREE, **more: str) -> EtcdConfig:
     values = {
         "ETCD_NAME": f"m{n}",
         "ETCD_DATA_DIR": "/var/lib/etcd/",
@@ -90,7 +90,7 @@ def conf(n: int, among: Iterable[int] = THREE, **more: str) -> EtcdConf:
         "ETCD_INITIAL_CLUSTER_STATE": "new",
         **more,
     }
-    return etcd_conf.parse("".join(f"{key}={value}\n" for key, value in values.items()))
+    return env_file.parse("".join(f"{key}={value}\n" for key, value in values.items()))
 
 
 def unit(
@@ -102,7 +102,7 @@ def unit(
     return Unit(
         load=load, active=active, sub=sub, file_state=file_state, main_pid=100 if active == "active" else 0,
         result="success", fragment="/lib/systemd/system/etcd.service", drop_ins=drop_ins, exec_start="/usr/bin/etcd",
-        environment_files=(etcd_conf.PATH,), user="etcd",
+        environment_files=(env_file.PATH,), user="etcd",
     )  # fmt: skip
 
 
@@ -147,8 +147,8 @@ def data(
     return DataDir(log, db, error, unwritten, samples or {})
 
 
-def mark(survivor: int = 0) -> Mark:
-    return Mark("20261105-0300", "prod", name(survivor), "ada@desk", "2026-11-05T03:00:00Z")
+def mark(survivor: int = 0) -> Marker:
+    return Marker("20261105-0300", "prod", name(survivor), "ada@desk", "2026-11-05T03:00:00Z")
 
 
 def process(*, forced: bool = False, started: int = 5000) -> Process:
@@ -157,7 +157,7 @@ def process(*, forced: bool = False, started: int = 5000) -> Process:
 
 def facts(
     n: int, *, api: Api = DEAF, unit: Unit | None = None, data: DataDir | None = None, machine: Machine | None = None,
-    conf: EtcdConf | None = None, processes: tuple[Process, ...] | None = None, mark: Mark | None = None,
+    conf: EtcdConfig | None = None, processes: tuple[Process, ...] | None = None, marker: Marker | None = None,
 ) -> HostFacts:  # fmt: skip
     shown = unit or _unit()
     running = (process(forced=shown.forced),) if shown.active in ("active", "activating") else ()
@@ -169,7 +169,7 @@ def facts(
         processes=running if processes is None else processes,
         api=api,
         certificates=Certificates(()),
-        mark=mark,
+        marker=marker,
         data=data,
     )
 
@@ -178,40 +178,42 @@ _unit, _machine, _conf = unit, machine, conf
 
 
 def healthy(
-    n: int, listed: tuple[Member, ...] | None = None, *, unit: Unit | None = None, mark: Mark | None = None,
+    n: int, listed: tuple[Member, ...] | None = None, *, unit: Unit | None = None, marker: Marker | None = None,
     leader: int = 0, cluster: int = CLUSTER,
 ) -> HostFacts:  # fmt: skip
     """A member that answers a linearizable read, and lists these members."""
     listed = members(*THREE) if listed is None else listed
-    return facts(n, api=answers(n, listed, leader=leader, cluster=cluster), unit=unit, mark=mark)
+    return facts(n, api=answers(n, listed, leader=leader, cluster=cluster), unit=unit, marker=marker)
 
 
-def emptied(n: int, state: str = CRASHED, *, fenced: bool = False, mark: Mark | None = None) -> HostFacts:
+def emptied(n: int, state: str = CRASHED, *, fenced: bool = False, marker: Marker | None = None) -> HostFacts:
     """A host whose data is gone; its etcd crash-loops, or was stopped."""
-    return facts(n, machine=machine(n, has_wal=False), unit=unit(state, fenced=fenced), mark=mark)
+    return facts(n, machine=machine(n, has_wal=False), unit=unit(state, fenced=fenced), marker=marker)
 
 
-def deaf(n: int, data: DataDir | None = None, *, mark: Mark | None = None) -> HostFacts:
+def deaf(n: int, data: DataDir | None = None, *, marker: Marker | None = None) -> HostFacts:
     """A member that runs, has its data, and has found no leader since its start."""
-    return facts(n, unit=unit(STARTING), data=data or _data(n), mark=mark)
+    return facts(n, unit=unit(STARTING), data=data or _data(n), marker=marker)
 
 
 def stopped(
-    n: int, data: DataDir | None = None, *, masked: bool = False, fenced: bool = False, mark: Mark | None = None
+    n: int, data: DataDir | None = None, *, masked: bool = False, fenced: bool = False, marker: Marker | None = None
 ) -> HostFacts:
     """A member that has its data and does not run."""
     shown = unit(STOPPED, load="masked" if masked else "loaded", fenced=fenced)
-    return facts(n, unit=shown, data=data or _data(n), machine=_machine(n, ports=frozenset()), mark=mark)
+    return facts(n, unit=shown, data=data or _data(n), machine=_machine(n, ports=frozenset()), marker=marker)
 
 
 _data = data
 
 
-def silent(n: int, *, alive: bool = False) -> Silent:
+def silent(n: int, *, alive: bool = False) -> UnreachableHost:
     if alive:
-        return Silent(name(n), "its host key is unknown: SHA256:abc", "compare it, then add it to known_hosts", True)
-    return Silent(name(n), "no route to host", "is it switched on?")
+        return UnreachableHost(
+            name(n), "its host key is unknown: SHA256:abc", "compare it, then add it to known_hosts", True
+        )
+    return UnreachableHost(name(n), "no route to host", "is it switched on?")
 
 
-def survey(*hosts: HostFacts | Silent) -> dict[str, HostFacts | Silent]:
+def survey(*hosts: HostFacts | UnreachableHost) -> dict[str, HostFacts | UnreachableHost]:
     return {host.name: host for host in hosts}

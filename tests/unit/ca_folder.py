@@ -7,14 +7,13 @@ import pwd
 from dataclasses import dataclass
 from pathlib import Path
 
-from builders import name
-from local_shell import LocalShell, Said
-
 from lab import authority, pki
 from requorum.changes import MakeRequest, SignRequest
-from requorum.facts import ca, issuing
+from requorum.facts import ca, certificate_requests
 from requorum.facts.ca import Ca
-from requorum.facts.issuing import Issuing
+from requorum.facts.certificate_requests import CertificateRequests
+from tests.unit.builders import name
+from tests.unit.local_shell import LocalShell, Said
 
 SIGNER, JOINER = name(0), name(2)
 NAMES = ("IP:10.0.0.12", f"DNS:{JOINER}")
@@ -57,8 +56,8 @@ class Place:
         return ca.parse(self.shell.moved_back(self.shell.run(ca.COMMAND, seconds=10).stdout))
 
     @property
-    def issuing(self) -> Issuing:
-        return issuing.parse(self.shell.run(issuing.COMMAND, seconds=10).stdout)
+    def issuing(self) -> CertificateRequests:
+        return certificate_requests.parse(self.shell.run(certificate_requests.COMMAND, seconds=10).stdout)
 
     def requested(self, kind: str = "peer") -> SignRequest:
         """A request is made; what signs it."""

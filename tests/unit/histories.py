@@ -16,13 +16,8 @@ from functools import cache
 from itertools import combinations, permutations
 from typing import NamedTuple
 
-from builders import (
-    name,
-    node,
-    peer,
-)
-
-from requorum.facts.mark import Mark
+from requorum.facts.marker import Marker
+from tests.unit.builders import name, node, peer
 
 BASE = 98  # entries before those of the model
 
@@ -49,8 +44,8 @@ class Host(NamedTuple):
     founded: bool = False
     half: bool = False
     alone: bool = False
-    mark: Mark | None = None
-    forced_by: Mark | None = None
+    marker: Marker | None = None
+    forced_by: Marker | None = None
     fenced: bool = False
 
     @property
@@ -174,20 +169,20 @@ def events(state: State) -> Iterator[State]:
     for n, host in enumerate(hosts):
         if host.log is not None:
             yield state.put((n, Host(node(n), log=None)._replace(
-                mark=host.mark, forced_by=host.forced_by, fenced=host.fenced))).tell(f"{n} is emptied")  # fmt: skip
-        if host.mark or host.forced_by or host.fenced:
+                marker=host.marker, forced_by=host.forced_by, fenced=host.fenced))).tell(f"{n} is emptied")  # fmt: skip
+        if host.marker or host.forced_by or host.fenced:
             yield state.put((n, Host(node(n), log=None))).tell(f"{n} is made anew")
         if host.log is None and not host.fenced:
-            yield state.put((n, Host(node(n), log=(), founded=True, mark=host.mark, forced_by=host.forced_by))).tell(
-                f"{n} boots emptied"
-            )
+            yield state.put(
+                (n, Host(node(n), log=(), founded=True, marker=host.marker, forced_by=host.forced_by))
+            ).tell(f"{n} boots emptied")
         if host.holds and not host.half and configured(size, host.log or ()).get(host.id) and len(state.acked) < 3:
             yield from forces(state, n)
-    if any(h.mark for h in hosts) and not any(h.half for h in hosts):
+    if any(h.marker for h in hosts) and not any(h.half for h in hosts):
         newest = max((h for h in hosts if h.holds), key=lambda h: (h.line, h.end), default=None)
         here = configured(size, newest.log or ()) if newest else {}
         whole = {number(id_) for id_ in here} == set(range(size))
-        done = [h._replace(mark=None, forced_by=None if whole else h.forced_by) for h in hosts]
+        done = [h._replace(marker=None, forced_by=None if whole else h.forced_by) for h in hosts]
         yield state._replace(hosts=tuple(done)).tell("the recovery has ended")
 
 
@@ -207,11 +202,13 @@ def joins(state: State, leader: int, group: tuple[int, ...]) -> Iterator[State]:
         new = node(n) + 16 * len(state.events) + 16
         if n not in {number(id_) for id_ in listed} and not learners:
             added = replicated(state, leader, group, "add-learner", new)
-            empty = Host(new, log=None, mark=host.mark)
+            empty = Host(new, log=None, marker=host.marker)
             yield added.put((n, empty)).tell(f"{n} is added as a learner by {leader}")
         if host.log is None and host.id in learners:
             copy = state.hosts[leader]
-            yield state.put((n, copy._replace(id=host.id, mark=host.mark, forced_by=None))).tell(f"learner {n} starts")
+            yield state.put((n, copy._replace(id=host.id, marker=host.marker, forced_by=None))).tell(
+                f"learner {n} starts"
+            )
         if host.holds and host.id in learners and n not in group and host.line == state.hosts[leader].line:
             yield replicated(state, leader, (*group, n), "promote", host.id).tell(f"{n} is promoted")
 
@@ -235,24 +232,24 @@ def forces(state: State, n: int) -> Iterator[State]:
         for alone in (False, True):
             begun = host._replace(log=log, commit=len(host.log), half=True, alone=alone)
             yield state.put((n, begun)).tell(f"{n} is forced by hand, and does not elect")
-    if any(h.mark for h in state.hosts):
+    if any(h.marker for h in state.hosts):
         return
-    sign = Mark(recovery, "prod", name(n), "ada@desk", "2026-11-05T03:00:00Z",
+    sign = Marker(recovery, "prod", name(n), "ada@desk", "2026-11-05T03:00:00Z",
                 tuple(f"{id_:x} {peer(number(id_))}" for id_ in before))  # fmt: skip
     removed = (f"{e.who:x} " for e in host.log if e.kind == "remove")
     noted = replace(sign, members=tuple({*sign.members, *removed, *(host.forced_by.members if host.forced_by else ())}))
     others = [k for k in range(size) if k != n]
     for fenced in (c for length in range(size) for c in combinations(others, length)):
-        signed = [(k, state.hosts[k]._replace(mark=sign, fenced=True)) for k in fenced]
+        signed = [(k, state.hosts[k]._replace(marker=sign, fenced=True)) for k in fenced]
         said = f"by a recovery that has fenced {fenced}"
         yield (
             forked(recovery)
-            .put((n, mine._replace(mark=sign, forced_by=noted, fenced=False)), *signed)
+            .put((n, mine._replace(marker=sign, forced_by=noted, fenced=False)), *signed)
             .tell(f"{n} is forced {said}")
         )
         if gone:
             begun = host._replace(
-                log=log, commit=len(host.log), half=True, alone=len(fenced) % 2 == 0, mark=sign, forced_by=noted, fenced=True
+                log=log, commit=len(host.log), half=True, alone=len(fenced) % 2 == 0, marker=sign, forced_by=noted, fenced=True
             )  # fmt: skip
             yield state.put((n, begun), *signed).tell(f"{n} is forced, and does not elect, {said}")
 
@@ -266,11 +263,11 @@ def renamed(state: State, order: tuple[int, ...]) -> object:
     def entries(log: Iterable[Entry]) -> list[Entry]:
         return [entry._replace(who=of(entry.who)) for entry in log]
 
-    def sign(mark: Mark | None) -> tuple[str, int] | None:
+    def sign(mark: Marker | None) -> tuple[str, int] | None:
         return mark and (mark.recovery, order[int(mark.survivor[5:].partition(".")[0])])
 
     hosts = [
-        (order[n], of(h.id), h.line, h.log is None, entries(h.log or ()), h.commit, h.founded, h.half, h.alone, sign(h.mark),
+        (order[n], of(h.id), h.line, h.log is None, entries(h.log or ()), h.commit, h.founded, h.half, h.alone, sign(h.marker),
          sign(h.forced_by), h.fenced)
         for n, h in enumerate(state.hosts)
     ]  # fmt: skip

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta, timezone
 from ipaddress import ip_address
 
-from builders import machine
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ec import SECP256R1, generate_private_key
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -15,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from requorum.facts.certificates import CertificateFile, Certificates
+from tests.unit.builders import machine
 
 NOW = datetime.fromtimestamp(machine(0).clock, timezone.utc)
 """The time that the hosts of the builders have."""

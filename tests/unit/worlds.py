@@ -7,7 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import product
 
-from builders import (
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.facts.api import Api, Member, MemberList, Status
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.inventory import Inventory
+from tests.unit.builders import (
     CRASHED,
     STARTING,
     STOPPED,
@@ -23,13 +28,7 @@ from builders import (
     silent,
     unit,
 )
-from histories import BASE, Entry, Host, State, configured, electable, number
-
-from requorum.facts.data_dir import DataDir
-from requorum.facts.host import HostFacts, Silent
-from requorum.facts.members import Api, Member, MemberList, Status
-from requorum.facts.wal_changes import ConfChange
-from requorum.inventory import Inventory
+from tests.unit.histories import BASE, Entry, Host, State, configured, electable, number
 
 Led = Mapping[int, tuple[int, ...]]
 """Who answers, by the leader of each quorum."""
@@ -96,7 +95,7 @@ def _followed(state: State, leader: int, group: tuple[int, ...]) -> State:
     return state.put(*((n, state.hosts[n]._replace(**same)) for n in group))
 
 
-def survey(here: World, led: Led) -> dict[str, HostFacts | Silent]:
+def survey(here: World, led: Led) -> dict[str, HostFacts | UnreachableHost]:
     """What Requorum reads in this world."""
     leaders = {n: leader for leader, group in led.items() for n in group}
     heard = tuple(peer(n) for n, how in enumerate(here.seen) if how == HEARD)
@@ -108,10 +107,10 @@ def survey(here: World, led: Led) -> dict[str, HostFacts | Silent]:
 
 def _read(here: World, n: int, leader: int | None) -> HostFacts:
     host, runs = here.state.hosts[n], here.seen[n] == RUNS
-    signs = {"mark": host.mark, "forced_by": host.forced_by}
+    signs = {"marker": host.marker, "forced_by": host.forced_by}
     if leader is not None:
         api = _answer(here, n, leader)
-        return replace(facts(n, api=api, data=None if api.answers else _on_disk(host, here.size)), **signs)
+        return replace(facts(n, api=api, data=None if api.is_healthy else _on_disk(host, here.size)), **signs)
     if host.log is None:
         return replace(emptied(n, CRASHED if runs else STOPPED, fenced=host.fenced), **signs)
     shown = unit(STARTING if runs else STOPPED, fenced=host.fenced)

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Protocol
 from unittest import mock
 
-from requorum.audit.story import Story
-from requorum.journal import Journal
-from requorum.records import (
-    BackupProven,
+from requorum.audit.journal import Journal
+from requorum.audit.model import Report
+from requorum.audit.records import (
+    BackupVerified,
     ChangeEnded,
     ChangeIntended,
     CommandRan,
@@ -20,6 +20,9 @@ from requorum.records import (
     HostSurveyed,
     Mode,
     Noted,
+    Phase,
+    PhaseBegan,
+    PhaseEnded,
     Planned,
     PlannedStep,
     Record,
@@ -28,9 +31,6 @@ from requorum.records import (
     StepEnded,
     VerdictGiven,
     WaitBegan,
-    Word,
-    WordBegan,
-    WordEnded,
 )
 
 HOSTS = ("etcd-0.example.com", "etcd-1.example.com", "etcd-2.example.com")
@@ -42,7 +42,7 @@ Timed = tuple[float, Record]
 class Told(Protocol):
     """The fixture that writes events down, and reads the story that they tell."""
 
-    def __call__(self, *streams: Iterable[Timed]) -> Story: ...
+    def __call__(self, *streams: Iterable[Timed]) -> Report: ...
 
 
 DIFF = """--- etcd-1.example.com:/etc/etcd/etcd.conf
@@ -71,9 +71,9 @@ class Scribe:
 
     def write(self, events: Iterable[Timed]) -> None:
         with (
-            mock.patch("requorum.journal.utc_now", self._stamp),
-            mock.patch("requorum.journal.os.getpid", return_value=4711),
-            mock.patch("requorum.journal.os.fsync"),
+            mock.patch("requorum.audit.journal.utc_now", self._stamp),
+            mock.patch("requorum.audit.journal.os.getpid", return_value=4711),
+            mock.patch("requorum.audit.journal.os.fsync"),
         ):
             for after, record in events:
                 self.now += timedelta(seconds=after)
@@ -168,10 +168,10 @@ def opening(mode: Mode = "recovery", verdict: str = "lost") -> Iterator[Timed]:
     )  # fmt: skip
 
 
-def word(step: str, host: str, kind: Word, text: str, inside: Iterable[Timed] = ()) -> Iterator[Timed]:
-    yield 0.01, WordBegan(step, host, kind, text)
+def word(step: str, host: str, kind: Phase, text: str, inside: Iterable[Timed] = ()) -> Iterator[Timed]:
+    yield 0.01, PhaseBegan(step, host, kind, text)
     yield from inside
-    yield 0.01, WordEnded(step, host, kind, text, "passed", "", "", "")
+    yield 0.01, PhaseEnded(step, host, kind, text, "passed", "", "", "")
 
 
 def change(step: str, host: str, name: str, shown: str, command: str) -> Iterator[Timed]:
@@ -208,7 +208,7 @@ def step(number: int, host: str) -> Iterator[Timed]:
     if number == 22:
         yield (
             0,
-            BackupProven(
+            BackupVerified(
                 name, host, "/backup/etcd-20261123/snap.db", "backup/snap.db", "cd" * 32, "revision 214, 200 keys"
             ),
         )
@@ -236,11 +236,11 @@ def refused() -> Iterator[Timed]:
     yield from interleaved(*(step(10, host) for host in HOSTS))
     name, text = step_id(11, SURVIVOR), "quorum is proven lost"
     yield 0.1, StepBegan(name, SURVIVOR)
-    yield 0.1, WordBegan(name, SURVIVOR, "precondition", text)
+    yield 0.1, PhaseBegan(name, SURVIVOR, "precondition", text)
     expected = "fewer than 2 of 3 members can ever answer"
     found = "2 hosts do not answer and could still hold quorum:\netcd-1.example.com, etcd-2.example.com"
     advice = "Bring them up, or write `lost: true` under etcd.hosts in prod site.yaml"
-    yield 0.1, WordEnded(name, SURVIVOR, "precondition", text, "failed", expected, found, advice)
+    yield 0.1, PhaseEnded(name, SURVIVOR, "precondition", text, "failed", expected, found, advice)
     yield 0.1, StepEnded(name, SURVIVOR, "failed", f"expected {expected}, found {found}")
     for number, _, _, _, hosts in PLAN[2:]:
         for host in hosts:
@@ -259,7 +259,7 @@ def interrupted() -> Iterator[Timed]:
     name = step_id(30, OTHERS[0])
     cut: list[Timed] = [
         (0.02, StepBegan(name, OTHERS[0])),
-        (0.02, WordBegan(name, OTHERS[0], "action", "stop etcd so that a reboot does not start it")),
+        (0.02, PhaseBegan(name, OTHERS[0], "action", "stop etcd so that a reboot does not start it")),
         (0.02, ChangeIntended(name, OTHERS[0], "mask etcd", "systemctl mask --now etcd.service")),
     ]
     yield from interleaved(cut, step(30, OTHERS[1]))
@@ -273,13 +273,13 @@ def hostile() -> Iterator[Timed]:
     yield 0, Confirmed(HOSTILE, HOSTILE, True)
     yield 0, Planned((PlannedStep(HOSTILE, 1, HOSTILE, HOSTILE, HOSTILE, HOSTILE),))
     yield 0, StepBegan(HOSTILE, HOSTILE)
-    yield 0, WordBegan(HOSTILE, HOSTILE, "action", HOSTILE)
+    yield 0, PhaseBegan(HOSTILE, HOSTILE, "action", HOSTILE)
     yield 0, ChangeIntended(HOSTILE, HOSTILE, HOSTILE, DIFF + f"+{HOSTILE}\n")
     yield 0, CommandRan(HOSTILE, HOSTILE, HOSTILE, None, 5, HOSTILE + "x" * 1_000_000 + "END", HOSTILE)
     yield 0, ChangeEnded(HOSTILE, HOSTILE, HOSTILE, HOSTILE, "failed", HOSTILE)
     yield 0, WaitBegan(HOSTILE, HOSTILE, HOSTILE, 5.0)
     yield 0, Noted(HOSTILE, HOSTILE, HOSTILE)
-    yield 0, BackupProven(HOSTILE, HOSTILE, HOSTILE, HOSTILE, HOSTILE, HOSTILE)
-    yield 90, WordEnded(HOSTILE, HOSTILE, "action", HOSTILE, "failed", HOSTILE, HOSTILE, HOSTILE)
+    yield 0, BackupVerified(HOSTILE, HOSTILE, HOSTILE, HOSTILE, HOSTILE, HOSTILE)
+    yield 90, PhaseEnded(HOSTILE, HOSTILE, "action", HOSTILE, "failed", HOSTILE, HOSTILE, HOSTILE)
     yield 0, StepEnded(HOSTILE, HOSTILE, "failed", HOSTILE)
     yield 0, Ended(HOSTILE, 1, HOSTILE, HOSTILE, (HOSTILE,), (HOSTILE,), "", HOSTILE)

@@ -6,20 +6,20 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from audit_journals import Scribe, Timed, Told
 
-from requorum.audit import read_story
-from requorum.audit.story import Story
+from requorum.audit.model import Report
+from requorum.audit.render import read_report
+from tests.unit.audit.audit_journals import Scribe, Timed, Told
 
 
 @pytest.fixture
 def told(tmp_path: Path) -> Told:
     """Writes the events, one stream after the other."""
 
-    def tell(*streams: Iterable[Timed]) -> Story:
+    def tell(*streams: Iterable[Timed]) -> Report:
         scribe = Scribe(tmp_path)
         for stream in streams:
             scribe.write(stream)
-        return read_story(tmp_path)
+        return read_report(tmp_path)
 
     return tell

@@ -12,12 +12,22 @@ from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
-from audit_journals import HOSTILE, OTHERS, SURVIVOR, Scribe, Timed, hostile, interrupted, recovery, refused
 
-from requorum.audit import write_all
 from requorum.audit.__main__ import main
-from requorum.display import SHOWN, difference_of, first_words, in_a_line, is_difference, shortened, visible
+from requorum.audit.render import write_all
+from requorum.audit.text import DISPLAY_LIMIT, command_title, difference_of, is_diff, one_line, shorten, visible
 from requorum.facts.host import commands
+from tests.unit.audit.audit_journals import (
+    HOSTILE,
+    OTHERS,
+    SURVIVOR,
+    Scribe,
+    Timed,
+    hostile,
+    interrupted,
+    recovery,
+    refused,
+)
 
 RUNS = {"recovery": recovery, "refused": refused, "interrupted": interrupted, "hostile": hostile}
 ROOT = Path(__file__).parents[3]
@@ -246,34 +256,34 @@ def test_the_command_says_what_it_wants(tmp_path: Path, capsys: pytest.CaptureFi
 def test_text_is_made_visible() -> None:
     assert visible("\x1b[1;31mred\x1b[0m\r\nnext\ttab") == "red\nnext\ttab"
     assert visible("a\rb\x1b[2J\x7f\u202e\udc80") == "a⟨U+000D⟩b⟨U+001B⟩[2J⟨U+007F⟩⟨U+202E⟩⟨U+DC80⟩"
-    assert in_a_line("two\n lines\tand more", 9) == "two line…"
+    assert one_line("two\n lines\tand more", 9) == "two line…"
     assert HOSTILE not in visible(HOSTILE)
 
 
 def test_a_command_is_named_by_what_it_does() -> None:
     """The functions that many commands begin with would name them all the same."""
     functions = "\nconf() {  # a value\n  sed 1p\n}\n\nctl() {\n  case $x in\n    *) etcdctl;;\n  esac\n}\n"
-    assert first_words(f"{functions}# who is there\nctl member list -w json\n") == "ctl member list -w json"
-    assert first_words("cat /etc/etcd/etcd.conf") == "cat /etc/etcd/etcd.conf"
-    assert first_words(functions) == "conf() {  # a value"
-    assert first_words("only() {\n never closed") == "only() {"
-    assert first_words(f"\n#: the living processes\n{functions}for x in *; do") == "the living processes"
+    assert command_title(f"{functions}# who is there\nctl member list -w json\n") == "ctl member list -w json"
+    assert command_title("cat /etc/etcd/etcd.conf") == "cat /etc/etcd/etcd.conf"
+    assert command_title(functions) == "conf() {  # a value"
+    assert command_title("only() {\n never closed") == "only() {"
+    assert command_title(f"\n#: the living processes\n{functions}for x in *; do") == "the living processes"
 
 
 def test_every_question_of_the_survey_has_a_title_for_a_reader() -> None:
-    titles = {noun: first_words(text) for noun, text in commands("/backup", is_master=True).items()}
+    titles = {noun: command_title(text) for noun, text in commands("/backup", is_master=True).items()}
     assert [noun for noun, title in titles.items() if title.startswith(("find_", "for ", "set ", "with_", "["))] == []
     assert len(set(titles.values())) == len(titles)
 
 
 def test_text_is_shortened_in_the_middle() -> None:
-    assert shortened("x" * SHOWN) == ("x" * SHOWN, 0, "")
-    head, left_out, tail = shortened("a" * SHOWN + "z" * SHOWN)
-    assert (len(head) + len(tail), left_out, head[-1], tail[-1]) == (SHOWN, SHOWN, "a", "z")
+    assert shorten("x" * DISPLAY_LIMIT) == ("x" * DISPLAY_LIMIT, 0, "")
+    head, left_out, tail = shorten("a" * DISPLAY_LIMIT + "z" * DISPLAY_LIMIT)
+    assert (len(head) + len(tail), left_out, head[-1], tail[-1]) == (DISPLAY_LIMIT, DISPLAY_LIMIT, "a", "z")
 
 
 def test_a_difference_is_told_from_a_command() -> None:
-    assert is_difference("--- a\n+++ b\n@@ -1 +1 @@\n")
+    assert is_diff("--- a\n+++ b\n@@ -1 +1 @@\n")
     assert difference_of("--- /dev/null\n+++ /etc/new\n") == "/etc/new"
     assert difference_of("--- /etc/old\n+++ /dev/null\n") == "/etc/old"
-    assert not is_difference("etcdctl member add --peer-urls=x\n--- nothing\n")
+    assert not is_diff("etcdctl member add --peer-urls=x\n--- nothing\n")

@@ -16,12 +16,11 @@ import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
-from record_samples import Member, until
-
 from lab import Lab
-from requorum.facts import contact, unit
+from requorum.facts import leader_loss, service
+from requorum.facts.api import API_COMMAND
 from requorum.facts.host import commands
-from requorum.facts.members import API_COMMAND
+from tests.unit.facts.record_samples import Member, until
 
 RECORDED = Path(__file__).parent / "recorded" / "hosts"
 ETCDCTL = Path(__file__).parent / "recorded" / "etcdctl"
@@ -54,10 +53,10 @@ def record_hosts(name: str) -> None:
     keep(lab, "masked", "etcd-1", *changing)
     lab.run("etcd-1", "systemctl unmask etcd")
     text = "[Unit]\nAssertPathExists=/this-host-is-fenced-by-requorum\n"
-    fence = f"mkdir -p {Path(unit.FENCE).parent} && printf %s '{text}' > {unit.FENCE} && systemctl daemon-reload"
+    fence = f"mkdir -p {Path(service.FENCE).parent} && printf %s '{text}' > {service.FENCE} && systemctl daemon-reload"
     lab.run("etcd-1", fence)
     keep(lab, "fenced", "etcd-1", *changing)
-    lab.run("etcd-1", f"rm {unit.FENCE} && systemctl daemon-reload && systemctl start etcd")
+    lab.run("etcd-1", f"rm {service.FENCE} && systemctl daemon-reload && systemctl start etcd")
     lab.power_off("etcd-2")
     lab.destroy_data("etcd-2")
     lab.boot("etcd-2")
@@ -78,9 +77,9 @@ def record_generation(name: str) -> None:
     said = {noun: said_to(lab, "etcd-0", command) for noun, command in wanted.items()}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
-    alone = lambda: "lost leader" in lab.run("etcd-0", contact.COMMAND).stdout  # noqa: E731
+    alone = lambda: "lost leader" in lab.run("etcd-0", leader_loss.COMMAND).stdout  # noqa: E731
     until("the leader to be lost", alone)
-    said |= {"contact": said_to(lab, "etcd-0", contact.COMMAND), "api-alone": said_to(lab, "etcd-0", wanted["api"])}
+    said |= {"contact": said_to(lab, "etcd-0", leader_loss.COMMAND), "api-alone": said_to(lab, "etcd-0", wanted["api"])}
     keep_said(lab.run("etcd-0", "etcd --version").stdout.split()[2], said)
 
 
@@ -90,7 +89,7 @@ def record_alarm(name: str) -> None:
     said = {"api": said_to(lab, "etcd-0", API_COMMAND)}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
-    until("the leader to be lost", lambda: "lost leader" in lab.run("etcd-0", contact.COMMAND).stdout)
+    until("the leader to be lost", lambda: "lost leader" in lab.run("etcd-0", leader_loss.COMMAND).stdout)
     said["api-alone"] = said_to(lab, "etcd-0", API_COMMAND)
     keep_said(lab.run("etcd-0", "etcd --version").stdout.split()[2] + "-nospace", said)
 

@@ -18,8 +18,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from record_samples import RECORDED, Member, pack, until
-from samples import Sample
+from tests.unit.facts.record_samples import RECORDED, Member, pack, until
+from tests.unit.facts.samples import Sample
 
 RESTORED = RECORDED / "restored"
 TOKEN = "etcd-cluster"

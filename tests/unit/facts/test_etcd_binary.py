@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from requorum.changes import scratch
+from requorum.changes import sandbox
 from requorum.facts import machine
-from requorum.facts.process import LIVES
+from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import ASIDE, ETCD, FIND, MANIFEST, NO_TOOLS, OF_IMAGE, PARKED, SYSTEMD_PATH, TOOL, TOOLS
 
 CONTAINER = "/etc/systemd/system/etcd_container.service"
@@ -82,7 +82,7 @@ class Host:
         return dict(line.split("=") for line in said.stdout.split())
 
     def tried(self, version: str) -> subprocess.CompletedProcess[str]:
-        return self.say(f"{TOOL}{scratch.SAME}\nsame_etcd {version}")
+        return self.say(f"{TOOL}{sandbox.SAME}\nsame_etcd {version}")
 
 
 @pytest.fixture
@@ -305,5 +305,5 @@ def test_an_etcd_that_says_its_version_or_is_a_proxy_is_no_living_one(
     host.put("/proc/7/comm", "etcd\n")
     if cmdline is not None:
         host.put("/proc/7/cmdline", cmdline)
-    said = host.say(f"{LIVES}\netcd_lives; echo $?")
+    said = host.say(f"{IS_RUNNING}\netcd_lives; echo $?")
     assert (said.stdout.strip(), said.stderr) == (lives, "")

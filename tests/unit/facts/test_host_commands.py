@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts import etcd_conf, machine, process
+from requorum.etcd.config import env_file
+from requorum.facts import machine, process
 
 MOUNTS = Path("/proc/self/mountinfo")
 
@@ -82,7 +83,7 @@ def surveyed(
         systemctl.write_text(f"#!/bin/bash\necho {unit}\n", encoding="utf-8")
         systemctl.chmod(0o755)
         environ = {"PATH": f"{tmp_path}:{environ['PATH']}"}
-    script = machine.command(backup, versions=False).replace(etcd_conf.PATH, str(conf))
+    script = machine.command(backup, versions=False).replace(env_file.PATH, str(conf))
     script = script.replace(str(MOUNTS), str(mounts))
     said = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False, timeout=30, env=environ)
     return machine.parse(f"etcd=\netcdctl=\n{said.stdout}")
@@ -94,7 +95,9 @@ def test_the_ports_of_an_etcd_that_comes_or_goes_are_its_own(
 ) -> None:
     """`lives`: what etcd_lives returns, before and after the ports are looked at."""
     monkeypatch.setattr(
-        machine, "LIVES", f"asked=({lives})\netcd_lives() {{ local n=${{turn:-0}}; turn=1; return ${{asked[n]}}; }}\n"
+        machine,
+        "IS_RUNNING",
+        f"asked=({lives})\netcd_lives() {{ local n=${{turn:-0}}; turn=1; return ${{asked[n]}}; }}\n",
     )
     with socket.create_server(("127.0.0.1", 0)) as listening:
         assert (listening.getsockname()[1] in surveyed(tmp_path, "").ports) is others
@@ -326,7 +329,7 @@ def test_an_immutable_etcd_conf_cannot_be_edited(tmp_path: Path) -> None:
 
 
 def test_a_master_is_known_by_its_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(machine.master_config, "PATH", str(tmp_path / "master-config.yaml"))
+    monkeypatch.setattr(machine.config, "PATH", str(tmp_path / "master-config.yaml"))
     assert not surveyed(tmp_path, "").is_master
     (tmp_path / "master-config.yaml").touch()
     assert surveyed(tmp_path, "").is_master

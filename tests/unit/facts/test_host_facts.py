@@ -13,10 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts import certificates, etcd_conf, machine, members, process, unit
+from requorum.etcd.config import env_file
+from requorum.facts import api as members
+from requorum.facts import certificates, machine, process, service
+from requorum.facts.api import Api
 from requorum.facts.host import commands
-from requorum.facts.members import Api
-from requorum.facts.unit import FENCE, Unit
+from requorum.facts.service import FENCE, Unit
 
 RECORDED = Path(__file__).parent / "recorded"
 STATES = ("healthy", "stopped", "masked", "fenced", "emptied", "deaf")
@@ -28,7 +30,7 @@ def printed(state: str, noun: str, stream: str = "stdout") -> str:
 
 
 def unit_of(state: str) -> Unit:
-    return unit.parse(printed(state, "unit"))
+    return service.parse(printed(state, "unit"))
 
 
 def api_of(state: str) -> Api:
@@ -50,7 +52,7 @@ def test_unit(state: str, words: str, running: bool, masked: bool, fenced: bool)
     assert (found.state, found.is_running, found.masked, found.fenced) == (words, running, masked, fenced)
     assert not found.forced
     if not masked:
-        assert found.environment_files == (etcd_conf.PATH,)
+        assert found.environment_files == (env_file.PATH,)
         assert (found.user, found.load, found.file_state) == ("etcd", "loaded", "enabled")
         assert found.exec_start == "/bin/bash -c GOMAXPROCS=$(nproc) exec /usr/bin/etcd"
     assert found.drop_ins == ((FENCE,) if fenced else ())
@@ -68,7 +70,7 @@ def test_a_unit_that_crash_loops_counts_as_running() -> None:
 def test_a_unit_without_a_property_is_told(gone: str) -> None:
     lines = [line for line in printed("healthy", "unit").splitlines() if not line.startswith(gone)]
     with pytest.raises(ValueError, match=gone):
-        unit.parse("\n".join(lines))
+        service.parse("\n".join(lines))
 
 
 @pytest.mark.parametrize("state", ["healthy", "deaf"])
@@ -191,7 +193,7 @@ def test_a_member_of_another_generation(version: str) -> None:
     [living] = process.parse(printed(version, "process"))
     assert (living.data_dir, living.forced) == ("/var/lib/etcd", False)
     found = api_of(version)
-    assert found.answers
+    assert found.is_healthy
     assert found.members is not None
     assert found.status is not None
     assert (found.members.quorum, found.status.version, found.status.errors) == (2, version, ())
@@ -201,7 +203,7 @@ def test_a_member_of_another_generation(version: str) -> None:
 @pytest.mark.parametrize("version", GENERATIONS)
 def test_a_member_of_another_generation_that_is_alone(version: str) -> None:
     found = members.parse_api(printed(version, "api-alone"), printed(version, "api-alone", "stderr"))
-    assert (found.members, found.linear, found.answers) == (None, False, False)
+    assert (found.members, found.linear, found.is_healthy) == (None, False, False)
     assert found.error == "it knows no leader"
     assert found.status is not None
     assert found.status.leader == 0
@@ -239,7 +241,7 @@ def test_every_command_is_good_bash(noun: str) -> None:
 
 def test_a_healthy_member_answers() -> None:
     found = api_of("healthy")
-    assert found.answers
+    assert found.is_healthy
     assert found.members is not None
     assert found.status is not None
     assert {m.name for m in found.members.members} == {f"etcd-{n}.example.com" for n in range(3)}
@@ -249,7 +251,7 @@ def test_a_healthy_member_answers() -> None:
         (),
         found.members.cluster_id,
     )
-    own = found.members.of(etcd_conf.parse(printed("healthy", "conf")).peer_urls)
+    own = found.members.of(env_file.parse(printed("healthy", "conf")).peer_urls)
     assert own is not None
     assert own.id == found.status.member_id
 
@@ -298,7 +300,7 @@ def test_the_last_line_of_the_error_is_kept() -> None:
     assert members.parse_api("status=null\n", "a warning\nit knows no leader\n").error == "it knows no leader"
 
 
-CONF = etcd_conf.parse(printed("healthy", "conf"))
+CONF = env_file.parse(printed("healthy", "conf"))
 FOUND = certificates.parse(printed("healthy", "certificates"))
 NOW = datetime.fromtimestamp(machine.parse(printed("healthy", "machine")).clock, timezone.utc)
 
@@ -325,7 +327,7 @@ def test_no_private_key_leaves_its_host() -> None:
     ],
 )
 def test_what_is_wrong_with_certificates(edit: dict[str, str], days: int, words: str) -> None:
-    conf = etcd_conf.parse(CONF.edited(edit))
+    conf = env_file.parse(CONF.edited(edit))
     assert any(words in problem for problem in FOUND.problems(conf, NOW + timedelta(days=days)))
 
 

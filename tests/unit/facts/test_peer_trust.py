@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
-from requorum.facts.certificates import CertificateFile, Certificates, distrust
+from requorum.facts.certificates import CertificateFile, Certificates, trust_mismatch
 
 NOW = datetime.now(timezone.utc)
 KEYS = {name: generate_private_key(SECP256R1()) for name in ("ca", "other", "m")}
@@ -57,4 +57,4 @@ CA, OTHER = certificate("ca", "ca"), certificate("other", "other")
     ],
 )
 def test_distrust(one: Certificates, found: list[str]) -> None:
-    assert distrust(one, "a", member("ca", CA), "b") == found
+    assert trust_mismatch(one, "a", member("ca", CA), "b") == found

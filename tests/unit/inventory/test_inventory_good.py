@@ -69,7 +69,7 @@ def test_masters_and_nodes_may_run_beside_the_cluster() -> None:
     assert inventory.masters == Masters((apart, MasterHost("b.example.com", "192.0.2.2", Ssh("ops"))))
     assert inventory.nodes == Nodes((node,))
     assert inventory.beside == (apart, node)
-    assert inventory.beside_names == ("m.example.com", "node-0.example.com")
+    assert inventory.client_host_names == ("m.example.com", "node-0.example.com")
     assert inventory.host_names == ("a.example.com", "b.example.com")
     assert load(GOOD / "masters.yaml").beside == ()
 

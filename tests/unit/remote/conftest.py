@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from loopback_sshd import Sshd, Start, launch
 
 from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, Remote
+from tests.unit.remote.loopback_sshd import Sshd, Start, launch
 
 
 @pytest.fixture(scope="session")

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import paramiko
 import pytest
-from loopback_sshd import Sshd, Start, keygen, public
 
 from requorum.inventory import EtcdHost
-from requorum.remote import NotAdmitted, Remote, login
+from requorum.remote import LoginRefusedError, Remote, auth
+from tests.unit.remote.loopback_sshd import Sshd, Start, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]
 Answer = Callable[[bytes], bytes]
@@ -56,9 +56,9 @@ def test_an_agent_that_never_answers(
     sshd: Sshd, connect_to: Connect, agent: Agent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Forwarded into a `screen`, and its far end is gone: the socket is there, and nobody accepts."""
-    monkeypatch.setattr(login, "AGENT_SECONDS", 0.3)
+    monkeypatch.setattr(auth, "AGENT_SECONDS", 0.3)
     assert connect_to(sshd.host()).run("echo in").stdout == "in\n"
-    with pytest.raises(NotAdmitted, match=r"the agent at \$SSH_AUTH_SOCK does not answer as one \(timed out\)"):
+    with pytest.raises(LoginRefusedError, match=r"the agent at \$SSH_AUTH_SOCK does not answer as one \(timed out\)"):
         connect_to(sshd.host(identity_file=None)).connect()
 
 
@@ -83,7 +83,7 @@ def test_an_agent_that_is_busy_with_another_login(sshd: Sshd, connect_to: Connec
 def test_an_agent_that_answers_with_a_failure(sshd: Sshd, connect_to: Connect, agent: Agent) -> None:
     agent(lambda question: FAILURE)
     assert connect_to(sshd.host()).run("echo in").stdout == "in\n"
-    with pytest.raises(NotAdmitted, match="could not get keys from ssh-agent"):
+    with pytest.raises(LoginRefusedError, match="could not get keys from ssh-agent"):
         connect_to(sshd.host(identity_file=None)).connect()
 
 
@@ -110,7 +110,7 @@ def test_a_key_that_cannot_sign_is_passed_over(
         return b"\x0e" + string(held.sign_ssh_data(asked.get_binary()).asbytes())
 
     agent(answer)
-    with pytest.raises(NotAdmitted, match=r"a key SHA256:\S+ \(by the agent\) is not signed with by the agent"):
+    with pytest.raises(LoginRefusedError, match=r"a key SHA256:\S+ \(by the agent\) is not signed with by the agent"):
         connect_to(server.host(identity_file=None)).connect()
     in_agent.append(held)
     assert connect_to(server.host(identity_file=None)).run("echo in").stdout == "in\n"

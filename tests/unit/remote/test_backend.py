@@ -42,6 +42,6 @@ def test_sudo_never_asks(remote: Remote) -> None:
 
 
 def test_errors_are_ours(remote: Remote, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("requorum.remote.backend.COMMAND_SECONDS", 0.5)
+    monkeypatch.setattr("requorum.remote.testinfra.COMMAND_SECONDS", 0.5)
     with pytest.raises(RemoteError, match="to end within"):
         r.testinfra_host(remote).run("sleep 20")

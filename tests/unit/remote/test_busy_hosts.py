@@ -14,16 +14,16 @@ from pathlib import Path
 
 import paramiko
 import pytest
-from hanging_up import hanging_up
-from loopback_sshd import NAME, Sshd, Start, keygen, public
 
-from requorum.facts.host import Silent
+from requorum.engine.survey import Surveyor
+from requorum.facts.host import UnreachableHost
 from requorum.inventory import EtcdHost
-from requorum.remote import NotAdmitted, Remote, RemoteError, Unreachable
+from requorum.remote import LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.connection import connect
 from requorum.remote.endpoint import resolve
-from requorum.remote.turns import AT_ONCE
-from requorum.survey import Surveyor
+from requorum.remote.jump_queue import AT_ONCE
+from tests.hanging_up import hanging_up
+from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]
 
@@ -32,7 +32,7 @@ def test_a_host_that_hangs_up_lives(sshd: Sshd) -> None:
     """It was silent, and so lost where it was declared so: its data may be the newest."""
     with hanging_up() as (port, came):
         found = Surveyor({NAME: Remote(sshd.host(port=port))}, "/backup").one_or_silent(NAME)
-    assert isinstance(found, Silent)
+    assert isinstance(found, UnreachableHost)
     assert (found.alive, found.jump, len(came)) == (True, False, 2)
     assert f"127.0.0.1 port {port} takes the connection, which ends before a login" in found.reason
     assert "MaxStartups" in found.advice
@@ -91,7 +91,7 @@ def test_many_hosts_behind_a_silent_jump_host_do_not_wait_for_each_other(sshd: S
         found = reach(many(sshd, 4 * AT_ONCE), 1)
         assert time.monotonic() - began < 3.5
     [why] = {said.partition(" ")[0] for said in found}
-    assert why == "Unreachable"
+    assert why == "UnreachableError"
 
 
 def test_a_host_behind_a_jump_host_that_hangs_up_is_said_to_be_behind_it(sshd: Sshd, operator_home: Path) -> None:
@@ -99,7 +99,7 @@ def test_a_host_behind_a_jump_host_that_hangs_up_is_said_to_be_behind_it(sshd: S
         behind(operator_home, None, port)
         [host] = many(sshd, 1)
         found = Surveyor({host.name: Remote(host)}, "/backup").one_or_silent(host.name)
-    assert isinstance(found, Silent)
+    assert isinstance(found, UnreachableHost)
     assert (found.alive, found.jump) == (True, True)
 
 
@@ -107,9 +107,9 @@ def test_a_proxy_command_that_ends_says_nothing_of_the_host(
     sshd: Sshd, connect_to: Connect, operator_home: Path
 ) -> None:
     (operator_home / ".ssh/config").write_text(f"Host {NAME}\n  ProxyCommand false\n")
-    with pytest.raises(Unreachable) as caught:
+    with pytest.raises(UnreachableError) as caught:
         connect_to(sshd.host()).connect()
-    assert not isinstance(caught.value, NotAdmitted)
+    assert not isinstance(caught.value, LoginRefusedError)
 
 
 class Slow(paramiko.ServerInterface):
@@ -155,6 +155,6 @@ def test_a_host_that_hangs_in_the_login_costs_one_deadline_for_all_keys(sshd: Ss
     with slow(tmp_path, 30) as (port, known):
         endpoint = resolve(sshd.host(port=port, known_hosts=known))
         began = time.monotonic()
-        with pytest.raises(NotAdmitted):
+        with pytest.raises(LoginRefusedError):
             connect(replace(endpoint, identities=(sshd.user_key,) * 5), 5, login_seconds=1)
         assert time.monotonic() - began < 3

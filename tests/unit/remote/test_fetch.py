@@ -6,9 +6,9 @@ import hashlib
 from pathlib import Path
 
 import pytest
-from test_run import CUT
 
-from requorum.remote import CommandEnded, ConnectionLost, Remote, RemoteError
+from requorum.remote import CommandEnded, ConnectionLostError, Remote, RemoteError
+from tests.unit.remote.test_run import CUT
 
 
 def test_digest_mode_and_content(remote: Remote, tmp_path: Path, told: list[CommandEnded]) -> None:
@@ -37,6 +37,6 @@ def test_dropped_connection_begins_again_from_the_first_byte(remote: Remote, tmp
     script = f"echo x >> {log}; echo half; if [ $(wc -l < {log}) = 1 ]; then {CUT} sleep 5; fi; echo whole"
     assert remote.fetch(script, to, seconds=20) == hashlib.sha256(b"half\nwhole\n").hexdigest()
     assert to.read_text() == "half\nwhole\n"
-    with pytest.raises(ConnectionLost):
+    with pytest.raises(ConnectionLostError):
         remote.fetch(f"echo half; {CUT} sleep 5", tmp_path / "other", seconds=20)
     assert not (tmp_path / "other").exists()

@@ -8,13 +8,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from loopback_sshd import NAME, Sshd, Start, fingerprint, keygen, public
 
-from requorum.facts.host import Silent
+from requorum.engine.survey import Surveyor
+from requorum.facts.host import UnreachableHost
 from requorum.inventory import EtcdHost
-from requorum.remote import ChangedHostKey, Remote, UnknownHostKey
+from requorum.remote import ChangedHostKeyError, Remote, UnknownHostKeyError
 from requorum.remote.known_hosts import lookup
-from requorum.survey import Surveyor
+from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, fingerprint, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]
 
@@ -27,7 +27,7 @@ def trust(advice: str) -> None:
 def test_unknown_key_stops_and_the_command_given_trusts_it(sshd: Sshd, connect_to: Connect, tmp_path: Path) -> None:
     known = tmp_path / "known"
     known.touch()
-    with pytest.raises(UnknownHostKey) as caught:
+    with pytest.raises(UnknownHostKeyError) as caught:
         connect_to(sshd.host(known_hosts=known)).run("true")
     error = caught.value
     assert error.host == NAME
@@ -40,7 +40,7 @@ def test_unknown_key_stops_and_the_command_given_trusts_it(sshd: Sshd, connect_t
 def test_changed_key_stops_and_the_command_given_replaces_it(sshd: Sshd, connect_to: Connect, tmp_path: Path) -> None:
     known, other = tmp_path / "known", keygen(tmp_path / "other")
     known.write_text(f"[127.0.0.1]:{sshd.port} {public(other)}\n")
-    with pytest.raises(ChangedHostKey) as caught:
+    with pytest.raises(ChangedHostKeyError) as caught:
         connect_to(sshd.host(known_hosts=known)).run("true")
     error = caught.value
     assert "line 1" in error.expected
@@ -65,7 +65,7 @@ def test_the_key_of_a_jump_host_is_told_as_its_own(
     known, jump = tmp_path / "known", start_sshd()
     known.write_text(f"[127.0.0.1]:{jump.port} {public(keygen(tmp_path / 'other'))}\n" if changed else "")
     through_jump(operator_home, jump, known)
-    with pytest.raises(ChangedHostKey if changed else UnknownHostKey) as caught:
+    with pytest.raises(ChangedHostKeyError if changed else UnknownHostKeyError) as caught:
         connect_to(sshd.host()).run("true")
     error = caught.value
     whose = f"the jump host jump (127.0.0.1 port {jump.port}), on the way to {NAME}, shows the ssh-ed25519 key "
@@ -85,7 +85,7 @@ def test_a_host_behind_a_jump_host_of_another_key_is_said_to_be_behind_it(
     known.touch()
     through_jump(operator_home, jump, known)
     found = Surveyor({NAME: Remote(sshd.host(), connect_seconds=5)}, "/backup").one_or_silent(NAME)
-    assert isinstance(found, Silent)
+    assert isinstance(found, UnreachableHost)
     assert (found.alive, found.answers) == (True, "is behind a jump host that answers")
     assert found.reason.startswith("the jump host jump (")
 
@@ -96,7 +96,7 @@ def test_the_key_of_a_host_behind_a_jump_host_is_its_own(
     known, jump = tmp_path / "known", start_sshd()
     known.touch()
     through_jump(operator_home, jump, jump.known_hosts)
-    with pytest.raises(UnknownHostKey) as caught:
+    with pytest.raises(UnknownHostKeyError) as caught:
         connect_to(sshd.host(known_hosts=known)).run("true")
     assert (caught.value.jump, caught.value.found.startswith("the ssh-ed25519 key")) == (False, True)
 
@@ -104,7 +104,7 @@ def test_the_key_of_a_host_behind_a_jump_host_is_its_own(
 def test_revoked_key_stops(sshd: Sshd, connect_to: Connect, tmp_path: Path) -> None:
     known = tmp_path / "known"
     known.write_text(f"@revoked * {public(sshd.host_key)}\n")
-    with pytest.raises(ChangedHostKey, match="revoked"):
+    with pytest.raises(ChangedHostKeyError, match="revoked"):
         connect_to(sshd.host(known_hosts=known)).connect()
 
 
@@ -113,7 +113,7 @@ def test_the_name_decides_before_the_address(sshd: Sshd, connect_to: Connect, tm
     known = tmp_path / "known"
     other = keygen(tmp_path / "other")
     known.write_text(f"[127.0.0.1]:{sshd.port} {public(sshd.host_key)}\n[{NAME}]:{sshd.port} {public(other)}\n")
-    with pytest.raises(ChangedHostKey):
+    with pytest.raises(ChangedHostKeyError):
         connect_to(sshd.host(known_hosts=known)).connect()
 
 

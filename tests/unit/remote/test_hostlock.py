@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from loopback_sshd import Sshd, eventually
 
-from requorum import hostlock
-from requorum.hostlock import FREE, HostLock, Owner
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote, RemoteError
+from requorum.remote import lock as hostlock
 from requorum.remote import script as wire
+from requorum.remote.lock import FREE, HostLock, Owner
+from tests.unit.remote.loopback_sshd import Sshd, eventually
 
 DOCS = Path(__file__).parents[3] / "docs"
 ADR = "adr/0014-the-lock-on-a-host-is-a-living-process.md"
@@ -61,7 +61,7 @@ def test_taken_and_told(sshd: Sshd, connect_to: Connect, path: Path) -> None:
     assert take(ada, ADA, FREE, path) == "taken"
     lock = seen(other, path)
     assert (lock.alive, lock.busy, lock.run) == (True, False, "r1")
-    assert lock.words == "run r1 by ada@desk, since 2026-11-05T03:00:00Z"
+    assert lock.description == "run r1 by ada@desk, since 2026-11-05T03:00:00Z"
 
 
 def test_the_end_of_a_connection_frees_it(sshd: Sshd, connect_to: Connect, path: Path) -> None:
@@ -70,7 +70,7 @@ def test_the_end_of_a_connection_frees_it(sshd: Sshd, connect_to: Connect, path:
     ada.close()
     assert eventually(lambda: not seen(bob, path).alive)
     assert take(bob, BOB, seen(bob, path), path) == "taken"
-    assert seen(ada, path).words == "run r2 by bob@home office, since 2026-11-05T03:05:00Z"
+    assert seen(ada, path).description == "run r2 by bob@home office, since 2026-11-05T03:05:00Z"
 
 
 def test_no_holder_lives_longer_than_is_told() -> None:

@@ -12,20 +12,20 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from loopback_sshd import NAME, Sshd, Start, eventually, free_port, keygen
 
-from requorum.facts.host import Silent
+from requorum.engine.survey import Surveyor
+from requorum.facts.host import UnreachableHost
 from requorum.inventory import EtcdHost
-from requorum.remote import CommandEnded, NotAdmitted, Remote, RemoteError, Unreachable
+from requorum.remote import CommandEnded, LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.endpoint import resolve
-from requorum.survey import Surveyor
+from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, eventually, free_port, keygen
 
 Connect = Callable[[EtcdHost], Remote]
 
 
 def test_wrong_port(sshd: Sshd, connect_to: Connect, told: list[CommandEnded]) -> None:
     port = free_port()
-    with pytest.raises(Unreachable) as caught:
+    with pytest.raises(UnreachableError) as caught:
         connect_to(sshd.host(port=port)).run("true")
     assert f"127.0.0.1 port {port} refuses" in caught.value.found
     assert "`port:`" in caught.value.advice
@@ -33,7 +33,7 @@ def test_wrong_port(sshd: Sshd, connect_to: Connect, told: list[CommandEnded]) -
 
 
 def test_name_that_does_not_resolve(sshd: Sshd, connect_to: Connect) -> None:
-    with pytest.raises(Unreachable, match="does not resolve"):
+    with pytest.raises(UnreachableError, match="does not resolve"):
         connect_to(replace(sshd.host(), address="no-such-host.invalid")).run("true")
 
 
@@ -41,7 +41,7 @@ def test_a_port_that_accepts_and_says_nothing(sshd: Sshd) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         remote = Remote(sshd.host(port=silent.getsockname()[1]), connect_seconds=1)
         began = time.monotonic()
-        with pytest.raises(Unreachable, match="no SSH handshake"):
+        with pytest.raises(UnreachableError, match="no SSH handshake"):
             remote.connect()
         assert time.monotonic() - began < 5
 
@@ -50,16 +50,16 @@ def test_key_that_is_not_accepted(
     sshd: Sshd, connect_to: Connect, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     stranger = keygen(tmp_path / "stranger")
-    with caplog.at_level(logging.DEBUG), pytest.raises(NotAdmitted) as caught:
+    with caplog.at_level(logging.DEBUG), pytest.raises(LoginRefusedError) as caught:
         connect_to(sshd.host(identity_file=stranger)).run("true")
     assert str(stranger) in caught.value.found
     assert f"ssh -p {sshd.port}" in caught.value.advice
-    assert isinstance(caught.value, Unreachable)
+    assert isinstance(caught.value, UnreachableError)
     assert not [record for record in caplog.records if record.name.startswith("paramiko")]
 
 
 def test_no_key_at_all(sshd: Sshd, connect_to: Connect) -> None:
-    with pytest.raises(NotAdmitted, match="no key to try"):
+    with pytest.raises(LoginRefusedError, match="no key to try"):
         connect_to(sshd.host(identity_file=None)).connect()
 
 
@@ -72,7 +72,7 @@ def test_key_file_that_cannot_be_used(
     file = tmp_path / "key"
     if content is not None:
         file.write_text(content)
-    with pytest.raises(NotAdmitted, match=problem):
+    with pytest.raises(LoginRefusedError, match=problem):
         connect_to(sshd.host(identity_file=file)).connect()
 
 
@@ -82,7 +82,7 @@ def test_locked_key_and_then_the_agent_that_holds_it(
     server = start_sshd()
     locked = keygen(tmp_path / "locked", passphrase="secret")
     (server.folder / "authorized_keys").write_text(Path(f"{locked}.pub").read_text())
-    with pytest.raises(NotAdmitted, match="locked with a passphrase: unlock it with ssh-add"):
+    with pytest.raises(LoginRefusedError, match="locked with a passphrase: unlock it with ssh-add"):
         connect_to(server.host(identity_file=locked)).connect()
     agent = tmp_path / "agent"
     process = subprocess.Popen(["ssh-agent", "-D", "-a", str(agent)], stdout=subprocess.DEVNULL)
@@ -113,7 +113,7 @@ def test_hosts_that_are_silent_cost_one_deadline_together(sshd: Sshd) -> None:
         remotes = {host.name: Remote(host, connect_seconds=1) for host in hosts}
         began = time.monotonic()
         found = Surveyor(remotes, "/backup").all()
-        assert [type(facts) for facts in found.values()] == [Silent] * 5
+        assert [type(facts) for facts in found.values()] == [UnreachableHost] * 5
         assert time.monotonic() - began < 4
 
 
@@ -168,7 +168,8 @@ def test_proxy_jump(sshd: Sshd, connect_to: Connect, operator_home: Path, hops: 
 def test_jump_host_that_refuses_is_named(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
     config(operator_home, f"Host {NAME}\n  ProxyJump nobody@127.0.0.1:{free_port()}\n")
     with pytest.raises(
-        Unreachable, match=r"found the jump host 127\.0\.0\.1 \(.*\), on the way to etcd-0\.example\.com: .* refuses"
+        UnreachableError,
+        match=r"found the jump host 127\.0\.0\.1 \(.*\), on the way to etcd-0\.example\.com: .* refuses",
     ):
         connect_to(sshd.host()).connect()
 
@@ -179,7 +180,7 @@ def test_target_that_the_jump_host_cannot_reach(sshd: Sshd, connect_to: Connect,
         f"Host {NAME}\n  ProxyJump jump\nHost jump\n  HostName 127.0.0.1\n  Port {sshd.port}\n"
         f"  IdentityFile {sshd.user_key}\n  UserKnownHostsFile {sshd.known_hosts}\n",
     )
-    with pytest.raises(Unreachable, match="jump host cannot reach"):
+    with pytest.raises(UnreachableError, match="jump host cannot reach"):
         connect_to(sshd.host(port=free_port())).connect()
 
 
@@ -207,7 +208,7 @@ def test_proxy_command(sshd: Sshd, connect_to: Connect, operator_home: Path, tmp
 
 def test_proxy_command_that_fails(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
     config(operator_home, f"Host {NAME}\n  ProxyCommand false\n")
-    with pytest.raises(Unreachable, match="no SSH handshake"):
+    with pytest.raises(UnreachableError, match="no SSH handshake"):
         connect_to(sshd.host()).connect()
 
 

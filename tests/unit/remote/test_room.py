@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.remote import HERE, NoRoomHere, room_here
+from requorum.remote import THIS_NODE, LocalDiskFullError, temp_directory
 
 
 @pytest.fixture(autouse=True)
@@ -23,31 +23,34 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_a_full_disk_is_that_of_this_machine(place: Path) -> None:
-    with pytest.raises(NoRoomHere) as told, room_here():
+    with pytest.raises(LocalDiskFullError) as told, temp_directory():
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-    assert (told.value.host, told.value.found) == (HERE, "No space left on device")
+    assert (told.value.host, told.value.found) == (THIS_NODE, "No space left on device")
     assert f"make room in {place}" in told.value.advice
     assert list(place.iterdir()) == []
 
 
 def test_a_temporary_directory_that_cannot_be_had_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", "/nowhere")
-    with pytest.raises(NoRoomHere, match="expected room in /nowhere .* found No such file or directory"), room_here():
+    with (
+        pytest.raises(LocalDiskFullError, match="expected room in /nowhere .* found No such file or directory"),
+        temp_directory(),
+    ):
         pass
 
 
 def test_what_a_killed_run_has_left_goes_and_what_a_living_one_reads_stays(place: Path) -> None:
     script = """import os
-from requorum.remote import room_here
-with room_here() as folder:
+from requorum.remote import temp_directory
+with temp_directory() as folder:
     (folder / "db").touch()
     os.kill(os.getpid(), 9)
 """
     subprocess.run([sys.executable, "-c", script], check=False, env={**os.environ, "TMPDIR": str(place)})
     [left] = place.iterdir()
-    with room_here() as living:
+    with temp_directory() as living:
         assert not left.exists()
         (living / "db").touch()
-        with room_here() as other:
+        with temp_directory() as other:
             assert {living, other} == set(place.iterdir())
         assert (living / "db").exists()

@@ -14,12 +14,20 @@ from pathlib import Path
 
 import paramiko
 import pytest
-from loopback_sshd import NAME, Sshd, Start, eventually
 
 from requorum.inventory import EtcdHost
-from requorum.remote import CommandEnded, ConnectionLost, DeadlinePassed, Remote, RemoteError, SudoRefused, Unreachable
+from requorum.remote import (
+    CommandEnded,
+    ConnectionLostError,
+    DeadlineError,
+    Remote,
+    RemoteError,
+    SudoRefusedError,
+    UnreachableError,
+)
 from requorum.remote import script as wire
-from requorum.remote.session import open_session
+from requorum.remote.channel import open_session
+from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, eventually
 
 Connect = Callable[[EtcdHost], Remote]
 
@@ -120,13 +128,13 @@ def test_much_on_both_streams(remote: Remote) -> None:
 
 
 def test_output_above_the_cap_is_cut_and_says_so(remote: Remote, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("requorum.remote.remote.OUTPUT_BYTES", 1000)
+    monkeypatch.setattr("requorum.remote.client.OUTPUT_BYTES", 1000)
     result = remote.run("head -c 5000 /dev/zero")
     assert (len(result.stdout_bytes), result.truncated, result.exit) == (1000, True, 0)
 
 
 def test_what_is_told_is_capped(remote: Remote, told: list[CommandEnded], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("requorum.remote.remote.SHOWN_BYTES", 10)
+    monkeypatch.setattr("requorum.remote.client.SHOWN_BYTES", 10)
     assert len(remote.run("seq 1000").stdout) > 1000
     assert told[0].stdout == "1\n2\n3\n[… 3883 characters left out …]\n1000\n"
 
@@ -157,7 +165,7 @@ def test_noise_of_banner_and_profile_is_cut_off(start_sshd: Start, connect_to: C
 
 def test_deadline_stops_the_command_and_its_children_on_the_host(remote: Remote, told: list[CommandEnded]) -> None:
     began = time.monotonic()
-    with pytest.raises(DeadlinePassed, match="within 1 s") as caught:
+    with pytest.raises(DeadlineError, match="within 1 s") as caught:
         remote.run(f"echo before; bash -c 'trap \"\" TERM; sleep {NAP}' & sleep {NAP}", seconds=1)
     assert time.monotonic() - began < 10
     assert caught.value.host == NAME
@@ -166,7 +174,7 @@ def test_deadline_stops_the_command_and_its_children_on_the_host(remote: Remote,
 
 
 def test_command_that_ignores_the_request_to_end_is_killed(remote: Remote) -> None:
-    with pytest.raises(DeadlinePassed):
+    with pytest.raises(DeadlineError):
         remote.run(f"trap '' TERM; while :; do sleep {NAP}; done", seconds=0.5)
     assert eventually(lambda: not running(NAP))
 
@@ -184,7 +192,7 @@ def test_read_whose_connection_drops_is_repeated_once(remote: Remote, tmp_path: 
 
 
 def test_read_that_always_drops_ends(remote: Remote, tmp_path: Path, told: list[CommandEnded]) -> None:
-    with pytest.raises(ConnectionLost, match="may or may not have run"):
+    with pytest.raises(ConnectionLostError, match="may or may not have run"):
         remote.run(f"echo x >> {tmp_path / 'log'}; echo half; {CUT} sleep 5")
     assert (tmp_path / "log").read_text() == "x\nx\n"
     assert [event.exit for event in told] == [None]
@@ -195,7 +203,7 @@ def test_change_whose_connection_drops_is_never_repeated(
     remote: Remote, tmp_path: Path, told: list[CommandEnded]
 ) -> None:
     log = tmp_path / "log"
-    with pytest.raises(ConnectionLost, match="may or may not have run"):
+    with pytest.raises(ConnectionLostError, match="may or may not have run"):
         remote.run(f"echo x >> {log}; {CUT} sleep 0.5; echo y >> {log}", change=True)
     assert eventually(lambda: log.read_text() == "x\ny\n")  # it went on: unknown is the right word
     assert [(event.exit, event.change) for event in told] == [(None, True)]
@@ -203,7 +211,7 @@ def test_change_whose_connection_drops_is_never_repeated(
 
 
 def test_connection_that_dropped_while_idle_is_opened_again_also_for_a_change(remote: Remote, tmp_path: Path) -> None:
-    with pytest.raises(ConnectionLost):
+    with pytest.raises(ConnectionLostError):
         remote.run(CUT + "sleep 1", change=True)
     assert remote.run(f"echo x >> {tmp_path / 'log'}", change=True).exit == 0
     assert (tmp_path / "log").read_text() == "x\n"
@@ -222,12 +230,12 @@ def test_connection_that_drops_before_a_change_is_sent(
             assert eventually(lambda: sessions[-1].closed)
         return sessions[-1]
 
-    monkeypatch.setattr("requorum.remote.remote.open_session", open_and_drop)
+    monkeypatch.setattr("requorum.remote.client.open_session", open_and_drop)
     drops = 1
     assert remote.run(f"echo x >> {tmp_path / 'log'}", change=True).exit == 0
     assert (tmp_path / "log").read_text() == "x\n"
     drops = 4
-    with pytest.raises(Unreachable, match="the command was not sent"):
+    with pytest.raises(UnreachableError, match="the command was not sent"):
         remote.run(f"echo y >> {tmp_path / 'log'}", change=True)
     assert (tmp_path / "log").read_text() == "x\n"
 
@@ -236,7 +244,7 @@ def test_host_that_is_gone_when_the_read_is_repeated(start_sshd: Start, connect_
     server = start_sshd()
     remote = connect_to(server.host())
     remote.connect()
-    with pytest.raises(Unreachable, match="refuses"):
+    with pytest.raises(UnreachableError, match="refuses"):
         remote.run(f"kill {server.process.pid}; {CUT} sleep 5")
 
 
@@ -244,11 +252,11 @@ def test_frozen_host_is_not_waited_for_without_end(
     start_sshd: Start, connect_to: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Stopped, not killed: the connection stands and nothing answers, as after a loss of power."""
-    monkeypatch.setattr("requorum.remote.remote.GRACE_SECONDS", 0)
+    monkeypatch.setattr("requorum.remote.client.GRACE_SECONDS", 0)
     monkeypatch.setattr(wire, "KILL_SECONDS", 1)
     remote = connect_to(start_sshd().host())
     freeze = CUT.replace("kill -9 $pid", "echo $pid; (sleep 4; kill -CONT $pid) >/dev/null 2>&1 & kill -STOP $pid")
-    with pytest.raises(ConnectionLost, match="no answer in 2 s"):
+    with pytest.raises(ConnectionLostError, match="no answer in 2 s"):
         remote.run(freeze, seconds=1)
 
 
@@ -317,11 +325,11 @@ def test_sudo_runs_the_whole_command(start_sshd: Start, connect_to: Connect) -> 
 )
 def test_sudo_that_refuses(start_sshd: Start, connect_to: Connect, said: str, advice: str, tmp_path: Path) -> None:
     remote = connect_to(start_sshd(force=FAKE_SUDO.format(body=f'echo "{said}" >&2; exit 1')).host(sudo=True))
-    with pytest.raises(SudoRefused, match=advice) as caught:
+    with pytest.raises(SudoRefusedError, match=advice) as caught:
         remote.run(f"touch {tmp_path / 'no'}")
     assert caught.value.found == said
     assert not (tmp_path / "no").exists()
-    with pytest.raises(SudoRefused):
+    with pytest.raises(SudoRefusedError):
         remote.batch({"a": "true"})
 
 
@@ -358,6 +366,6 @@ def test_interrupt_is_told_as_unknown(remote: Remote, told: list[CommandEnded]) 
 
 
 def test_errors_cross_process_borders() -> None:
-    error = SudoRefused("h", expected="e", found="f", advice="a")
+    error = SudoRefusedError("h", expected="e", found="f", advice="a")
     copy = pickle.loads(pickle.dumps(error))
-    assert (type(copy), str(copy)) == (SudoRefused, "h: expected e; found f. Next: a")
+    assert (type(copy), str(copy)) == (SudoRefusedError, "h: expected e; found f. Next: a")

@@ -1,0 +1,1 @@
+"""From facts to a verdict, a survivor and advice. No I/O."""

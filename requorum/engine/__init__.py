@@ -1,0 +1,1 @@
+"""One run: the survey, roles, locks, and the objects behind the fixtures."""

@@ -1,0 +1,1 @@
+"""What etcd defines: settings, storage formats and versions. No I/O."""

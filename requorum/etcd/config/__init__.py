@@ -1,0 +1,1 @@
+"""etcd's settings, and the places they are read from."""

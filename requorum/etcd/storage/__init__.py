@@ -1,0 +1,1 @@
+"""Readers for etcd's data directory: the database, Raft snapshots and the WAL."""

@@ -1,0 +1,1 @@
+"""The format of etcd's write-ahead log (WAL)."""

@@ -1,0 +1,1 @@
+"""Pure functions on text: environment files, YAML, URLs and encodings."""

@@ -1,0 +1,1 @@
+"""The clients of etcd that must follow its member list, one subpackage each."""

@@ -1,0 +1,1 @@
+"""The `[etcd]` group of an Ansible inventory."""

@@ -1,0 +1,205 @@
+"""Hazards: a member's data, or its log, is not where it is looked for; who calls that gone loses what it holds.
+
+But for the last test: etcd-0 lacks the LATER last writes, which etcd-1 and etcd-2 hold, and no etcd runs.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from lab import Lab, docker, pods, wait
+from lab.parallel import in_parallel
+from lab.writer import Write
+from tests.rehearsal.hazards import LATER, LOST, may_go_on, recovers, refused, start, stop
+from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, run, state, written
+
+full = pytest.mark.full
+
+BIND = """mkdir -p /etc/systemd/system/etcd.service.d
+printf '[Service]\\nBindPaths=/srv/real:/var/lib/etcd\\n' > /etc/systemd/system/etcd.service.d/local.conf
+systemctl daemon-reload"""
+
+
+def _behind(lab: Lab) -> list[Write]:
+    def make() -> list[Write]:
+        writes = written(lab)
+        stop(lab, ["etcd-0"])
+        writes += written(lab, LATER, LOST)
+        stop(lab, LOST)
+        return writes
+
+    return state(lab, "hazard-behind", make)
+
+
+@pytest.mark.parametrize("of_use", [True, pytest.param(False, marks=full)])
+def test_the_data_was_moved_aside_by_hand(lab3: Lab, of_use: bool) -> None:
+    """Typed as it is said, either it counts again, and no write is lost, or it is in nobody's way."""
+    writes = _behind(lab3)
+    in_parallel(lambda host: lab3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
+    done = refused(lab3, "unproven", ["its data is gone; data of etcd lies in /var/lib/etcd/member.bak", "lost: true"])
+    ways = "put it back" if of_use else "move it out of the way"
+    told = dict(re.findall(rf"(etcd-\d)\.example\.com: data of etcd lies in .*?{ways} \(`([^`]+)`", done.output))
+    assert sorted(told) == LOST
+    in_parallel(lambda host: lab3.run(host, told[host]), LOST)
+    if not of_use:
+        may_go_on(lab3)
+        return
+    refused(lab3, "restartable", ["3 members have their data"])
+    start(lab3, lab3.hosts)
+    lab3.wait_healthy()
+    assert_whole(lab3, writes)
+
+
+@full
+def test_etcd_has_started_where_the_data_was_moved_aside(lab3: Lab) -> None:
+    """Somebody tried that first: the log that it has made holds nothing, and what was moved aside still holds the most."""
+    _behind(lab3)
+    lab3.run("etcd-1", "mv /var/lib/etcd/member /var/lib/etcd/member.bak")
+    lab3.run("etcd-2", "rm -r /var/lib/etcd/member")
+    start(lab3, ["etcd-1"])
+    begun = "test -s /var/lib/etcd/member/snap/db && ls /var/lib/etcd/member/wal/*.wal"
+    wait.until(lambda: lab3.run("etcd-1", begun, check=False).returncode == 0, "etcd-1 has a log again", 30)
+    stop(lab3, ["etcd-1"])
+    refused(lab3, "unproven", ["data of etcd lies in /var/lib/etcd/member.bak, and none that was ever written to"])
+
+
+@full
+def test_an_old_copy_is_in_nobodys_way(lab3: Lab) -> None:
+    """Of some earlier work on that host: the survivor holds all that it has, and more."""
+
+    def make() -> list[Write]:
+        writes = written(lab3)
+        stop(lab3, ["etcd-1"])
+        lab3.run("etcd-1", "cp -a /var/lib/etcd/member /var/lib/etcd/member.bak")
+        start(lab3, ["etcd-1"])
+        lab3.wait_healthy()
+        writes += written(lab3, LATER)
+        stop(lab3, LOST)
+        in_parallel(lambda host: lab3.run(host, "rm -r /var/lib/etcd/member"), LOST)
+        return writes
+
+    recovers(
+        lab3, state(lab3, "hazard-old-copy", make), ["/var/lib/etcd/member.bak is an old copy, and holds nothing new"]
+    )
+
+
+@full
+@pytest.mark.parametrize(
+    ("script", "said", "cure"),
+    [
+        (
+            "install -d -o etcd -g etcd -m 700 /var/lib/etcd/default.etcd; "
+            "sed -i 's|^ETCD_DATA_DIR=.*|ETCD_DATA_DIR=/var/lib/etcd/default.etcd|' /etc/etcd/etcd.conf",
+            "data of etcd lies in /var/lib/etcd/member, and none where /etc/etcd/etcd.conf says",
+            "sed -i 's|^ETCD_DATA_DIR=.*|ETCD_DATA_DIR=/var/lib/etcd|' /etc/etcd/etcd.conf",
+        ),
+        (
+            f"mv /var/lib/etcd /srv/real; install -d -o etcd -g etcd -m 700 /var/lib/etcd; {BIND}",
+            "`mount --bind /srv/real /var/lib/etcd`",
+            "mount --bind /srv/real /var/lib/etcd",
+        ),
+    ],
+    ids=["conf", "bind"],
+)
+def test_the_data_is_beside_the_configured_place(lab3: Lab, script: str, said: str, cure: str) -> None:
+    _behind(lab3)
+    in_parallel(lambda host: lab3.run(host, script), LOST)
+    refused(lab3, "unproven", [said])
+    in_parallel(lambda host: lab3.run(host, cure), LOST)
+    refused(lab3, "restartable", ["3 members have their data"])
+
+
+MOVED = "mkdir /srv/ssd && mv /var/lib/etcd /srv/ssd/ && install -d -m 700 /var/lib/etcd && sed -i 's|{0}|{1}|' {2}"
+
+
+@full
+@pytest.mark.parametrize(
+    ("topology", "script"),
+    [
+        (
+            "container",
+            MOVED.format("-v /var/lib/etcd/:", "-v /srv/ssd/etcd/:", f"/etc/systemd/system/{docker.ETCD_UNIT}")
+            + " && systemctl daemon-reload",
+        ),
+        ("static-pod", MOVED.format("path: /var/lib/etcd$", "path: /srv/ssd/etcd", f"/{pods.STOPPED}/etcd.yaml")),
+    ],
+)
+def test_the_data_is_in_a_volume_from_elsewhere(labs: Callable[..., Lab], topology: str, script: str) -> None:
+    """The disk of the member with the newest data was moved; one is behind, one emptied. No write is lost."""
+    lab = labs(topology=topology)
+    behind, newest, emptied = (host.short for host in lab.hosts)
+    writes = written(lab)
+    lab.run(behind, lab.runtime.stop, timeout=120)
+    writes += written(lab, LATER, [newest, emptied])
+    in_parallel(lambda host: lab.run(host, lab.runtime.stop, timeout=120), [newest, emptied])
+    lab.run(newest, script)
+    lab.run(emptied, "rm -r /var/lib/etcd/member")
+    cure = "mount --bind /srv/ssd/etcd /var/lib/etcd"
+    refused(lab, "unproven", [f"`{cure}`"])
+    lab.run(newest, cure)
+    refused(lab, "restartable", ["2 members have their data"])
+    in_parallel(lambda host: lab.run(host, lab.runtime.start), [behind, newest])
+    lab.wait_healthy([lab.host(behind), lab.host(newest)])
+    done = run(lab)
+    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_whole(lab, writes)
+
+
+LINK = "mkdir /srv/disk /fast; mv /var/lib/etcd/member/wal /srv/disk/; ln -s /fast/wal /var/lib/etcd/member/wal"
+
+
+@pytest.mark.parametrize(
+    ("script", "said"),
+    [
+        (
+            f"{LINK}; echo '/srv/disk /fast none bind,nofail 0 0' >> /etc/fstab; systemctl daemon-reload",
+            "no file system is mounted at /fast, and one should be: `mount /fast`",
+        ),
+        pytest.param(LINK, "(/var/lib/etcd/member/wal -> /fast/wal)", marks=full),
+        pytest.param(f"{LINK}; mkdir /fast/wal", "(/var/lib/etcd/member/wal -> /fast/wal)", marks=full),
+        pytest.param("mv /var/lib/etcd/member/wal /root/", "find its log, and put it back into", marks=full),
+    ],
+    ids=["mount", "link", "empty", "none"],
+)
+def test_the_log_is_not_where_the_database_is(lab3: Lab, script: str, said: str) -> None:
+    _behind(lab3)
+    in_parallel(lambda host: lab3.run(host, script), LOST)
+    refused(lab3, "unproven", [said])
+
+
+@full
+def test_what_lies_elsewhere_is_given_up(lab3: Lab, tmp_path: Path) -> None:
+    """Whoever declares the hosts lost is told what nobody has looked at; with all that lies there they are taken in anew."""
+    writes = _behind(lab3)
+    lab3.run("etcd-1", "mv /var/lib/etcd/member /var/lib/etcd/member.bak")
+    lab3.run("etcd-2", LINK)
+    says = [
+        "etcd-1.example.com was not looked at, since it is declared lost; data of etcd lies in /var/lib/etcd/member.bak"
+    ]
+    recovers(lab3, writes[:-LATER], says, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
+
+
+@full
+def test_a_package_has_started_etcd_elsewhere(lab3: Lab) -> None:
+    """As Debian's does when it is installed on a host that is made anew: nothing was ever written there."""
+    broken(lab3, LOST, "destroyed")
+    stop(lab3, LOST)
+    script = """timeout 5 setpriv --reuid=etcd --regid=etcd --clear-groups /usr/bin/etcd --data-dir /var/lib/etcd/default || true
+ls /var/lib/etcd/default/member/wal/*.wal"""
+    in_parallel(lambda host: lab3.run(host, script), LOST)
+    may_go_on(lab3)
+
+
+@full
+def test_a_link_to_the_log_that_root_owns(lab3: Lab) -> None:
+    """Etcd runs well with it: whose the link is says nothing of what it leads to."""
+    broken(lab3, LOST, "destroyed")
+    stop(lab3, LOST)  # first: without etcd-0, emptied hosts found a cluster of their own
+    stop(lab3, ["etcd-0"])
+    lab3.run("etcd-0", "install -d -o etcd -g etcd -m 700 /fast && mv /var/lib/etcd/member/wal /fast/")
+    lab3.run("etcd-0", "ln -s /fast/wal /var/lib/etcd/member/wal")
+    may_go_on(lab3)

@@ -1,0 +1,196 @@
+"""One recovery commits its survivor's log twice, and etcd has run in between: what it has acknowledged since stays."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable
+from contextlib import nullcontext
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from requorum.changes import Change, ChangeFailedError, CommitWal, RestoreWal
+from requorum.changes.rollback import wal_written_since
+from requorum.diagnosis.start_failures import start_command
+from requorum.facts import machine
+from requorum.facts.machine import Machine
+from requorum.operations.etcd import move_data_aside
+from runbook import test_5_rejoin
+from tests.unit.builders import STOPPED, mark, unit
+from tests.unit.etcd.wal_writer import FIRST
+from tests.unit.local_shell import LocalShell
+from tests.unit.operations.test_commit_wal import SIZE, Disk, disk, log, record_of, shell
+
+__all__ = ["disk", "shell"]  # fixtures
+
+NEXT = "0000000000000001-0000000000000020.wal"
+
+
+def seen(disk: Disk, shell: LocalShell) -> Machine:
+    command = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
+    return machine.parse(shell.run(command, seconds=30).stdout)
+
+
+def etcd_runs(disk: Disk) -> None:
+    """Forced, then beside the hosts that have joined: the log goes on, and lags behind with its commit index."""
+    writer = log()
+    writer.state(5, 9)
+    for index in range(10, 31):
+        writer.entry(index, 6, b"acknowledged since the force")
+    writer.state(6, 29)
+    with disk.wal.open("r+b") as file:  # as etcd does: the same file
+        file.write(writer.content)
+
+
+def etcd_runs_into_its_next_segment(disk: Disk) -> None:
+    etcd_runs(disk)
+    (disk.wal.parent / NEXT).write_bytes(disk.wal.read_bytes())
+
+
+def second_record(disk: Disk, first: CommitWal) -> CommitWal:
+    if (disk.wal.parent / NEXT).exists():  # which is not read here: it is no real one
+        return replace(first, append=replace(first.append, segment=NEXT, offset=SIZE // 2, size=SIZE, sha256=""))
+    return record_of(disk)
+
+
+def put_back_as_printed(disk: Disk, shell: LocalShell, aside: Path) -> None:
+    here = replace(disk.facts.machine, kept_log=seen(disk, shell).kept_log)
+    printed = start_command(replace(disk.facts, unit=unit(STOPPED), machine=here))
+    command, _, why = printed.partition(" && systemctl start etcd ")
+    assert "a recovery had committed its log" in why
+    assert shell.run(command, seconds=10).exit == 0
+
+
+def put_back_to_meet(disk: Disk, shell: LocalShell, aside: Path) -> None:
+    assert RestoreWal("etcd-0", str(disk.wal.parent), str(aside)).do(shell)
+
+
+@pytest.mark.parametrize("back", [put_back_as_printed, put_back_to_meet])
+@pytest.mark.parametrize("runs", [etcd_runs, etcd_runs_into_its_next_segment])
+def test_the_log_as_it_was_is_the_one_before_the_last_record(
+    disk: Disk,
+    shell: LocalShell,
+    runs: Callable[[Disk], None],
+    back: Callable[[Disk, LocalShell, Path], None],
+) -> None:
+    """Rolled back to before the first force, it would forget what its new peers have acknowledged with it."""
+    first, aside = record_of(disk), disk.folder / "openshift-backup-requorum-r1/wal"
+    assert first.do(shell)
+    runs(disk)
+    written = {path.name: path.read_bytes() for path in disk.wal.parent.iterdir()}
+    assert second_record(disk, first).do(shell)
+    found = seen(disk, shell)
+    assert (found.kept_log.startswith(str(aside)), found.ran_logs) == (True, ("r1",))
+    back(disk, shell, aside)
+    assert {path.name: path.read_bytes() for path in disk.wal.parent.iterdir()} == written
+    [before_first] = disk.folder.glob("openshift-backup-requorum-r1/wal-ran-*/*.wal.*")
+    assert before_first.name == f"{FIRST}.{first.append.offset}"
+
+
+def test_a_former_survivor_joins_with_its_log_moved_aside(
+    disk: Disk, shell: LocalShell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Step 42 refused, for a host with more data was back: that one is the next run's survivor, and this one a newcomer."""
+    assert record_of(disk).do(shell)
+    surveyed = replace(
+        disk.facts, unit=unit(STOPPED), marker=replace(mark(1), recovery="r1"), machine=seen(disk, shell)
+    )
+    for change in move_data_aside(surveyed, "r1"):
+        assert change.do(shell)
+    made: list[list[Change]] = []
+
+    class FirstMade(Exception):
+        """The rest of the step needs a cluster."""
+
+    def make(changes: list[Change]) -> None:
+        made.append(changes)
+        raise FirstMade
+
+    for word in ("precondition", "action"):
+        monkeypatch.setattr(test_5_rejoin, word, lambda *_, **__: nullcontext(SimpleNamespace(make=make)))
+    etcd = SimpleNamespace(surveyed=surveyed, read_facts=lambda _: replace(surveyed, machine=seen(disk, shell)))
+    authority = SimpleNamespace(problems_now=lambda _: [], check_accepted_by=lambda *_: "")
+    cluster = SimpleNamespace(survivor=SimpleNamespace(processes=(1,)), diagnosis=SimpleNamespace(members=()))
+    with pytest.raises(FirstMade):
+        test_5_rejoin.test_join(etcd, cluster, authority)  # type: ignore[arg-type]
+    assert made == [[]]
+
+
+def test_no_abort_takes_back_what_etcd_has_run_on(disk: Disk, shell: LocalShell) -> None:
+    """Somebody has started it between the two, without a force."""
+    aside = disk.folder / "openshift-backup-requorum-r1/wal"
+    asked = wal_written_since(str(disk.wal.parent), str(aside))
+    assert record_of(disk).do(shell)
+    assert shell.run(asked, seconds=10).stdout == ""
+    etcd_runs(disk)
+    assert record_of(disk).do(shell)
+    assert shell.run(asked, seconds=10).stdout == f"{FIRST}\n"
+
+
+CUTS = ("mv -T", "mkdir -p", 'rm -f "$new" &&', "ln ", "mv -fT", "stat -c '%i %y' \"$new\"", 'mv -fT "$new"')
+
+
+@pytest.mark.parametrize("links", [True, False], ids=["one disk", "a disk of its own"])
+@pytest.mark.parametrize("cut", CUTS)
+def test_killed_in_the_second_record_and_made_again(disk: Disk, shell: LocalShell, cut: str, links: bool) -> None:
+    assert record_of(disk).do(shell)
+    etcd_runs(disk)
+    written, second = disk.wal.read_bytes(), record_of(disk)
+    script = second.script() if links else second.script().replace("ln ", "false ")
+    cut = cut if links else cut.replace("ln ", "false ")
+    assert cut in script
+    killed = script.replace(cut, f"kill -9 $$; {cut}", 1)
+    assert shell.run(f"bash -c {shlex.quote(killed)}", seconds=30).exit == 137
+    assert disk.wal.read_bytes() == written
+    assert shell.run(f"bash -c {shlex.quote(script)}", seconds=30).exit == 0
+    aside = disk.folder / "openshift-backup-requorum-r1/wal"
+    assert [path.read_bytes() for path in aside.glob("*.wal.*")] == [written]
+    assert len(list(aside.parent.glob("wal-ran-*"))) == 1
+    assert RestoreWal("etcd-0", str(disk.wal.parent), str(aside)).do(shell)
+    assert disk.wal.read_bytes() == written
+
+
+def test_an_original_that_was_kept_by_a_run_that_was_cut_off_is_not_put_back_over_what_etcd_wrote(
+    disk: Disk, shell: LocalShell
+) -> None:
+    """On a disk of the log's own it is another file, and nothing says yet what took its place."""
+    script = record_of(disk).script().replace("ln ", "false ")
+    killed = script.replace("stat -c '%i %y' \"$new\"", "kill -9 $$; ", 1)
+    assert shell.run(f"bash -c {shlex.quote(killed)}", seconds=30).exit == 137
+    etcd_runs(disk)
+    written = disk.wal.read_bytes()
+    aside = disk.folder / "openshift-backup-requorum-r1/wal"
+    with pytest.raises(ChangeFailedError, match="etcd has written to its log since"):
+        put_back_to_meet(disk, shell, aside)
+    assert record_of(disk).do(shell)
+    put_back_as_printed(disk, shell, aside)
+    assert disk.wal.read_bytes() == written
+
+
+@pytest.mark.parametrize("runs", [False, True], ids=["etcd has not run", "etcd has run since"])
+@pytest.mark.parametrize("links", [True, False], ids=["one disk", "a disk of its own"])
+@pytest.mark.parametrize("cut", CUTS[-2:])
+def test_killed_in_a_second_record_of_another_length(
+    disk: Disk, shell: LocalShell, cut: str, links: bool, runs: bool
+) -> None:
+    """`keep_tail` was changed between two runs: what lies in the log is still the first record's, whatever is noted down."""
+    original, first = disk.wal.read_bytes(), record_of(disk)
+    assert first.do(shell)
+    longer = replace(first.append, offset=first.append.offset + len(first.append.record), sha256="")
+    script = replace(first, append=longer).script()
+    script = script if links else script.replace("ln ", "false ")
+    killed = script.replace(cut, f"kill -9 $$; {cut}", 1)
+    assert killed != script
+    assert shell.run(f"bash -c {shlex.quote(killed)}", seconds=30).exit == 137
+    aside, last = disk.folder / "openshift-backup-requorum-r1/wal", first
+    if runs:
+        etcd_runs(disk)
+        original, last = disk.wal.read_bytes(), record_of(disk)
+        script = last.script() if links else last.script().replace("ln ", "false ")
+        assert shell.run(f"bash -c {shlex.quote(script)}", seconds=30).exit == 0
+    found = seen(disk, shell)
+    assert (found.kept_log, {*found.ran_logs}) == (f"{aside}/{FIRST}.{last.append.offset}", {"r1"} if runs else set())
+    assert RestoreWal("etcd-0", str(disk.wal.parent), str(aside)).do(shell)
+    assert disk.wal.read_bytes() == original

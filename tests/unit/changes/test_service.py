@@ -1,0 +1,322 @@
+"""Changes of the service: their scripts against a stand-in for systemctl, and what they set in the facts.
+
+On a real systemd they are seen by the rehearsals. The script of StopEtcd looks at every process of the machine, which
+here is not the tests' own: it is told what holds.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from requorum.changes import (
+    Change,
+    ChangeFailedError,
+    DisableEtcd,
+    EnableEtcd,
+    ReloadUnits,
+    StartEtcd,
+    StopEtcd,
+    service,
+)
+from requorum.facts.service import FENCE, FORCE
+from tests.unit.builders import (  # fmt: skip
+    CRASHED,
+    DEAF,
+    STARTING,
+    STOPPED,
+    conf,
+    data,
+    emptied,
+    facts,
+    member,
+    members,
+    name,
+    process,
+    stopped,
+    unit,
+)
+from tests.unit.local_shell import LocalShell, Said, stand_in
+
+HOST = name(0)
+
+
+def systemctl(folder: Path, script: str) -> LocalShell:
+    """A host whose systemctl is `script`; what it is asked to do lands in the file `asked`, questions do not."""
+    asked = folder / "asked"
+    asked.touch()
+    stand_in(
+        folder / "bin", "systemctl", f'cd {folder}; case $1 in show|is-*) ;; *) echo "$*" >> {asked};; esac\n{script}'
+    )
+    stand_in(folder / "bin", "journalctl", "echo the log says why")
+    return LocalShell(folder / "bin")
+
+
+def asked(folder: Path) -> list[str]:
+    return (folder / "asked").read_text().splitlines()
+
+
+RELOADS = """case "$*" in
+  *DropInPaths*NeedDaemonReload*) echo "DropInPaths=/etc/a.conf $(cat seen)"; echo NeedDaemonReload=no;;
+  daemon-reload) cat files > seen;;
+esac"""
+
+
+def test_reload_until_systemd_knows_of_a_drop_in(tmp_path: Path) -> None:
+    shell = systemctl(tmp_path, RELOADS)
+    (tmp_path / "seen").touch()
+    (tmp_path / "files").write_text(FENCE)
+    change = ReloadUnits(HOST, FENCE, present=True)
+    assert change.do(shell)
+    assert not change.do(shell)
+    (tmp_path / "files").write_text("")
+    change = ReloadUnits(HOST, FENCE, present=False)
+    assert change.do(shell)
+    assert not change.do(shell)
+    assert asked(tmp_path) == ["daemon-reload", "daemon-reload"]
+
+
+def test_a_drop_in_with_a_longer_name_is_another(tmp_path: Path) -> None:
+    shell = systemctl(tmp_path, RELOADS)
+    (tmp_path / "seen").write_text(f"{FENCE}.conf /x{FENCE}")
+    (tmp_path / "files").touch()
+    assert not ReloadUnits(HOST, FENCE, present=False).do(shell)
+
+
+def test_files_that_systemd_has_not_read_are_read(tmp_path: Path) -> None:
+    shell = systemctl(
+        tmp_path,
+        f"""case "$*" in
+  show*) [ -e read ] && echo NeedDaemonReload=no || echo NeedDaemonReload=yes; echo DropInPaths={FENCE};;
+  daemon-reload) touch read;;
+esac""",
+    )
+    assert ReloadUnits(HOST, FENCE, present=True).do(shell)
+
+
+STARTS = """case $1 in
+  show) echo ActiveState=$(cat state);;
+  start) [ $2 = --no-block ] || exit 1  # the job ends where etcd does, and systemd may start it again
+    echo activating > state; ( sleep 0.3; echo {end} > state ) >/dev/null 2>&1 & ;;
+esac"""
+START = ["reset-failed etcd.service", "start --no-block etcd.service", "start etcd.service"]
+
+
+def test_start_waits_until_etcd_is_ready(tmp_path: Path) -> None:
+    (tmp_path / "state").write_text("inactive")
+    shell = systemctl(tmp_path, STARTS.replace("{end}", "active"))
+    assert StartEtcd(HOST).do(shell)
+    assert asked(tmp_path) == START
+    assert not StartEtcd(HOST).do(shell)
+
+
+def test_the_end_of_a_start_is_told_by_systemd_and_not_asked_for(tmp_path: Path) -> None:
+    (tmp_path / "state").write_text("inactive")
+    job = """case "$*" in
+  show*) cat state >> seen; echo ActiveState=$(cat state);;
+  'start --no-block'*) echo activating > state;;
+  start*) echo active > state;;
+esac"""
+    assert StartEtcd(HOST).do(systemctl(tmp_path, job))
+    assert "activating" not in (tmp_path / "seen").read_text()
+
+
+def test_a_job_that_never_ends_does_not_outlast_the_start(tmp_path: Path) -> None:
+    job = 'case "$*" in show*) echo ActiveState=activating;; "start etcd.service") exec sleep 600;; esac'
+    with pytest.raises(ChangeFailedError, match="the log says why"):
+        StartEtcd(HOST, patience=1).do(systemctl(tmp_path, job))
+
+
+@pytest.mark.parametrize("end", ["active", "failed"])
+def test_the_force_and_the_fence_beneath_it_go_by_the_start_itself(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str
+) -> None:
+    """Whatever becomes of the run meanwhile: a crash would force again. What did not elect is to be kept down by a reboot."""
+    left = [tmp_path / name for name in ("force.env", "etcd.service.d/force.conf")]
+    left[1].parent.mkdir()
+    for path in left:
+        path.touch()
+    monkeypatch.setattr(service, "FORCE_ENVIRONMENT", str(left[0]))
+    monkeypatch.setattr(service, "FORCE", str(left[1]))
+    (tmp_path / "state").write_text("inactive")
+    shell = systemctl(tmp_path, STARTS.replace("{end}", end))
+    stand_in(tmp_path / "bin", "sync", f'echo "sync $*" >> {tmp_path}/asked')
+    if end == "active":
+        assert StartEtcd(HOST).do(shell)
+    else:
+        with pytest.raises(ChangeFailedError):
+            StartEtcd(HOST).do(shell)
+    assert [path.exists() for path in left] == [end == "failed"] * 2
+    on_disk = [f"sync {left[1].parent} {tmp_path}", "daemon-reload"]
+    assert asked(tmp_path) == START + on_disk * (end == "active"), "a power loss would bring the fence back"
+    assert left[1].parent.exists() == (end == "failed")
+
+
+def test_a_start_that_fails_shows_the_log(tmp_path: Path) -> None:
+    (tmp_path / "state").write_text("inactive")
+    with pytest.raises(ChangeFailedError, match="the log says why"):
+        StartEtcd(HOST).do(systemctl(tmp_path, STARTS.replace("{end}", "failed")))
+
+
+def test_a_start_that_hangs_ends_at_its_deadline(tmp_path: Path) -> None:
+    """etcd without a quorum: activating, for good."""
+    (tmp_path / "state").write_text("inactive")
+    with pytest.raises(ChangeFailedError, match="the log says why"):
+        StartEtcd(HOST, patience=1).do(systemctl(tmp_path, STARTS.replace("{end}", "activating")))
+
+
+def test_activating_is_not_active(tmp_path: Path) -> None:
+    (tmp_path / "state").write_text("activating")
+    assert StartEtcd(HOST).do(systemctl(tmp_path, STARTS.replace("{end}", "active")))
+
+
+@pytest.mark.parametrize("end", ["active", "failed", "killed"])
+def test_systemd_waits_as_long_for_a_start_as_we_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str) -> None:
+    """A joiner that gets some gigabytes first is not ready within 90 s: systemd killed it, and it began anew."""
+    monkeypatch.setattr(service, "DROP_INS", str(tmp_path / "units"))
+    (tmp_path / "state").write_text("inactive")
+    units = f"[ $1 != start ] || cat {tmp_path}/units/etcd.service.d/*.conf > limit\n"
+    killed = "kill $PPID; " if end == "killed" else ""
+    shell = systemctl(tmp_path, units + STARTS.replace("echo {end}", f"{killed}echo {end}"))
+    if end == "active":
+        assert StartEtcd(HOST, patience=300).do(shell)
+    else:
+        with pytest.raises(ChangeFailedError):
+            StartEtcd(HOST, patience=300).do(shell)
+    assert (tmp_path / "limit").read_text() == "[Service]\nTimeoutStartSec=300\n"
+    assert list((tmp_path / "units").iterdir()) == []
+    assert asked(tmp_path) == ["daemon-reload", *START, "daemon-reload"]
+
+
+STOPS = """case $1 in
+  show) echo ActiveState=$(cat state); echo SubState=stop-sigterm;;
+  stop) [ "$2" = --no-block ] || sleep 60;;  # the unit's own TimeoutStopSec, which can be infinity
+  kill) [ -e immortal ] || echo failed > state;;
+esac"""
+SOCKETS = """State    Recv-Q Send-Q Local Address:Port  Peer Address:Port Process
+ESTAB    0 0    10.0.0.1:35316 10.0.0.1:2379  users:(("etcd",pid=26,fd=24)) timer:(keepalive,2.140ms,0)
+ESTAB    0 126  10.0.0.1:50866 10.0.0.2:2380  users:(("etcd",pid=26,fd=21)) timer:(on,4.472ms,5)
+ESTAB    0 90   10.0.0.1:50868 10.0.0.3:2380  users:(("etcd",pid=26,fd=22)) timer:(on,190ms,0)
+SYN-SENT 0 1    10.0.0.1:44860 10.0.0.3:2380  users:(("etcd",pid=26,fd=23)) timer:(on,704ms,2)
+ESTAB    0 2086 [::1]:2380     [::2]:46716    users:(("etcd",pid=26,fd=16)) timer:(on,888ms,10)
+ESTAB    0 44   10.0.0.1:22    10.0.0.9:37772 users:(("sshd",pid=52,fd=4)) timer:(on,888ms,7)
+FIN-WAIT-1 0 25 10.0.0.1:57810 10.0.0.3:2380  timer:(on,5.496ms,5)"""
+STALLED = [
+    "src 10.0.0.1:50866 dst 10.0.0.2:2380",
+    "src 10.0.0.1:44860 dst 10.0.0.3:2380",
+    "src [::1]:2380 dst [::2]:46716",
+]
+
+
+def stopping(folder: Path, change: StopEtcd, *, ss: str) -> Said:
+    """What the script of a stop says on a host whose etcd ends only when `ss` or a kill ends it."""
+    shell = systemctl(folder, STOPS)
+    (folder / "state").write_text("deactivating")
+    (folder / "sockets").write_text(SOCKETS)
+    stand_in(folder / "bin", "ss", f"cd {folder}; {ss}")
+    return shell.run(f"holds() {{ ! grep -q deact {folder}/state; }}\nact() {{\n{change.act()}\n}}\nact", seconds=30)
+
+
+def test_a_stop_cuts_what_nobody_acknowledges_and_nothing_else(tmp_path: Path) -> None:
+    cuts = 'case $1 in -K*) shift; echo "$*" >> cut; echo "0 1 $2 $4"; echo inactive > state;; *) cat sockets;; esac'
+    said = stopping(tmp_path, StopEtcd(HOST), ss=cuts)
+    assert (said.exit, said.stderr) == (0, "")
+    assert (tmp_path / "cut").read_text().splitlines() == STALLED
+    assert said.stdout.splitlines() == ["cut: 10.0.0.1:50866 10.0.0.2:2380", "cut: [::1]:2380 [::2]:46716"]
+    assert asked(tmp_path) == ["stop --no-block etcd.service"]
+
+
+@pytest.mark.parametrize("ss", ["exit 1", "case $1 in -K*) ;; *) cat sockets;; esac"], ids=["no ss", "an old kernel"])
+def test_etcd_that_does_not_end_is_killed(tmp_path: Path, ss: str) -> None:
+    said = stopping(tmp_path, StopEtcd(HOST, patience=1), ss=ss)
+    assert (said.exit, said.stderr) == (0, "")
+    assert said.stdout == "etcd has not ended 1 s after SIGTERM: SIGKILL\n"
+    assert asked(tmp_path) == ["stop --no-block etcd.service", "kill -s KILL etcd.service"]
+
+
+def test_etcd_that_no_kill_ends_is_an_error_in_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service, "_GONE_SECONDS", 1)
+    (tmp_path / "immortal").touch()
+    said = stopping(tmp_path, StopEtcd(HOST, patience=1), ss="exit 1")
+    assert said.exit == 1
+    assert "expected etcd.service stopped and no etcd process 2 s after SIGTERM, found:" in said.stderr
+    assert "ActiveState=deactivating SubState=stop-sigterm" in said.stderr
+    assert "next: " in said.stderr
+
+
+def test_a_stop_that_systemd_refuses_ends_at_once(tmp_path: Path) -> None:
+    shell = systemctl(tmp_path, "echo no such unit >&2; exit 5")
+    said = shell.run(f"holds() {{ return 1; }}\nact() {{\n{StopEtcd(HOST).act()}\n}}\nact", seconds=30)
+    assert (said.exit, said.stderr) == (1, "no such unit\n")
+
+
+def test_disable(tmp_path: Path) -> None:
+    shell = systemctl(tmp_path, "case $1 in is-enabled) [ ! -e off ];; disable) touch off;; esac")
+    assert DisableEtcd(HOST).do(shell)
+    assert not DisableEtcd(HOST).do(shell)
+    assert asked(tmp_path) == ["disable etcd.service"]
+
+
+def test_enable(tmp_path: Path) -> None:
+    shell = systemctl(tmp_path, "case $1 in is-enabled) [ -e on ];; enable) touch on;; esac")
+    assert EnableEtcd(HOST).do(shell)
+    assert not EnableEtcd(HOST).do(shell)
+    assert asked(tmp_path) == ["enable etcd.service"]
+
+
+@pytest.mark.parametrize("change", [StopEtcd(HOST), StartEtcd(HOST), EnableEtcd(HOST), ReloadUnits(HOST, FORCE, True)])
+def test_every_script_is_good_bash(change: Change) -> None:
+    done = subprocess.run(["bash", "-n"], input=change.script(), text=True, capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert "etcd" in change.describe() or "daemon-reload" in change.describe()
+
+
+def test_after_stop_nothing_runs() -> None:
+    found = StopEtcd(HOST).after(facts(0, unit=unit(fenced=True)))
+    assert (found.unit.active, found.processes, found.fenced) == ("inactive", (), True)
+    assert StopEtcd(HOST).after(facts(0, unit=unit(CRASHED))).unit.active == "failed"
+    waiting = StopEtcd(HOST).after(facts(0, unit=unit("activating/auto-restart"), processes=()))
+    assert waiting.unit.active == "inactive"
+
+
+def test_after_reload_systemd_knows() -> None:
+    fenced = ReloadUnits(HOST, FENCE, True).after(facts(0))
+    assert fenced.unit.fenced
+    assert ReloadUnits(HOST, FENCE, False).after(fenced) == facts(0)
+
+
+def test_after_a_plain_start_etcd_runs_unforced() -> None:
+    found = StartEtcd(HOST).after(facts(0, unit=unit(STOPPED)))
+    assert (found.unit.active, found.forced, len(found.processes)) == ("active", False, 1)
+    assert StartEtcd(HOST).after(facts(0, unit=unit(STARTING))).unit.active == "active"
+
+
+def test_a_survivor_that_was_forced_and_is_down_starts_alone() -> None:
+    found = StartEtcd(name(0)).after(stopped(0, data(0, members(0))))
+    assert [m.name for m in found.members] == ["m0"]
+    assert StartEtcd(name(0)).after(stopped(0)).api.members is None
+
+
+def test_after_a_forced_start_it_is_alone() -> None:
+    old = facts(0, unit=unit(STOPPED, forced=True), data=data(0), conf=conf(0))
+    found = StartEtcd(HOST).after(old)
+    assert found.forced
+    assert found.members == members(0)
+    assert found.member_id == member(0).id
+    assert found.api.is_healthy
+
+
+def test_a_running_etcd_stays_the_same_process() -> None:
+    running = facts(0, processes=(process(started=77),))
+    assert StartEtcd(HOST).after(running) == running
+
+
+def test_a_forced_start_without_known_data_says_nothing_of_members() -> None:
+    assert StartEtcd(HOST).after(facts(0, unit=unit(STOPPED, forced=True))).api == DEAF
+
+
+def test_after_enable_it_starts_at_boot() -> None:
+    assert EnableEtcd(HOST).after(facts(0, unit=unit(file_state="disabled"))).unit.file_state == "enabled"
+    assert EnableEtcd(HOST).after(emptied(0)) == emptied(0)

@@ -1,0 +1,39 @@
+"""What the report tells of a host."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.engine.describe import describe_host
+from requorum.facts.runtime import PARKED
+from requorum.facts.service import Unit
+from tests.unit.builders import data, facts, mark, members, node, peer, stopped, unit
+from tests.unit.pods import container_unit, pod_unit
+
+
+@pytest.mark.parametrize(
+    ("unit", "says"),
+    [
+        (
+            unit(),
+            "service: etcd.service runs it, and there is neither /etc/origin/node/pods/etcd.yaml nor etcd_container.service",
+        ),
+        (container_unit(), "container: etcd_container.service runs a container"),
+        (pod_unit(), "static-pod: its manifest is /etc/origin/node/pods/etcd.yaml"),
+        (pod_unit(PARKED), "static-pod: its manifest is /etc/origin/node/pods-stopped-requorum/etcd.yaml"),
+    ],
+    ids=["service", "container", "pod", "parked"],
+)
+def test_how_etcd_runs_and_why_that_is_said(unit: Unit, says: str) -> None:
+    assert ("runs as", says) in describe_host(facts(0, unit=unit))
+
+
+@pytest.mark.parametrize(("removed", "label"), [((), "to be forced"), ((1, 2), "was forced")])
+def test_a_force_is_told_only_once_it_was_made(removed: tuple[int, ...], label: str) -> None:
+    """It is written down first; a run that was killed in between, and was undone, was told to have forced."""
+    left = tuple(member for member in members(0, 1, 2) if member.id not in map(node, removed))
+    sign = replace(mark(), members=tuple(f"{node(n):x} {peer(n)}" for n in (0, 1, 2)))
+    found = replace(stopped(0, data(0, left, removed=tuple(map(node, removed)))), forced_by=sign)
+    assert [name for name, _ in describe_host(found) if name.endswith("forced")] == [label]

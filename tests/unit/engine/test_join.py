@@ -1,0 +1,119 @@
+"""A learner is proven before it votes, and who has joined is compared with the survivor."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from requorum.engine.cluster import Cluster
+from requorum.engine.join import Learner
+from requorum.engine.run import Run
+from requorum.engine.survey import UnexpectedOutputError
+from requorum.facts.api import LIST_COMMAND, STATUS_COMMAND
+from tests.unit.builders import conf, facts, member, name, node
+from tests.unit.local_shell import Said
+
+
+class Etcd:
+    """One member, as it answers on its own host. `compacted`: it tells nothing of older revisions."""
+
+    def __init__(self, n: int, *, votes: bool = False, revision: int = 7, keys: int = 3, **other: object) -> None:
+        self.n, self.votes, self.revision, self.keys = n, votes, revision, keys
+        self.id, self.errors = other.get("id", node(n)), other.get("errors", [])
+        self.asked: list[str] = []
+        self.hashes = iter((1, 1))
+        self.compacted = 0
+
+    def run(self, script: str, *, seconds: float) -> Said:
+        self.asked.append(script)
+        return Said(0, self.says(script), "")
+
+    def says(self, script: str) -> str:
+        if script == LIST_COMMAND:
+            listed = [
+                {"ID": node(0), "peerURLs": [peer_of(0)]},
+                {"ID": node(1), "peerURLs": [peer_of(1)], "isLearner": not self.votes},
+            ]
+            return json.dumps({"header": {"cluster_id": 1}, "members": listed})
+        if script == STATUS_COMMAND:
+            header = {"cluster_id": 1, "member_id": self.id, "revision": self.revision}
+            return json.dumps([{"Status": {"header": header, "version": "3.4.23", "errors": self.errors}}])
+        if "hashkv" in script:
+            return json.dumps([{"HashKV": {"header": {"cluster_id": 1}, "hash": next(self.hashes)}}])
+        if "--limit=1" not in script:
+            return name(self.n)
+        if int(script.partition("--rev=")[2].split()[0]) < self.compacted:
+            return ""
+        return json.dumps({"count": self.keys} if self.keys else {})
+
+
+def peer_of(n: int) -> str:
+    return member(n).peer_urls[0]
+
+
+def cluster(survivor: Etcd, joiner: Etcd, mode: str = "recovery") -> Cluster:
+    """The joiner tells its clients a URL that leads nobody else to it."""
+    local = conf(1, ETCD_ADVERTISE_CLIENT_URLS="http://localhost:2379")
+    survey = {name(0): facts(0), name(1): facts(1, conf=local)}
+    run = SimpleNamespace(
+        remotes={name(0): survivor, name(1): joiner}, survey=survey, reached=survey, mode=mode, marker=None, recovery="r1",
+        current_diagnosis=SimpleNamespace(survivor=name(0)), backup_folder=None,
+        inventory=SimpleNamespace(backup=SimpleNamespace(fetch=False, directory="/backup")),
+    )  # fmt: skip
+    return Cluster(cast("Run", run))
+
+
+def lacks(joiner: Etcd, *, votes: bool = False, mode: str = "recovery") -> str:
+    made = cluster(Etcd(0, votes=votes), joiner, mode)
+    return Learner(made, made.member(name(1))).lacks()
+
+
+def test_a_learner_is_asked_on_its_own_host() -> None:
+    """Its client URL may be closed to other members, or lead each of them to itself."""
+    joiner = Etcd(1)
+    assert lacks(joiner) == ""
+    assert len(joiner.asked) == 2
+
+
+@pytest.mark.parametrize(
+    ("joiner", "why"),
+    [
+        (Etcd(1, revision=6), "it holds revision 6, the survivor 7"),
+        (Etcd(1, id=node(2)), f"another member answers there: {node(2):x}"),
+        (Etcd(1, errors=["memberID:1 alarm:NOSPACE"]), "it has an alarm: memberID:1 alarm:NOSPACE"),
+        (Etcd(1, keys=2), "it holds 2 keys at revision 7, the survivor 3"),
+        (Etcd(1, keys=0), "it holds 0 keys at revision 7, the survivor 3"),
+    ],
+)
+def test_a_learner_that_is_not_proven_does_not_vote(joiner: Etcd, why: str) -> None:
+    assert lacks(joiner) == why
+
+
+def test_a_learner_is_asked_anew_where_its_revision_was_compacted_meanwhile() -> None:
+    """It was asked for the same one until the time was up, and taken out."""
+    survivor, joiner = Etcd(0), Etcd(1)
+    made = cluster(survivor, joiner)
+    learner = Learner(made, made.member(name(1)))
+    survivor.compacted = joiner.compacted = 8
+    with pytest.raises(UnexpectedOutputError):
+        learner.lacks()
+    survivor.revision = joiner.revision = 9
+    assert learner.lacks() == ""
+
+
+def test_nothing_is_asked_of_a_voter_or_in_a_plan() -> None:
+    assert lacks(Etcd(1, revision=1), votes=True) == ""
+    assert lacks(Etcd(1, revision=1), mode="plan") == ""
+
+
+def test_a_compaction_between_two_hashes_is_no_difference() -> None:
+    """The masters compact every five minutes, and a revision has another hash from then on."""
+    survivor, joiner = Etcd(0), Etcd(1)
+    survivor.hashes, joiner.hashes = iter((1, 2)), iter((2, 2))
+    made = cluster(survivor, joiner)
+    both = [name(0), name(1)]
+    assert made.differing(both) == [f"{name(1)} has hash 2 of cluster 1 at revision 7"]
+    assert made.differing(both) == []

@@ -1,0 +1,59 @@
+"""The alarms of a running member, as real hosts told them (record_hosts.py), and who is asked for them."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from requorum.facts import api as members
+
+RECORDED = Path(__file__).parent / "recorded/hosts/3.3.25-nospace.json"
+
+
+def test_a_status_without_alarms_has_those_that_etcd_lists() -> None:
+    """That of 3.3 has none; without a quorum the question would hang, and stay in the log."""
+    said = json.loads(RECORDED.read_text(encoding="utf-8"))
+    found, alone = (members.parse_api(said[noun]["stdout"], said[noun]["stderr"]) for noun in ("api", "api-alone"))
+    assert found.status is not None
+    assert found.status.errors == ("memberID:14436167642690841376 alarm:NOSPACE ",)
+    assert alone.status is not None
+    assert alone.status.errors == ()
+
+
+ALONE, OLD, NEW = "", '"leader":1,"raftIndex":8', '"leader":1,"raftIndex":8,"raftAppliedIndex":8'
+
+
+@pytest.mark.parametrize(
+    ("status", "quorum", "lists", "alarms"),
+    [
+        (OLD, True, True, ("memberID:1 alarm:CORRUPT ",)),
+        (OLD, True, False, ("unknown: etcdctl alarm list fails",)),
+        (OLD, False, True, ()),
+        (NEW, True, True, ()),
+        (ALONE, True, True, ()),
+    ],
+)
+def test_who_is_asked_for_alarms(
+    tmp_path: Path, status: str, quorum: bool, lists: bool, alarms: tuple[str, ...]
+) -> None:
+    """Only an etcd whose status has none, and only with a quorum behind it."""
+    tools = f"""find_runtime() {{ kind=service; }}
+systemctl() {{ echo ActiveState=active; }}
+ctl() {{
+  echo "$*" >> {tmp_path}/asked
+  case "$*" in
+    "endpoint status"*) echo '[{{"Status":{{{status}}}}}]';;
+    get*) {str(quorum).lower()};;
+    "alarm list") {str(lists).lower()} && echo "memberID:1 alarm:CORRUPT ";;
+  esac
+}}
+find_runtime
+"""
+    script = members.API_COMMAND.replace("\nfind_runtime\n", "\n" + tools, 1)
+    done = subprocess.run(["bash"], input=script, capture_output=True, text=True, check=True)
+    found = [line.partition("=")[2] for line in done.stdout.splitlines() if line.startswith("alarm=")]
+    assert tuple(found) == alarms, done
+    assert ("alarm list" in (tmp_path / "asked").read_text()) == bool(alarms)

@@ -1,0 +1,177 @@
+"""What lies where etcd.conf says: missing, exposed; and certificates that are being made."""
+
+from __future__ import annotations
+
+import base64
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from requorum.etcd.config import env_file
+from requorum.etcd.config.env_file import PATH
+from requorum.facts import certificate_requests, certificates
+from requorum.facts.certificate_requests import CertificateRequests
+from requorum.facts.certificates import NEW_NAMES
+from tests.unit.builders import conf, name
+from tests.unit.local_shell import LocalShell
+from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, encoded, files
+
+HTTPS = conf(
+    0,
+    ETCD_INITIAL_ADVERTISE_PEER_URLS="https://10.0.0.10:2380",
+    ETCD_ADVERTISE_CLIENT_URLS="https://10.0.0.10:2379",
+    **CONF,
+)
+REQUEST = "-----BEGIN CERTIFICATE REQUEST-----\n"
+
+
+def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
+    found = certificates.parse(
+        "ETCD_CERT_FILE missing /a.crt \nETCD_KEY_FILE open /a.key \nETCD_PEER_KEY_FILE no /b.key \n"
+    )
+    assert [(f.there, f.readable, f.exposed) for f in found.files] == [
+        (False, False, False),
+        (True, True, True),
+        (True, False, False),
+    ]
+    assert found.exposed == (
+        "/a.key (ETCD_KEY_FILE) is a private key that everybody on the host may read: chmod o= /a.key",
+    )
+
+
+def test_nothing_is_said_of_what_is_made() -> None:
+    """All is missing: both pairs, and the CA of both."""
+    held = files(None, None)
+    assert len(held.problems(HTTPS, NOW)) == len(CONF)
+    assert held.problems(HTTPS, NOW, but=("server", "peer")) == ()
+    assert all("peer" in line.lower() for line in held.problems(HTTPS, NOW, but=("server",)))
+
+
+def test_a_name_by_which_clients_call() -> None:
+    held = files(certificate("leaf", "ca", ["10.0.0.10", name(0)]))
+    assert held.unnamed([name(0), "api.example.com"]) == ("api.example.com",)
+    assert files(None).unnamed(["api.example.com"]) == ()
+
+
+def test_what_is_being_made() -> None:
+    said = f"folder\nrequest peer {encoded(REQUEST.encode())}\nplaced\n"
+    assert certificate_requests.parse(said) == CertificateRequests(True, (("peer", REQUEST),), True)
+    assert certificate_requests.parse("") == CertificateRequests()
+    assert certificate_requests.parse(said).request("server") == ""
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["a banner", "request other eA==", "request peer !!!", f"request peer {base64.b64encode(bytes([200])).decode()}"],
+)
+def test_another_shape_is_told(line: str) -> None:
+    with pytest.raises(ValueError, match="expected what lies in /var/lib/requorum/certificates"):
+        certificate_requests.parse(f"folder\n{line}\n")
+
+
+def of_member(
+    names: list[str], client_url: str, *without: str, peer: str = "https://10.0.0.10:2380", **more: str
+) -> tuple[str, ...]:
+    """What is wrong with a member's certificate with these names; `without`: the variables that etcd.conf does not set."""
+    said = {key: path for key, path in CONF.items() if key not in without}
+    urls = {"ETCD_ADVERTISE_CLIENT_URLS": client_url, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
+    held = files(certificate("leaf", "ca", names)).files
+    found = certificates.Certificates(tuple(f for f in held if f.variable in said))
+    return found.problems(conf(0, **said, **urls, **more), NOW)
+
+
+@pytest.mark.parametrize(
+    ("names", "host"),
+    [
+        (["10.0.0.10"], "10.0.0.10"),
+        (["10.0.0.10", "*.example.com"], "etcd-0.example.com"),
+        (["10.0.0.10", "ETCD-0.example.com"], "etcd-0.example.com"),
+        (["10.0.0.10", "2001:db8::10"], "[2001:DB8:0:0:0:0:0:10]"),
+    ],
+)
+def test_a_name_in_whatever_form(names: list[str], host: str) -> None:
+    assert of_member(names, f"https://{host}:2379") == ()
+    assert of_member(names, f"https://{host}:2379,http://127.0.0.1:2379") == ()
+    (problem,) = of_member(names, "https://etcd-0.deeper.example.com:2379")
+    assert "does not name etcd-0.deeper.example.com" in problem
+
+
+def test_clients_that_need_no_certificate_need_no_ca() -> None:
+    """Once ETCD_TRUSTED_CA_FILE is set, etcd refuses clients without a certificate."""
+    client, ca = "https://10.0.0.10:2379", "ETCD_TRUSTED_CA_FILE"
+    assert of_member(["10.0.0.10"], client, ca) == ()
+    assert "does not name" in of_member(["10.0.0.11"], client, ca)[0]
+    (problem,) = of_member(["10.0.0.10"], client, ca, ETCD_CLIENT_CERT_AUTH="true")
+    assert f"does not set {ca}" in problem
+
+
+def test_a_ca_by_its_old_name_is_to_get_the_new_one(tmp_path: Path) -> None:
+    """OpenShift wrote it until 3.5, and etcd 3.2 takes it. By it alone clients have to show a certificate: so it is to stay."""
+    client, ca = "https://10.0.0.10:2379", "ETCD_PEER_TRUSTED_CA_FILE"
+    (problem,) = of_member(["10.0.0.10"], client, ca, ETCD_PEER_CA_FILE="/etc/etcd/ca.crt")
+    assert f"does not set {ca}" in problem
+    assert problem.endswith(NEW_NAMES)
+    file = tmp_path / "etcd.conf"
+    file.write_text("ETCD_NAME=m0\nETCD_CA_FILE=/a.crt\n#ETCD_CA_FILE=\nETCD_PEER_CA_FILE=/b.crt\n")
+    for _ in range(2):
+        assert LocalShell().run(NEW_NAMES.replace(PATH, str(file)), seconds=10).exit == 0
+    assert env_file.parse(file.read_text()).environment == {
+        "ETCD_NAME": "m0",
+        "ETCD_TRUSTED_CA_FILE": "/a.crt",
+        "ETCD_CLIENT_CERT_AUTH": "true",
+        "ETCD_PEER_TRUSTED_CA_FILE": "/b.crt",
+        "ETCD_PEER_CLIENT_CERT_AUTH": "true",
+    }
+
+
+PEERS = [key for key in CONF if "PEER" in key]
+
+
+def test_a_member_that_would_refuse_its_own_host() -> None:
+    """Found out after the force, it could not be proven."""
+    serving = certificate("leaf", "ca", ["10.0.0.10"], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
+    held = certificates.Certificates(tuple(f for f in files(serving).files if f.variable not in PEERS))
+    plain = conf(0, ETCD_ADVERTISE_CLIENT_URLS="https://10.0.0.10:2379", **CONF)
+    (problem,) = held.problems(plain, NOW)
+    assert "/etc/etcd/server.crt (ETCD_CERT_FILE), with which this host asks" in problem
+    assert "clientAuth" in problem
+    assert of_member(["10.0.0.10"], "https://10.0.0.10:2379", *PEERS, peer="http://10.0.0.10:2380") == ()
+
+    two = [replace(f, pem=OTHER) if f.variable == "ETCD_PEER_TRUSTED_CA_FILE" else f for f in files(serving).files]
+    own = certificate("leaf", "other", ["10.0.0.10"])
+    two = [replace(f, pem=own) if f.variable == "ETCD_PEER_CERT_FILE" else f for f in two]
+    (problem,) = certificates.Certificates(tuple(two)).problems(HTTPS, NOW)
+    assert problem.endswith("is not signed by a CA in /etc/etcd/ca.crt (ETCD_TRUSTED_CA_FILE): add its CA to that file")
+
+
+ENDED = certificate("ca", begins=NOW - timedelta(days=3), days=1)
+
+
+@pytest.mark.parametrize(
+    ("signer", "behind", "trusted", "wrong"),
+    [
+        ("ca", b"", ENDED + CA, ""),
+        ("ca", b"", ENDED, "the CA in /etc/etcd/ca.crt expired on"),
+        ("other", certificate("other"), CA, ""),
+        ("other", b"", CA, ".crt is not signed by the CA in /etc/etcd/ca.crt"),
+        ("other", certificate("other", begins=NOW - timedelta(days=3), days=1), CA, ".crt expired on"),
+    ],
+    ids=["a CA renewed with its key", "a CA that ended", "a CA between", "it is not shown", "it ended"],
+)
+def test_one_valid_way_to_a_trusted_ca_is_enough(signer: str, behind: bytes, trusted: bytes, wrong: str) -> None:
+    """Etcd takes all of these that are said to be right (seen with 3.3 and 3.5); step 12 refused their cluster."""
+    held = files(certificate("leaf", signer, ["10.0.0.10"]) + behind, trusted)
+    found = held.problems(HTTPS, NOW)
+    assert bool(found) == bool(wrong)
+    assert all(wrong in line for line in found)
+
+
+def test_a_ca_that_was_replaced_and_has_ended_is_no_news() -> None:
+    """openshift-ansible leaves it in the bundle for good; `checks/` failed for it every day."""
+    leaf, soon = certificate("leaf", "ca", ["10.0.0.10"]), NOW + timedelta(days=30)
+    assert files(leaf, ENDED + CA).ending(NOW, soon) == ()
+    (ending,) = {line.partition(" ")[0] for line in files(leaf, certificate("ca", days=9)).ending(NOW, soon)}
+    assert ending == "/etc/etcd/ca.crt"

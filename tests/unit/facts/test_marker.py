@@ -1,0 +1,65 @@
+"""The mark that a recovery leaves on a host, and what is damaged told from what is not there."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.facts import marker
+from requorum.facts.marker import Baseline, Marker
+
+SIGNED = Marker("r1", "prod", "etcd-0", "ada@desk", "2026-11-05T03:00:00Z")
+
+
+def test_mark() -> None:
+    assert marker.parse(SIGNED.text()) == SIGNED
+    assert marker.parse(replace(SIGNED, earlier=SIGNED).text()) == replace(SIGNED, earlier=SIGNED)
+    assert marker.parse_both("\n--- forced ---\n") == (None, None)
+
+
+def test_a_mark_of_another_version_is_read() -> None:
+    """An older one does not write `forces`: that is as if it had; a newer one may write what this one does not know."""
+    fields = json.loads(replace(SIGNED, found=Baseline("active", "enabled", False, True, True, "0")).text())
+    assert "forces" not in fields
+    assert marker.parse(json.dumps({**fields, "since_then": [1], "found": {**fields["found"], "more": 1}})) == replace(
+        SIGNED, found=Baseline("active", "enabled", False, True, True, "0")
+    )
+    not_forced = replace(SIGNED, forces=False)
+    assert marker.parse(not_forced.text()) == not_forced
+
+
+def test_a_mark_says_nothing_that_is_as_usual() -> None:
+    """An older version reads it then: one without a key refuses a mark that has it."""
+    assert set(json.loads(SIGNED.text())) == {"recovery", "cluster", "survivor", "operator", "since"}
+    assert set(json.loads(replace(SIGNED, earlier=SIGNED).text())["earlier"]) == set(json.loads(SIGNED.text()))
+
+
+@pytest.mark.parametrize("text", ["[]", "{}", "null", "no json", '{"recovery": "r1"}', SIGNED.text()[:-3], "\n"])
+def test_a_damaged_mark_is_told_and_is_not_none(text: str) -> None:
+    """It is written whole or not at all: what is empty was not always so."""
+    with pytest.raises(
+        marker.DamagedMarkerError, match=r"recovery\.json, which a recovery has written, is empty or damaged"
+    ) as told:
+        marker.parse(text)
+    assert "rm /var/lib/requorum/recovery.json there, and finish the recovery" in told.value.advice
+
+
+@pytest.mark.parametrize("which", [0, 1])
+@pytest.mark.parametrize("content", [None, "", SIGNED.text()])
+def test_an_empty_file_is_told_from_none(tmp_path: Path, which: int, content: str | None) -> None:
+    paths, command = (tmp_path / "recovery.json", tmp_path / "forced.json"), marker.BOTH_COMMAND
+    for path, there in zip(paths, (marker.PATH, marker.FORCED_PATH), strict=True):
+        command = command.replace(there, str(path))
+    if content is not None:
+        paths[which].write_text(content)
+    output = subprocess.run(["bash", "-c", command], capture_output=True, text=True, check=True).stdout
+    if content == "":
+        with pytest.raises(marker.DamagedMarkerError, match=paths[which].name):
+            marker.parse_both(output)
+    else:
+        assert marker.parse_both(output)[which] == (SIGNED if content else None)
+        assert marker.parse_both(output)[1 - which] is None

@@ -1,0 +1,142 @@
+"""Data in a folder that etcd alone has at its place: a volume, a pod's hostPath, BindPaths=. It was called gone, and a staler
+member was forced.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.diagnosis.hazards.deleted_data import holder
+from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.engine.survey import Surveyor
+from requorum.etcd.config import env_file
+from requorum.facts import service
+from requorum.facts.host import HostFacts
+from requorum.facts.mounts import remapped_directories
+from requorum.facts.open_files import OpenFile
+from requorum.facts.runtime import MANIFEST
+from requorum.runtimes.static_pod.manifest import ManifestError
+from tests.unit.builders import conf, data, emptied, healthy, inventory, name, process, stopped, survey
+from tests.unit.engine.test_survey_batches import SAMPLE, Counted, deaf, printed
+from tests.unit.facts.test_runtime_parsing import RUN, TEXTS, of_pod, of_unit
+
+AS_INSTALLED = "-v /var/lib/etcd/:/var/lib/etcd/:z"
+HOST_PATH = "path: /var/lib/etcd\n"
+
+
+def by_container(volume: str, run: str = RUN) -> str:
+    """What a host prints of a unit that runs etcd with this in place of the usual volume."""
+    assert AS_INSTALLED in run
+    return of_unit("container", "etcd_container.service", run.replace(AS_INSTALLED, volume))
+
+
+def by_pod(path: str, text: str = TEXTS[0]) -> str:
+    """The same of a pod, with this folder of the host for its data."""
+    assert HOST_PATH in text
+    return of_pod(MANIFEST, text.replace(HOST_PATH, f"path: {path}\n"))
+
+
+def by_service(binds: str) -> str:
+    return f"{printed('stopped')['unit']['stdout']}\nBindPaths={binds}\n"
+
+
+def surveyed(folder: Path, runs: str, *, log: bool = False) -> HostFacts:
+    """A host whose etcd is down; what it prints of its machine is recorded, and `log` says whether its place shows one."""
+    for alive, down in (("ActiveState=active", "ActiveState=inactive"), ("SubState=running", "SubState=dead")):
+        runs = runs.replace(alive, down)
+    said = printed("healthy") | printed("emptied")
+    said["machine"]["stdout"] = str(said["machine"]["stdout"]).replace("data_wal=0", f"data_wal={int(log)}")
+    said["unit"]["stdout"] = runs
+    found = Surveyor({name(2): Counted(said=said, data=folder / "data")}, "/backup").all()[name(2)]  # type: ignore[dict-item]
+    assert isinstance(found, HostFacts)
+    return found
+
+
+@pytest.mark.parametrize("way", ["container", "pod", "service"])
+def test_data_that_etcd_alone_sees_is_not_gone(tmp_path: Path, way: str) -> None:
+    """Whoever types what is said has it read; nothing else is believed, an older copy in its place neither."""
+    ssd, place = tmp_path / "ssd", tmp_path / "data"
+    deaf(ssd, SAMPLE.segments("m0"))
+    place.mkdir()
+    runs = {
+        "container": by_container(f"-v {ssd}/:{place}/:z"),
+        "pod": by_pod(f"{ssd}/", TEXTS[0].replace("mountPath: /var/lib/etcd/", f"mountPath: {place}/")),
+        "service": by_service(f"{ssd}:{place}:rbind"),
+    }[way]
+    for log in (False, True):
+        host = replace(surveyed(tmp_path, runs, log=log), conf=conf(2))  # the recorded one has an address of its own
+        found = diagnose(inventory(), survey(stopped(0, data(0, last=(2, 90))), emptied(1), host))
+        assert (found.verdict, found.acts) == (Verdict.UNPROVEN, False)
+        assert f"`mount --bind {ssd} {place}`" in "\n".join((*found.proof, *found.advice))
+    place.rmdir()
+    place.symlink_to(ssd)  # as a mount: the same folder
+    seen = surveyed(tmp_path, runs, log=True)
+    assert (seen.machine.bound, seen.data and (seen.data.error, seen.data.last)) == ("", ("", (2, 185)))
+
+
+@pytest.mark.parametrize(
+    ("runs", "there"),
+    [
+        (by_container(AS_INSTALLED), ""),
+        (by_container("-v /srv/etcd:/var/lib/etcd:z"), "/srv/etcd"),
+        (by_container("--volume=/srv/etcd/:/var/lib/etcd/"), "/srv/etcd"),
+        (by_container("-v/srv:/var/lib"), "/srv/etcd"),
+        (by_container("-v /srv:/var/lib -v /var/lib/etcd:/var/lib/etcd"), ""),
+        (by_container("-v /var/lib/etcd:/var/lib/etcd -v /srv:/var/lib"), ""),
+        (by_container("-v /:/rootfs:ro -v /srv:/srv"), ""),
+        (by_container("--mount type=bind,source=/srv/etcd,target=/var/lib/etcd"), "/srv/etcd"),
+        (by_container("--mount=type=bind,src=/srv/etcd,dst=/var/lib/etcd,ro"), "/srv/etcd"),
+        (by_container("-v etcd:/var/lib/etcd"), "/var/lib/docker/volumes/etcd/_data"),
+        (
+            by_container("-v etcd:/var/lib/etcd", RUN.replace("docker", "podman")),
+            "/var/lib/containers/storage/volumes/etcd/_data",
+        ),
+        (by_container("-v ${ETCD_DATA_DIR}:${ETCD_DATA_DIR}:z"), ""),
+        (by_container("-v ${HERE}:/var/lib/etcd:z"), "${HERE}"),
+        (by_container('-v "/var/lib/etcd:/var/lib/etcd:z"'), ""),
+        (by_service("/srv/etcd:/var/lib/etcd:rbind"), "/srv/etcd"),
+        (by_service("/x:/y -/srv:/var/lib:norbind"), "/srv/etcd"),
+        (by_service("/var/lib/etcd:/var/lib/etcd:rbind"), ""),
+        (by_service(""), ""),
+        *((by_pod("/var/lib/etcd/", text), "") for text in TEXTS),
+        *((by_pod("/srv/etcd/", text), "/srv/etcd") for text in TEXTS),
+        (by_pod("/srv", TEXTS[0].replace("name: master-data\n", "name: master-data\n       subPath: a\n", 1)), "/srv/a"),
+    ],
+)  # fmt: skip
+def test_which_folder_of_the_host_etcd_has(runs: str, there: str) -> None:
+    read = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd/\n")
+    assert list(remapped_directories(read, service.parse(runs).volumes)) == (
+        [(there, "/var/lib/etcd")] if there else []
+    )
+
+
+def test_a_log_of_its_own_in_a_volume() -> None:
+    read = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd\nETCD_WAL_DIR=/fast/wal\n")
+    found = service.parse(by_container(f"{AS_INSTALLED} -v /srv/nvme:/fast"))
+    assert list(remapped_directories(read, found.volumes)) == [("/srv/nvme/wal", "/fast/wal")]
+
+
+@pytest.mark.parametrize("inner", ["member", "member/wal", "member/snap"])
+def test_a_volume_within_the_data_directory(inner: str) -> None:
+    """The host's own folder at its place is empty: the member was called gone, and a staler one forced."""
+    read, place = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd/\n"), f"/var/lib/etcd/{inner}"
+    for source, found in (("/srv/fast", [("/srv/fast", place)]), (place, [])):
+        runs = by_container(f"{AS_INSTALLED} -v {source}:{place} -v /srv/b:/var/lib/etcd/backups")
+        assert list(remapped_directories(read, service.parse(runs).volumes)) == found
+
+
+def test_volumes_that_are_none() -> None:
+    with pytest.raises(ManifestError, match=f"{MANIFEST}, line 16: expected volumes"):
+        service.parse(by_pod("/srv", TEXTS[0].replace("mountPath: /etc/etcd/", "at: /etc/etcd/")))
+
+
+@pytest.mark.parametrize(("path", "gone"), [("/member/snap/db", False), ("/member/snap/db (deleted)", True)])
+def test_a_living_member_with_a_volume_has_not_lost_its_directory(path: str, gone: bool) -> None:
+    """It was told so, since the host's own folder at that place does not show its files."""
+    host = replace(healthy(0), processes=(replace(process(), only_open=(OpenFile(9, path),)),))
+    assert holder(host)
+    bound = replace(host, machine=replace(host.machine, bound="/srv/etcd /var/lib/etcd"))
+    assert bool(holder(bound)) == gone

@@ -1,0 +1,148 @@
+"""The backup of a v2 store as an operation, the room and the tools that it wants, and a quorum that only v2 knows of."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+from dataclasses import replace
+from pathlib import Path, PurePosixPath
+
+import pytest
+
+from requorum import operations
+from requorum.changes import BackUpV2, FetchTree, v2
+from requorum.diagnosis.preflight import SCRATCH_ROOM, check_host
+from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.facts.host import HostFacts
+from requorum.facts.v2_api import V2, V2Member
+from requorum.operations.backup import BackupPaths
+from tests.unit.builders import answers, conf, deaf, facts, healthy, inventory, machine, members, name, survey
+
+BACKUP = PurePosixPath("/backup")
+HERE = BackupPaths(BACKUP, "r1", Path("/reports/backup"))
+ON = {"ETCD_ENABLE_V2": "true"}
+SPEAKS = V2(there=True, speaks=True, backs_up=True, asked=True, served=True)
+
+
+def on(n: int = 0, said: V2 = SPEAKS, **more: str) -> HostFacts:
+    """A host whose etcd does not run, and is to serve the v2 API."""
+    found = facts(n, conf=conf(n, **ON, **more), processes=())
+    return replace(found, v2=said)
+
+
+def test_the_copy_is_read_where_no_quorum_answers() -> None:
+    kept, fetched = operations.backup.back_up_v2(on(), HERE, running=False)
+    assert isinstance(kept, BackUpV2)
+    assert (kept.source, kept.wal, kept.to) == ("/backup/etcd-data-r1", "", "/backup/etcd-v2-r1")
+    assert (kept.running, kept.serves, kept.by_etcdctl) == (False, True, True)
+    assert fetched == FetchTree(name(0), "/backup/etcd-v2-r1", f"/reports/backup/{name(0)}-v2.tar.gz")
+
+
+def test_the_member_itself_is_backed_up_where_a_quorum_answers() -> None:
+    kept, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), HERE, running=True)
+    assert isinstance(kept, BackUpV2)
+    assert (kept.source, kept.wal, kept.running) == ("/var/lib/etcd", "/wal", True)
+
+
+def test_a_log_of_its_own_is_read_from_its_own_copy() -> None:
+    kept, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), HERE, running=False)
+    assert isinstance(kept, BackUpV2)
+    assert kept.wal == "/backup/etcd-wal-r1"
+
+
+@pytest.mark.parametrize(("running", "wal"), [(True, "/var/lib/etcd/log"), (False, "/backup/etcd-data-r1/log")])
+def test_a_log_beside_member_is_read_with_its_data(running: bool, wal: str) -> None:
+    kept, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/var/lib/etcd/log"), HERE, running=running)
+    assert isinstance(kept, BackUpV2)
+    assert kept.wal == wal
+
+
+def test_nothing_where_the_api_is_off_or_no_data_is_there() -> None:
+    assert operations.backup.back_up_v2(facts(0), HERE, running=False) == []
+    emptied = replace(on(), machine=machine(0, has_wal=False))
+    assert operations.backup.back_up_v2(emptied, HERE, running=False) == []
+
+
+@pytest.mark.parametrize("running", [False, True])
+@pytest.mark.parametrize("backs_up", [False, True])
+@pytest.mark.parametrize("wal", [{}, {"ETCD_WAL_DIR": "/wal"}])
+def test_the_script_is_bash(running: bool, backs_up: bool, wal: dict[str, str]) -> None:
+    said = replace(SPEAKS, backs_up=backs_up)
+    kept = operations.backup.back_up_v2(on(said=said, **wal), HERE, running=running)[0]
+    done = subprocess.run(["bash", "-n"], input=kept.script(), capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert ('"etcdctl backup failed" etcdctl_backup' in kept.script()) == backs_up
+    assert ("etcdctl backup" in kept.describe()) == backs_up
+
+
+def test_room_and_tools_for_it_are_looked_for() -> None:
+    here = on()
+    need = 3 * here.machine.data_used + SCRATCH_ROOM
+
+    def problems(**more: object) -> list[str]:
+        return check_host(replace(here, machine=replace(here.machine, **more)), BACKUP)  # type: ignore[arg-type]
+
+    assert problems(backup_free=need) == []
+    assert "v2" in problems(backup_free=need - 1)[0]
+    assert "not installed: unshare" in problems(missing=("unshare",))[0]
+
+
+def test_an_etcdctl_that_does_not_speak_it_is_refused() -> None:
+    assert "does not speak it" in check_host(on(said=V2(there=True)), BACKUP)[0]
+    assert check_host(on(said=V2()), BACKUP) == []  # of an image whose container does not run there is none to ask
+
+
+def test_etcd_2_is_refused_and_its_own_member_commands_are_told() -> None:
+    old = replace(on(), machine=machine(0, etcd_version="2.3.8"))
+    found = diagnose(inventory(lost=(1, 2)), survey(old, *(replace(deaf(n), data=None) for n in (1, 2))))
+    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    assert f"{name(0)}: etcd is 2.3.8, which has no other API than v2" in found.proof
+    assert "`member remove ID` and `member add NAME URL`" in " ".join(found.advice)
+    assert [line for line in check_host(old, BACKUP) if "etcd" in line] == [
+        "etcd is 2.3.8; this version of Requorum knows 3.2 to 3.5"
+    ]
+
+
+def test_a_quorum_that_only_v2_knows_of_is_never_forced() -> None:
+    spoken = replace(deaf(0), v2=replace(SPEAKS, health=("member a0 is healthy: got healthy result from x",)))
+    found = diagnose(inventory(lost=(1, 2)), survey(spoken, *(replace(deaf(n), data=None) for n in (1, 2))))
+    assert (found.verdict, found.path, found.settling) == (Verdict.UNPROVEN, False, True)
+    assert "the v2 API of etcd-0.example.com says that a member is healthy" in found.proof[0]
+    assert "nothing may be forced" in found.advice[0]
+
+
+def test_member_lists_that_disagree_are_named() -> None:
+    listed = members(0, 1, 2)
+    same = tuple(V2Member(m.id, m.name, m.peer_urls) for m in listed)
+    hosts = [replace(healthy(n), v2=replace(SPEAKS, members=same)) for n in (0, 1, 2)]
+    assert not [line for line in diagnose(inventory(), survey(*hosts)).proof if "v2" in line]
+    hosts[1] = replace(hosts[1], api=answers(1, listed), v2=replace(SPEAKS, members=same[:2]))
+    [line] = [line for line in diagnose(inventory(), survey(*hosts)).proof if "v2" in line]
+    assert line.startswith("etcd-1.example.com: the member a2: the v2 API says nothing")
+
+
+@pytest.mark.parametrize(
+    ("stderr", "log", "continues"),
+    [
+        ("panic: missing log entry", "", True),
+        ("Error: 110: The request requires user authentication", "", True),
+        ("cp: No space left on device", "", False),
+        ("the scratch etcd ended:", "create wal error: no space left on device", False),
+    ],
+)
+def test_an_optional_part_may_fail_unless_the_disk_is_full(
+    tmp_path: Path, stderr: str, log: str, continues: bool
+) -> None:
+    part = tmp_path / "part"
+    part.mkdir()
+    (tmp_path / "log").write_text(log, encoding="utf-8")
+    script = f"""part={part} scratch={tmp_path}
+drop() {{ rm -rf "$part"; return 1; }}
+fails() {{ echo {shlex.quote(stderr)} >&2; return 1; }}
+{v2.OPTIONAL}
+optional reasons "it worked" true && ! optional reasons "it failed" fails && cat "$part/reasons"
+"""
+    done = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False)
+    assert (done.returncode == 0, part.exists()) == (continues, continues)
+    assert done.stdout == (f"it failed: {stderr}\n" if continues else "")
+    assert (stderr in done.stderr) != continues

@@ -1,0 +1,54 @@
+"""Tabs in YAML, as libyaml takes them: what an administrator's editor leaves before a comment, or at a line's end."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from requorum.parsing.tabs import without_tabs
+from requorum.platforms.ansible.inventory import Inventory
+from requorum.platforms.openshift import config as master_config
+from requorum.platforms.openshift.config import MasterConfigError
+from requorum.runtimes.static_pod import manifest
+from tests.unit.pods import POD
+
+CONFIG = """etcdClientInfo:\t# ours
+  urls:
+  - https://a:2379\t # room 1
+  - https://b:2379\t
+kind:\tMasterConfig
+"""
+
+
+def test_a_master_config_is_read_and_edited_with_its_tabs() -> None:
+    config = master_config.parse(CONFIG)
+    assert (config.urls, config.uneditable) == (("https://a:2379", "https://b:2379"), "")
+    assert config.edited(lambda url: "a" in url, lambda _: ()) == CONFIG.replace("  - https://b:2379\t\n", "")
+
+
+def test_a_manifest_is_read_and_edited_with_its_tabs() -> None:
+    """To mend it in its folder would restart a pod that lives."""
+    text = POD.manifest.text.replace("hostNetwork: true", "hostNetwork: true\t# net")
+    assert text != POD.manifest.text
+    found = manifest.parse(text, "etcd.yaml")
+    assert found.command == POD.manifest.command
+    assert found.without_probe == POD.manifest.without_probe.replace("hostNetwork: true", "hostNetwork: true\t# net")
+    assert not manifest.is_of_etcd("metadata:\t# another's\n  name: other\n")
+
+
+def test_an_ansible_inventory_is_read_and_edited_with_its_tabs() -> None:
+    text = "etcd:\n  hosts:\n    a:\t# room 1\n    b:\t\n"
+    found = Inventory(Path("hosts.yml"), text)
+    assert found.hosts == ("a", "b")
+    assert found.without(["b"]) == text.replace("    b:\t\n", "")
+
+
+@pytest.mark.parametrize("text", ["a:\n\tb: c\n", "-\ta\n", "a:\n  \tb: c\n", "\t\na: b\n"])
+def test_where_no_reader_takes_a_tab_it_stays(text: str) -> None:
+    assert without_tabs(text) == text
+    with pytest.raises(yaml.YAMLError):
+        yaml.compose(without_tabs(text), Loader=yaml.SafeLoader)
+    with pytest.raises(MasterConfigError, match=r"expected YAML, found character '\\t'"):
+        master_config.parse(text)

@@ -1,0 +1,38 @@
+"""Every reader of YAML on the hosts names the line that is to be mended, not the one at which it gave up."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import pytest
+
+from requorum.platforms.ansible import yaml as ansible_yaml
+from requorum.platforms.ansible.groups import MalformedError
+from requorum.platforms.openshift import config
+from requorum.runtimes.static_pod import manifest
+
+READERS = {
+    "master-config": config.parse,
+    "master-config-proven": partial(config.parse, proves=True),
+    "manifest": partial(manifest.parse, path="etcd.yaml"),
+    "ansible": ansible_yaml.parse,
+}
+
+
+@pytest.mark.parametrize("read", READERS.values(), ids=READERS)
+@pytest.mark.parametrize(
+    ("slip", "found"),
+    [
+        ("b 2", "a name without its colon"),
+        ('b: "2', "a quote that is not closed"),
+        ("b: '2", "a quote that is not closed"),
+        ("b: \x07", "a byte that is no UTF-8, or a character that it does not allow"),
+    ],
+)
+def test_the_line_of_a_slip(read: Callable[[str], object], slip: str, found: str) -> None:
+    refusals = (config.MasterConfigError, manifest.ManifestError, MalformedError)
+    with pytest.raises(refusals, match=f"expected YAML, found {found}") as refused:
+        read(f"a: 1\n{slip}\n\nc: 3\nd: 4\n")
+    error = refused.value
+    assert error.line == 2 if isinstance(error, MalformedError) else ", line 2: " in str(error)

@@ -1,0 +1,77 @@
+"""What names members beside master-config.yaml: read from etcd, of which etcdctl is a stand-in here."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from requorum.platforms.openshift.addons import HOLDERS, AddonEndpoints, command, parse
+from tests.unit.local_shell import LocalShell, stand_in
+
+CATALOG, CALICO, NUAGE = HOLDERS
+ETCDCTL = r"""
+args=" $* "
+key=${args##*get }; key=${key%% *}
+case $key in
+  /kubernetes.io/daemonsets/kube-service-catalog/apiserver) object='--etcd-servers\n\x12\x34[https://etcd-0.example.com:2379,https://[fd00::11]:2379]\x1a';;
+  /kubernetes.io/configmaps/kube-system/calico-config) object='k8s:enc:aescbc:v1:\xff\x00';;
+  /kubernetes.io/masterleases/) echo "${key}10.0.0.10"; echo; echo "${key}10.0.0.99"; echo; exit;;
+  *) exit 0;;
+esac
+case $args in *--keys-only*) echo "$key"; echo;; *) printf -- "$object";; esac
+"""
+
+
+def test_urls_are_found_in_what_the_api_server_stores(tmp_path: Path) -> None:
+    shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", ETCDCTL))
+    said = shell.run(command("kubernetes.io"), seconds=10)
+    assert (said.exit, said.stderr) == (0, "")
+    urls = ("https://etcd-0.example.com:2379", "https://[fd00::11]:2379")
+    assert parse(said.stdout) == AddonEndpoints({CATALOG: urls, CALICO: ()}, ("10.0.0.10", "10.0.0.99"))
+
+
+@pytest.mark.parametrize("length", [b"\xfb\x0a", b"\x8a\x7b"], ids=["a line's end in it", "a brace in it"])
+@pytest.mark.parametrize("kept", ["protobuf", "JSON"])
+def test_what_was_applied_before_an_edit_names_nobody(tmp_path: Path, kept: str, length: bytes) -> None:
+    """`oc edit` leaves the annotation of `oc apply` as it was; only the object itself counts."""
+    old = (
+        json.dumps({"data": {"etcd_endpoints": "https://gone:2379", "conf": 'a "word"\n{"b": "\\\\"}\n' * 9999}}) + "\n"
+    )
+    key, data = "kubectl.kubernetes.io/last-applied-configuration", {"etcd_endpoints": "https://here:2379"}
+    stored = json.dumps({"metadata": {"annotations": {key: old}}, "data": data}, separators=(",", ":")).encode()
+    if kept == "protobuf":
+        entry = b"\x0a\x30%b\x12%b%b" % (key.encode(), length, old.encode())
+        stored = (
+            b"k8s\x00\x0a\x0f\x62\x00" + entry + b"z\x00\x12\x23\x0a\x0eetcd_endpoints\x12\x11https://here:2379\x1a\x00"
+        )
+    (tmp_path / "object").write_bytes(stored)
+    there = f"case $* in *calico*keys-only*) echo key;; *calico*) cat {tmp_path}/object;; esac"
+    said = LocalShell(stand_in(tmp_path / "bin", "etcdctl", there)).run(command("kubernetes.io"), seconds=10)
+    assert parse(said.stdout).urls == {CALICO: ("https://here:2379",)}, said.stderr
+
+
+@pytest.mark.parametrize("when", ["true", "[[ $* != *--keys-only* ]]"])
+def test_an_etcd_that_does_not_answer_is_an_error(tmp_path: Path, when: str) -> None:
+    shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", f"{when} && {{ echo no leader >&2; exit 1; }}\necho key"))
+    said = shell.run(command("kubernetes.io"), seconds=10)
+    assert said.exit == 1
+    assert "no leader" in said.stderr
+
+
+@pytest.mark.parametrize(
+    "output", ["hello\n", "url 0 https://x\n", "there 9\n", "there 0 more\n", "there x\n", "lease\n", "lease a b\n"]
+)
+def test_anything_else_is_an_error(output: str) -> None:
+    with pytest.raises(ValueError, match="expected urls and leases"):
+        parse(output)
+
+
+def test_only_what_differs_is_told() -> None:
+    assert CATALOG.disagreement({"a", "b"}, {"a", "b"}) == ""
+    assert CALICO.disagreement({"a", "b"}, {"a", "c"}) == (
+        "Calico (ConfigMap kube-system/calico-config) names b, which is no member; does not name the member on c: "
+        + CALICO.mend
+    )
+    assert "cannot be read from etcd: oc -n kube-system edit" in NUAGE.disagreement(set(), {"a"})

@@ -1,0 +1,34 @@
+"""Certificates of a master that have ended: its API runs on with them, and does not start with them."""
+
+from __future__ import annotations
+
+import subprocess
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+from requorum.platforms.openshift import facts as openshift_facts
+from tests.unit.made_certificates import certificate, encoded, public
+
+
+def test_certificates_that_have_ended_are_told(tmp_path: Path) -> None:
+    """An API that runs has its connections; one that is restarted makes new ones. The administrator's ends after two years."""
+    long_ago = datetime.now(timezone.utc) - timedelta(days=9)
+    old, new = (certificate("leaf", "ca", begins=long_ago, days=days) for days in (1, 99))
+    for file, pem in (("client.crt", old), ("api.crt", new), ("ca.crt", old + new), ("client.key", public("leaf"))):
+        (tmp_path / file).write_bytes(pem)
+    (tmp_path / "admin.kubeconfig").write_text(f"users:\n- user:\n    client-certificate-data: {encoded(old)}\n")
+    (tmp_path / "master-config.yaml").write_text(
+        "servingInfo:\n  certFile: api.crt\n"
+        "etcdClientInfo:\n  ca: ca.crt\n  certFile: client.crt\n  keyFile: client.key\n"
+        "  urls:\n  - https://etcd-0.example.com:2379\n"
+    )
+    script = openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path))
+    said = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
+    ended = openshift_facts.parse(said).ended
+    assert [one.partition(" ended on ")[0] for one in ended] == [
+        f"{tmp_path}/{f}" for f in ("admin.kubeconfig", "client.crt")
+    ]
+    users = "".join(f"- user:\n    client-certificate-data: {encoded(one)}\n" for one in (old, new))
+    (tmp_path / "admin.kubeconfig").write_text(f"users:\n{users}")
+    said = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
+    assert [one.partition(" ended on ")[0] for one in openshift_facts.parse(said).ended] == [f"{tmp_path}/client.crt"]
