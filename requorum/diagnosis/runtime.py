@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from requorum.etcd.config import env_file
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import release_of
+from requorum.facts.manifest import ManifestError
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
-from requorum.runtimes.static_pod.manifest import ManifestError
 
 
 def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> tuple[list[str], list[str]]:

@@ -15,11 +15,11 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.certificates import is_address
 from requorum.facts.host import HostFacts
+from requorum.facts.manifest import PROBE
 from requorum.facts.process import Process
 from requorum.facts.runtime import MANIFEST
 from requorum.facts.service import FORCE, FORCE_ENVIRONMENT
 from requorum.inventory import Inventory
-from requorum.runtimes.static_pod.manifest import PROBE
 
 GONE = "its data is gone"
 FULL = 1 << 20

@@ -12,6 +12,12 @@ from requorum.facts.runtime import ETCD, LOG, NO_TOOLS, TOOL
 from requorum.facts.shell import CONF, NEEDED
 from requorum.platforms.openshift import config
 
+BACKUP_PREFIX = "openshift-backup-"
+"""Names in the data directory that start with this are backups, not a member's data. It is a stored format."""
+
+ASIDE_PREFIX = f"{BACKUP_PREFIX}requorum-"
+"""Followed by a recovery ID, the directory inside the data directory to which that recovery moves old data."""
+
 COMMITTED = "committed"
 """Beside a segment that was kept before its log was committed: inode and time of the one that took its place."""
 

@@ -165,6 +165,11 @@ class RuntimeFacts:
     astray: bool = False
 
     @property
+    def uses_image(self) -> bool:
+        """Whether etcd's binaries come from a container image."""
+        return self.kind != "service"
+
+    @property
     def why(self) -> str:
         """Why it is said to be this kind, in words."""
         if self.kind == "static-pod":

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.facts import marker, mounts
+from requorum.facts import pod as pod_facts
 from requorum.facts.mounts import Volumes
+from requorum.facts.pod import Pod
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import CONTAINER, FIND, FORCE_SHELL, PODS, SERVICE, RuntimeFacts, docker_run
 from requorum.platforms.openshift.config import PATH as MASTER_CONFIG
-from requorum.runtimes.static_pod import facts as pod_facts
-from requorum.runtimes.static_pod.facts import Pod
 
 NAME = SERVICE
 _SERVICE = RuntimeFacts()

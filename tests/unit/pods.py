@@ -6,10 +6,10 @@ from dataclasses import replace
 
 from lab import pods
 from lab.spec import Host
+from requorum.facts import manifest
+from requorum.facts.pod import Pod
 from requorum.facts.runtime import MANIFEST, RuntimeFacts
 from requorum.facts.service import Unit
-from requorum.runtimes.static_pod import manifest
-from requorum.runtimes.static_pod.facts import Pod
 from tests.unit.builders import unit
 
 HOST = Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0")

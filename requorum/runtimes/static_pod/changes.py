@@ -9,12 +9,12 @@ from requorum.changes.base import Change, atomic_copy, quote
 from requorum.changes.config import force_only_once
 from requorum.changes.files import EditFile
 from requorum.changes.service import CUT_STALLED, SERVES, started
+from requorum.facts import manifest
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
+from requorum.facts.manifest import KEPT
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import ASIDE, FORCE_SHELL, LOG, MANIFEST, PARKED
-from requorum.runtimes.static_pod import manifest
-from requorum.runtimes.static_pod.manifest import KEPT
 
 GONE_SECONDS = 120
 """The node service looks at its folder every 20 s at the latest, and gives a container 30 s to end."""

@@ -9,10 +9,10 @@ from __future__ import annotations
 from requorum.changes import Change, RemoveFile
 from requorum.diagnosis.runtime import needs_restart_on_abort, probe_needs_all_members
 from requorum.facts.host import HostFacts, MissingFactError
+from requorum.facts.manifest import KEPT, PROBE, ManifestError
 from requorum.facts.runtime import MANIFEST, PARKED
 from requorum.runtimes.registry import runtime_of
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, SaveManifest
-from requorum.runtimes.static_pod.manifest import KEPT, PROBE, ManifestError
 
 
 def remove_probe(facts: HostFacts) -> list[Change]:

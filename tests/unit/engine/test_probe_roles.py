@@ -12,13 +12,13 @@ from requorum.diagnosis.rollback import plan_rollback
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.manifest import KEPT
 from requorum.facts.marker import Baseline
+from requorum.facts.pod import Pod
 from requorum.facts.runtime import PARKED
 from requorum.operations.etcd import stop
 from requorum.plugin.confirm import asked
 from requorum.runtimes.static_pod.changes import AwaitPod
-from requorum.runtimes.static_pod.facts import Pod
-from requorum.runtimes.static_pod.manifest import KEPT
 from requorum.runtimes.static_pod.probe import (
     remove_probe_while_running,
     restore_probe,

@@ -15,10 +15,10 @@ from requorum.engine.survey import Surveyor
 from requorum.etcd.config import env_file
 from requorum.facts import service
 from requorum.facts.host import HostFacts
+from requorum.facts.manifest import ManifestError
 from requorum.facts.mounts import remapped_directories
 from requorum.facts.open_files import OpenFile
 from requorum.facts.runtime import MANIFEST
-from requorum.runtimes.static_pod.manifest import ManifestError
 from tests.unit.builders import conf, data, emptied, healthy, inventory, name, process, stopped, survey
 from tests.unit.engine.test_survey_batches import SAMPLE, Counted, deaf, printed
 from tests.unit.facts.test_runtime_parsing import RUN, TEXTS, of_pod, of_unit

@@ -14,12 +14,11 @@ from lab import pods
 from lab.spec import Host
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
-from requorum.facts import marker, service
+from requorum.facts import manifest, marker, service
+from requorum.facts.manifest import KEPT
+from requorum.facts.pod import Pod
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.facts.service import FENCE, MANAGER, Unit
-from requorum.runtimes.static_pod import manifest
-from requorum.runtimes.static_pod.facts import Pod
-from requorum.runtimes.static_pod.manifest import KEPT
 
 TEXT = pods.etcd_manifest(Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0"))
 CONTAINER = "/etc/systemd/system/etcd_container.service"

@@ -12,11 +12,10 @@ from lab import pods
 from lab.spec import Host
 from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES
-from requorum.facts import leader_loss, service
+from requorum.facts import leader_loss, manifest, service
+from requorum.facts import pod as pod_facts
+from requorum.facts.manifest import ManifestError
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts, docker_run
-from requorum.runtimes.static_pod import facts as pod_facts
-from requorum.runtimes.static_pod import manifest
-from requorum.runtimes.static_pod.manifest import ManifestError
 
 HOSTS = [Host(n, f"master-{n}.example.com", f"master-{n}", f"10.0.0.{10 + n}", f"m{n}") for n in (0, 1)]
 TEXTS = [pods.etcd_manifest(host) for host in HOSTS]

@@ -12,6 +12,7 @@ import pytest
 from requorum.changes import Change, ChangeFailedError, SaveSnapshot, SetForce, StartEtcd, StopEtcd
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
+from requorum.facts.manifest import KEPT
 from requorum.facts.runtime import ASIDE, LOG, MANIFEST, PARKED
 from requorum.operations.image_tools import remove_tools
 from requorum.platforms.openshift import config
@@ -19,7 +20,6 @@ from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.snapshot import FALLBACK, RemoveSnapshotByOc, SaveSnapshotByOc
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
-from requorum.runtimes.static_pod.manifest import KEPT
 from tests.unit.builders import conf, data, facts, machine, members, name, unit
 from tests.unit.local_shell import LocalShell, Said, stand_in
 from tests.unit.pods import POD, pod_unit

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import ChangeFailedError
+from requorum.facts.manifest import KEPT
+from requorum.facts.pod import Pod
 from requorum.facts.runtime import MANIFEST
 from requorum.runtimes.static_pod.changes import AwaitPod, SaveManifest
-from requorum.runtimes.static_pod.facts import Pod
-from requorum.runtimes.static_pod.manifest import KEPT
 from tests.unit.builders import facts
 from tests.unit.pods import POD, pod_unit
 from tests.unit.runtimes.test_changes import HOST, Rooted, sha256

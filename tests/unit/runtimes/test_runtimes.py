@@ -26,19 +26,19 @@ from requorum.diagnosis.runtime import probe_needs_all_members, runtime_conflict
 from requorum.diagnosis.start_failures import down_reasons, start_command
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.etcd.config import env_file
+from requorum.facts import manifest
 from requorum.facts.host import HostFacts, MissingFactError
+from requorum.facts.manifest import KEPT
 from requorum.facts.marker import Baseline
+from requorum.facts.pod import Pod
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED
 from requorum.facts.service import Unit
 from requorum.operations.backup import BackupPaths
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
-from requorum.runtimes.static_pod import manifest
 from requorum.runtimes.static_pod import probe as pod_probe
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
-from requorum.runtimes.static_pod.facts import Pod
-from requorum.runtimes.static_pod.manifest import KEPT
 from tests.unit.builders import (
     STOPPED,
     answers,

@@ -7,9 +7,9 @@ import binascii
 from dataclasses import dataclass
 
 from requorum.etcd.config.env_file import PATH
+from requorum.facts import manifest
+from requorum.facts.manifest import KEPT, Manifest
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
-from requorum.runtimes.static_pod import manifest
-from requorum.runtimes.static_pod.manifest import KEPT, Manifest
 
 _OF_ETCD = r"""
 perhaps_of_etcd() {  # YAML or JSON: keys and values may be in quotes, in braces, and on lines of their own
