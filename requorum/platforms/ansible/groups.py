@@ -1,6 +1,6 @@
-"""The groups of an Ansible inventory, where each host stands in the file, and the edits of one group. Pure.
+"""The groups of an Ansible inventory, with the position of each host, and edits to one group. No I/O.
 
-An edit touches the lines of the hosts that it is about, and nothing else: not a space of any other line.
+An edit changes only the lines of the hosts concerned. Every other byte is preserved.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _EOL = re.compile(r"(\r\n|\n|\r)\Z")
 
 
 class MalformedError(ValueError):
-    """A file that Ansible would not read either, or not as its writer meant it."""
+    """Ansible could not read the file either, or would misread it."""
 
     def __init__(self, line: int, expected: str, found: str) -> None:
         super().__init__(f"expected {expected}, found {found}")
@@ -23,56 +23,55 @@ class MalformedError(ValueError):
 
 
 class NotEditableError(ValueError):
-    """A file that Ansible reads, and in which the group cannot be edited line by line; the message says why."""
+    """Ansible can read the file, but the group cannot be edited line by line. The message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A host, or a range of hosts, in a group: `count` lines from `line` (1 is the first) on.
-
-    `start` and `end` are the columns of the pattern in the first of them.
-    """
+    """A host, or a range of hosts, in a group."""
 
     group: str
     pattern: str
     hosts: tuple[str, ...]
     variables: tuple[tuple[str, str], ...]
     line: int
+    """The first line of the entry, counted from 1."""
     count: int
+    """The number of lines."""
     start: int
+    """The column at which the pattern starts."""
     end: int
+    """The column at which the pattern ends."""
 
 
 @dataclass
 class Groups:
-    """What an inventory says: every host of every group, in the order of the file, and which groups hold groups.
-
-    `headers`: the line of a section that hosts may follow (INI).
-    """
+    """A parsed inventory: the hosts of every group in file order, and the child groups."""
 
     text: str
     entries: list[Entry] = field(default_factory=list)
     children: dict[str, list[str]] = field(default_factory=dict)
     headers: dict[str, int] = field(default_factory=dict)
+    """The line of each group's section header (INI only)."""
 
     def of(self, group: str) -> list[Entry]:
-        """The entries that stand directly in a group."""
+        """Return the entries that are directly in a group."""
         return [entry for entry in self.entries if entry.group == group]
 
     def hosts(self, group: str) -> tuple[str, ...]:
-        """The hosts that stand directly in a group, in the order of the file, each once."""
+        """Return the hosts that are directly in a group, in file order and without duplicates."""
         return tuple(dict.fromkeys(host for entry in self.of(group) for host in entry.hosts))
 
     def declares(self, group: str) -> bool:
-        """The file has this group, be it empty."""
+        """Return whether the file has this group, even if it is empty."""
         return group in self.headers or bool(self.of(group)) or group in self.children
 
     def groups_of(self, host: str) -> tuple[str, ...]:
-        """The groups in which a host stands directly."""
+        """Return the groups that list a host directly."""
         return tuple(dict.fromkeys(entry.group for entry in self.entries if host in entry.hosts))
 
     def variables(self, host: str) -> dict[str, set[str]]:
-        """The variables that stand beside a host, in any group."""
+        """Return the inline variables of a host, from all groups."""
         found: dict[str, set[str]] = {}
         for entry in self.entries:
             if host in entry.hosts:
@@ -82,7 +81,7 @@ class Groups:
 
 
 def without(groups: Groups, group: str, out: Collection[str]) -> str:
-    """The text with these hosts taken out of a group; a range is split into what remains of it."""
+    """Return the text with these hosts removed from a group. A range is split into its remaining parts."""
     lines = groups.text.splitlines(keepends=True)
     for entry in reversed(groups.of(group)):
         if not set(entry.hosts) & set(out):
@@ -95,17 +94,17 @@ def without(groups: Groups, group: str, out: Collection[str]) -> str:
 
 
 def _blocks(block: list[str], entry: Entry, patterns: Iterable[str], eol: str) -> list[str]:
-    """The lines of an entry once for each pattern."""
-    made: list[list[str]] = []
+    """Repeat the lines of an entry once for each pattern."""
+    blocks: list[list[str]] = []
     for pattern in patterns:
         first = block[0][: entry.start] + pattern + block[0][entry.end :]
-        made.append([first, *block[1:]])
-    for lines in made[:-1]:
-        lines[-1] = _ended(lines[-1], eol)
-    return [line for lines in made for line in lines]
+        blocks.append([first, *block[1:]])
+    for lines in blocks[:-1]:
+        lines[-1] = _with_eol(lines[-1], eol)
+    return [line for lines in blocks for line in lines]
 
 
-def put_back(
+def restore(
     groups: Groups,
     original: Groups,
     group: str,
@@ -113,10 +112,10 @@ def put_back(
     order: Sequence[str],
     parse: Callable[[str], Groups],
 ) -> str:
-    """The text with these hosts put back into a group, each as its line stands in `original`, where `order` has it.
+    """Return the text with these hosts restored to a group, with their lines from `original`, in `order`.
 
-    For a file that has been edited by somebody else in between, and for a line that moves. Raises NotEditable where no
-    place can be told.
+    This serves for a file that the operator has edited in the meantime, and for moving a line.
+    Raises NotEditableError if the position cannot be determined.
     """
     text = groups.text
     for host in (name for name in order if name in hosts):
@@ -127,20 +126,20 @@ def put_back(
         lines, old = text.splitlines(keepends=True), original.text.splitlines(keepends=True)
         block = old[source.line - 1 : source.line - 1 + source.count]
         new = _blocks(block, source, remaining(source.pattern, [host]), _eol(old))
-        at, beside = _place(present, group, order, host)
-        means = group not in present.headers  # in INI a blank before a host says nothing
-        if means and beside is not None and _indent(lines[beside.line - 1]) != _indent(new[0]):
-            raise NotEditableError(f"{host} was indented otherwise when it was taken out")
+        at, neighbour = _insertion_point(present, group, order, host)
+        indent_matters = group not in present.headers  # INI ignores indentation.
+        if indent_matters and neighbour is not None and _indent(lines[neighbour.line - 1]) != _indent(new[0]):
+            raise NotEditableError(f"{host} was indented differently when it was removed")
         if at and not _EOL.search(lines[at - 1]):
-            lines[at - 1], new[-1] = _ended(lines[at - 1], _eol(lines)), _EOL.sub("", new[-1])
+            lines[at - 1], new[-1] = _with_eol(lines[at - 1], _eol(lines)), _EOL.sub("", new[-1])
         else:
-            new[-1] = _ended(new[-1], _eol(lines))
+            new[-1] = _with_eol(new[-1], _eol(lines))
         text = "".join([*lines[:at], *new, *lines[at:]])
     return text
 
 
-def _place(groups: Groups, group: str, order: Sequence[str], host: str) -> tuple[int, Entry | None]:
-    """Behind how many lines a host goes, and the entry beside which that is: in its old order, as far as it is there."""
+def _insertion_point(groups: Groups, group: str, order: Sequence[str], host: str) -> tuple[int, Entry | None]:
+    """Return how many lines precede a restored host, and its neighbouring entry. The old order is kept."""
     entries = groups.of(group)
     for before in reversed(order[: order.index(host)]):
         for entry in entries:
@@ -160,11 +159,11 @@ def _indent(line: str) -> str:
     return line[: len(line) - len(line.lstrip())]
 
 
-def _ended(line: str, eol: str) -> str:
+def _with_eol(line: str, eol: str) -> str:
     return line if _EOL.search(line) else line + eol
 
 
 def _eol(lines: list[str]) -> str:
-    """How the file ends its lines, by the first of them."""
+    """Return the line ending of the file's first line."""
     found = _EOL.search(lines[0]) if lines else None
     return found[1] if found else "\n"

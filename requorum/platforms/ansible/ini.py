@@ -1,4 +1,4 @@
-"""An Ansible inventory in INI, by ansible-core's own rules; where each host stands is kept. Pure."""
+"""Parse an Ansible inventory in INI format by ansible-core's rules, keeping the position of each host. No I/O."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ _FIRST_WORD = re.compile(r"\s*(\S+)")
 
 
 def parse(text: str) -> Groups:
-    """What the file says. Raises Malformed with its line."""
+    """Parse the file. Raises MalformedError with the line number."""
     groups, state = Groups(text), "hosts"
     group = "ungrouped"
-    named: dict[str, int] = {}
+    child_lines: dict[str, int] = {}
     declared = {"ungrouped", "all"}
-    owners: dict[str, int] = {}
+    vars_lines: dict[str, int] = {}
     for number, raw in enumerate(text.splitlines(), start=1):
         line = raw.strip()
         if not line or line[0] in "#;":
             continue
         if any("\udc80" <= character <= "\udcff" for character in line):
-            raise MalformedError(number, "UTF-8 text (but for comments)", "a byte that is none")
+            raise MalformedError(number, "UTF-8 text outside comments", "an invalid byte")
         section = _SECTION.fullmatch(line)
         if section:
             group, state = section[1], section[2] or "hosts"
@@ -33,7 +33,7 @@ def parse(text: str) -> Groups:
                 found = f"[{group}:{state}]"
                 raise MalformedError(number, "a section [group], [group:vars] or [group:children]", found)
             if state == "vars":
-                owners.setdefault(group, number)
+                vars_lines.setdefault(group, number)
             else:
                 declared.add(group)
             if state == "hosts":
@@ -49,9 +49,9 @@ def parse(text: str) -> Groups:
             child = _GROUP_NAME.fullmatch(line)
             if child is None:
                 raise MalformedError(number, f"the name of a group in [{group}:children]", line)
-            named.setdefault(child[1], number)
+            child_lines.setdefault(child[1], number)
             groups.children.setdefault(group, []).append(child[1])
-    for name, number in {**owners, **named}.items():
+    for name, number in {**vars_lines, **child_lines}.items():
         if name not in declared:
             raise MalformedError(number, "a group that is declared in this file", f"{name}, which is not")
     return groups
@@ -73,6 +73,6 @@ def _host(raw: str, number: int, group: str) -> Entry:
     for word in words[1:]:
         name, equals, value = word.partition("=")
         if not equals:
-            raise MalformedError(number, "name=value behind a host name", word)
+            raise MalformedError(number, "name=value after a host name", word)
         variables.append((name, value))
     return Entry(group, words[0], hosts, tuple(variables), number, 1, first.start(1), first.end(1))

@@ -1,7 +1,7 @@
-"""What a recovery writes down, where it runs, about the Ansible inventory that it edits: whom it took out of [etcd].
+"""The record of which hosts a recovery removed from the Ansible group [etcd].
 
-It lies beside the runs of the cluster until everybody is back in the group, so that a later run puts them back, also
-where the recovery that took them out has ended.
+It is stored on the control node, next to the cluster's run directories, until all hosts are back in the group. A later
+run can therefore restore them even after the recovery that removed them has ended.
 """
 
 from __future__ import annotations
@@ -14,36 +14,39 @@ NAME = "ansible-inventory.json"
 
 @dataclass(frozen=True, slots=True)
 class Original:
-    """The original of an inventory, and whom a recovery took out of its group [etcd].
-
-    `path` is the inventory, `copy` the original's copy, from the folder of the cluster's runs on, `sha256` that of its
-    bytes, `mode` and `owner` those of the file. `before`: who was out already when this recovery began. `first`: whom a
-    recovery put first, for the first host was out and this one holds the CA; `first_before`: whom an earlier one did.
-    """
+    """The saved original of an inventory, and the hosts removed from it. The field names are a stored format."""
 
     path: str
+    """The path of the Ansible inventory."""
     recovery: str
+    """The last recovery that removed hosts."""
     copy: str
+    """The copy of the original, relative to the directory of the cluster's runs."""
     sha256: str
+    """The checksum of the original."""
     mode: str
     owner: str
     out: tuple[str, ...]
+    """The entries that are currently removed."""
     before: tuple[str, ...] = ()
+    """The entries that were already removed when this recovery began."""
     first: str = ""
+    """The entry moved to the top because it has the CA and the first host was removed."""
     first_before: str = ""
+    """The entry that an earlier recovery had moved to the top."""
 
     def text(self) -> str:
-        """The file's content."""
+        """Return the record as JSON."""
         return json.dumps(asdict(self), indent=2) + "\n"
 
 
 def parse(text: str) -> Original:
-    """What the file says. Raises ValueError for anything else."""
+    """Parse a record. Raises ValueError if the text is not one."""
     try:
         fields = json.loads(text)
         out, before = (tuple(str(name) for name in fields.pop(key)) for key in ("out", "before"))
         return Original(**{key: str(value) for key, value in fields.items()}, out=out, before=before)
     except (ValueError, TypeError, AttributeError, KeyError) as error:
         raise ValueError(
-            f"expected Requorum's note about an Ansible inventory, found {text[:200]!r} ({error})"
+            f"expected Requorum's record of an Ansible inventory, found {text[:200]!r} ({error})"
         ) from None

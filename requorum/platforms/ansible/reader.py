@@ -1,4 +1,4 @@
-"""Reads what the operator keeps on the machine that runs this: the Ansible inventory, and what was noted about it."""
+"""Read the Ansible inventory, and Requorum's record of its edits, on the control node."""
 
 from __future__ import annotations
 
@@ -14,46 +14,46 @@ from requorum.platforms.ansible.groups import MalformedError, NotEditableError
 from requorum.platforms.ansible.inventory import VAULT, Inventory
 from requorum.platforms.ansible.original import Original
 
-LARGEST = 4 << 20
+MAX_BYTES = 4 << 20
 
 
 def read(path: Path, runs: Path) -> AnsibleFile:
-    """The inventory at `path`, and what the runs of this cluster (in the folder `runs`) noted about it. Never raises."""
+    """Read the inventory at `path` and its record in the directory `runs`. Errors are returned in the result."""
     try:
-        kept, original = _kept(path, runs)
+        kept, original = _read_original(path, runs)
     except ValueError as error:
-        advice = "look at the file that is named; when it is not needed any more, move it away"
+        advice = "Inspect that file. If it is no longer needed, move it away."
         return AnsibleFile(path, wrong=str(error), advice=advice)
-    return replace(_looked_at(path), kept=kept, original=original)
+    return replace(_inspect(path), kept=kept, original=original)
 
 
-def _looked_at(path: Path) -> AnsibleFile:
-    again = "mend it, or remove the field `ansible_inventory`; then run the same command again"
+def _inspect(path: Path) -> AnsibleFile:
+    remedy = "Correct the file, or remove the field `ansible_inventory`. Then rerun."
     try:
         found = path.stat()
-        if not stat.S_ISREG(found.st_mode) or found.st_size > LARGEST:
-            return AnsibleFile(path, wrong="it is no regular file, or too large", advice=again)
+        if not stat.S_ISREG(found.st_mode) or found.st_size > MAX_BYTES:
+            return AnsibleFile(path, wrong=f"{path} is not a regular file, or is too large", advice=remedy)
         data = path.read_bytes()
     except OSError as error:
-        return AnsibleFile(path, wrong=f"it cannot be read: {error.strerror or error}", advice=again)
+        return AnsibleFile(path, wrong=f"{path} cannot be read: {error.strerror or error}", advice=remedy)
     text = data.decode("utf-8", "surrogateescape")
     if text.startswith(VAULT):
         return AnsibleFile(path, aside="it is encrypted (ansible-vault)")
     if found.st_mode & 0o111 or data.startswith(b"#!"):
-        return AnsibleFile(path, aside="it is executable: Ansible runs it, and it makes the inventory")
+        return AnsibleFile(path, aside="it is executable, so Ansible runs it as a dynamic inventory")
     try:
         Inventory(path, text)
     except MalformedError as error:
-        return AnsibleFile(path, wrong=hide_secrets(f"{path}:{error.line}: {error}"), advice=again)
+        return AnsibleFile(path, wrong=hide_secrets(f"{path}:{error.line}: {error}"), advice=remedy)
     except NotEditableError as error:
         return AnsibleFile(path, aside=str(error))
     mode, owner = f"{stat.S_IMODE(found.st_mode):o}", f"{found.st_uid}:{found.st_gid}"
-    wrong = _unwritable(path, found)
-    advice = "run as a user who may write it, or remove the field `ansible_inventory` and edit it by hand afterwards"
+    wrong = _write_obstacle(path, found)
+    advice = "Run as a user who can write the file, or remove the field `ansible_inventory` and edit it manually later."
     return AnsibleFile(path, text, mode, owner, wrong, advice if wrong else "")
 
 
-def _kept(path: Path, runs: Path) -> tuple[Original | None, str]:
+def _read_original(path: Path, runs: Path) -> tuple[Original | None, str]:
     try:
         kept = ansible_original.parse((runs / ansible_original.NAME).read_text(encoding="utf-8"))
     except FileNotFoundError:
@@ -66,20 +66,18 @@ def _kept(path: Path, runs: Path) -> tuple[Original | None, str]:
     try:
         data = copy.read_bytes()
     except OSError as error:
-        raise ValueError(f"its original cannot be read: {copy}: {error.strerror or error}") from None
+        raise ValueError(f"the saved original cannot be read: {copy}: {error.strerror or error}") from None
     if hashlib.sha256(data).hexdigest() != kept.sha256:
-        raise ValueError(f"its original is not what was kept: {copy} has another SHA-256 than {kept.sha256}")
+        raise ValueError(f"the saved original has changed: the SHA-256 of {copy} is not {kept.sha256}")
     return kept, data.decode("utf-8", "surrogateescape")
 
 
-def _unwritable(path: Path, found: os.stat_result) -> str:
-    """Why it could not be replaced by a file like it; empty where it can be."""
-    folder = path.resolve().parent
-    if not os.access(folder, os.W_OK | os.X_OK):
-        return f"no file can be written in {folder}"
+def _write_obstacle(path: Path, found: os.stat_result) -> str:
+    """Return why the file cannot be replaced with its owner preserved; empty if it can."""
+    directory = path.resolve().parent
+    if not os.access(directory, os.W_OK | os.X_OK):
+        return f"{directory} is not writable"
     groups = {os.getegid(), *os.getgroups()}
     if os.geteuid() != 0 and (found.st_uid != os.geteuid() or found.st_gid not in groups):
-        return (
-            f"it belongs to {found.st_uid}:{found.st_gid}, and this runs as {os.geteuid()}: its owner could not be kept"
-        )
+        return f"{path} belongs to {found.st_uid}:{found.st_gid}, and user {os.geteuid()} cannot preserve that owner"
     return ""

@@ -1,6 +1,6 @@
-"""An Ansible inventory in YAML; where each host stands is told by the parser's own marks. Pure.
+"""Parse an Ansible inventory in YAML format, keeping the position of each host. No I/O.
 
-It is edited by lines, never written anew: no library keeps every byte of a document that it writes.
+The file is edited line by line and never dumped again, because no YAML library preserves every byte.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _MERGE = "tag:yaml.org,2002:merge"
 
 
 class _Loader(yaml.SafeLoader):
-    """Composes nodes; an alias stays one, at its own place."""
+    """Compose nodes without resolving aliases, so that an alias keeps its own position."""
 
     def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node:
         if self.check_event(yaml.AliasEvent):
@@ -31,17 +31,17 @@ class _Loader(yaml.SafeLoader):
 
 
 def is_mapping(text: str) -> bool:
-    """Ansible would take it for YAML: one document that is a mapping. Raises Malformed for what is no YAML."""
+    """Return whether the text is one YAML mapping, as Ansible requires. Raises MalformedError if it is not YAML."""
     return isinstance(_root(text), yaml.MappingNode)
 
 
 def parse(text: str) -> Groups:
-    """What the file says. Raises Malformed with its line, NotEditable where lines do not tell the hosts apart."""
+    """Parse the file. Raises MalformedError, or NotEditableError if the hosts are not on separate lines."""
     root = _root(text)
     if not isinstance(root, yaml.MappingNode):
         raise MalformedError(_line(root), "a mapping of groups", "something else")
     if any(key.value == "plugin" for key, _ in root.value):
-        raise NotEditableError("it configures an inventory plugin, which asks elsewhere for the hosts")
+        raise NotEditableError("it configures an inventory plugin, which gets the hosts from another source")
     reader = _Reader(Groups(text), text.splitlines())
     for key, value in root.value:
         reader.group(key, value)
@@ -51,13 +51,13 @@ def parse(text: str) -> Groups:
 def _root(text: str) -> yaml.Node | None:
     text = without_tabs(text)
     try:
-        yaml.compose(text, yaml.SafeLoader)  # an alias has to have its anchor
+        yaml.compose(text, yaml.SafeLoader)  # Rejects an alias without an anchor.
         root = _Loader(text).get_single_node()
     except NO_YAML as error:
         line, found = locate_error(text, error)
         raise MalformedError(line, "YAML", found) from None
     except (RecursionError, ValueError, OverflowError) as error:
-        raise MalformedError(1, "YAML", str(error) or "hundreds of levels") from None
+        raise MalformedError(1, "YAML", str(error) or "nesting that is too deep") from None
     return root if isinstance(root, yaml.Node) else None
 
 
@@ -66,7 +66,7 @@ def _line(node: yaml.Node | None) -> int:
 
 
 class _Reader:
-    """Walks down the groups."""
+    """Collect the groups recursively."""
 
     def __init__(self, groups: Groups, lines: list[str]) -> None:
         self.groups, self._lines = groups, lines
@@ -104,12 +104,12 @@ class _Reader:
         if raw[start:end][:1] in ("'", '"'):
             start, end = start + 1, end - 1
         if group == "etcd" and (flow or raw[start:end] != pattern or raw[: key.start_mark.column].strip()):
-            raise NotEditableError(f"line {number + 1}: {pattern} does not stand on a line of its own")
+            raise NotEditableError(f"line {number + 1}: {pattern} is not on a line of its own")
         count = max(self._last_line(value), number) - number + 1
         return Entry(group, pattern, hosts, _variables(value), number + 1, count, start, end)
 
     def _last_line(self, node: yaml.Node) -> int:
-        """The last line with something of a node on it (0 is the first): its end mark lies behind comments."""
+        """Return the last line of a node's content, counted from 0. Its end mark may be after trailing comments."""
         if isinstance(node, yaml.CollectionNode) and not node.flow_style and node.value:
             last = node.value[-1]
             return self._last_line(last[1] if isinstance(last, tuple) else last)

@@ -1,4 +1,4 @@
-"""The group [etcd] edited in INI and YAML: golden texts, and ansible-core itself reads what comes out."""
+"""Edits of the group [etcd] in INI and YAML, compared with expected texts and with what ansible-core reads."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def test_a_range_is_split_into_what_remains(pattern: str, keep: tuple[str, ...],
 @pytest.mark.parametrize(
     "pattern", ["e[0:2", "e[0]", "e[2:0]", "e[0:1:0]", "e[01:2]", "e[c:a]", "e[a:3]", "e[0:99999]", "e|0", "e[0:99][0:999]"]
 )  # fmt: skip
-def test_no_range(pattern: str) -> None:
+def test_an_invalid_range_is_rejected(pattern: str) -> None:
     with pytest.raises(PatternError):
         expand(pattern)
 
@@ -119,16 +119,16 @@ GOLDEN = {
         "hosts", FULL_INI, {"e0.example.com"},
         lambda t: re.sub("\te0.example.com.*\n", "", t),
     ),
-    "nobody": ("hosts", FULL_INI, set(), lambda t: t),
+    "no host": ("hosts", FULL_INI, set(), lambda t: t),
     "a host that is not there": ("hosts", FULL_INI, {"e9.example.com", "m1.example.com"}, lambda t: t),
-    "a range with variables, Windows line ends, no end of the last line": (
+    "a range with variables, Windows line ends, no final newline": (
         "hosts.ini", "[etcd]\r\n  e[0:2].x  a=1 # b ", {"e1.x"},
         lambda _: "[etcd]\r\n  e0.x  a=1 # b \r\n  e2.x  a=1 # b ",
     ),
     "the group twice": (
         "hosts", "[etcd]\na\nb\n[x]\na\n[etcd]\nc\nb\n", {"b"}, lambda _: "[etcd]\na\n[x]\na\n[etcd]\nc\n",
     ),
-    "everybody": ("hosts", "[etcd]\na\n\n[x]\nb\n", {"a"}, lambda _: "[etcd]\n\n[x]\nb\n"),
+    "all hosts": ("hosts", "[etcd]\na\n\n[x]\nb\n", {"a"}, lambda _: "[etcd]\n\n[x]\nb\n"),
     "yaml": (
         "hosts", FULL_YAML, {"e0.example.com"},
         lambda t: re.sub(r" +e0.example.com:(.*\n){5}", "", t),
@@ -144,7 +144,7 @@ GOLDEN = {
         "hosts.yml", "etcd:\n  hosts:\n    'e[0:2].x':  # all\n      a: 1\n", {"e1.x"},
         lambda _: "etcd:\n  hosts:\n    'e0.x':  # all\n      a: 1\n    'e2.x':  # all\n      a: 1\n",
     ),
-    "yaml, everybody": ("hosts.yml", "etcd:\n  hosts:\n    a:\nx:\n", {"a"}, lambda _: "etcd:\n  hosts:\nx:\n"),
+    "yaml, all hosts": ("hosts.yml", "etcd:\n  hosts:\n    a:\nx:\n", {"a"}, lambda _: "etcd:\n  hosts:\nx:\n"),
 }  # fmt: skip
 
 
@@ -169,14 +169,14 @@ def test_a_line_moves_to_the_front_and_back(name: str, text: str, host: str, exp
 
 
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "message"),
     [
-        ("[etcd]\na\nb\n[etcd]\nb v=1\n", "b does not stand in [etcd] once"),
+        ("[etcd]\na\nb\n[etcd]\nb v=1\n", "b is not listed exactly once in [etcd]"),
         ("etcd:\n  hosts:\n    a:\nx:\n  children:\n    etcd:\n      hosts:\n        b:\n", "indented"),
     ],
 )
-def test_a_line_that_is_not_moved(text: str, says: str) -> None:
-    with pytest.raises(NotEditableError, match=re.escape(says)):
+def test_a_line_that_is_not_moved(text: str, message: str) -> None:
+    with pytest.raises(NotEditableError, match=re.escape(message)):
         Inventory(PurePath("hosts"), text).moved("b", ("b", "a"))
 
 
@@ -193,7 +193,7 @@ def test_nothing_else_changes(tmp_path: Path, case: str) -> None:
     assert_left(Ansible(before), Ansible(after), out)
 
 
-def test_what_ansible_reads_is_what_is_read_here(tmp_path: Path) -> None:
+def test_the_parsers_agree_with_ansible(tmp_path: Path) -> None:
     for name, text in (("hosts", FULL_INI), ("hosts.yml", FULL_YAML)):
         (tmp_path / name).write_text(text)
         ansible = Ansible(tmp_path / name)
@@ -207,14 +207,14 @@ def test_what_ansible_reads_is_what_is_read_here(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["hosts", "hosts.yml"])
 @pytest.mark.parametrize("seed", range(12))
 def test_any_hosts_leave_and_come_back(tmp_path: Path, name: str, seed: int) -> None:
-    """Drawn by chance; what is left is put back in any order into a file that somebody else has edited meanwhile."""
-    chance = random.Random(seed)
-    patterns = chance.sample(["a[0:4].x", "b[08:11:2].x", "c.x", "d[a:c]y[1:2].x", "e.x:22", "f.x"], 4)
-    ini = "".join(f"{p}   v={n}  # {p}\n" + chance.choice(["", "\n", "; c\n"]) for n, p in enumerate(patterns))
+    """Remove random hosts, then restore them to a file that the operator has edited in the meantime."""
+    rng = random.Random(seed)
+    patterns = rng.sample(["a[0:4].x", "b[08:11:2].x", "c.x", "d[a:c]y[1:2].x", "e.x:22", "f.x"], 4)
+    ini = "".join(f"{p}   v={n}  # {p}\n" + rng.choice(["", "\n", "; c\n"]) for n, p in enumerate(patterns))
     yaml = "".join(f"    '{p}':  # {p}\n      v: {n}\n" for n, p in enumerate(patterns))
     text = f"[x]\nq\n[etcd]\n{ini}[y]\nc.x\n" if name == "hosts" else f"x:\netcd:\n  hosts:\n{yaml}y:\n"
     original = Inventory(PurePath(name), text)
-    out = set(chance.sample(original.hosts, chance.randint(1, len(original.hosts) - 1)))
+    out = set(rng.sample(original.hosts, rng.randint(1, len(original.hosts) - 1)))
     left = original.without(out)
     (tmp_path / "one").mkdir()
     (tmp_path / "one" / name).write_text(text)
@@ -222,32 +222,32 @@ def test_any_hosts_leave_and_come_back(tmp_path: Path, name: str, seed: int) -> 
     before = Ansible(tmp_path / "one" / name)
     assert_left(before, Ansible(tmp_path / name), out)
 
-    foreign = Inventory(PurePath(name), "# somebody was here\n" + left)
-    back = foreign.with_again(original, out)
-    assert back.startswith("# somebody was here\n")
+    foreign = Inventory(PurePath(name), "# edited by the operator\n" + left)
+    back = foreign.with_restored(original, out)
+    assert back.startswith("# edited by the operator\n")
     (tmp_path / name).write_text(back)
     again = Ansible(tmp_path / name)
     assert sorted(again.direct["etcd"]) == sorted(before.direct["etcd"])
     assert again.variables == before.variables
 
 
-def test_put_back_at_its_place_with_its_line() -> None:
+def test_a_restored_host_keeps_its_position_and_line() -> None:
     original = Inventory(PurePath("hosts"), "[etcd]\na v=1 # x\nb\nc\n")
     foreign = Inventory(PurePath("hosts"), "[etcd]\n# new\nb w=2\n[x]")
-    assert foreign.with_again(original, {"a", "c"}) == "[etcd]\n# new\na v=1 # x\nb w=2\nc\n[x]"
+    assert foreign.with_restored(original, {"a", "c"}) == "[etcd]\n# new\na v=1 # x\nb w=2\nc\n[x]"
     empty = Inventory(PurePath("hosts"), "[x]\n[etcd]")
-    assert empty.with_again(original, {"a", "c"}) == "[x]\n[etcd]\na v=1 # x\nc"
+    assert empty.with_restored(original, {"a", "c"}) == "[x]\n[etcd]\na v=1 # x\nc"
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "line", "says"),
+    ("name", "text", "line", "message"),
     [
         ("hosts", "[etcd]\na\n[etcd:hosts]\nb\n", 0, ""),
         ("hosts", "[etcd]\na\n[etcd:what]\n", 3, "[etcd:what]"),
         ("hosts", "[etcd]\na\n[x y]\n", 3, "without spaces"),
-        ("hosts", "[etcd]\na b\n", 2, "name=value behind a host name, found b"),
+        ("hosts", "[etcd]\na b\n", 2, "name=value after a host name, found b"),
         ("hosts", "[etcd]\na v='1\n", 2, "No closing quotation"),
-        ("hosts", "[etcd]\n\ne[0:2.x\n", 3, "no range"),
+        ("hosts", "[etcd]\n\ne[0:2.x\n", 3, "not a range"),
         ("hosts", "[etcd]\n'a'\n", 2, "without quotes"),
         ("hosts", "[etcd:vars]\nx\n", 2, "name=value"),
         ("hosts", "[etcd:vars]\nx=1\n", 1, "declared in this file, found etcd"),
@@ -261,17 +261,17 @@ def test_put_back_at_its_place_with_its_line() -> None:
         ("hosts.yml", "a:\n---\nb:\n", 2, "YAML"),
     ],
 )
-def test_malformed(name: str, text: str, line: int, says: str) -> None:
+def test_malformed(name: str, text: str, line: int, message: str) -> None:
     if not line:
         Inventory(PurePath(name), text)
         return
-    with pytest.raises(MalformedError, match=re.escape(says)) as caught:
+    with pytest.raises(MalformedError, match=re.escape(message)) as caught:
         Inventory(PurePath(name), text)
     assert caught.value.line == line
 
 
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "message"),
     [
         ("plugin: aws_ec2\n", "inventory plugin"),
         ("x: &x\n  a:\netcd:\n  hosts: *x\n", "alias"),
@@ -280,12 +280,12 @@ def test_malformed(name: str, text: str, line: int, says: str) -> None:
         ("etcd:\n  hosts: a\n", "text"),
     ],
 )
-def test_yaml_that_lines_do_not_tell_apart(text: str, says: str) -> None:
-    with pytest.raises(NotEditableError, match=says):
+def test_yaml_without_one_line_per_host_is_not_editable(text: str, message: str) -> None:
+    with pytest.raises(NotEditableError, match=message):
         Inventory(PurePath("hosts.yml"), text)
 
 
-def test_secrets_of_the_others_stay_as_they_are() -> None:
+def test_vault_values_of_other_hosts_are_preserved() -> None:
     secret = "      pw: !vault |\n        $ANSIBLE_VAULT;1.1;AES256\n        6162\n\n"
     text = f"etcd:\n  hosts:\n    a:\n{secret}    # b\n    b:\n{secret}x:\n"
     found = Inventory(PurePath("hosts.yml"), text)

@@ -1,4 +1,4 @@
-"""What is read on the operator's machine, what is refused there, and what is written there."""
+"""Reading, rejecting and writing the Ansible inventory on the control node."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ from requorum.platforms.ansible import reader as ansible_reader
 from requorum.platforms.ansible.original import NAME, Original
 from requorum.remote import CommandEnded, ConnectionLostError, LocalRunner
 
+CONCURRENT_EDIT = "somebody else edits it"
 TEXT = b"# \xe9\n[etcd]\r\na ansible_ssh_pass=hush\nb\n"
 
 
 @pytest.fixture
-def here() -> tuple[LocalRunner, list[CommandEnded]]:
-    told: list[CommandEnded] = []
-    return LocalRunner("bastion", told.append), told
+def local() -> tuple[LocalRunner, list[CommandEnded]]:
+    events: list[CommandEnded] = []
+    return LocalRunner("bastion", events.append), events
 
 
 @pytest.fixture
@@ -31,13 +32,13 @@ def hosts(tmp_path: Path) -> Path:
     return path
 
 
-def folder(path: Path) -> None:
+def replace_with_directory(path: Path) -> None:
     path.unlink()
     path.mkdir()
 
 
 @pytest.mark.parametrize(
-    ("spoil", "aside"),
+    ("modify", "aside"),
     [
         (lambda path: path.chmod(0o755), "executable"),
         (lambda path: path.write_bytes(b"#!/bin/sh\n"), "executable"),
@@ -45,8 +46,10 @@ def folder(path: Path) -> None:
         (lambda path: path.write_bytes(b"plugin: aws_ec2\n"), "inventory plugin"),
     ],
 )
-def test_left_aside(hosts: Path, spoil: Callable[[Path], object], aside: str) -> None:
-    spoil(hosts)
+def test_a_dynamic_or_encrypted_inventory_is_not_edited(
+    hosts: Path, modify: Callable[[Path], object], aside: str
+) -> None:
+    modify(hosts)
     found = ansible_reader.read(hosts, hosts.parent)
     assert aside in found.aside
     assert not found.wrong
@@ -54,24 +57,24 @@ def test_left_aside(hosts: Path, spoil: Callable[[Path], object], aside: str) ->
 
 
 @pytest.mark.parametrize(
-    ("spoil", "wrong"),
+    ("modify", "wrong"),
     [
         (lambda path: path.unlink(), "cannot be read: No such file"),
-        (folder, "no regular file"),
+        (replace_with_directory, "not a regular file"),
         (lambda path: path.write_bytes(b"[etcd]\na b\n"), "hosts:2: expected name=value"),
         (lambda path: path.write_bytes(b"[etcd]\na ansible_ssh_pass=hu'sh\n"), "a ansible_ssh_pass=[redacted]"),
         (lambda path: path.write_bytes(b"[etcd]\na\xe9\n"), "hosts:2: expected UTF-8"),
-        (lambda path: (path.parent / NAME).write_text("{}"), "expected Requorum's note"),
+        (lambda path: (path.parent / NAME).write_text("{}"), "expected Requorum's record"),
     ],
 )
-def test_wrong(hosts: Path, spoil: Callable[[Path], object], wrong: str) -> None:
-    spoil(hosts)
+def test_an_unreadable_inventory_is_reported(hosts: Path, modify: Callable[[Path], object], wrong: str) -> None:
+    modify(hosts)
     found = ansible_reader.read(hosts, hosts.parent)
     assert wrong in found.wrong
     assert found.advice
 
 
-def test_read_with_its_bytes_and_its_original(hosts: Path) -> None:
+def test_the_file_and_its_saved_original_are_read(hosts: Path) -> None:
     found = ansible_reader.read(hosts, hosts.parent)
     assert found.editable
     assert found.sha256 == hashlib.sha256(TEXT).hexdigest()
@@ -82,7 +85,7 @@ def test_read_with_its_bytes_and_its_original(hosts: Path) -> None:
     (hosts.parent / NAME).write_text(kept.text())
     assert ansible_reader.read(hosts, hosts.parent).kept == kept
     copy.write_bytes(TEXT + b"#")
-    assert "is not what was kept" in ansible_reader.read(hosts, hosts.parent).wrong
+    assert "has changed" in ansible_reader.read(hosts, hosts.parent).wrong
     copy.unlink()
     assert "original cannot be read" in ansible_reader.read(hosts, hosts.parent).wrong
     (hosts.parent / NAME).write_text(kept.text().replace(str(hosts), "/another"))
@@ -93,8 +96,8 @@ def edit(hosts: Path, after: str = "[etcd]\na ansible_ssh_pass=hush\n") -> EditL
     return EditLocalFile("bastion", str(hosts), after, before=TEXT.decode("utf-8", "surrogateescape"))
 
 
-def test_written_with_every_byte_owner_and_mode_through_a_link(
-    hosts: Path, here: tuple[LocalRunner, list[CommandEnded]]
+def test_a_write_preserves_bytes_owner_mode_and_symlink(
+    hosts: Path, local: tuple[LocalRunner, list[CommandEnded]]
 ) -> None:
     link = hosts.parent / "link"
     link.symlink_to(hosts)
@@ -102,8 +105,8 @@ def test_written_with_every_byte_owner_and_mode_through_a_link(
         os.chown(hosts, 12345, 12346)
     after = TEXT.decode("utf-8", "surrogateescape").replace("b\n", "")
     change = edit(link, after)
-    assert change.do(here[0]) is True
-    assert change.do(here[0]) is False
+    assert change.do(local[0]) is True
+    assert change.do(local[0]) is False
     assert link.is_symlink()
     assert hosts.read_bytes() == TEXT.replace(b"b\n", b"")
     assert hosts.stat().st_mode & 0o777 == 0o640
@@ -112,44 +115,42 @@ def test_written_with_every_byte_owner_and_mode_through_a_link(
     assert sorted(os.listdir(hosts.parent)) == ["hosts", "link"]
 
 
-def test_a_file_of_any_size_is_written(hosts: Path, here: tuple[LocalRunner, list[CommandEnded]]) -> None:
+def test_a_file_of_any_size_is_written(hosts: Path, local: tuple[LocalRunner, list[CommandEnded]]) -> None:
     large = "[etcd]\na\n" + "# much\n" * 200_000
-    edit(hosts, large).do(here[0])
+    edit(hosts, large).do(local[0])
     assert hosts.read_text() == large
 
 
-def test_what_somebody_else_wrote_is_never_overwritten(
-    hosts: Path, here: tuple[LocalRunner, list[CommandEnded]]
-) -> None:
+def test_a_concurrent_edit_is_never_overwritten(hosts: Path, local: tuple[LocalRunner, list[CommandEnded]]) -> None:
     hosts.write_bytes(b"theirs")
-    with pytest.raises(ChangeFailedError, match="somebody else edits it"):
-        edit(hosts).do(here[0])
+    with pytest.raises(ChangeFailedError, match=CONCURRENT_EDIT):
+        edit(hosts).do(local[0])
     assert hosts.read_bytes() == b"theirs"
 
 
-def test_no_password_is_shown_or_told(hosts: Path, here: tuple[LocalRunner, list[CommandEnded]]) -> None:
+def test_passwords_are_not_printed_or_journaled(hosts: Path, local: tuple[LocalRunner, list[CommandEnded]]) -> None:
     change = edit(hosts)
-    change.do(here[0])
+    change.do(local[0])
     assert "ansible_ssh_pass=[redacted]" in change.describe()
     assert "hush" not in change.describe()
-    assert "hush" not in here[1][0].command
+    assert "hush" not in local[1][0].command
     long = edit(hosts, "[etcd]\n" + "a ansible_ssh_pass=hush\n" * 50)
-    assert "aHVzaA" not in "".join(told.command for told in here[1])
+    assert "aHVzaA" not in "".join(event.command for event in local[1])
     assert "hush" not in long.describe()
 
 
-def test_a_copy_is_proven(hosts: Path, here: tuple[LocalRunner, list[CommandEnded]]) -> None:
+def test_a_copy_is_verified(hosts: Path, local: tuple[LocalRunner, list[CommandEnded]]) -> None:
     to = hosts.parent / "run/backup/ansible-inventory"
     change = CopyLocalFile("bastion", str(hosts), str(to), hashlib.sha256(TEXT).hexdigest())
-    assert change.do(here[0]) is True
-    assert change.do(here[0]) is False
+    assert change.do(local[0]) is True
+    assert change.do(local[0]) is False
     assert (to.read_bytes(), to.stat().st_mode & 0o777) == (TEXT, 0o640)
     other = CopyLocalFile("bastion", str(hosts), str(to) + "2", "0" * 64)
-    with pytest.raises(ChangeFailedError, match="somebody else edits it"):
-        other.do(here[0])
+    with pytest.raises(ChangeFailedError, match=CONCURRENT_EDIT):
+        other.do(local[0])
     assert os.listdir(to.parent) == ["ansible-inventory"]
 
 
-def test_a_script_that_does_not_end_is_killed(here: tuple[LocalRunner, list[CommandEnded]]) -> None:
+def test_a_script_that_does_not_end_is_killed(local: tuple[LocalRunner, list[CommandEnded]]) -> None:
     with pytest.raises(ConnectionLostError, match="it was killed"):
-        here[0].run("sleep 100", seconds=0.2)
+        local[0].run("sleep 100", seconds=0.2)
