@@ -1,4 +1,7 @@
-"""The only writer. Each change: its intent on disk, then the change, then its outcome on disk."""
+"""The executor, which is the only code that changes hosts.
+
+For each change it journals the intent, applies the change, and journals the outcome.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,11 @@ from requorum.remote import ConnectionLostError, RemoteError
 
 
 class OrphanedError(Exception):
-    """The run's own controller is gone: nothing more is changed."""
+    """The run's controller process is gone, so this worker applies no further changes."""
 
 
 class ChangeStoppedError(Exception):
-    """A change did not come to its end: it may or may not have been made, whole or in part."""
+    """A change did not finish. It may have been applied fully, partly or not at all."""
 
     def __init__(self, change: Change, found: str) -> None:
         super().__init__(found)
@@ -28,18 +31,23 @@ class ChangeStoppedError(Exception):
 
 @dataclass
 class Model:
-    """What the hosts would hold: in a plan, the place where changes are made.
-
-    `written`: the files of the machine that runs this; None for one that is removed. `beside`: the hosts that run no etcd.
-    """
+    """The simulated state of all hosts, to which `--plan` applies its changes."""
 
     facts: dict[str, HostFacts]
+    """The etcd hosts."""
     written: dict[str, str | None] = field(default_factory=dict)
+    """The files on the control node, by path; None for a removed file."""
     beside: dict[str, ClientHostFacts] = field(default_factory=dict)
+    """The client-only hosts."""
 
 
 class Executor:
-    """Makes changes for one step, or, in a plan, only believes them."""
+    """Apply and journal the changes of one step. Under `--plan`, simulate them.
+
+    Example:
+        with action("fence and stop etcd") as executor:
+            executor.apply(operations.fence.fence_host(etcd.surveyed))
+    """
 
     def __init__(
         self,
@@ -50,31 +58,37 @@ class Executor:
         model: Model | None,
         alive: Callable[[], bool],
     ) -> None:
-        self._shells, self._journal, self._step, self._model, self._alive = shells, journal, step, model, alive
-        self.began, self._closed = False, False
+        self._shells, self._journal, self._step, self._model = shells, journal, step, model
+        self._has_controller = alive
+        self._is_closed = False
+        self.began = False
+        """At least one change has been sent to a host."""
 
     def close(self) -> None:
-        """The action is over: nothing more can be made."""
-        self._closed = True
+        """End the action. Any later change raises RuntimeError."""
+        self._is_closed = True
 
     def apply(self, changes: Iterable[Change]) -> None:
-        """Make each change, in this order; the next only when the one before holds.
+        """Apply the changes in order. Each one starts only after the previous one has taken effect.
 
-        Raises ChangeStopped where one does not hold or its outcome is unknown, Orphaned where the run has lost its
-        controller, JournalError where the intent cannot be written (then nothing was done).
+        Raises:
+            ChangeStoppedError: A change failed, or its outcome is unknown.
+            OrphanedError: The run's controller process is gone.
+            JournalError: The intent could not be journaled. The change was not started.
         """
         for change in changes:
-            if self._closed:
+            if self._is_closed:
                 raise RuntimeError(f"a change outside of the step's action: {change.describe()}")
             if self._model is not None:
-                self._believe(change, self._model)
+                self._simulate(change, self._model)
             else:
-                self._make(change)
+                self._execute(change)
 
     def attempt(self, changes: Iterable[Change]) -> str:
-        """Make the changes as far as they can be made, and go on; why one does not hold, empty where all do.
+        """Apply the changes until one fails, and return the reason; empty if all succeeded.
 
-        For what is wanted, and must not stop what is needed: a host may be out of reach. Raises Orphaned, JournalError.
+        Use this for optional changes that must not block the required ones, for example on a host that may be
+        unreachable. Raises OrphanedError and JournalError as `apply` does.
         """
         try:
             self.apply(changes)
@@ -82,42 +96,54 @@ class Executor:
             return stopped.found
         return ""
 
-    def _shown(self, change: Change) -> str:
-        """The change for a reader of the run's folder: what lies in that folder is named from there."""
+    def _describe(self, change: Change) -> str:
+        """Describe a change, with paths inside the run's directory made relative: the report may be read elsewhere."""
         return change.describe().replace(f"{self._journal.path.parent}/", "")
 
-    def _ended(self, change: Change, result: ChangeResult, detail: str = "") -> None:
-        shown = self._shown(change)
-        self._journal.add(ChangeEnded(self._step, change.host, change.identity, shown, result, detail))
+    def _record_outcome(self, change: Change, result: ChangeResult, detail: str = "") -> None:
+        self._journal.add(
+            ChangeEnded(
+                self._step,
+                change.host,
+                change.identity,
+                self._describe(change),
+                result,
+                detail,
+                writes=change.writes,
+                removes=change.removes,
+            )
+        )
 
-    def _believe(self, change: Change, model: Model) -> None:
+    def _simulate(self, change: Change, model: Model) -> None:
         if change.host in model.facts:
             model.facts[change.host] = change.after(model.facts[change.host])
         elif change.host in model.beside:
             if not isinstance(change, ClientChange):
-                raise RuntimeError(f"a change of etcd's on {change.host}, which runs none: {change.describe()}")
+                raise RuntimeError(f"{change.host} does not run etcd, but this change needs it: {change.describe()}")
             model.beside[change.host] = change.after(model.beside[change.host])
         elif isinstance(change, WriteFile):
             model.written[change.path] = change.content
         elif isinstance(change, RemoveFile):
             model.written[change.path] = None
-        self._ended(change, "planned")
+        self._record_outcome(change, "planned")
 
-    def _make(self, change: Change) -> None:
-        if not self._alive():
-            raise OrphanedError(f"process {os.getpid()} has lost its controller; nothing more is changed")
-        self._journal.add(ChangeIntended(self._step, change.host, change.identity, self._shown(change), change.seconds))
+    def _execute(self, change: Change) -> None:
+        if not self._has_controller():
+            raise OrphanedError(f"Process {os.getpid()} has lost its controller. It makes no further changes.")
+        self._journal.add(
+            ChangeIntended(self._step, change.host, change.identity, self._describe(change), change.seconds)
+        )
         self.began = True
         try:
-            done = change.do(self._shells[change.host])
+            was_needed = change.do(self._shells[change.host])
         except ConnectionLostError as error:
-            self._ended(change, "unknown", str(error))
+            self._record_outcome(change, "unknown", str(error))
             raise ChangeStoppedError(change, str(error)) from error
         except (ChangeFailedError, RemoteError) as error:
-            self._ended(change, "failed", str(error))
+            self._record_outcome(change, "failed", str(error))
             raise ChangeStoppedError(change, str(error)) from error
         try:
-            self._ended(change, "done" if done else "held")
+            self._record_outcome(change, "done" if was_needed else "held")
         except JournalError as error:
-            found = f"it was made, and that cannot be written down: {error}"
+            found = f"The change was applied, but the journal could not record that: {error}"
             raise ChangeStoppedError(change, found) from error

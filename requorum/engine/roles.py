@@ -1,9 +1,10 @@
-"""The roles that hosts play in a run: what a step says after `on=`. Pure."""
+"""The roles that select the hosts of a step (`on=`), and which hosts have each role in a run. No I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from enum import Enum
 
 from requorum.diagnosis.certificates import CertificateOrder
 from requorum.diagnosis.preflight import manual_force_flags
@@ -16,109 +17,220 @@ from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 
 CONTROL_NODE = "bastion"
-"""The machine that runs the runbook, where a step has no host of its own."""
+"""The host name of the machine that runs Requorum, as stored in step ids and journals."""
+
+
+class Role(str, Enum):
+    """The hosts on which a step runs. A role's string value is accepted wherever the role is.
+
+    Example:
+        @step(30, "Fence the host", on=Role.OTHERS, when=ACTS, parallel=True)
+    """
+
+    # Steps that run once, on the control node
+    CONTROL_NODE = "bastion"
+    """The control node."""
+    ANSIBLE = "ansible"
+    """The control node, if the inventory names an Ansible inventory."""
+    ANY_UNREACHABLE = "lookout"
+    """The control node, if the survey could not reach some etcd host."""
+
+    # Hosts as the survey found them
+    INVENTORY = "inventory"
+    """Every host in the inventory, reachable or not."""
+    REACHED = "reached"
+    """The etcd hosts that the survey reached."""
+    CLIENT_HOSTS = "beside"
+    """The reachable hosts that use etcd but do not run it."""
+    MEMBERS = "members"
+    """The hosts that the diagnosis counts as current members."""
+    STALE_MEMBERS = "old_peers"
+    """The hosts of removed members that still have their old data."""
+
+    # The survivor
+    SURVIVOR = "survivor"
+    """The member whose data the recovered cluster starts from."""
+    HEALTHY_SURVIVOR = "speaker"
+    """The survivor, if it was healthy in the survey. An interrupted run may have left it stopped."""
+    V2_SURVIVOR = "v2"
+    """The survivor, if it has the v2 API enabled and its v2 data can be read."""
+    UNVERIFIED_SURVIVOR = "unproven"
+    """The survivor, if its data must be compared with the backup after a forced start in this run or an earlier one."""
+
+    # Hosts that the recovery changes
+    AFFECTED = "touched"
+    """Every etcd host that the recovery changes, and every host with leftovers of an earlier recovery."""
+    OTHERS = "others"
+    """The reachable hosts that are taken out of the cluster and fenced."""
+    JOINERS = "joiners"
+    """The hosts that join the cluster, including those that only have to start again."""
+    NEW_MEMBERS = "newcomers"
+    """The joiners that start without data, as new members."""
+    FINAL_MEMBERS = "whole"
+    """The hosts that are members when the run has finished."""
+
+    # Certificates
+    NEEDS_CERTIFICATES = "uncertified"
+    """The joiners for which certificates are issued."""
+    HAS_CERTIFICATE_REQUESTS = "issued"
+    """The hosts on which this run or an earlier one creates certificate requests."""
+    CA_HOSTS = "authority"
+    """The hosts that have the CA's key and are not otherwise affected."""
+
+    # Static pods
+    PODS = "pods"
+    """The affected hosts that run etcd as a static pod."""
+    FINAL_PODS = "whole pods"
+    """The final members among `PODS`."""
+    PROBED_MEMBERS = "probed"
+    """With quorum: the members whose liveness probe would kill them while another member joins."""
+    PROBED_SURVIVOR = "killed"
+    """Without quorum: the survivor, if it is a pod whose liveness probe keeps killing it."""
+    EMPTIED = "bare"
+    """Without quorum: the hosts without usable data, if the survivor is a pod."""
+
+    # Clients of etcd
+    MASTERS = "masters"
+    """The reachable hosts that use the platform of this name."""
+    FLANNEL = "flannel"
+    """The reachable hosts that use the platform of this name."""
+
+    # --abort
+    MARKED = "signed"
+    """The hosts that have the marker of the recovery that is rolled back."""
+    ABORT_SURVIVOR = "kept"
+    """The survivor among `MARKED`."""
+    ABORT_OTHERS = "set aside"
+    """The other hosts among `MARKED`."""
+
+    def __str__(self) -> str:
+        return self.value
 
 
 @dataclass(frozen=True)
 class Roles:
-    """What was found, and what follows from it for each host. `orders`: the certificates that are to be made."""
+    """Assigns roles to hosts, from the survey and the diagnosis."""
 
     inventory: Inventory
-    found: Diagnosis
+    diagnosis: Diagnosis
     rollback_plan: RollbackPlan
     reached: Mapping[str, HostFacts]
+    """The reachable etcd hosts."""
     all_reached: Mapping[str, AnyFacts]
+    """The reachable etcd hosts and client-only hosts."""
     orders: Sequence[CertificateOrder]
+    """The certificates that have to be issued."""
 
     def hosts(self, role: str) -> tuple[str, ...]:
-        """The hosts that play a role, in the inventory's order. Raises ValueError for a role that is none."""
-        found, ordered = self.found, self.orders
-        unlisted, touched = set(found.others), self._touched()
-        pods = {name for name, facts in self.reached.items() if facts.unit.pod} & touched
-        chosen: dict[str, set[str]] = {
-            CONTROL_NODE: {CONTROL_NODE},
-            "ansible": {CONTROL_NODE} if self.inventory.ansible_inventory else set(),
-            "lookout": {CONTROL_NODE} if set(self.inventory.host_names) - set(self.reached) else set(),
-            "inventory": set(self.inventory.all_names),
-            "reached": set(self.reached),
-            "beside": set(self.all_reached) & set(self.inventory.client_host_names),
-            "members": set(found.members),
-            "survivor": {found.survivor},
-            # A run that was killed after the force can have left the survivor stopped: it cannot be asked before step 44.
-            "speaker": {found.survivor} & self._answering(),
-            "v2": {name for name in self._with_v2() if name == found.survivor},
-            "unproven": self._unproven(),
-            "others": unlisted,
-            "old_peers": set(found.stale_members),
-            "joiners": set(found.joiners),
-            "newcomers": set(found.joiners) & unlisted,
-            "uncertified": {order.host for order in ordered},
-            "issued": {order.host for order in ordered} | {n for n, f in self.reached.items() if f.issuing.there},
-            "authority": {name for name, facts in self.reached.items() if facts.ca.has_key} - touched,
-            "touched": touched,
-            "whole": {found.survivor, *found.members, *found.joiners},
-            "pods": pods,
-            "probed": self._probed(),
-            "killed": self._killed(),
-            "bare": self._bare(),
-            "whole pods": pods & {found.survivor, *found.members, *found.joiners},
-            "masters": {name for name, facts in self.all_reached.items() if facts.master},
-            "flannel": {name for name, f in self.all_reached.items() if f.flannel and f.flannel.in_use},
-            "signed": set(self.rollback_plan.hosts),
-            "kept": set(self.rollback_plan.hosts) & {self.rollback_plan.survivor},
-            "set aside": set(self.rollback_plan.hosts) - {self.rollback_plan.survivor},
+        """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
+        try:
+            wanted = Role(role)
+        except ValueError:
+            raise ValueError(f"expected a role ({', '.join(Role)}), found {role!r}") from None
+        chosen = self._by_role()[wanted]
+        return tuple(name for name in (CONTROL_NODE, *self.inventory.all_names) if name in chosen)
+
+    def _by_role(self) -> dict[Role, set[str]]:
+        diagnosis, reached = self.diagnosis, self.reached
+        survivor, affected = {diagnosis.survivor}, self._affected()
+        final = {diagnosis.survivor, *diagnosis.members, *diagnosis.joiners}
+        pods = {name for name, facts in reached.items() if facts.unit.pod} & affected
+        ordered = {order.host for order in self.orders}
+        marked = set(self.rollback_plan.hosts)
+        return {
+            Role.CONTROL_NODE: {CONTROL_NODE},
+            Role.ANSIBLE: {CONTROL_NODE} if self.inventory.ansible_inventory else set(),
+            Role.ANY_UNREACHABLE: {CONTROL_NODE} if set(self.inventory.host_names) - set(reached) else set(),
+            Role.INVENTORY: set(self.inventory.all_names),
+            Role.REACHED: set(reached),
+            Role.CLIENT_HOSTS: set(self.all_reached) & set(self.inventory.client_host_names),
+            Role.MEMBERS: set(diagnosis.members),
+            Role.STALE_MEMBERS: set(diagnosis.stale_members),
+            Role.SURVIVOR: survivor,
+            Role.HEALTHY_SURVIVOR: survivor & {name for name, facts in reached.items() if facts.api.is_healthy},
+            Role.V2_SURVIVOR: survivor & self._with_v2(),
+            Role.UNVERIFIED_SURVIVOR: self._unverified_survivor(),
+            Role.AFFECTED: affected,
+            Role.OTHERS: set(diagnosis.others),
+            Role.JOINERS: set(diagnosis.joiners),
+            Role.NEW_MEMBERS: set(diagnosis.joiners) & set(diagnosis.others),
+            Role.FINAL_MEMBERS: final,
+            Role.NEEDS_CERTIFICATES: ordered,
+            Role.HAS_CERTIFICATE_REQUESTS: ordered | {name for name, facts in reached.items() if facts.issuing.there},
+            Role.CA_HOSTS: {name for name, facts in reached.items() if facts.ca.has_key} - affected,
+            Role.PODS: pods,
+            Role.FINAL_PODS: pods & final,
+            Role.PROBED_MEMBERS: self._probed_members(),
+            Role.PROBED_SURVIVOR: self._probed_survivor(),
+            Role.EMPTIED: self._emptied(),
+            Role.MASTERS: {name for name, facts in self.all_reached.items() if facts.master},
+            Role.FLANNEL: {name for name, f in self.all_reached.items() if f.flannel and f.flannel.in_use},
+            Role.MARKED: marked,
+            Role.ABORT_SURVIVOR: marked & {self.rollback_plan.survivor},
+            Role.ABORT_OTHERS: marked - {self.rollback_plan.survivor},
         }
-        if role not in chosen:
-            raise ValueError(f"expected a role ({', '.join(chosen)}), found {role!r}")
-        return tuple(name for name in (CONTROL_NODE, *self.inventory.all_names) if name in chosen[role])
 
-    def _touched(self) -> set[str]:
-        found = self.found
-        return {found.survivor, *found.others, *found.joiners, *self._probed(), *self._marked()}
+    @property
+    def _is_quorum_lost(self) -> bool:
+        return self.diagnosis.verdict is Verdict.LOST
 
-    def _probed(self) -> set[str]:
-        """Members of a quorum whose liveness probe would kill them while another one joins.
+    def _affected(self) -> set[str]:
+        diagnosis = self.diagnosis
+        return {diagnosis.survivor, *diagnosis.others, *diagnosis.joiners, *self._probed_members(), *self._leftovers()}
 
-        One without it may be restarting, if a run was killed behind the edit: it is proven before the next one is edited.
+    def _probed_members(self) -> set[str]:
+        """Return the members of a quorum whose liveness probe would kill them while another member joins.
+
+        Members whose probe is already removed are included. If a run was killed right after that edit, the pod may still
+        be restarting, and it has to be healthy before the next pod is edited.
         """
-        found = self.found
-        if not found.joiners or not found.acts or found.verdict is Verdict.LOST:
+        if not self.diagnosis.joiners or not self.diagnosis.acts or self._is_quorum_lost:
             return set()
-        members = {name: f for name, f in self.reached.items() if name in found.members}
-        wanting = {name for name, f in members.items() if probe_needs_all_members(f)}
-        return wanting | {name for name, f in members.items() if f.unit.probe_removed and f.unit.runtime.runs_at_boot}
+        return {
+            name
+            for name, facts in self.reached.items()
+            if name in self.diagnosis.members
+            and (probe_needs_all_members(facts) or (facts.unit.probe_removed and facts.unit.runtime.runs_at_boot))
+        }
 
-    def _killed(self) -> set[str]:
-        """The survivor of a loss that runs as a pod with a liveness probe: no quorum ever answers that."""
+    def _probed_survivor(self) -> set[str]:
+        """Return the survivor if it is a pod with a liveness probe, which can never succeed without quorum."""
         pod = self._pod_without_quorum()
         return {pod.name} if pod and pod.unit.probed and pod.unit.runtime.runs_at_boot else set()
 
-    def _bare(self) -> set[str]:
-        """The hosts that would found a cluster while that pod is away. Also where a run was cut off that had stopped it."""
-        others = self.found.others if self._pod_without_quorum() else ()
+    def _emptied(self) -> set[str]:
+        """Return the hosts that would bootstrap a new cluster while the survivor's pod is down.
+
+        This does not depend on the probe: an interrupted run may have removed it and left the pod stopped.
+        """
+        others = self.diagnosis.others if self._pod_without_quorum() else ()
         return {name for name in others if lacks_usable_data(self.reached[name])}
 
     def _pod_without_quorum(self) -> HostFacts | None:
-        survivor = self.reached.get(self.found.survivor) if self.found.verdict is Verdict.LOST else None
+        survivor = self.reached.get(self.diagnosis.survivor) if self._is_quorum_lost else None
         return survivor if survivor and survivor.unit.pod else None
 
-    def _unproven(self) -> set[str]:
-        """The survivor, where its data is to be held against the backup once it was forced, by this run or before it."""
-        survivor = self.found.survivor
-        owed = survivor in self.reached and self.reached[survivor].needs_verification
-        return {survivor} if owed or self.found.verdict is Verdict.LOST else set()
-
-    def _answering(self) -> set[str]:
-        return {name for name, facts in self.reached.items() if facts.api.is_healthy}
+    def _unverified_survivor(self) -> set[str]:
+        survivor = self.diagnosis.survivor
+        is_pending = survivor in self.reached and self.reached[survivor].needs_verification
+        return {survivor} if is_pending or self._is_quorum_lost else set()
 
     def _with_v2(self) -> set[str]:
-        """Where etcd is to serve the v2 API, and can be asked for it, or its data is read."""
-        lost = self.found.verdict is Verdict.LOST
-        return {name for name, facts in self.reached.items() if facts.enables_v2 and (lost or facts.v2.served)}
+        """Return the hosts with the v2 API enabled whose keys can be read: from etcd, or without quorum from disk."""
+        return {
+            name
+            for name, facts in self.reached.items()
+            if facts.enables_v2 and (self._is_quorum_lost or facts.v2.served)
+        }
 
-    def _marked(self) -> set[str]:
-        """Somebody, we or another, has been at work there; it must be seen to, or must stop the run."""
-        whole = not self.found.missing
-        marked = {n for n, f in self.reached.items() if f.marker or f.unit.fenced or manual_force_flags(f)}
-        marked |= {n for n, f in self.reached.items() if f.unit.probe_removed and whole}
-        return marked | {n for n, f in self.reached.items() if f.forced_by and whole}
+    def _leftovers(self) -> set[str]:
+        """Return the hosts with traces of a recovery, Requorum's or a manual one. The run must clear them or stop."""
+        ends_complete = not self.diagnosis.missing
+        return {
+            name
+            for name, facts in self.reached.items()
+            if facts.marker
+            or facts.unit.fenced
+            or manual_force_flags(facts)
+            or (ends_complete and (facts.unit.probe_removed or facts.forced_by))
+        }
