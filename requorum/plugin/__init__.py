@@ -1,20 +1,24 @@
-"""The pytest plugin: steps, their three words, their order, what may be asked of the command line, what is printed."""
+"""The pytest plugin: the step API, step ordering, command-line options and terminal output."""
 
 from requorum.changes.executor import Executor
 from requorum.diagnosis.verdict import Verdict
+from requorum.plugin.assertions import require
 from requorum.plugin.step import action, note, postcondition, precondition, record_backup, step
-from requorum.plugin.waiting import eventually
+from requorum.plugin.waiting import becomes_true, eventually, wait_for, wait_until
 
+# Sets of verdicts for `step(when=...)`.
 LOST = frozenset({Verdict.LOST})
+"""Quorum is lost, and a new cluster must be forced."""
 ACTS = frozenset({Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED})
-"""Whatever the runbook does something about."""
+"""Every verdict under which the runbook changes something."""
 QUORUM = frozenset({Verdict.UNFINISHED, Verdict.DEGRADED})
-"""The member list is settled, and something is to be done."""
+"""No new cluster has to be forced, but work remains."""
 ANSWERS = frozenset({Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED})
-"""A quorum answers, or will once the survivor is started."""
+"""The cluster has quorum, or will have once the survivor is started."""
 ALWAYS = frozenset(Verdict)
+"""Every verdict."""
 ABORT = frozenset[Verdict]()
-"""No verdict calls for it: `--abort` does."""
+"""No verdict: the step runs only with `--abort`."""
 
 __all__ = [
     "ABORT",
@@ -25,10 +29,14 @@ __all__ = [
     "QUORUM",
     "Executor",
     "action",
+    "becomes_true",
     "eventually",
     "note",
     "postcondition",
     "precondition",
     "record_backup",
+    "require",
     "step",
+    "wait_for",
+    "wait_until",
 ]

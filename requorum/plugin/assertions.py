@@ -1,40 +1,64 @@
-"""What an assertion of a step found, in a reader's words: pytest's own show Python."""
+"""`require`, and plain wording for failed assertions. pytest's own wording shows Python expressions."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
+from requorum.problems import Problem
 from requorum.remote import RemoteError
 
-_WHERE = re.compile(r"\n *\+ +(where|and) ")
-"""Here pytest begins to tell how each value was come by, with whole objects."""
-_SEVERAL = (list, tuple, set, frozenset)
-_WORDS = {"True": "yes", "False": "no", "None": "none", "": "nothing"}
+_INTROSPECTION = re.compile(r"\n *\+ +(where|and) ")
+"""Where pytest starts to explain how each value was computed, printing whole objects."""
+_COLLECTIONS = (list, tuple, set, frozenset)
+_PLAIN = {"True": "yes", "False": "no", "None": "none", "": "nothing"}
 
 
-def compared(left: object, right: object, waited: float = 0) -> list[str]:
-    """What was found, `left`, and was to equal `right`: a line each where nothing was to be there, and whole."""
-    if isinstance(left, _SEVERAL) and isinstance(right, _SEVERAL) and not right:
-        return ["this, and nothing of it was expected:", *map(str, left)]
-    after = f" (waited {waited:.0f} s)" if waited else ""
-    if isinstance(left, RemoteError) or isinstance(right, bool):
-        return [f"{_told(left)}{after}"]
-    return [f"{_told(left)}{after}; expected {_told(right)}"]
+class ProblemsFoundError(AssertionError):
+    """A phase fails because of these problems."""
+
+    def __init__(self, problems: Iterable[Problem], waited: float = 0) -> None:
+        self.problems = tuple(dict.fromkeys(problems))
+        self.waited = waited
+        super().__init__("\n".join(problem.headline for problem in self.problems))
 
 
-def message(error: BaseException) -> str:
-    """What an assertion says; the message of its author alone where there is one."""
+def require(problems: Iterable[Problem]) -> None:
+    """Fail the current phase if there are any problems.
+
+    The failure shows each problem's code, summary and remedy, and the journal records the codes.
+
+    Example:
+        with precondition("there is room for the backup"):
+            require(check_backup_space(etcd.surveyed))
+    """
+    if found := tuple(problems):
+        raise ProblemsFoundError(found)
+
+
+def describe_mismatch(found: object, expected: object, waited: float = 0) -> list[str]:
+    """Return the lines that explain why `found` does not equal `expected`. Nothing is truncated."""
+    suffix = f" (waited {waited:.0f} s)" if waited else ""
+    if isinstance(found, _COLLECTIONS) and isinstance(expected, _COLLECTIONS) and not expected:
+        return [f"these, where none were expected{suffix}:", *map(str, found)]
+    if isinstance(found, RemoteError) or isinstance(expected, bool):
+        return [f"{_describe(found)}{suffix}"]
+    return [f"{_describe(found)}{suffix}; expected {_describe(expected)}"]
+
+
+def assertion_message(error: BaseException) -> str:
+    """Return the message of a failed assertion: the author's if there is one, otherwise the values compared."""
     text = str(error)
-    said, rewritten, _ = text.partition("\nassert ")
-    if rewritten and said:
-        return said
-    found = _WHERE.split(text.removeprefix("assert "), maxsplit=1)[0]
-    return _WORDS.get(found, found)
+    authored, rewritten, _ = text.partition("\nassert ")
+    if rewritten and authored:
+        return authored
+    found = _INTROSPECTION.split(text.removeprefix("assert "), maxsplit=1)[0]
+    return _PLAIN.get(found, found)
 
 
-def _told(value: object) -> str:
+def _describe(value: object) -> str:
     if isinstance(value, RemoteError):
         return value.found
-    if isinstance(value, _SEVERAL):
+    if isinstance(value, _COLLECTIONS):
         return ", ".join(sorted(map(str, value)) if isinstance(value, (set, frozenset)) else map(str, value)) or "none"
-    return _WORDS.get(str(value), str(value))
+    return _PLAIN.get(str(value), str(value))

@@ -26,7 +26,7 @@ class FullDisks:
     advice: str = ""
 
 
-def look(run: Run, host: str, said: str) -> FullDisks:
+def find(run: Run, host: str, said: str) -> FullDisks:
     """Ask every host that the survey reached, all at once, and look here; `said` is what the failure says of `host`."""
     places = _places(run)
     with ThreadPoolExecutor(max_workers=max(1, len(places))) as pool:

@@ -8,9 +8,7 @@ import pytest
 
 from requorum.audit.journal import Journal
 from requorum.audit.records import (
-    BY_HAND,
     NEVER_WRITTEN,
-    WRITABLE,
     ChangeEnded,
     ChangeIntended,
     Ended,
@@ -75,10 +73,10 @@ def counted(journal: Journal) -> Counted:
             changed += record.result in ("done", "failed")
             if record.result != "unknown":
                 open_.discard((record.step, record.change))
-        elif isinstance(record, Noted) and record.text.startswith(WRITABLE):
+        elif isinstance(record, Noted) and record.topic == "writable":
             writable_at = entry.at
-        elif isinstance(record, Noted) and record.text.startswith(BY_HAND):
-            by_hand.append(record.text.removeprefix(BY_HAND))
+        elif isinstance(record, Noted) and record.topic == "manual-task":
+            by_hand.append(record.text)
     return Counted(failed, len(planned), blocked, interrupted, changed, len(open_), writable_at, tuple(by_hand))
 
 

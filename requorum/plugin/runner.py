@@ -14,11 +14,12 @@ from requorum.changes.executor import OrphanedError
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.plugin import guards, options
-from requorum.plugin.assertions import compared
+from requorum.plugin.assertions import describe_mismatch
 from requorum.plugin.barriers import interrupted_by
+from requorum.plugin.failure import StepFailedError
 from requorum.plugin.ordering import Place
 from requorum.plugin.outcome import changed_words, step_words
-from requorum.plugin.step import ATTRIBUTE, Now, Step, StepFailedError, StepSkippedError, enter, unwritten
+from requorum.plugin.step import ATTRIBUTE, Step, StepContext, StepSkippedError, journal_failure, set_current_step
 from requorum.plugin.waiting import eventually
 from requorum.remote import RemoteError
 
@@ -140,9 +141,9 @@ class Steps:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
         """Run a step between its two records; whatever ends it is written down."""
-        at = Now(self.run, pyfuncitem.name, host_of(pyfuncitem), step_of(pyfuncitem).destructive)
+        at = StepContext(self.run, pyfuncitem.name, host_of(pyfuncitem), step_of(pyfuncitem).destructive)
         self.run.step = pyfuncitem.name
-        enter(at)
+        set_current_step(at)
         try:
             self.run.journal.add(StepBegan(at.id, at.host))
             try:
@@ -152,12 +153,12 @@ class Steps:
             self._ended(pyfuncitem.nodeid, "deferred" if at.deferred else "passed", at.deferred)
             return result
         except StepFailedError as failed:
-            said = f"{failed.failure}: expected {failed.expected}; found {failed.found}"
+            said = f"{failed.failure.effect}: expected {failed.failure.expected}; found {failed.failure.found}"
             with suppress(JournalError):  # the failure itself is told all the same
                 self._ended(pyfuncitem.nodeid, "failed", said)
             raise
         except JournalError as error:
-            raise unwritten(error, at) from None
+            raise StepFailedError(journal_failure(error, at)) from None
         except OrphanedError as error:
             self._cut_off(pyfuncitem.nodeid, str(error))
             raise
@@ -169,14 +170,18 @@ class Steps:
             self._cut_off(pyfuncitem.nodeid, f"{interrupted_by(error)}{at_work}")
             raise
         finally:
-            enter(None)
+            set_current_step(None)
             self.run.step = ""
 
     def pytest_assertrepr_compare(self, op: str, left: object, right: object) -> list[str] | None:
         """What was found, in words and whole: it is what the reader has to go by."""
         if op != "==":
             return None
-        return compared(left.last, right, left.within) if isinstance(left, eventually) else compared(left, right)
+        return (
+            describe_mismatch(left.last, right, left.within)
+            if isinstance(left, eventually)
+            else describe_mismatch(left, right)
+        )
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(
@@ -186,7 +191,7 @@ class Steps:
         report = yield
         error = call.excinfo.value if call.excinfo else None
         if isinstance(error, StepFailedError):
-            report.longrepr = visible(error.told(changed_words(self.run.journal)))
+            report.longrepr = visible(error.failure.block(changed_words(self.run.journal)))
         elif isinstance(error, (RemoteError, pytest.UsageError)):
             report.longrepr = visible(f"{error}\n  changed:  {changed_words(self.run.journal)}")
         return report

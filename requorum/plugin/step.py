@@ -1,29 +1,19 @@
-"""A step and its three words: preconditions, one action, postconditions, in this order.
+"""A step and its phases: preconditions, at most one action, and postconditions, in that order.
 
-The words are plain state of the process: threads do not inherit context variables.
+The current step is a module global, not a context variable, because threads do not inherit context variables.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from types import TracebackType
-from typing import Literal, TypeVar
+from typing import TypeVar
 
 from requorum.audit.journal import MAKE_ROOM, JournalError
-from requorum.audit.records import (
-    NOT_TAKEN_BACK,
-    TAKEN_BACK,
-    WRITABLE,
-    BackupVerified,
-    Noted,
-    Phase,
-    PhaseBegan,
-    PhaseEnded,
-    StepOutcome,
-)
+from requorum.audit.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
 from requorum.changes.backup import sha256_of
 from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis.verdict import Verdict
@@ -31,25 +21,32 @@ from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.facts.host import MissingFactError
 from requorum.plugin import full_disks
-from requorum.plugin.assertions import message
-from requorum.plugin.full_disks import FullDisks
+from requorum.plugin.assertions import ProblemsFoundError, assertion_message
+from requorum.plugin.failure import Effect, Failure, StepFailedError
+from requorum.plugin.layout import sentence, unique
+from requorum.problems import Problem
 from requorum.remote import THIS_NODE, RemoteError
 
 Function = TypeVar("Function", bound=Callable[..., None])
-Failure = Literal["nothing changed", "state unknown", "changed, but not as required", "taken back"]
 Rollback = Callable[[Executor], str]
-"""What undoes a step that failed, made through the hand; it returns what was done, in words."""
+"""Undoes a failed step with the given executor, and returns a description of what it did."""
 
 ATTRIBUTE = "__requorum_step__"
+"""The attribute of a test function that holds its `Step`."""
+
+FIX_AND_RERUN = "Fix what was found, then run the same command again."
+INSPECT_HOST = (
+    "Check the state of etcd, its service log and the free disk space on the host. Then run the same command again."
+)
+
+_ErrorType = type[BaseException] | None
+_EXPECTED_ERRORS = (AssertionError, RemoteError, ChangeStoppedError, JournalError, MissingFactError)
+"""Errors that get a failure block. Anything else is an interruption or a bug, and propagates unchanged."""
 
 
 @dataclass(frozen=True)
 class Step:
-    """What the decorator says: `on` is a role, `when` the verdicts under which the step belongs to the run.
-
-    A step without a verdict belongs to `--abort`. `blocks`: its failure lets nothing begin that comes after it.
-    `survivor_first`: the other hosts come after the survivor.
-    """
+    """The arguments of the `step` decorator, which documents them."""
 
     number: int
     title: str
@@ -74,278 +71,289 @@ def step(
 ) -> Callable[[Function], Function]:
     """Make a test function a step of the runbook.
 
-    Steps run by `number`, each on every host of the role `on` before the next begins; `parallel` lets ``-n`` run its
-    hosts at once. `destructive` marks what a run cannot take back. Where a step that does not block fails, the run goes
-    on, and ends as one that failed. With `survivor_first` the others wait for the survivor.
+    Args:
+        number: its position. A step finishes on all its hosts before the next one starts.
+        title: what the terminal and the report call it.
+        on: the role whose hosts it runs on.
+        when: the verdicts under which it runs. A step with none runs only with `--abort`.
+        parallel: with ``-n``, run on all its hosts at once.
+        destructive: its action cannot be undone.
+        blocks: a failure blocks the later steps. If false, the run continues and ends as failed.
+        survivor_first: finish on the survivor before starting on the other hosts.
     """
 
-    def mark(function: Function) -> Function:
-        found = Step(number, title, on, frozenset(when), parallel, destructive, blocks, survivor_first)
-        setattr(function, ATTRIBUTE, found)
+    def decorate(function: Function) -> Function:
+        definition = Step(number, title, on, frozenset(when), parallel, destructive, blocks, survivor_first)
+        setattr(function, ATTRIBUTE, definition)
         return function
 
-    return mark
+    return decorate
 
 
 class StepSkippedError(Exception):
-    """The rest of a step is not for this mode. No failure."""
-
-
-class StepFailedError(Exception):
-    """A word of a step did not hold."""
-
-    def __init__(self, word: Phase, failure: Failure, host: str, expected: str, found: str, advice: str) -> None:
-        super().__init__(expected)
-        self.word, self.failure, self.host = word, failure, host
-        self.expected, self.found, self.advice = expected, found, advice
-
-    def add(self, full: FullDisks) -> None:
-        """Say which disks are full, too, where any is."""
-        self.found = "\n".join(filter(None, (self.found, full.found)))
-        self.advice = "\n".join(filter(None, (full.advice, self.advice)))
-
-    def told(self, changed: str) -> str:
-        """The failure for the reader at 3 a.m.; `changed` says what this run has changed so far."""
-        here = {
-            "nothing changed": "This step changed nothing.",
-            "state unknown": "The state is UNKNOWN: what this step began may or may not have been done.",
-            "changed, but not as required": "This step changed what it had to, and the result is not as required.",
-            "taken back": "What this step had begun was taken back.",
-        }[self.failure]
-        return (
-            f"{self.word} does not hold on {self.host}\n"
-            f"  expected: {self.expected}\n"
-            f"  found:    {_indented(self.found)}\n"
-            f"  changed:  {here} {changed}\n"
-            f"  next:     {_indented(self.advice)}"
-        )
-
-
-def _indented(text: str) -> str:
-    return text.strip().replace("\n", "\n            ")
+    """The rest of the step does not run in this mode. This is not a failure."""
 
 
 @dataclass
-class Now:
-    """The step that this process is in."""
+class StepContext:
+    """The state of the step that this process is running."""
 
     run: Run
     id: str
     host: str
     destructive: bool = False
     text: str = ""
-    word: Phase | None = None
-    acted: bool = False
-    proved: bool = False
+    """The description of the latest phase."""
+    phase: Phase | None = None
+    """The phase in progress, if any."""
+    action_began: bool = False
+    postcondition_began: bool = False
     deferred: str = ""
-    way_back: Rollback | None = None
+    """Why a precondition was deferred, if one was."""
+    rollback: Rollback | None = None
 
 
-_now: Now | None = None
+_current: StepContext | None = None
 
 
-def enter(now: Now | None) -> None:
-    """Begin a step in this process, or, with None, end it."""
-    global _now
-    _now = now
+def set_current_step(context: StepContext | None) -> None:
+    """Start a step in this process, or end it with None."""
+    global _current
+    _current = context
 
 
-def now() -> Now:
-    """The step that this process is in. Raises RuntimeError outside of a step."""
-    if _now is None:
-        raise RuntimeError("a word of a step was used outside of a step")
-    return _now
+def current_step() -> StepContext:
+    """Return the step that this process is running. Raises RuntimeError outside a step."""
+    if _current is None:
+        raise RuntimeError("the step API was used outside a step")
+    return _current
 
 
-def note(text: str) -> None:
-    """Write a line into the journal, for the terminal and the report.
+def note(text: str, topic: NoteTopic = "") -> None:
+    """Add a note to the journal, and so to the terminal and the report.
 
-    `WRITABLE` is the moment of a run that made writes possible; in any other it is told as what it is.
+    Args:
+        text: the message.
+        topic: "manual-task" lists the note at the end of the run as work left to the operator. "writable" marks the
+            moment at which the cluster accepts writes again; it is ignored if the cluster had quorum before this run.
     """
-    at = now()
-    if text == WRITABLE and any(facts.api.is_healthy for facts in at.run.reached.values()):
-        text = "it takes writes, as the cluster did before this run"
-    at.run.journal.add(Noted(at.id, at.host, text))
+    context = current_step()
+    if topic == "writable" and any(facts.api.is_healthy for facts in context.run.reached.values()):
+        text, topic = "The cluster accepts writes, as it did before this run.", ""
+    context.run.journal.add(Noted(context.id, context.host, text, topic))
 
 
 def record_backup(place: PurePosixPath, copy: Path | None, holds: str) -> None:
-    """Write down that a backup counts: where it lies on the host, its copy here (None: not fetched), what it holds."""
-    at = now()
-    digest = ""
+    """Record a verified backup in the journal.
+
+    Args:
+        place: its path on the host.
+        copy: its copy in the run's directory on the control node, or None if it was not fetched.
+        holds: a description of what it was verified to contain.
+    """
+    context = current_step()
+    digest = relative = ""
     if copy is not None:
         with copy.open("rb") as file:
             digest = sha256_of(file)
-    shown = str(copy.relative_to(at.run.folder)) if copy is not None else ""
-    at.run.journal.add(BackupVerified(at.id, at.host, str(place), shown, digest, holds))
+        relative = str(copy.relative_to(context.run.folder))
+    context.run.journal.add(BackupVerified(context.id, context.host, str(place), relative, digest, holds))
 
 
-class _Word:
-    """One word, as a context manager."""
+def journal_failure(error: JournalError, context: StepContext) -> Failure:
+    """Return the failure for an unwritable journal. It stops a step at any point: no change is made unrecorded."""
+    effect: Effect = "state unknown" if context.action_began else "nothing changed"
+    phase = context.phase or "precondition"
+    failure = Failure(phase, effect, THIS_NODE, "the journal is writable", (str(error),), (MAKE_ROOM,))
+    return _with_full_disks(failure, context.run)
 
-    word: Phase
 
-    def __init__(self, text: str, advice: str) -> None:
-        self.text, self.advice = text, advice
+def _with_full_disks(failure: Failure, run: Run) -> Failure:
+    """Add any full disks to a failure. Freeing space becomes the first thing to do."""
+    full = full_disks.find(run, failure.host, failure.found)
+    details, next_steps = unique([*failure.details, full.found]), unique([full.advice, *failure.next_steps])
+    return replace(failure, details=details, next_steps=next_steps)
 
-    def _begin(self) -> Now:
-        at = now()
-        if at.word is not None:
-            raise RuntimeError(f"a {self.word} inside of a{'n' * (at.word == 'action')} {at.word}")
-        at.text, at.word = self.text, self.word
-        at.run.journal.add(PhaseBegan(at.id, at.host, self.word, self.text))
-        return at
 
-    def _end(self, outcome: StepOutcome, failed: StepFailedError | None = None, found: str = "") -> None:
-        at = now()
-        at.word = None
-        expected, found, advice = (failed.expected, failed.found, failed.advice) if failed else ("", found, "")
-        at.run.journal.add(PhaseEnded(at.id, at.host, self.word, self.text, outcome, expected, found, advice))
+def _remedies(problems: Collection[Problem]) -> tuple[str, ...]:
+    """Return the distinct remedies. If the problems are on several hosts, each remedy lists the hosts it is for."""
+    if len({problem.host for problem in problems}) == 1 or len({problem.remedy for problem in problems}) == 1:
+        return unique(problem.remedy for problem in problems)
+    remedies = []
+    for remedy in unique(problem.remedy for problem in problems):
+        hosts = unique(problem.host for problem in problems if problem.remedy == remedy)
+        is_clear = all(host in remedy for host in hosts)
+        remedies.append(remedy if is_clear else f"For {', '.join(hosts)}:\n{remedy}")
+    return tuple(remedies)
 
-    def _finish(self, error: BaseException | None, failure: Failure) -> None:
-        """End the word; raise StepFailed for what a reader can use, and let the rest (Ctrl-C, a bug) go up as it is."""
-        if isinstance(error, _TELLABLE):
-            failed = self._fail(error, failure)
-            if now().run.mode != "plan" and not isinstance(error, JournalError):
-                failed.add(full_disks.look(now().run, failed.host, failed.found))
-            failed = self._taken_back(failed)
-            with suppress(JournalError):  # the failure itself is told all the same
-                self._end("failed", failed)
-            raise failed from None
-        self._end("passed" if error is None else "interrupted")
 
-    def _taken_back(self, failed: StepFailedError) -> StepFailedError:
-        """Take the way back that the step's action has armed; what became of it is told with the failure."""
-        at = now()
-        way_back, at.way_back = at.way_back, None
-        if way_back is None or at.run.mode != "recovery":
-            return failed
-        executor = at.run.executor(at.id)
-        failure: Failure = "taken back"
-        try:
-            told = f"{TAKEN_BACK}{way_back(executor)}"
-        except _TELLABLE as error:
-            why = self._fail(error, "state unknown")
-            told, failure = (
-                f"{NOT_TAKEN_BACK}expected {why.expected}; found {why.found}",
-                why.failure,
+class _Phase:
+    """The part that the three phases share. Each is a context manager."""
+
+    phase: Phase
+    default_advice = INSPECT_HOST
+
+    def __init__(self, text: str, otherwise: str) -> None:
+        self.text, self.otherwise = text, otherwise
+
+    def _begin(self) -> StepContext:
+        context = current_step()
+        if context.phase is not None:
+            raise RuntimeError(f"phases cannot be nested: {self.phase} inside {context.phase}")
+        context.text, context.phase = self.text, self.phase
+        context.run.journal.add(PhaseBegan(context.id, context.host, self.phase, self.text))
+        return context
+
+    def _end(self, outcome: StepOutcome, failure: Failure | None = None, found: str = "") -> None:
+        context = current_step()
+        context.phase = None
+        record = PhaseEnded(context.id, context.host, self.phase, self.text, outcome, "", found, "")
+        if failure is not None:
+            record = replace(
+                record, expected=failure.expected, found=failure.found, advice=failure.advice, codes=failure.codes
             )
+        context.run.journal.add(record)
+
+    def _finish(self, error: BaseException | None, effect: Effect) -> None:
+        """End the phase. Raises StepFailedError if `error` is an expected one."""
+        if not isinstance(error, _EXPECTED_ERRORS):
+            self._end("passed" if error is None else "interrupted")
+            return
+        run, failure = current_step().run, self._failure(error, effect)
+        if run.mode != "plan" and not isinstance(error, JournalError):
+            failure = _with_full_disks(failure, run)
+        failure = self._roll_back(failure)
+        with suppress(JournalError):  # the failure still reaches the terminal
+            self._end("failed", failure)
+        raise StepFailedError(failure) from None
+
+    def _roll_back(self, failure: Failure) -> Failure:
+        """Run the rollback of the step's action, if it has one, and add the result to the failure."""
+        context = current_step()
+        rollback, context.rollback = context.rollback, None
+        if rollback is None or context.run.mode != "recovery":
+            return failure
+        executor = context.run.executor(context.id)
+        effect: Effect = "rolled back"
+        topic: NoteTopic = "rolled-back"
+        try:
+            result = f"Rolled back: {sentence(rollback(executor))}"
+        except _EXPECTED_ERRORS as error:
+            cause = self._failure(error, "state unknown")
+            result = f"THE ROLLBACK DID NOT FINISH.\nExpected: {sentence(cause.expected)}\nFound: {cause.found}"
+            effect, topic = cause.effect, "rollback-failed"
+            problems = (*failure.problems, *cause.problems)
+            failure = replace(failure, problems=problems, next_steps=(*_remedies(cause.problems), *failure.next_steps))
+            if cause.problems:
+                result = "\n".join(["THE ROLLBACK DID NOT FINISH.", f"It was stopped by: {', '.join(cause.codes)}."])
         finally:
             executor.close()
-        at.run.journal.add(Noted(at.id, at.host, told))
-        found = f"{failed.found.strip()}\n{told}"
-        return StepFailedError(failed.word, failure, failed.host, failed.expected, found, failed.advice)
+        context.run.journal.add(Noted(context.id, context.host, result, topic))
+        return replace(failure, effect=effect, details=(*failure.details, result))
 
-    def _fail(self, error: BaseException, failure: Failure) -> StepFailedError:
-        """The failure in words."""
-        host = now().host if now().host != CONTROL_NODE else THIS_NODE
+    def _failure(self, error: BaseException, effect: Effect) -> Failure:
+        """Turn an expected error into a failure."""
+        context = current_step()
+        host = context.host if context.host != CONTROL_NODE else THIS_NODE
+        advice = (self.otherwise or self.default_advice,)
         if isinstance(error, RemoteError):
-            return StepFailedError(self.word, failure, error.host, error.expected, error.found, error.advice)
+            return Failure(self.phase, effect, error.host, error.expected, (error.found,), (error.advice,))
         if isinstance(error, ChangeStoppedError):
-            expected = f"{self.text}: {error.change.describe()}"
-            return StepFailedError(self.word, failure, error.change.host, expected, error.found, self.advice)
+            change = "".join(f"\n  {line}" for line in error.change.describe().splitlines())
+            return Failure(self.phase, effect, error.change.host, f"{self.text}:{change}", (error.found,), advice)
         if isinstance(error, JournalError):
-            return unwritten(error, now())
-        return StepFailedError(self.word, failure, host, self.text, message(error), self.advice)
+            return journal_failure(error, context)
+        if isinstance(error, ProblemsFoundError):
+            waited = (f"Waited {error.waited:.0f} s.",) if error.waited else ()
+            next_steps = unique([*_remedies(error.problems), self.otherwise]) or advice
+            return Failure(self.phase, effect, host, self.text, waited, next_steps, error.problems)
+        return Failure(self.phase, effect, host, self.text, (assertion_message(error),), advice)
 
 
-_Kind = type[BaseException] | None
-_TELLABLE = (AssertionError, RemoteError, ChangeStoppedError, JournalError, MissingFactError)
+class precondition(_Phase):  # noqa: N801 (used like a function)
+    """Something that must be true before the step changes anything.
 
-
-def unwritten(error: JournalError, at: Now) -> StepFailedError:
-    """A journal that cannot be written stops a step wherever it is: nothing is changed without it."""
-    failure: Failure = "state unknown" if at.acted else "nothing changed"
-    expected = "a journal that can be written"
-    failed = StepFailedError(at.word or "precondition", failure, THIS_NODE, expected, str(error), MAKE_ROOM)
-    failed.add(full_disks.look(at.run, THIS_NODE, failed.found))
-    return failed
-
-
-class precondition(_Word):  # noqa: N801 (a word of the runbook's language)
-    """What must hold before the step acts; `after` is the number of the step that establishes it.
-
-    Where a mode does not act, a precondition with `after` that does not hold yet is deferred, and no failure.
+    Args:
+        text: the condition, shown as "expected" if it fails.
+        after: the number of the step that makes it true. Modes that change nothing defer it instead of failing.
+        otherwise: what to do if it fails, in addition to the remedies of any problems.
     """
 
-    word: Phase = "precondition"
+    phase: Phase = "precondition"
+    default_advice = FIX_AND_RERUN
 
-    def __init__(
-        self, text: str, *, after: int | None = None, otherwise: str = "correct what was found, then rerun"
-    ) -> None:
+    def __init__(self, text: str, *, after: int | None = None, otherwise: str = "") -> None:
         super().__init__(text, otherwise)
         self.after = after
 
     def __enter__(self) -> None:
-        if now().acted or now().proved:
-            raise RuntimeError("a precondition after the action or a postcondition")
+        if current_step().action_began or current_step().postcondition_began:
+            raise RuntimeError("a precondition must come before the action and the postconditions")
         self._begin()
 
-    def __exit__(self, kind: _Kind, error: BaseException | None, trace: TracebackType | None) -> bool:
-        at = now()
-        if isinstance(error, _TELLABLE) and self.after is not None and not at.run.changes:
-            at.deferred = f"{self.text}: step {self.after} establishes it"
-            self._end("deferred", found=at.deferred)
+    def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> bool:
+        context = current_step()
+        if isinstance(error, _EXPECTED_ERRORS) and self.after is not None and not context.run.changes:
+            context.deferred = f"{self.text}: step {self.after} establishes it"
+            self._end("deferred", found=context.deferred)
             return True
         self._finish(error, "nothing changed")
         return False
 
 
-LOOK = (
-    "look at the host (systemctl status etcd; journalctl -u etcd -n 50, of a static pod master-logs etcd etcd; df -h), then "
-    "run the same command again"
-)
+class action(_Phase):  # noqa: N801 (used like a function)
+    """The only phase that changes anything. It yields the executor, which is valid only inside the block.
 
-
-class action(_Word):  # noqa: N801
-    """The one part of a step that changes anything; yields the only writer.
-
-    `way_back` is armed until the step has ended: it is taken where the action or a postcondition fails.
+    Args:
+        text: what it does.
+        otherwise: what to do if it fails, in addition to the remedies of any problems.
+        rollback: runs if the action or a postcondition of this step fails.
     """
 
-    word: Phase = "action"
+    phase: Phase = "action"
 
-    def __init__(
-        self,
-        text: str,
-        *,
-        otherwise: str = LOOK,
-        way_back: Rollback | None = None,
-    ) -> None:
+    def __init__(self, text: str, *, otherwise: str = "", rollback: Rollback | None = None) -> None:
         super().__init__(text, otherwise)
-        self.way_back = way_back
+        self.rollback = rollback
 
     def __enter__(self) -> Executor:
-        at = now()
-        if at.acted or at.proved:
-            raise RuntimeError("a second action in one step, or one after a postcondition")
-        if at.run.mode in ("preconditions", "checks"):
+        context = current_step()
+        if context.action_began or context.postcondition_began:
+            raise RuntimeError("a step has one action, and it must come before the postconditions")
+        if context.run.mode in ("preconditions", "checks"):
             raise StepSkippedError(self.text)
         self._begin()
-        if at.destructive:  # not before: the preconditions may wait, and refuse
-            note(f"the point of no return: the old cluster {'ends' if at.run.mode == 'recovery' else 'would end'} here")
-        at.acted, at.way_back = True, self.way_back
-        self._hand = at.run.executor(at.id)
-        return self._hand
+        if context.destructive:  # announced only now, because the preconditions may still wait and then fail
+            ends = "ends" if context.run.mode == "recovery" else "would end"
+            note(f"Point of no return: the old cluster {ends} here.")
+        context.action_began, context.rollback = True, self.rollback
+        self._executor = context.run.executor(context.id)
+        return self._executor
 
-    def __exit__(self, kind: _Kind, error: BaseException | None, trace: TracebackType | None) -> None:
-        self._hand.close()
-        self._finish(error, "state unknown" if self._hand.began else "nothing changed")
+    def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> None:
+        self._executor.close()
+        self._finish(error, "state unknown" if self._executor.began else "nothing changed")
 
 
-class postcondition(_Word):  # noqa: N801
-    """What must hold after the action. Not entered in modes that do not act."""
+class postcondition(_Phase):  # noqa: N801 (used like a function)
+    """Something that must be true after the action. `--plan` and `--preconditions` skip it.
 
-    word: Phase = "postcondition"
+    Args:
+        text: the condition, shown as "expected" if it fails.
+        otherwise: what to do if it fails, in addition to the remedies of any problems.
+    """
 
-    def __init__(self, text: str, *, otherwise: str = LOOK) -> None:
+    phase: Phase = "postcondition"
+
+    def __init__(self, text: str, *, otherwise: str = "") -> None:
         super().__init__(text, otherwise)
 
     def __enter__(self) -> None:
-        at = now()
-        if at.run.mode in ("plan", "preconditions"):
+        context = current_step()
+        if context.run.mode in ("plan", "preconditions"):
             raise StepSkippedError(self.text)
         self._begin()
-        at.proved = True
+        context.postcondition_began = True
 
-    def __exit__(self, kind: _Kind, error: BaseException | None, trace: TracebackType | None) -> None:
-        self._finish(error, "changed, but not as required" if now().acted else "nothing changed")
+    def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> None:
+        self._finish(error, "changed, but not as required" if current_step().action_began else "nothing changed")

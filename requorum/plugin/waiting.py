@@ -1,4 +1,7 @@
-"""Waiting for a condition, with a deadline, and never for time to pass."""
+"""Poll for a condition until a deadline. Steps never sleep for a fixed time.
+
+A host that is briefly unreachable is polled again. Modes that change nothing read once and do not wait.
+"""
 
 from __future__ import annotations
 
@@ -7,59 +10,88 @@ from collections.abc import Callable
 from typing import Generic, TypeVar
 
 from requorum.audit.records import WaitBegan
-from requorum.plugin.step import now
+from requorum.plugin.assertions import ProblemsFoundError, describe_mismatch
+from requorum.plugin.step import current_step
+from requorum.problems import Problem
 from requorum.remote import RemoteError
 
-Found = TypeVar("Found")
+Value = TypeVar("Value")
 
-INTERVAL, LONGEST = 0.1, 0.5
-"""Seconds between two looks, at first and at last: each look costs the host something that it may be short of."""
+FIRST_INTERVAL, MAX_INTERVAL = 0.1, 0.5
+"""Seconds between polls. The interval grows because each poll adds load to a host that may be struggling."""
 
 
-class eventually(Generic[Found]):  # noqa: N801 (a word of the runbook's language)
-    """A value that is read again until it equals what it is compared with, at most `within` seconds.
+def wait_until(condition: Callable[[], object], timeout: float = 30) -> None:
+    """Wait until `condition()` is true. Fail the current phase after `timeout` seconds.
 
-    ``assert eventually(etcd.member_names, within=60) == ["etcd-0"]``. A host that cannot be asked for a moment is asked
-    again; the last answer is what a failure shows.
+    Example:
+        with postcondition("etcd is healthy"):
+            wait_until(etcd.is_healthy, timeout=60)
+    """
+    wait_for(lambda: bool(condition()), True, timeout)
+
+
+def wait_for(read: Callable[[], Value], expected: Value, timeout: float = 30) -> None:
+    """Wait until `read()` equals `expected`. Fail the current phase after `timeout` seconds, showing the last value.
+
+    If that value is a list of problems, the failure looks like one from `require`.
+
+    Example:
+        wait_for(etcd.voter_names, ["etcd-0"], timeout=60)
+    """
+    last, waited = _poll(read, expected, timeout)
+    if last == expected:
+        return
+    if isinstance(last, (list, tuple)) and last and all(isinstance(item, Problem) for item in last):
+        raise ProblemsFoundError(last, waited)
+    raise AssertionError("\n".join(describe_mismatch(last, expected, waited)))
+
+
+def becomes_true(condition: Callable[[], object], timeout: float = 30) -> bool:
+    """Return whether `condition()` becomes true within `timeout` seconds. Unlike `wait_until`, this never fails."""
+    return _poll(lambda: bool(condition()), True, timeout)[0] is True
+
+
+def _poll(read: Callable[[], Value], expected: object, timeout: float) -> tuple[Value | RemoteError, float]:
+    """Read until the value is the expected one or time is up. Return the last result and the timeout that applied."""
+    context = current_step()
+    timeout = timeout if context.run.changes else 0
+    interval, deadline = FIRST_INTERVAL, time.monotonic() + timeout
+    announced = False
+    while True:
+        last: Value | RemoteError
+        try:
+            last = read()
+        except RemoteError as error:
+            last = error
+        if last == expected or time.monotonic() > deadline:
+            return last, timeout
+        if not announced:
+            context.run.journal.add(WaitBegan(context.id, context.host, context.text, timeout))
+            announced = True
+        time.sleep(interval)
+        interval = min(MAX_INTERVAL, interval * 1.2)
+
+
+class eventually(Generic[Value]):  # noqa: N801 (used like a function)
+    """A value that is polled while it is compared: ``assert eventually(read, within=60) == expected``.
+
+    It exists for runbooks written for the first release. New steps use `wait_for`.
     """
 
-    def __init__(self, read: Callable[[], Found], *, within: float) -> None:
-        self._read, self._within = read, within
-        self._last: Found | RemoteError | None = None
+    def __init__(self, read: Callable[[], Value], *, within: float) -> None:
+        self._read = read
+        self.within = within
+        """The timeout in seconds; 0 after a comparison in a mode that changes nothing."""
+        self.last: Value | RemoteError | None = None
+        """The last value read, or the error that prevented reading it; None before the comparison."""
 
-    @property
-    def last(self) -> Found | RemoteError | None:
-        """What was read last, or why it could not be read; None before it was compared."""
-        return self._last
-
-    @property
-    def within(self) -> float:
-        """For how many seconds it is read again; 0 in a mode that changes nothing."""
-        return self._within
-
-    def __eq__(self, wanted: object) -> bool:
-        if not now().run.changes:
-            self._within = 0
-        interval, end = INTERVAL, time.monotonic() + self._within
-        told = False
-        while True:
-            try:
-                self._last = self._read()
-            except RemoteError as error:
-                self._last = error
-            if self._last == wanted:
-                return True
-            if time.monotonic() > end:
-                return False
-            if not told:
-                at = now()
-                at.run.journal.add(WaitBegan(at.id, at.host, at.text, self._within))
-                told = True
-            time.sleep(interval)
-            interval = min(LONGEST, interval * 1.2)
+    def __eq__(self, expected: object) -> bool:
+        self.last, self.within = _poll(self._read, expected, self.within)
+        return self.last == expected
 
     __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
-        said = self._last.found if isinstance(self._last, RemoteError) else repr(self._last)
-        return f"{said} (waited {self._within:.0f} s)"
+        shown = self.last.found if isinstance(self.last, RemoteError) else repr(self.last)
+        return f"{shown} (waited {self.within:.0f} s)"

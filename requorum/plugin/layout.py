@@ -1,0 +1,87 @@
+"""Lay out text for an 80-column terminal or a log file.
+
+Prose is wrapped at spaces. Commands, paths and anything in backticks are never broken, so they can be pasted.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+
+WIDTH = 80
+LABEL_WIDTH = 10
+"""The column in which the text of a labelled line starts."""
+
+_WORD = re.compile(r"(?:`[^`]*`|\S)+")
+"""A unit that stays on one line: a word, or a span in backticks with the punctuation around it."""
+_SENTENCE_END = re.compile(r"[^\s.][.:?]$")
+_PROGRAM = re.compile(
+    r"([A-Z][A-Z0-9_]*=\S*|sudo|ssh\S*|scp|systemctl|journalctl|etcdctl\d?|etcdutl|docker|podman|oc|openssl|master-\w+"
+    r"|pytest|python3?|cp|mv|rm|cat|ls|mkdir|chown|chmod|restorecon|yum|mount|tar) "
+)
+_SHELL_SYNTAX = re.compile(r" (--?[A-Za-z]|\|\|? |&& |>>? |\$\()")
+
+
+def is_command(line: str) -> bool:
+    """Return whether a line of a message is a command. This affects only line wrapping.
+
+    An indented line always counts as one. So does a line that looks like shell and does not end like a sentence.
+    """
+    if line[:1].isspace():
+        return True
+    if _SENTENCE_END.search(line) or re.match(r"[A-Z][a-z]*\b", line):
+        return False
+    return bool(_PROGRAM.match(line) or _SHELL_SYNTAX.search(re.sub(r"`[^`]*`", "", line)))
+
+
+def wrap(text: str, first: str = "", rest: str | None = None) -> str:
+    """Wrap the prose in `text`. The first line starts with `first`, the others with `rest` (default: as many spaces)."""
+    indent = " " * len(first) if rest is None else rest
+    lines: list[str] = []
+    for source in text.strip("\n").splitlines() or [""]:
+        prefix = indent if lines else first
+        if is_command(source):
+            lines.append(f"{prefix}{'  ' if lines else ''}{source[2:] if source.startswith('  ') else source}")
+            continue
+        words: list[str] = []
+        for word in _WORD.findall(source):
+            if words and len(prefix) + len(" ".join([*words, word])) > WIDTH:
+                lines.append(prefix + " ".join(words))
+                prefix, words = indent, []
+            words.append(word)
+        lines.append(prefix + " ".join(words))
+    return "\n".join(line.rstrip() for line in lines)
+
+
+def labelled(label: str, *messages: str) -> str:
+    """Return messages in a column to the right of a label, each starting on a new line."""
+    return wrap("\n".join(messages), f"{label:{LABEL_WIDTH - 1}} ", " " * LABEL_WIDTH)
+
+
+def table(rows: Sequence[Sequence[str]]) -> str:
+    """Return rows as left-aligned columns."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+
+
+def flatten(text: str) -> str:
+    """Return the text with each run of whitespace replaced by one space."""
+    return " ".join(text.split())
+
+
+def sentence(text: str) -> str:
+    """Return the text with a full stop at its end, unless it has one or ends with a command."""
+    text = text.rstrip()
+    if not text or text.endswith((".", "?", "!")) or ("\n" in text and is_command(text.rpartition("\n")[2])):
+        return text
+    return f"{text}."
+
+
+def plural(count: int, noun: str) -> str:
+    """Return ``1 step`` or ``2 steps``."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+def unique(messages: Iterable[str]) -> tuple[str, ...]:
+    """Return the messages in order, without empty ones and repeats."""
+    return tuple(dict.fromkeys(message for message in messages if message.strip()))
