@@ -1,7 +1,7 @@
-"""Which hosts need certificates, which host can sign them, and what stands in the way. Pure.
+"""Decide which hosts need new certificates, which host can sign them, and what prevents that.
 
-They are as the installer makes them (openshift-ansible, roles/etcd/tasks/certificates): CN is the host's name, SAN its
-addresses and its names, usages and days are those of the CA's openssl.cnf.
+New certificates match those of the installer that created the CA (see `requorum.facts.ca`). The CN is the host's name and
+the SAN lists its addresses and names. Usages and lifetime come from the CA's openssl.cnf.
 """
 
 from __future__ import annotations
@@ -17,37 +17,33 @@ from requorum.facts import ca
 from requorum.facts.certificates import PAIRS, CertificateFile, is_address, trust_mismatch
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
+from requorum.problems import Problem
 
-LONGEST_NAME = 64
-"""Of a CN, in characters (X.520, ub-common-name)."""
+MAX_COMMON_NAME = 64
+"""The longest CN, in characters (X.520, ub-common-name)."""
 
-CONSEQUENCE = (
-    "new hosts cannot get certificates, and a scale-up by openshift-ansible would silently make a new CA, which no member "
-    "trusts"
-)
-BRING_BACK = f"bring its host back, or put {ca.FOLDER} of a backup on a host that is reached, with owners and modes"
-
-_PLAIN = re.compile(r"[A-Za-z0-9.:_-]+")
-_FULL = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
+_SAFE_NAME = re.compile(r"[A-Za-z0-9.:_-]+")
+_FQDN = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+")
 
 
 @dataclass(frozen=True)
 class CertificateOrder:
-    """Certificates that are to be made for one host.
-
-    `kinds`: server, peer. `files`: for each kind its certificate, key and CA, the paths that etcd.conf names.
-    `trusted`: what is written as CA, path → PEM. `authority`: the host where they are signed; empty where none can.
-    `names`: the SAN in openssl's words. `problems`: why they cannot be made; each says what to do.
-    """
+    """The certificates to issue for one host."""
 
     host: str
     kinds: tuple[str, ...]
+    """`server`, `peer` or both."""
     files: tuple[tuple[str, str, str], ...]
+    """The configured paths of the certificate, key and CA bundle, for each kind."""
     trusted: tuple[tuple[str, str], ...]
+    """The path and PEM content of each CA bundle to write."""
     authority: str
+    """The host that signs; empty if none can."""
     common_name: str
     names: tuple[str, ...]
-    problems: tuple[str, ...] = ()
+    """The SAN entries, in openssl's syntax."""
+    problems: tuple[Problem, ...] = ()
+    """Why the certificates cannot be issued."""
 
 
 def certificate_orders(
@@ -57,91 +53,109 @@ def certificate_orders(
     hosts: Iterable[str],
     called: Mapping[str, Collection[str]],
 ) -> list[CertificateOrder]:
-    """What is to be made for these hosts, beside this survivor; nothing for a host whose own certificates will do.
+    """Return an order for each of `hosts` that needs new certificates to join the survivor.
 
-    `called`: by which names masters call each host; a certificate that lacks one cannot be used by their APIs.
+    `called` gives the names by which clients connect to each host. A certificate must cover them all.
     """
-    speaker = reached.get(survivor)
-    if speaker is None:
+    survivor_facts = reached.get(survivor)
+    if survivor_facts is None:
         return []
-    found = (
-        _order(reached, speaker, reached[name], called.get(name, ()), anew=inventory.host(name).certificates == "make")
+    orders = (
+        _order(
+            reached,
+            survivor_facts,
+            reached[name],
+            called.get(name, ()),
+            reissue=inventory.host(name).certificates == "make",
+        )
         for name in hosts
         if name in reached
     )
-    return [one for one in found if one is not None]
+    return [order for order in orders if order is not None]
 
 
-def reissue_advice(reached: Mapping[str, HostFacts], survivor: str, host: str) -> list[str]:
-    """How to have certificates made for a host whose own will not do; empty where they do, or nobody can sign."""
-    order = _order(reached, reached[survivor], reached[host], (), anew=True)
+def reissue_advice(reached: Mapping[str, HostFacts], survivor: str, host: str) -> list[Problem]:
+    """Offer to replace a host's unusable certificates. Returns nothing if they are usable or no host can sign."""
+    order = _order(reached, reached[survivor], reached[host], (), reissue=True)
     if order is None or order.problems:
         return []
-    return [
-        f"the CA on {order.authority} can sign others: write `certificates: make` for {host} in the inventory, and they are "
-        "made (what is there is kept aside)"
-    ]
+    summary = f"Its certificates are unusable. The CA on {order.authority} can sign new ones."
+    return [Problem("certificate-reissue-possible", host, summary, _reissue_remedy(host))]
+
+
+def _reissue_remedy(host: str) -> str:
+    return f"Set `certificates: make` for {host} in the inventory. Requorum then replaces the files and saves the old ones."
 
 
 def _order(
-    reached: Mapping[str, HostFacts], survivor: HostFacts, host: HostFacts, called: Collection[str], *, anew: bool
+    reached: Mapping[str, HostFacts],
+    survivor: HostFacts,
+    host: HostFacts,
+    client_names: Collection[str],
+    *,
+    reissue: bool,
 ) -> CertificateOrder | None:
-    kinds = _kinds(host, survivor, anew=anew)
+    kinds = _kinds_to_issue(host, survivor, reissue=reissue)
     if not kinds or host.name == survivor.name:
         return None
-    authority, why = _authority(reached, survivor)
-    trusted, problems = _trusted(host, survivor, reached[authority].ca if authority else None, kinds, anew=anew)
-    names, own = _names(host, called), _own_name(host)
-    if not authority:
-        problems = [_unsigned(host.name, kinds, why), *problems]
-    elif (ahead := reached[authority].machine.clock - host.machine.clock) and abs(ahead) > CLOCK_SECONDS:
-        problems.append(f"the clock of {authority}, which signs, is {ahead:+.0f} s from that of {host.name}: set it")
-    odd = [name for name in names if not _PLAIN.fullmatch(name)]
-    if odd or not names or len(own) > LONGEST_NAME:
+    signer, faults = _find_signer(reached, survivor)
+    bundles, problems = _ca_bundles(host, survivor, reached[signer].ca if signer else None, kinds, reissue=reissue)
+    names, common_name = _san_entries(host, client_names), _common_name(host)
+    if not signer:
+        problems = [_no_signer_problem(host.name, kinds, faults), *problems]
+    elif (ahead := reached[signer].machine.clock - host.machine.clock) and abs(ahead) > CLOCK_SECONDS:
+        summary = f"The clock of {signer}, which signs its certificates, differs from its own by {ahead:+.0f} s."
+        problems.append(Problem("ca-clock-skew", host.name, summary, "Synchronize the two clocks."))
+    if not names or not all(map(_SAFE_NAME.fullmatch, names)) or len(common_name) > MAX_COMMON_NAME:
         problems.append(
-            f"no certificate can name {host.name}: expected a host name of at most {LONGEST_NAME} plain characters, found "
-            f"{own!r}, and {', '.join(names) or 'no address'}"
+            Problem(
+                "certificate-name-invalid",
+                host.name,
+                f"No certificate can be issued for the name {common_name!r} with the SAN {', '.join(names) or '(empty)'}.",
+                f"Use a host name of at most {MAX_COMMON_NAME} letters, digits, dots, hyphens and underscores.",
+            )
         )
     return CertificateOrder(
         host=host.name,
         kinds=kinds,
         files=tuple(_paths(host, kind) for kind in kinds),
-        trusted=tuple(trusted.items()),
-        authority=authority,
-        common_name=own,
+        trusted=tuple(bundles.items()),
+        authority=signer,
+        common_name=common_name,
         names=names,
         problems=tuple(problems),
     )
 
 
 def host_time(facts: HostFacts) -> datetime:
-    """The time as the host has it."""
+    """Return the time of the survey by the host's own clock."""
     return datetime.fromtimestamp(facts.machine.clock, timezone.utc)
 
 
-def _kinds(host: HostFacts, survivor: HostFacts, *, anew: bool) -> tuple[str, ...]:
-    """What is not there at all, or was begun to be made; with the operator's word all of it, where it will not do."""
-    held, conf = host.certificates, host.conf
-    named = [
-        k for k, pair in PAIRS.items() if pair.urls_in(conf) and all(map(held.file, (pair.cert, pair.key, pair.ca)))
+def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> tuple[str, ...]:
+    """Return the kinds whose certificate and key are both missing, or that an interrupted run began to issue.
+
+    With `reissue`, return every configured kind if the host's certificates have any problem.
+    """
+    files, conf = host.certificates, host.conf
+    configured = [
+        k for k, pair in PAIRS.items() if pair.urls_in(conf) and all(map(files.file, (pair.cert, pair.key, pair.ca)))
     ]
-    if anew and (
-        held.problems(conf, host_time(host)) or trust_mismatch(held, host.name, survivor.certificates, survivor.name)
+    if reissue and (
+        files.problems(conf, host_time(host)) or trust_mismatch(files, host.name, survivor.certificates, survivor.name)
     ):
-        return tuple(named)
+        return tuple(configured)
     begun = {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
-    return tuple(k for k in named if k in begun or not (_there(host, PAIRS[k].cert) or _there(host, PAIRS[k].key)))
+    return tuple(
+        k for k in configured if k in begun or not (_file(host, PAIRS[k].cert).there or _file(host, PAIRS[k].key).there)
+    )
 
 
-def _file(host: HostFacts, variable: str) -> CertificateFile:
-    found = host.certificates.file(variable)
-    if found is None:
-        raise ValueError(f"{host.name}: etcd.conf does not set {variable}")
-    return found
-
-
-def _there(host: HostFacts, variable: str) -> bool:
-    return _file(host, variable).there
+def _file(host: HostFacts, setting: str) -> CertificateFile:
+    file = host.certificates.file(setting)
+    if file is None:
+        raise ValueError(f"{host.name}: {host.conf.path} does not set {host.conf.spell(setting)}")
+    return file
 
 
 def _paths(host: HostFacts, kind: str) -> tuple[str, str, str]:
@@ -149,27 +163,27 @@ def _paths(host: HostFacts, kind: str) -> tuple[str, str, str]:
     return _file(host, pair.cert).path, _file(host, pair.key).path, _file(host, pair.ca).path
 
 
-def _own_name(host: HostFacts) -> str:
-    """Its name, with the domain where only the inventory or etcd.conf has that: the installer goes by `hostname -f`."""
+def _common_name(host: HostFacts) -> str:
+    """Return the host's name as `hostname -f` would. The inventory or the member's name may supply the domain."""
     own = host.machine.hostname
-    return next((full for full in (host.name, _member_name(host)) if full.startswith(f"{own}.")), own)
+    return next((full for full in (host.name, _member_fqdn(host)) if full.startswith(f"{own}.")), own)
 
 
-def _member_name(host: HostFacts) -> str:
-    """ETCD_NAME where it is a full host name, as the installer has it and masters call the host; else empty."""
-    return host.conf.name if _FULL.fullmatch(host.conf.name) else ""
+def _member_fqdn(host: HostFacts) -> str:
+    """Return the member's name if it is a fully qualified host name, which clients may connect to; otherwise empty."""
+    return host.conf.name if _FQDN.fullmatch(host.conf.name) else ""
 
 
-def _names(host: HostFacts, called: Collection[str]) -> tuple[str, ...]:
-    """What its urls, its names and the masters say, addresses first: ``IP:192.0.2.1``, ``DNS:etcd-1.example.com``."""
-    said = [urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls)]
-    unique = dict.fromkeys([*said, host.name, host.machine.hostname, _member_name(host), *sorted(called)])
+def _san_entries(host: HostFacts, client_names: Collection[str]) -> tuple[str, ...]:
+    """Return every address and then every name of a host, such as `IP:192.0.2.1` and `DNS:etcd-1.example.com`."""
+    advertised = [urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls)]
+    unique = dict.fromkeys([*advertised, host.name, host.machine.hostname, _member_fqdn(host), *sorted(client_names)])
     addresses = [f"IP:{name}" for name in unique if is_address(name)]
     return (*addresses, *(f"DNS:{name}" for name in unique if name and not is_address(name)))
 
 
 def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
-    """The hosts that hold the key of the CA that the survivor trusts; a key whose CA cannot be told counts for that one's."""
+    """Return the hosts that have the key of the CA that the survivor trusts, or a key that cannot be identified."""
     trusted = survivor.certificates.held(PAIRS["peer"].ca)
     return {
         name
@@ -178,69 +192,83 @@ def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
     }
 
 
-def _authority(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[str, list[str]]:
-    """The host that holds the key of the CA that the survivor trusts, or why there is none."""
+def _find_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[str, list[str]]:
+    """Return a host that can sign with the CA that the survivor trusts, or "" and the faults of each CA found."""
     trusted = survivor.certificates.held(PAIRS["peer"].ca)
-    why = []
+    all_faults = []
     for facts in reached.values():
         if not facts.ca.has_key:
             continue
         faults = facts.ca.faults(host_time(facts))
         if not trusted:
-            faults += (f"which CA {survivor.name} trusts is not known: {PAIRS['peer'].ca} there names no readable one",)
+            setting = survivor.conf.spell(PAIRS["peer"].ca)
+            faults += (f"The CA that {survivor.name} trusts is unknown, because its {setting} is unset or unreadable.",)
         elif not faults and facts.ca.own not in trusted:
-            faults = (f"its CA is not the one that {survivor.name} trusts",)
+            faults = (f"This CA is not the one that {survivor.name} trusts.",)
         if not faults:
             return facts.name, []
-        why += [f"{facts.name}: {fault}" for fault in faults]
-    return "", why
+        all_faults += [f"{facts.name}: {fault}" for fault in faults]
+    return "", all_faults
 
 
-def _unsigned(host: str, kinds: Iterable[str], why: list[str]) -> str:
-    reason = f"the CA cannot sign: {'; '.join(why)}" if why else f"no reached host holds the CA's key, {ca.KEY}"
-    cure = "Mend that" if why else f"{BRING_BACK[0].upper()}{BRING_BACK[1:]}"
+def _explain_no_signer(faults: list[str]) -> tuple[str, str]:
+    """Return why no host can sign, and the remedy."""
+    if faults:
+        return "\n".join(["The CA cannot sign.", *faults]), "Repair the CA."
     return (
-        f"it needs certificates ({', '.join(kinds)}), and {reason}. {cure}; or recover "
-        f"without this host: list the others under `rejoin:` in the inventory, without {host}"
+        f"No reachable host has the CA's key, {ca.KEY}.",
+        f"Bring the CA's host back, or restore {ca.FOLDER} from a backup to a reachable host, with its owners and modes.",
     )
 
 
-def _trusted(
-    host: HostFacts, survivor: HostFacts, authority: ca.Ca | None, kinds: Iterable[str], *, anew: bool
-) -> tuple[dict[str, str], list[str]]:
-    """The CA files that are written, as the survivor has them, and what is wrong with those that stay."""
-    written, problems = dict[str, str](), list[str]()
+def _no_signer_problem(host: str, kinds: Iterable[str], faults: list[str]) -> Problem:
+    reason, remedy = _explain_no_signer(faults)
+    return Problem(
+        "ca-unavailable",
+        host,
+        f"It needs new certificates ({', '.join(kinds)}). {reason}",
+        f"{remedy}\nTo recover without {host}, list only the other hosts under `rejoin:` in the inventory.",
+    )
+
+
+def _ca_bundles(
+    host: HostFacts, survivor: HostFacts, signer: ca.Ca | None, kinds: Iterable[str], *, reissue: bool
+) -> tuple[dict[str, str], list[Problem]]:
+    """Return the CA bundles to copy from the survivor, by path, and the problems of those that stay in place."""
+    bundles, problems = dict[str, str](), list[Problem]()
     for kind in kinds:
         file = _file(host, PAIRS[kind].ca)
-        holds = authority is not None and authority.own in host.certificates.held(PAIRS[kind].ca)
-        if file.there and (holds or authority is None):
+        trusts_signer = signer is not None and signer.own in host.certificates.held(PAIRS[kind].ca)
+        if file.there and (trusts_signer or signer is None):
             continue
-        if file.there and not anew:
-            problems.append(
-                f"{file.path} does not hold the CA that signs: write `certificates: make` for {host.name} in the inventory "
-                "(what is there is kept aside), or put the right one there"
-            )
+        if file.there and not reissue:
+            summary = f"{file.path} does not contain the CA that signs the new certificates."
+            remedy = f"{_reissue_remedy(host.name)}\nAlternatively, install the right CA bundle yourself."
+            problems.append(Problem("ca-bundle-mismatch", host.name, summary, remedy))
             continue
         source = survivor.certificates.file(PAIRS[kind].ca) or _file(survivor, PAIRS["peer"].ca)
-        written[file.path] = source.pem.decode("ascii", "replace")
-    return written, problems
+        bundles[file.path] = source.pem.decode("ascii", "replace")
+    return bundles, list(dict.fromkeys(problems))  # both kinds usually share one bundle
 
 
 def describe_missing_ca(survey: Mapping[str, HostFacts | UnreachableHost], survivor: str) -> list[str]:
-    """That the CA of an installation is lost, or out of reach, and what follows; empty where it is at hand.
+    """Return a warning if the cluster's CA is lost, unreachable or unusable.
 
-    A cluster on whose hosts there is no folder of the installer's has its CA elsewhere: nothing is said.
+    If no host has the CA directory, the cluster's CA is managed elsewhere, and there is no warning.
     """
     reached = {name: facts for name, facts in survey.items() if isinstance(facts, HostFacts)}
-    speaker = reached.get(survivor)
-    if speaker is None or not any(facts.ca.there for facts in reached.values()):
+    survivor_facts = reached.get(survivor)
+    if survivor_facts is None or not any(facts.ca.there for facts in reached.values()):
         return []
-    authority, why = _authority(reached, speaker)
-    if authority:
+    signer, faults = _find_signer(reached, survivor_facts)
+    if signer:
         return []
-    silent = [name for name in survey if name not in reached]
-    told = [f"the CA cannot sign: {'; '.join(why)}"] if why else [f"no reached host holds the CA's key, {ca.KEY}"]
-    if silent and not why:
-        told.append(f"it may lie on {', '.join(silent)}, silent")
-    cure = "mend that" if why else BRING_BACK
-    return [f"{'; '.join(told)}: {CONSEQUENCE}. Before either, {cure}"]
+    reason, remedy = _explain_no_signer(faults)
+    unreachable = [name for name in survey if name not in reached]
+    if unreachable and not faults:
+        reason += f" It may be on an unreachable host: {', '.join(unreachable)}."
+    consequence = (
+        "Until that is fixed, new hosts cannot get certificates. "
+        "Do not scale up with the cluster's installer: it would silently create a new CA that no member trusts."
+    )
+    return [f"{reason}\n{consequence}\n{remedy}"]

@@ -1,4 +1,4 @@
-"""The CA of an OpenShift installation where its key lies: on the first host of [etcd], in /etc/etcd/ca.
+"""The etcd CA that openshift-ansible creates in /etc/etcd/ca, on the first host of its [etcd] group.
 
 Source: openshift-ansible, roles/etcd/defaults and roles/etcd/templates/openssl_append.j2. No private key leaves its host.
 """
@@ -16,11 +16,11 @@ FOLDER = "/etc/etcd/ca"
 CERTIFICATE, KEY, CONFIG = f"{FOLDER}/ca.crt", f"{FOLDER}/ca.key", f"{FOLDER}/openssl.cnf"
 DATABASE, SERIAL, ISSUED = f"{FOLDER}/index.txt", f"{FOLDER}/serial", f"{FOLDER}/certs"
 NAME = "etcd_ca"
-"""The section of openssl.cnf that is the CA."""
+"""The section of openssl.cnf that defines the CA."""
 SECTIONS = {"server": "etcd_v3_ca_server", "peer": "etcd_v3_ca_peer"}
-"""What each kind of certificate may be used for: sections of openssl.cnf."""
+"""The section of openssl.cnf with the extensions for each kind of certificate."""
 
-_PLACES = {
+_EXPECTED_PATHS = {
     "database": DATABASE, "serial": SERIAL, "new_certs_dir": ISSUED, "certificate": CERTIFICATE, "private_key": KEY,
 }  # fmt: skip
 
@@ -30,7 +30,7 @@ echo folder
 [ ! -s {KEY} ] || echo "key $(openssl pkey -in {KEY} -pubout 2>/dev/null | base64 -w0)"
 [ ! -s {CERTIFICATE} ] || echo "certificate $(base64 -w0 < {CERTIFICATE})"
 for file in {CONFIG} {DATABASE} {SERIAL} {ISSUED}; do
-  [ -e $file ] || {{ [ -e $file.old ] && [ -s $file.new ]; }} || echo "missing $file"  # an openssl was about to rename it
+  [ -e $file ] || {{ [ -e $file.old ] && [ -s $file.new ]; }} || echo "missing $file"  # openssl was interrupted while renaming it
 done
 [ ! -f {CONFIG} ] || awk '
   {{sub(/#.*/, "")}}
@@ -45,28 +45,31 @@ done
 
 @dataclass(frozen=True, slots=True)
 class Ca:
-    """What lies in /etc/etcd/ca; nothing where `there` is false, an empty folder on hosts without the CA.
-
-    `certificate` is ca.crt, `public` the public part of ca.key (both PEM); `locked`: a ca.key that openssl does not read
-    by itself; `missing` are files that a CA needs.
-    """
+    """The content of the CA directory on one host."""
 
     there: bool = False
+    """The directory exists. It is empty on etcd hosts that do not have the CA."""
     certificate: bytes = b""
+    """ca.crt, in PEM."""
     public: bytes = b""
+    """The public part of ca.key, in PEM."""
     missing: tuple[str, ...] = ()
+    """Files that a CA needs and that do not exist."""
     sections: frozenset[str] = frozenset()
+    """The sections of openssl.cnf."""
     settings: tuple[tuple[str, str], ...] = ()
+    """The settings in the section NAME."""
     locked: bool = False
+    """ca.key exists, but openssl cannot read it unattended."""
 
     @property
     def has_key(self) -> bool:
-        """The key of a CA lies here."""
+        """Whether the host has a CA key."""
         return bool(self.public) or self.locked
 
     @property
     def own(self) -> x509.Certificate | None:
-        """The certificate of the key that lies here; None where there is none."""
+        """The certificate that belongs to the key; None if there is none."""
         try:
             found = x509.load_pem_x509_certificates(self.certificate)
         except ValueError:
@@ -74,29 +77,29 @@ class Ca:
         return next((one for one in found if public_pem(one).split() == self.public.split()), None)
 
     def faults(self, now: datetime) -> tuple[str, ...]:
-        """Why nothing can be signed here as the installer does it; empty where it can."""
+        """Return why this CA cannot sign the way the installer does, one sentence per fault."""
         if not self.has_key:
-            return (f"{KEY} is not there",)
+            return (f"{KEY} does not exist.",)
         if self.locked:
-            return (f"{KEY} has a passphrase, or is damaged (openssl pkey -noout -in {KEY} says which)",)
+            return (f"{KEY} has a passphrase or is damaged. To see which, run:\nopenssl pkey -noout -in {KEY}",)
         own = self.own
         if own is None:
-            return (f"{KEY} is not the key of {CERTIFICATE}",)
-        found = [f"{path} is not there" for path in self.missing]
+            return (f"{KEY} is not the key of {CERTIFICATE}.",)
+        found = [f"{path} does not exist." for path in self.missing]
         if not own.not_valid_before_utc <= now <= own.not_valid_after_utc:
             found.append(
-                f"the CA is valid from {own.not_valid_before_utc:%Y-%m-%d} to {own.not_valid_after_utc:%Y-%m-%d}, and the "
-                f"time is {now:%Y-%m-%d %H:%M} UTC"
+                f"The CA is valid from {own.not_valid_before_utc:%Y-%m-%d} to {own.not_valid_after_utc:%Y-%m-%d}. "
+                f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
             )
-        wanted = (NAME, *SECTIONS.values())
-        found += [f"{CONFIG} has no section [{name}]" for name in wanted if name not in self.sections]
-        said = dict(self.settings)
-        for key, path in _PLACES.items():
-            value = said.get(key, "").replace("$dir", said.get("dir", ""))
+        required = (NAME, *SECTIONS.values())
+        found += [f"{CONFIG} has no section [{name}]." for name in required if name not in self.sections]
+        settings = dict(self.settings)
+        for key, path in _EXPECTED_PATHS.items():
+            value = settings.get(key, "").replace("$dir", settings.get("dir", ""))
             if NAME in self.sections and value != path:
-                found.append(f"{CONFIG} says {key} = {said.get(key, 'nothing')}, where the installer has {path}")
-        if NAME in self.sections and said.get("copy_extensions") != "copy":
-            found.append(f"{CONFIG} does not say copy_extensions = copy: a certificate would name no address")
+                found.append(f"{CONFIG} sets {key} to {settings.get(key, 'nothing')} instead of {path}.")
+        if NAME in self.sections and settings.get("copy_extensions") != "copy":
+            found.append(f"{CONFIG} lacks copy_extensions = copy, so certificates would have no SAN.")
         return tuple(found)
 
 
@@ -104,30 +107,30 @@ NO_CA = Ca()
 
 
 def public_pem(certificate: x509.Certificate) -> bytes:
-    """The public key of a certificate."""
+    """Return the public key of a certificate, in PEM."""
     return certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
 
 def parse(output: str) -> Ca:
-    """The CA from the output of COMMAND. Raises ValueError for a line of another shape."""
-    words: dict[str, list[str]] = {
+    """Parse the output of COMMAND. Raises ValueError for a malformed line."""
+    lines: dict[str, list[str]] = {
         name: [] for name in ("folder", "key", "certificate", "missing", "section", "setting")
     }
     for line in output.splitlines():
         name, _, rest = line.partition(" ")
-        if name not in words:
-            raise ValueError(f"expected a fact of a CA ({', '.join(words)}), found {line[:200]!r}")
-        words[name].append(rest)
+        if name not in lines:
+            raise ValueError(f"expected a line about the CA ({', '.join(lines)}), found {line[:200]!r}")
+        lines[name].append(rest)
     try:
-        certificate, public = (base64.b64decode("".join(words[key]), validate=True) for key in ("certificate", "key"))
+        certificate, public = (base64.b64decode("".join(lines[key]), validate=True) for key in ("certificate", "key"))
     except ValueError as error:
-        raise ValueError(f"expected ca.crt and the public part of ca.key in base64, found none ({error})") from None
+        raise ValueError(f"expected ca.crt and the public part of ca.key in base64: {error}") from None
     return Ca(
-        there=bool(words["folder"]),
+        there=bool(lines["folder"]),
         certificate=certificate,
         public=public,
-        missing=tuple(words["missing"]),
-        sections=frozenset(words["section"]),
-        settings=tuple((name, value) for name, _, value in (one.partition(" ") for one in words["setting"])),
-        locked=bool(words["key"]) and not public,
+        missing=tuple(lines["missing"]),
+        sections=frozenset(lines["section"]),
+        settings=tuple((name, value) for name, _, value in (one.partition(" ") for one in lines["setting"])),
+        locked=bool(lines["key"]) and not public,
     )

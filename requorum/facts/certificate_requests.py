@@ -1,4 +1,4 @@
-"""Certificates that are being made for a host: what lies on it until it has joined. No private key leaves the host."""
+"""The working files for a host's new certificates, kept until it has joined. No private key leaves the host."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from dataclasses import dataclass
 
 FOLDER = "/var/lib/requorum/certificates"
 KINDS = ("server", "peer")
-"""As the installer names them: for clients, and for the other members."""
+"""The certificate presented to clients, and the one presented to other members."""
 
 PLACED = f"{FOLDER}/placed"
-"""Everything is where etcd.conf says."""
+"""This file exists once all new files are installed at their configured paths."""
 TARGETS = f"{FOLDER}/targets"
-"""What is put where, a line for each: SHA-256, name in the folder, path."""
+"""One line per file to install: its SHA-256, its name in FOLDER and its target path."""
 
-COMMAND = rf"""#: what is left of the making of certificates
+COMMAND = rf"""#: pending certificate requests
 [ -d {FOLDER} ] || exit 0
 echo folder
 for kind in {" ".join(KINDS)}; do
@@ -26,14 +26,17 @@ done
 
 @dataclass(frozen=True, slots=True)
 class CertificateRequests:
-    """What lies there: requests (kind, PEM) for keys that lie beside them; `placed`: the certificates are in place."""
+    """The content of FOLDER on one host."""
 
     there: bool = False
+    """The directory exists."""
     requests: tuple[tuple[str, str], ...] = ()
+    """The kind and PEM text of each signing request whose key also exists."""
     placed: bool = False
+    """The new certificates are installed."""
 
     def request(self, kind: str) -> str:
-        """The request of a kind; empty where there is none."""
+        """Return the signing request of a kind; empty if there is none."""
         return dict(self.requests).get(kind, "")
 
 
@@ -41,21 +44,21 @@ NO_REQUESTS = CertificateRequests()
 
 
 def parse(output: str) -> CertificateRequests:
-    """What lies there, from the output of COMMAND. Raises ValueError for a line of another shape."""
+    """Parse the output of COMMAND. Raises ValueError for a malformed line."""
     there, placed, requests = False, False, list[tuple[str, str]]()
     for line in output.splitlines():
-        words = line.split(" ")
+        fields = line.split(" ")
         try:
-            if words == ["folder"]:
+            if fields == ["folder"]:
                 there = True
-            elif words == ["placed"]:
+            elif fields == ["placed"]:
                 placed = True
-            elif len(words) == 3 and words[0] == "request" and words[1] in KINDS:
-                requests.append((words[1], base64.b64decode(words[2], validate=True).decode("ascii")))
+            elif len(fields) == 3 and fields[0] == "request" and fields[1] in KINDS:
+                requests.append((fields[1], base64.b64decode(fields[2], validate=True).decode("ascii")))
             else:
-                raise ValueError("another shape")
+                raise ValueError("unknown line")
         except ValueError as error:
             raise ValueError(
-                f"expected what lies in {FOLDER} (folder, request, placed), found {line[:200]!r} ({error})"
+                f"expected a line about {FOLDER} (folder, request, placed), found {line[:200]!r} ({error})"
             ) from None
     return CertificateRequests(there, tuple(requests), placed)

@@ -1,4 +1,4 @@
-"""The certificates that a member starts with: read on the host, judged here. No private key leaves its host."""
+"""A member's TLS certificates: read on the host, checked on the control node. No private key leaves its host."""
 
 from __future__ import annotations
 
@@ -13,64 +13,68 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from requorum.etcd.config.env_file import PATH
+from requorum.etcd.config.env_file import PATH, EnvFile
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.ca import public_pem
 from requorum.facts.process import TRUE
 from requorum.facts.runtime import FIND
 from requorum.facts.shell import CONF
+from requorum.problems import Problem
 
-_VARIABLES = (
-    "ETCD_TRUSTED_CA_FILE", "ETCD_CERT_FILE", "ETCD_KEY_FILE",
-    "ETCD_PEER_TRUSTED_CA_FILE", "ETCD_PEER_CERT_FILE", "ETCD_PEER_KEY_FILE",
-)  # fmt: skip
+_SETTINGS = ("trusted-ca-file", "cert-file", "key-file", "peer-trusted-ca-file", "peer-cert-file", "peer-key-file")
+_VARIABLES = {EnvFile().spell(setting): setting for setting in _SETTINGS}
+"""The setting behind each variable that COMMAND prints."""
 
-NEW_NAMES = (
+RENAME_CA_SETTINGS = (
     r"sed -i --follow-symlinks -E 's/^ETCD_(PEER_)?CA_FILE=(.*)/ETCD_\1TRUSTED_CA_FILE=\2\nETCD_\1CLIENT_CERT_AUTH=true/' "
     f"{PATH}"
 )
-"""What gives the variables of CAs their present names. An old one had etcd demand certificates, too: that is to stay so."""
+"""The command that replaces the deprecated CA settings. They also required client certificates, so it keeps that on."""
+
+RENEWAL = "docs/certificates.md, *Renewing expired certificates*"
+"""The page and heading that describe how to renew certificates."""
+_RENEW = f"Renew it. The commands are in {RENEWAL}."
+_CHECK_CLOCK = "Check the host's clock."
+_USAGES = {ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth", ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth"}
 
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """One certificate with its key: the variables of etcd.conf that name them and the CA that is trusted there.
-
-    `urls` says which urls it is for; `usages` what etcd needs of it: a member is its peers' server and their client.
-    """
+    """The settings for one certificate and its key, and what etcd requires of them."""
 
     cert: str
     key: str
     ca: str
+    """The setting for the CA bundle that is trusted on the same port."""
     urls: str
+    """The URLs at which the certificate is presented: `client` or `peer`."""
     usages: tuple[x509.ObjectIdentifier, ...]
+    """The required extended key usages. A member is both a server and a client to its peers."""
 
     @property
-    def old_ca(self) -> str:
-        """The variable that named the CA before (OpenShift up to 3.5); etcd takes it until 3.3."""
-        return self.ca.replace("TRUSTED_", "")
+    def deprecated_ca(self) -> str:
+        """The former name of the `ca` setting. etcd accepts it up to 3.3, and OpenShift wrote it up to 3.5."""
+        return self.ca.replace("trusted-", "")
 
     def urls_in(self, conf: EtcdConfig) -> tuple[str, ...]:
-        """The urls that it has to name: those at which TLS is spoken."""
+        """Return the HTTPS URLs whose hosts the certificate must cover."""
         urls = conf.client_urls if self.urls == "client" else conf.peer_urls
         return tuple(url for url in urls if url.startswith("https:"))
 
-    def wanted_in(self, conf: EtcdConfig) -> tuple[str, ...]:
-        """The variables that etcd.conf has to set for it; a CA for clients only where they have to show a certificate."""
-        open_to_all = self.urls == "client" and conf.get("ETCD_CLIENT_CERT_AUTH") not in TRUE
+    def required_settings(self, conf: EtcdConfig) -> tuple[str, ...]:
+        """Return the settings that must be set. A CA for clients is needed only if they must present a certificate."""
+        open_to_all = self.urls == "client" and conf.get("client-cert-auth") not in TRUE
         return (self.cert, self.key) if open_to_all else (self.cert, self.key, self.ca)
 
 
 PAIRS: dict[str, Pair] = {
-    "server": Pair(
-        "ETCD_CERT_FILE", "ETCD_KEY_FILE", "ETCD_TRUSTED_CA_FILE", "client", (ExtendedKeyUsageOID.SERVER_AUTH,)
-    ),
+    "server": Pair("cert-file", "key-file", "trusted-ca-file", "client", (ExtendedKeyUsageOID.SERVER_AUTH,)),
     "peer": Pair(
-        "ETCD_PEER_CERT_FILE", "ETCD_PEER_KEY_FILE", "ETCD_PEER_TRUSTED_CA_FILE", "peer",
+        "peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer",
         (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH),
     ),
 }  # fmt: skip
-"""By what the installer calls them."""
+"""A member's two certificates, by kind."""
 
 COMMAND = (
     "#: the certificates\n"
@@ -82,7 +86,7 @@ user=$(systemctl show "$unit" -p User | cut -d= -f2)
 paths=()
 for variable in $variables; do conf_value $variable; paths+=("$value"); done
 ask=(bash -c 'for path; do [ -r "$path" ] && echo "$path"; done' readable)
-[ -z "$user" ] || ask=(runuser -u "$user" -- "${ask[@]}")  # one session of the user for all of them
+[ -z "$user" ] || ask=(runuser -u "$user" -- "${ask[@]}")  # one runuser session checks all the files
 readable=$("${ask[@]}" "${paths[@]}" 2>/dev/null)
 for variable in $variables; do
   path=${paths[0]}; paths=("${paths[@]:1}")
@@ -102,195 +106,231 @@ done
 
 @dataclass(frozen=True, slots=True)
 class CertificateFile:
-    """One file that etcd.conf names: may etcd's user read it, and its public part in PEM (empty for an unread key).
+    """A certificate, key or CA bundle that a setting refers to."""
 
-    `there`: it, or a link of its name, lies there. `exposed`: a private key that others than owner and group may use.
-    """
-
-    variable: str
+    setting: str
     path: str
     readable: bool
+    """The user that runs etcd can read the file."""
     pem: bytes
+    """The content, or for a key its public part. Empty if it could not be read."""
     there: bool = True
+    """The file exists, or a symbolic link of that name does."""
     exposed: bool = False
+    """It is a private key with permissions for users other than its owner and group."""
 
 
 @dataclass(frozen=True, slots=True)
 class Certificates:
-    """The certificate files of one member."""
+    """The certificate files of one member. The `host` arguments only label the problems that are returned."""
 
     files: tuple[CertificateFile, ...]
 
-    def file(self, variable: str) -> CertificateFile | None:
-        """The file that a variable names; None where etcd.conf does not set it."""
-        return next((f for f in self.files if f.variable == variable), None)
+    def file(self, setting: str) -> CertificateFile | None:
+        """Return the file of a setting; None if the setting is not set."""
+        return next((f for f in self.files if f.setting == setting), None)
 
-    def held(self, variable: str) -> list[x509.Certificate]:
-        """The certificates in the file that a variable names; none where it cannot be read."""
-        file = self.file(variable)
+    def held(self, setting: str) -> list[x509.Certificate]:
+        """Return the certificates in the file of a setting; none if it cannot be read."""
+        file = self.file(setting)
         try:
             return x509.load_pem_x509_certificates(file.pem) if file and file.readable else []
         except ValueError:
             return []
 
-    def problems(self, conf: EtcdConfig, now: datetime, *, but: Collection[str] = ()) -> tuple[str, ...]:
-        """What would keep this member from being trusted by peers and clients at `now`; empty where nothing does.
+    def problems(self, conf: EtcdConfig, now: datetime, *, but: Collection[str] = (), host: str = "") -> list[Problem]:
+        """Return what would keep peers and clients from trusting this member at the time `now`.
 
-        `but`: of these pairs (`server`, `peer`), and of a CA of theirs that is not there, nothing is said.
+        `but` lists the kinds (`server`, `peer`) that Requorum is about to issue. Their certificates and keys are not
+        checked, and their CA files may be missing.
         """
-        ours = {v for kind in but for v in (PAIRS[kind].cert, PAIRS[kind].key)}
-        ours |= {PAIRS[k].ca for k in but if (ca := self.file(PAIRS[k].ca)) is None or not ca.there}
-        found: list[str] = [
-            f"{f.path} ({f.variable}) is not there or not readable for etcd"
+        skipped = {setting for kind in but for setting in (PAIRS[kind].cert, PAIRS[kind].key)}
+        skipped |= {PAIRS[k].ca for k in but if (ca := self.file(PAIRS[k].ca)) is None or not ca.there}
+        problems = [
+            Problem(
+                "certificate-unreadable",
+                host,
+                f"{f.path} ({conf.spell(f.setting)}) is missing, or etcd's user cannot read it.",
+                "Restore the file, or correct its owner and mode.",
+            )
             for f in self.files
-            if not f.readable and f.variable not in ours
+            if not f.readable and f.setting not in skipped
         ]
         for kind, pair in PAIRS.items():
             urls = pair.urls_in(conf)
             if not urls:
                 continue
-            missing = [v for v in pair.wanted_in(conf) if self.file(v) is None]
-            if missing:
-                found.append(f"etcd.conf does not set {', '.join(missing)}, and its {pair.urls} URL is https")
-                if pair.ca in missing and pair.old_ca in conf.environment:
-                    found[-1] += f"; it has {pair.old_ca}, the old name: {NEW_NAMES}"
+            unset = [setting for setting in pair.required_settings(conf) if self.file(setting) is None]
+            if unset:
+                problems.append(_unset_problem(host, conf, pair, unset))
             elif kind not in but:
-                found += self._pair_problems(pair, urls, now)
-        return tuple(found if found or but else self._refused(conf))
+                problems += self._check_pair(host, pair, urls, now)
+        return problems if problems or but else self._check_local_access(host, conf)
 
-    def _refused(self, conf: EtcdConfig) -> list[str]:
-        """Why the member would not take the certificate that it is asked with on its own host (`requorum.facts.shell`)."""
+    def _check_local_access(self, host: str, conf: EtcdConfig) -> list[Problem]:
+        """Check that the member accepts the certificate with which Requorum queries it (see `requorum.facts.shell`)."""
         server = PAIRS["server"]
-        shown, ca = self.file(PAIRS["peer"].cert) or self.file(server.cert), self.file(server.ca)
-        leaf = self.held(shown.variable) if shown else []
-        if shown is None or ca is None or not leaf or not server.urls_in(conf):
+        client, ca = self.file(PAIRS["peer"].cert) or self.file(server.cert), self.file(server.ca)
+        chain = self.held(client.setting) if client else []
+        if client is None or ca is None or not chain or not server.urls_in(conf):
             return []
-        how = f"{shown.path} ({shown.variable}), with which this host asks its own member,"
-        if not trusted_by(leaf, self.held(ca.variable)):
-            return [f"{how} is not signed by a CA in {ca.path} ({ca.variable}): add its CA to that file"]
-        if _lacking(leaf[0], (ExtendedKeyUsageOID.CLIENT_AUTH,)):
-            return [
-                f"{how} may not be used for clientAuth (its extendedKeyUsage): have it issued anew, with both usages"
-            ]
+        use = f"Requorum queries this member with {client.path} ({conf.spell(client.setting)})."
+        if not trusted_by(chain, self.held(ca.setting)):
+            summary = f"{use} No CA in {ca.path} ({conf.spell(ca.setting)}) has signed that certificate."
+            return [Problem("certificate-untrusted", host, summary, f"Add its CA to {ca.path}.")]
+        if _missing_usages(chain[0], (ExtendedKeyUsageOID.CLIENT_AUTH,)):
+            summary = f"{use} Its extendedKeyUsage lacks clientAuth."
+            return [Problem("certificate-usage", host, summary, "Reissue it with serverAuth and clientAuth.")]
         return []
 
-    def _pair_problems(self, pair: Pair, urls: tuple[str, ...], now: datetime) -> list[str]:
+    def _check_pair(self, host: str, pair: Pair, urls: tuple[str, ...], now: datetime) -> list[Problem]:
         cert, key, ca = self.file(pair.cert), self.file(pair.key), self.file(pair.ca)
         if cert is None or key is None or not cert.readable or (ca is not None and not ca.readable):
             return []
-        return _pair_problems(cert, key, ca, pair, urls, now)
+        try:
+            chain = x509.load_pem_x509_certificates(cert.pem)
+            bundle = x509.load_pem_x509_certificates(ca.pem) if ca else []
+        except ValueError as error:
+            summary = f"{cert.path}{f' or {ca.path}' if ca else ''} is not a PEM certificate: {error}"
+            return [Problem("certificate-unreadable", host, summary, "Restore the file.")]
+        leaf = chain[0]
+        problems = [] if _is_valid(leaf, now) else [_validity_problem(host, cert.path, leaf, now)]
+        problems += _check_issuer(host, chain, bundle, cert.path, ca.path, now) if ca else []
+        if key.pem and key.pem.split() != public_pem(leaf).split():
+            summary = f"{key.path} is not the key of {cert.path}."
+            problems.append(Problem("certificate-key-mismatch", host, summary, "Install the matching key."))
+        if missing := _missing_usages(leaf, pair.usages):
+            summary = f"The extendedKeyUsage of {cert.path} lacks {', '.join(missing)}."
+            remedy = f"Reissue it with {' and '.join(_USAGES[usage] for usage in pair.usages)}."
+            problems.append(Problem("certificate-usage", host, summary, remedy))
+        names = names_in(leaf)
+        return problems + [
+            Problem(
+                "certificate-name-missing",
+                host,
+                f"{cert.path} is not valid for {name}. Its SAN lists {', '.join(sorted(names)) or 'nothing'}.",
+                f"Reissue it with {name} in its SAN.",
+            )
+            for name in (urlsplit(url).hostname or "" for url in urls)
+            if not matches_name(name, names)
+        ]
 
-    @property
-    def exposed(self) -> tuple[str, ...]:
-        """The private keys that everybody on the host may use, each with its cure."""
-        return tuple(
-            f"{f.path} ({f.variable}) is a private key that everybody on the host may read: chmod o= {f.path}"
+    def exposed_keys(self, host: str) -> list[Problem]:
+        """Return a problem for each private key that every user of the host can access."""
+        return [
+            Problem(
+                "private-key-exposed",
+                host,
+                f"Every user of the host can read the private key {f.path}.",
+                f"Restrict it:\nchmod o= {f.path}",
+            )
             for f in self.files
             if f.exposed
-        )
+        ]
+
+    @property
+    def exposed(self) -> list[Problem]:
+        """`exposed_keys` without a host name."""
+        return self.exposed_keys("")
 
     def unnamed(self, names: Iterable[str]) -> tuple[str, ...]:
-        """The names, of those by which clients call this member, that its certificate does not have."""
-        leaf = self.held(PAIRS["server"].cert)
-        return tuple(sorted(name for name in set(names) if not matches_name(name, names_in(leaf[0])))) if leaf else ()
+        """Return those of the given host names and addresses that the server certificate does not cover."""
+        chain = self.held(PAIRS["server"].cert)
+        if not chain:
+            return ()
+        return tuple(sorted(name for name in set(names) if not matches_name(name, names_in(chain[0]))))
 
-    def ending(self, now: datetime, before: datetime) -> tuple[str, ...]:
-        """The certificates, CAs among them, that end until `before`. Raises ValueError for no PEM.
+    def ending(self, now: datetime, before: datetime, *, host: str = "") -> list[Problem]:
+        """Return a problem for each certificate or CA that expires between `now` and `before`.
 
-        Of what has ended already `problems` tells, where it matters: a bundle keeps a CA that was replaced.
+        Those that have already expired are left to `problems`, because a bundle may keep a replaced CA for good.
+        Raises ValueError for a file that is not PEM.
         """
-        found: list[str] = []
-        for file in self.files:
-            if file.variable.endswith("KEY_FILE") or not file.readable:
-                continue
-            for one in x509.load_pem_x509_certificates(file.pem):
-                if now < one.not_valid_after_utc <= before:
-                    found.append(f"{file.path} ({file.variable}) ends on {one.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
-        return tuple(dict.fromkeys(found))
-
-
-RENEWAL = "docs/certificates.md, *When they have ended*"
-"""Where an operator finds how to renew what has ended."""
-_RENEW = f"; {RENEWAL}, has the commands that renew it"
-
-
-def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_name: str) -> list[str]:
-    """Why two members would not take each other for peers, by their CAs; what is not readable is told elsewhere."""
-    found = []
-    for mine, my_name, theirs, their_name in ((one, one_name, other, other_name), (other, other_name, one, one_name)):
-        leaf, bundle = mine.held(PAIRS["peer"].cert), theirs.held(PAIRS["peer"].ca)
-        if leaf and bundle and not trusted_by(leaf, bundle):
-            found.append(f"the peer certificate of {my_name} is not signed by the CA that {their_name} trusts")
-    return found
-
-
-def _pair_problems(
-    cert: CertificateFile,
-    key: CertificateFile,
-    ca: CertificateFile | None,
-    pair: Pair,
-    urls: tuple[str, ...],
-    now: datetime,
-) -> list[str]:
-    try:
-        shown = x509.load_pem_x509_certificates(cert.pem)
-        bundle = x509.load_pem_x509_certificates(ca.pem) if ca else []
-    except ValueError as error:
-        return [f"{cert.path}{f' or {ca.path}' if ca else ''} is no certificate in PEM: {error}"]
-    found, leaf = [], shown[0]
-    if not _is_valid(leaf, now):
-        found.append(
-            f"{cert.path} is valid from {leaf.not_valid_before_utc:%Y-%m-%d} to {leaf.not_valid_after_utc:%Y-%m-%d}, "
-            f"and the time is {now:%Y-%m-%d %H:%M} UTC{_RENEW * (now > leaf.not_valid_after_utc)}"
+        problems = (
+            Problem("certificate-expiring", host, f"{file.path} expires on {end:%Y-%m-%d %H:%M} UTC.", _RENEW)
+            for file in self.files
+            if file.readable and not file.setting.endswith("key-file")
+            for end in (one.not_valid_after_utc for one in x509.load_pem_x509_certificates(file.pem))
+            if now < end <= before
         )
-    found += _issuer_problems(shown, bundle, cert.path, ca.path, now) if ca else []
-    if key.pem and key.pem.split() != public_pem(leaf).split():
-        found.append(f"{key.path} is not the key of {cert.path}")
-    if lacking := _lacking(leaf, pair.usages):
-        found.append(f"{cert.path} may not be used for {', '.join(lacking)} (its extendedKeyUsage)")
-    names = names_in(leaf)
-    found += [
-        f"{cert.path} does not name {urlsplit(url).hostname} (it names {', '.join(sorted(names)) or 'nothing'})"
-        for url in urls
-        if not matches_name(urlsplit(url).hostname or "", names)
-    ]
-    return found
+        return list(dict.fromkeys(problems))
 
 
-def _issuer_problems(
-    shown: Sequence[x509.Certificate], bundle: Sequence[x509.Certificate], path: str, ca_path: str, now: datetime
-) -> list[str]:
-    """One way that is valid is enough: a CA that was renewed with its key stands in a bundle beside the expired one."""
-    issuers = trusted_by(shown, bundle)
-    if not issuers:
-        return [f"{path} is not signed by the CA in {ca_path}"]
-    valid = [ca for ca in issuers if _is_valid(ca, now)]
-    if valid and trusted_by([shown[0], *(one for one in shown[1:] if _is_valid(one, now))], valid):
-        return []
-    where, cas = (path, shown[1:]) if valid else (ca_path, issuers)
-    late = next(ca for ca in cas if not _is_valid(ca, now))
-    ends, begins = f"{late.not_valid_after_utc:%Y-%m-%d}", f"{late.not_valid_before_utc:%Y-%m-%d}"
-    early = now < late.not_valid_before_utc
-    return [f"the CA in {where} {f'is not valid before {begins}' if early else f'expired on {ends}{_RENEW}'}"]
+def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_name: str) -> list[Problem]:
+    """Check that each of two members trusts the other's peer certificate. Problems are reported for the first host.
 
-
-def _is_valid(one: x509.Certificate, now: datetime) -> bool:
-    return one.not_valid_before_utc <= now <= one.not_valid_after_utc
-
-
-def trusted_by(shown: Sequence[x509.Certificate], bundle: Iterable[x509.Certificate]) -> list[x509.Certificate]:
-    """The CAs of a bundle by which the first of these certificates is trusted.
-
-    Etcd shows all that its file holds: the CA may have signed another one there, which has signed the first.
+    Unreadable files are left to `Certificates.problems`.
     """
-    links = list(shown[:1])
-    for link in links:  # and those that are found on the way
-        links += [one for one in shown[1:] if one not in links and issued(one, link)]
+    problems = []
+    for mine, my_name, theirs, their_name in ((one, one_name, other, other_name), (other, other_name, one, one_name)):
+        chain, bundle = mine.held(PAIRS["peer"].cert), theirs.held(PAIRS["peer"].ca)
+        if chain and bundle and not trusted_by(chain, bundle):
+            summary = f"The peer certificate of {my_name} is not signed by a CA that {their_name} trusts."
+            remedy = f"Install a peer certificate and CA bundle from the cluster's CA on {one_name}."
+            problems.append(Problem("peer-certificate-untrusted", one_name, summary, remedy))
+    return problems
+
+
+def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]) -> Problem:
+    summary = f"The {pair.urls} URL uses HTTPS, but {conf.path} does not set {', '.join(map(conf.spell, unset))}."
+    remedy = f"Add the missing settings to {conf.path}."
+    if pair.ca in unset and pair.deprecated_ca in conf.settings:
+        summary += f" It sets the deprecated {conf.spell(pair.deprecated_ca)}."
+        remedy = f"Replace the deprecated setting:\n{RENAME_CA_SETTINGS}"
+    return Problem("certificate-setting-missing", host, summary, remedy)
+
+
+def _validity_problem(host: str, subject: str, certificate: x509.Certificate, now: datetime) -> Problem:
+    """Describe a certificate that is not valid at the time `now`."""
+    start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    clock = f"The host's time is {now:%Y-%m-%d %H:%M} UTC."
+    if now > end:
+        return Problem("certificate-expired", host, f"{subject} expired on {end:%Y-%m-%d}. {clock}", _RENEW)
+    summary = f"{subject} is not valid before {start:%Y-%m-%d}. {clock}"
+    return Problem("certificate-not-yet-valid", host, summary, _CHECK_CLOCK)
+
+
+def _check_issuer(
+    host: str,
+    chain: Sequence[x509.Certificate],
+    bundle: Sequence[x509.Certificate],
+    path: str,
+    ca_path: str,
+    now: datetime,
+) -> list[Problem]:
+    """Check that there is a valid path from a certificate to a CA in the bundle.
+
+    One path is enough: a CA that was renewed with the same key may be in the bundle next to its expired certificate.
+    """
+    issuers = trusted_by(chain, bundle)
+    if not issuers:
+        summary = f"{path} is not signed by a CA in {ca_path}."
+        return [Problem("certificate-untrusted", host, summary, "Install the right certificate or CA bundle.")]
+    valid = [ca for ca in issuers if _is_valid(ca, now)]
+    if valid and trusted_by([chain[0], *(one for one in chain[1:] if _is_valid(one, now))], valid):
+        return []
+    where, cas = (path, chain[1:]) if valid else (ca_path, issuers)
+    invalid = next(ca for ca in cas if not _is_valid(ca, now))
+    return [_validity_problem(host, f"The CA in {where}", invalid, now)]
+
+
+def _is_valid(certificate: x509.Certificate, now: datetime) -> bool:
+    return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
+
+
+def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certificate]) -> list[x509.Certificate]:
+    """Return the CAs in a bundle that the first certificate of a chain leads to.
+
+    etcd presents every certificate in its file, so the others may serve as intermediate CAs.
+    """
+    links = list(chain[:1])
+    for link in links:  # also visits the links that the loop appends
+        links += [one for one in chain[1:] if one not in links and issued(one, link)]
     return [ca for ca in bundle if any(issued(ca, link) for link in links)]
 
 
 def issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
-    """The CA has signed this certificate."""
+    """Return whether a CA has signed a certificate directly."""
     try:
         leaf.verify_directly_issued_by(ca)
     except (ValueError, TypeError, InvalidSignature):
@@ -298,22 +338,19 @@ def issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
     return True
 
 
-def _lacking(leaf: x509.Certificate, wanted: Iterable[x509.ObjectIdentifier]) -> list[str]:
-    """The usages that a certificate does not have; one that says nothing about it has all of them."""
+def _missing_usages(leaf: x509.Certificate, required: Iterable[x509.ObjectIdentifier]) -> list[str]:
+    """Return the required usages that a certificate lacks. One without extendedKeyUsage allows them all."""
     try:
-        said = set(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
+        allowed = set(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
     except x509.ExtensionNotFound:
         return []
-    if ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in said:
+    if ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in allowed:
         return []
-    return [_USAGES[one] for one in wanted if one not in said]
-
-
-_USAGES = {ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth", ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth"}
+    return [_USAGES[usage] for usage in required if usage not in allowed]
 
 
 def names_in(leaf: x509.Certificate) -> set[str]:
-    """The names, in small letters, and addresses in the SAN of a certificate; none where it has no SAN."""
+    """Return the addresses and the lower-case names in a certificate's SAN; none if it has no SAN."""
     try:
         san = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -323,14 +360,14 @@ def names_in(leaf: x509.Certificate) -> set[str]:
 
 
 def matches_name(host: str, names: Collection[str]) -> bool:
-    """A certificate with these names (`names_in`) has this one, or this address; a `*` stands for one label."""
+    """Return whether a SAN (see `names_in`) covers a host name or address. A `*` matches one label."""
     if is_address(host):
         return str(ip_address(host)) in names
     return not {host.lower(), f"*.{host.lower().partition('.')[2]}"}.isdisjoint(names)
 
 
 def is_address(host: str) -> bool:
-    """It is an IP address, and no name."""
+    """Return whether a text is an IP address."""
     try:
         ip_address(host)
     except ValueError:
@@ -339,18 +376,19 @@ def is_address(host: str) -> bool:
 
 
 def parse(output: str) -> Certificates:
-    """The certificate files from the output of COMMAND. Raises ValueError for a line of another shape."""
+    """Parse the output of COMMAND. Raises ValueError for a malformed line."""
     files = []
     for line in output.splitlines():
-        words = line.split(" ")
-        if len(words) != 4 or words[0] not in _VARIABLES or words[1] not in ("yes", "no", "missing", "open"):
+        fields = line.split(" ")
+        if len(fields) != 4 or fields[0] not in _VARIABLES or fields[1] not in ("yes", "no", "missing", "open"):
             raise ValueError(
-                f"expected variable, readable, path and content of a certificate file, found {line[:200]!r}"
+                f"expected the variable, access, path and content of a certificate file, found {line[:200]!r}"
             )
+        variable, access, path, content = fields
         try:
-            pem = base64.b64decode(words[3], validate=True)
+            pem = base64.b64decode(content, validate=True)
         except ValueError as error:
             raise ValueError(f"expected a certificate file in base64, found {line[:200]!r} ({error})") from None
-        how = words[1]
-        files.append(CertificateFile(words[0], words[2], how in ("yes", "open"), pem, how != "missing", how == "open"))
+        readable = access in ("yes", "open")
+        files.append(CertificateFile(_VARIABLES[variable], path, readable, pem, access != "missing", access == "open"))
     return Certificates(tuple(files))

@@ -1,4 +1,4 @@
-"""Certificates made in memory: a CA, what it signs, and a member's files as a survey reads them."""
+"""In-memory certificates for tests: CAs, signed certificates, and a member's files as the survey reports them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from requorum.facts.certificates import CertificateFile, Certificates
 from tests.unit.builders import machine
 
 NOW = datetime.fromtimestamp(machine(0).clock, timezone.utc)
-"""The time that the hosts of the builders have."""
+"""The clock of the hosts in `builders`."""
 BOTH = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 KEYS = {one: generate_private_key(SECP256R1()) for one in ("ca", "other", "leaf")}
 CONF = {
@@ -40,33 +40,34 @@ def certificate(
     begins: datetime = NOW - timedelta(days=1),
     days: int = 1825,
 ) -> bytes:
-    """A certificate of a key; a CA's has no usages."""
+    """Return a certificate for one of KEYS. Only `leaf` gets usages."""
 
-    def called(text: str) -> x509.Name:
+    def common_name(text: str) -> x509.Name:
         return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
-    made = x509.CertificateBuilder(
-        called(issuer), called(key), KEYS[key].public_key(), 7, begins, begins + timedelta(days=days)
+    builder = x509.CertificateBuilder(
+        common_name(issuer), common_name(key), KEYS[key].public_key(), 7, begins, begins + timedelta(days=days)
     )
-    said = [x509.IPAddress(ip_address(n)) if n[0].isdigit() else x509.DNSName(n) for n in names]
-    if said:
-        made = made.add_extension(x509.SubjectAlternativeName(said), critical=False)
+    san = [x509.IPAddress(ip_address(n)) if n[0].isdigit() else x509.DNSName(n) for n in names]
+    if san:
+        builder = builder.add_extension(x509.SubjectAlternativeName(san), critical=False)
     if usages is not None and key == "leaf":
-        made = made.add_extension(x509.ExtendedKeyUsage(list(usages)), critical=False)
-    return made.sign(KEYS[issuer], SHA256()).public_bytes(Encoding.PEM)
+        builder = builder.add_extension(x509.ExtendedKeyUsage(list(usages)), critical=False)
+    return builder.sign(KEYS[issuer], SHA256()).public_bytes(Encoding.PEM)
 
 
 CA, OTHER = certificate("ca"), certificate("other", "other")
 
 
 def files(leaf: bytes | None, trusted: bytes | None = CA, *, key: str = "leaf") -> Certificates:
-    """Both pairs of a member with this certificate, and this CA; None: not there."""
+    """Return a member's server and peer files with this certificate and CA bundle. None stands for a missing file."""
     found = []
     for variable, path in CONF.items():
         pem = trusted if "CA" in variable else leaf
         if "KEY" in variable and leaf is not None:
             pem = public(key)
-        found.append(CertificateFile(variable, path, pem is not None, pem or b"", pem is not None))
+        setting = variable.removeprefix("ETCD_").lower().replace("_", "-")
+        found.append(CertificateFile(setting, path, pem is not None, pem or b"", pem is not None))
     return Certificates(tuple(found))
 
 

@@ -61,7 +61,7 @@ def told(*reached: HostFacts, anew: bool = False, called: tuple[str, ...] = ()) 
 
 def problem(*reached: HostFacts, anew: bool = False) -> str:
     (order,) = told(*reached, anew=anew)
-    return "\n".join(order.problems)
+    return "\n".join(map(str, order.problems))
 
 
 def test_a_new_host_gets_what_the_installer_gives() -> None:
@@ -153,11 +153,12 @@ def test_the_word_is_told_where_it_would_help(will_not_do: object) -> None:
         proven = SimpleNamespace(survivor=survivor.name)
         fields = {"reached": known, "survey": known, "remotes": dict.fromkeys(known), "current_diagnosis": proven}
         run = cast("Run", SimpleNamespace(orders=list, **fields))
-        return [one for one in Authority(run).problems(EtcdMember(run, found.name)) if "certificates: make" in one]
+        problems = Authority(run).problems(EtcdMember(run, found.name))
+        return [str(one) for one in problems if one.code == "certificate-reissue-possible"]
 
     found = replace(NEW, certificates=will_not_do)  # type: ignore[arg-type]
     (line,) = told_beside(SURVIVOR, found)
-    assert f"the CA on {name(0)} can sign others: write `certificates: make` for {name(2)}" in line
+    assert f"The CA on {name(0)} can sign new ones.\nSet `certificates: make` for {name(2)}" in line
     assert told_beside(host(0, leaf(0)), found) == [], "nobody can sign"
     assert told_beside(SURVIVOR, host(2, leaf(2))) == [], "they will do"
 
@@ -168,7 +169,9 @@ def test_the_word_makes_nothing_anew_that_will_do() -> None:
 
 def test_a_ca_that_is_there_and_another_one_stays() -> None:
     found = host(2, None, OTHER)
-    assert "does not hold the CA that signs: write `certificates: make`" in problem(SURVIVOR, found)
+    assert "does not contain the CA that signs the new certificates.\nSet `certificates: make`" in problem(
+        SURVIVOR, found
+    )
     (order,) = told(SURVIVOR, found, anew=True)
     assert order.trusted == (("/etc/etcd/ca.crt", CA.decode()),)
 
@@ -176,27 +179,27 @@ def test_a_ca_that_is_there_and_another_one_stays() -> None:
 @pytest.mark.parametrize(
     ("survivor", "words"),
     [
-        (host(0, leaf(0)), "no reached host holds the CA's key, /etc/etcd/ca/ca.key"),
+        (host(0, leaf(0)), "No reachable host has the CA's key, /etc/etcd/ca/ca.key"),
         (host(0, leaf(0), ca=replace(SIGNS, public=public("other"))), "ca.key is not the key of /etc/etcd/ca/ca.crt"),
-        (host(0, leaf(0), ca=ca.parse("folder\nkey \n")), "/etc/etcd/ca/ca.key has a passphrase, or is damaged"),
-        (host(0, leaf(0), ca=replace(SIGNS, missing=(ca.SERIAL,))), "/etc/etcd/ca/serial is not there"),
-        (host(0, leaf(0), ca=replace(SIGNS, certificate=certificate("ca", days=-1))), "the CA is valid from"),
+        (host(0, leaf(0), ca=ca.parse("folder\nkey \n")), "/etc/etcd/ca/ca.key has a passphrase or is damaged"),
+        (host(0, leaf(0), ca=replace(SIGNS, missing=(ca.SERIAL,))), "/etc/etcd/ca/serial does not exist"),
+        (host(0, leaf(0), ca=replace(SIGNS, certificate=certificate("ca", days=-1))), "The CA is valid from"),
         (host(0, leaf(0), ca=replace(SIGNS, sections=frozenset({"etcd_ca"}))), "no section [etcd_v3_ca_peer]"),
-        (host(0, leaf(0), ca=replace(SIGNS, settings=())), "/openssl.cnf says"),
-        (host(0, leaf(0), None, ca=SIGNS), "ETCD_PEER_TRUSTED_CA_FILE there names no readable one"),
-        (host(0, leaf(0, "other"), OTHER, ca=SIGNS), "its CA is not the one that etcd-0.example.com trusts"),
+        (host(0, leaf(0), ca=replace(SIGNS, settings=())), "/openssl.cnf sets"),
+        (host(0, leaf(0), None, ca=SIGNS), "ETCD_PEER_TRUSTED_CA_FILE is unset or unreadable"),
+        (host(0, leaf(0, "other"), OTHER, ca=SIGNS), "This CA is not the one that etcd-0.example.com trusts"),
     ],
 )
 def test_nobody_can_sign(survivor: HostFacts, words: str) -> None:
     found = problem(survivor, NEW)
     assert words in found
-    assert "without this host: list the others under `rejoin:` in the inventory, without etcd-2.example.com" in found
+    assert "To recover without etcd-2.example.com, list only the other hosts under `rejoin:`" in found
 
 
 def test_a_name_that_no_certificate_can_have() -> None:
     long = replace(NEW, machine=machine(2, hostname="e" * 65))
-    assert "a host name of at most 64 plain characters" in problem(SURVIVOR, long)
-    assert "found 'a/b'" in problem(SURVIVOR, replace(NEW, machine=machine(2, hostname="a/b")))
+    assert "a host name of at most 64 letters" in problem(SURVIVOR, long)
+    assert "the name 'a/b'" in problem(SURVIVOR, replace(NEW, machine=machine(2, hostname="a/b")))
 
 
 def test_the_clock_of_the_signer() -> None:
@@ -206,9 +209,9 @@ def test_the_clock_of_the_signer() -> None:
 def test_a_lost_ca_is_told_with_the_consequence() -> None:
     found = describe_missing_ca(survey(silent(0), host(1, leaf(1), ca=Ca(there=True)), NEW), name(1))
     assert (
-        "no reached host holds the CA's key, /etc/etcd/ca/ca.key; it may lie on etcd-0.example.com, silent" in found[0]
+        "No reachable host has the CA's key, /etc/etcd/ca/ca.key. It may be on an unreachable host: etcd-0" in found[0]
     )
-    assert "a scale-up by openshift-ansible would silently make a new CA" in found[0]
+    assert "would silently create a new CA" in found[0]
     assert describe_missing_ca(survey(SURVIVOR, NEW), name(0)) == []
     assert describe_missing_ca(survey(silent(0), host(1, leaf(1))), name(1)) == [], "a cluster with its CA elsewhere"
     assert describe_missing_ca(survey(silent(0)), name(0)) == []
@@ -217,8 +220,8 @@ def test_a_lost_ca_is_told_with_the_consequence() -> None:
 @pytest.mark.parametrize(
     ("usages", "words"),
     [
-        ((ExtendedKeyUsageOID.CLIENT_AUTH,), ["server.crt may not be used for serverAuth", "peer.crt may not be used"]),
-        ((ExtendedKeyUsageOID.SERVER_AUTH,), ["peer.crt may not be used for clientAuth"]),
+        ((ExtendedKeyUsageOID.CLIENT_AUTH,), ["server.crt lacks serverAuth", "peer.crt lacks serverAuth"]),
+        ((ExtendedKeyUsageOID.SERVER_AUTH,), ["peer.crt lacks clientAuth"]),
         ((ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,), []),
         (None, []),
     ],
@@ -227,13 +230,13 @@ def test_usages(usages: tuple[object, ...] | None, words: list[str]) -> None:
     made = certificate("leaf", "ca", [WHERE[0]], usages=usages)  # type: ignore[arg-type]
     problems = host(0, made).certificates.problems(host(0, made).conf, NOW)
     assert len(problems) == len(words)
-    assert all(said in found for said, found in zip(words, problems, strict=True))
+    assert all(said in found.summary for said, found in zip(words, problems, strict=True))
 
 
 def test_a_ca_that_is_not_valid_yet() -> None:
     early = certificate("ca", begins=NOW + timedelta(days=1))
     found = host(0, leaf(0), early)
-    assert all("is not valid before" in line for line in found.certificates.problems(found.conf, NOW))
+    assert {one.code for one in found.certificates.problems(found.conf, NOW)} == {"certificate-not-yet-valid"}
 
 
 def test_the_facts_of_a_ca() -> None:

@@ -14,7 +14,7 @@ from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import PATH
 from requorum.facts import certificate_requests, certificates
 from requorum.facts.certificate_requests import CertificateRequests
-from requorum.facts.certificates import NEW_NAMES
+from requorum.facts.certificates import RENAME_CA_SETTINGS
 from tests.unit.builders import conf, name
 from tests.unit.local_shell import LocalShell
 from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, encoded, files
@@ -37,17 +37,17 @@ def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
         (True, True, True),
         (True, False, False),
     ]
-    assert found.exposed == (
-        "/a.key (ETCD_KEY_FILE) is a private key that everybody on the host may read: chmod o= /a.key",
-    )
+    (problem,) = found.exposed_keys("etcd-0")
+    assert (problem.code, problem.host) == ("private-key-exposed", "etcd-0")
+    assert problem.remedy.splitlines()[-1] == "chmod o= /a.key"
 
 
 def test_nothing_is_said_of_what_is_made() -> None:
     """All is missing: both pairs, and the CA of both."""
     held = files(None, None)
     assert len(held.problems(HTTPS, NOW)) == len(CONF)
-    assert held.problems(HTTPS, NOW, but=("server", "peer")) == ()
-    assert all("peer" in line.lower() for line in held.problems(HTTPS, NOW, but=("server",)))
+    assert held.problems(HTTPS, NOW, but=("server", "peer")) == []
+    assert all("peer" in one.summary.lower() for one in held.problems(HTTPS, NOW, but=("server",)))
 
 
 def test_a_name_by_which_clients_call() -> None:
@@ -68,19 +68,19 @@ def test_what_is_being_made() -> None:
     ["a banner", "request other eA==", "request peer !!!", f"request peer {base64.b64encode(bytes([200])).decode()}"],
 )
 def test_another_shape_is_told(line: str) -> None:
-    with pytest.raises(ValueError, match="expected what lies in /var/lib/requorum/certificates"):
+    with pytest.raises(ValueError, match="expected a line about /var/lib/requorum/certificates"):
         certificate_requests.parse(f"folder\n{line}\n")
 
 
 def of_member(
     names: list[str], client_url: str, *without: str, peer: str = "https://10.0.0.10:2380", **more: str
-) -> tuple[str, ...]:
+) -> list[str]:
     """What is wrong with a member's certificate with these names; `without`: the variables that etcd.conf does not set."""
     said = {key: path for key, path in CONF.items() if key not in without}
     urls = {"ETCD_ADVERTISE_CLIENT_URLS": client_url, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
     held = files(certificate("leaf", "ca", names)).files
-    found = certificates.Certificates(tuple(f for f in held if f.variable in said))
-    return found.problems(conf(0, **said, **urls, **more), NOW)
+    found = certificates.Certificates(tuple(f for f in held if HTTPS.spell(f.setting) in said))
+    return [str(one) for one in found.problems(conf(0, **said, **urls, **more), NOW)]
 
 
 @pytest.mark.parametrize(
@@ -93,17 +93,17 @@ def of_member(
     ],
 )
 def test_a_name_in_whatever_form(names: list[str], host: str) -> None:
-    assert of_member(names, f"https://{host}:2379") == ()
-    assert of_member(names, f"https://{host}:2379,http://127.0.0.1:2379") == ()
+    assert of_member(names, f"https://{host}:2379") == []
+    assert of_member(names, f"https://{host}:2379,http://127.0.0.1:2379") == []
     (problem,) = of_member(names, "https://etcd-0.deeper.example.com:2379")
-    assert "does not name etcd-0.deeper.example.com" in problem
+    assert "is not valid for etcd-0.deeper.example.com" in problem
 
 
 def test_clients_that_need_no_certificate_need_no_ca() -> None:
     """Once ETCD_TRUSTED_CA_FILE is set, etcd refuses clients without a certificate."""
     client, ca = "https://10.0.0.10:2379", "ETCD_TRUSTED_CA_FILE"
-    assert of_member(["10.0.0.10"], client, ca) == ()
-    assert "does not name" in of_member(["10.0.0.11"], client, ca)[0]
+    assert of_member(["10.0.0.10"], client, ca) == []
+    assert "is not valid for" in of_member(["10.0.0.11"], client, ca)[0]
     (problem,) = of_member(["10.0.0.10"], client, ca, ETCD_CLIENT_CERT_AUTH="true")
     assert f"does not set {ca}" in problem
 
@@ -113,11 +113,11 @@ def test_a_ca_by_its_old_name_is_to_get_the_new_one(tmp_path: Path) -> None:
     client, ca = "https://10.0.0.10:2379", "ETCD_PEER_TRUSTED_CA_FILE"
     (problem,) = of_member(["10.0.0.10"], client, ca, ETCD_PEER_CA_FILE="/etc/etcd/ca.crt")
     assert f"does not set {ca}" in problem
-    assert problem.endswith(NEW_NAMES)
+    assert problem.endswith(RENAME_CA_SETTINGS)
     file = tmp_path / "etcd.conf"
     file.write_text("ETCD_NAME=m0\nETCD_CA_FILE=/a.crt\n#ETCD_CA_FILE=\nETCD_PEER_CA_FILE=/b.crt\n")
     for _ in range(2):
-        assert LocalShell().run(NEW_NAMES.replace(PATH, str(file)), seconds=10).exit == 0
+        assert LocalShell().run(RENAME_CA_SETTINGS.replace(PATH, str(file)), seconds=10).exit == 0
     assert env_file.parse(file.read_text()).environment == {
         "ETCD_NAME": "m0",
         "ETCD_TRUSTED_CA_FILE": "/a.crt",
@@ -133,18 +133,18 @@ PEERS = [key for key in CONF if "PEER" in key]
 def test_a_member_that_would_refuse_its_own_host() -> None:
     """Found out after the force, it could not be proven."""
     serving = certificate("leaf", "ca", ["10.0.0.10"], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
-    held = certificates.Certificates(tuple(f for f in files(serving).files if f.variable not in PEERS))
+    held = certificates.Certificates(tuple(f for f in files(serving).files if not f.setting.startswith("peer-")))
     plain = conf(0, ETCD_ADVERTISE_CLIENT_URLS="https://10.0.0.10:2379", **CONF)
     (problem,) = held.problems(plain, NOW)
-    assert "/etc/etcd/server.crt (ETCD_CERT_FILE), with which this host asks" in problem
-    assert "clientAuth" in problem
-    assert of_member(["10.0.0.10"], "https://10.0.0.10:2379", *PEERS, peer="http://10.0.0.10:2380") == ()
+    assert "queries this member with /etc/etcd/server.crt (ETCD_CERT_FILE)" in problem.summary
+    assert "lacks clientAuth" in problem.summary
+    assert of_member(["10.0.0.10"], "https://10.0.0.10:2379", *PEERS, peer="http://10.0.0.10:2380") == []
 
-    two = [replace(f, pem=OTHER) if f.variable == "ETCD_PEER_TRUSTED_CA_FILE" else f for f in files(serving).files]
+    two = [replace(f, pem=OTHER) if f.setting == "peer-trusted-ca-file" else f for f in files(serving).files]
     own = certificate("leaf", "other", ["10.0.0.10"])
-    two = [replace(f, pem=own) if f.variable == "ETCD_PEER_CERT_FILE" else f for f in two]
+    two = [replace(f, pem=own) if f.setting == "peer-cert-file" else f for f in two]
     (problem,) = certificates.Certificates(tuple(two)).problems(HTTPS, NOW)
-    assert problem.endswith("is not signed by a CA in /etc/etcd/ca.crt (ETCD_TRUSTED_CA_FILE): add its CA to that file")
+    assert (problem.code, problem.remedy) == ("certificate-untrusted", "Add its CA to /etc/etcd/ca.crt.")
 
 
 ENDED = certificate("ca", begins=NOW - timedelta(days=3), days=1)
@@ -154,9 +154,9 @@ ENDED = certificate("ca", begins=NOW - timedelta(days=3), days=1)
     ("signer", "behind", "trusted", "wrong"),
     [
         ("ca", b"", ENDED + CA, ""),
-        ("ca", b"", ENDED, "the CA in /etc/etcd/ca.crt expired on"),
+        ("ca", b"", ENDED, "The CA in /etc/etcd/ca.crt expired on"),
         ("other", certificate("other"), CA, ""),
-        ("other", b"", CA, ".crt is not signed by the CA in /etc/etcd/ca.crt"),
+        ("other", b"", CA, ".crt is not signed by a CA in /etc/etcd/ca.crt"),
         ("other", certificate("other", begins=NOW - timedelta(days=3), days=1), CA, ".crt expired on"),
     ],
     ids=["a CA renewed with its key", "a CA that ended", "a CA between", "it is not shown", "it ended"],
@@ -166,12 +166,12 @@ def test_one_valid_way_to_a_trusted_ca_is_enough(signer: str, behind: bytes, tru
     held = files(certificate("leaf", signer, ["10.0.0.10"]) + behind, trusted)
     found = held.problems(HTTPS, NOW)
     assert bool(found) == bool(wrong)
-    assert all(wrong in line for line in found)
+    assert all(wrong in one.summary for one in found)
 
 
 def test_a_ca_that_was_replaced_and_has_ended_is_no_news() -> None:
     """openshift-ansible leaves it in the bundle for good; `checks/` failed for it every day."""
     leaf, soon = certificate("leaf", "ca", ["10.0.0.10"]), NOW + timedelta(days=30)
-    assert files(leaf, ENDED + CA).ending(NOW, soon) == ()
-    (ending,) = {line.partition(" ")[0] for line in files(leaf, certificate("ca", days=9)).ending(NOW, soon)}
+    assert files(leaf, ENDED + CA).ending(NOW, soon) == []
+    (ending,) = {one.summary.partition(" ")[0] for one in files(leaf, certificate("ca", days=9)).ending(NOW, soon)}
     assert ending == "/etc/etcd/ca.crt"

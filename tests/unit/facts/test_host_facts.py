@@ -306,10 +306,10 @@ NOW = datetime.fromtimestamp(machine.parse(printed("healthy", "machine")).clock,
 
 
 def test_good_certificates_have_no_problem() -> None:
-    assert {f.variable for f in FOUND.files} >= {"ETCD_CERT_FILE", "ETCD_PEER_KEY_FILE", "ETCD_PEER_TRUSTED_CA_FILE"}
+    assert {f.setting for f in FOUND.files} >= {"cert-file", "peer-key-file", "peer-trusted-ca-file"}
     assert all(f.readable for f in FOUND.files)
-    assert FOUND.problems(CONF, NOW) == ()
-    assert FOUND.ending(NOW, NOW) == ()
+    assert FOUND.problems(CONF, NOW) == []
+    assert FOUND.ending(NOW, NOW) == []
 
 
 def test_no_private_key_leaves_its_host() -> None:
@@ -320,21 +320,21 @@ def test_no_private_key_leaves_its_host() -> None:
 @pytest.mark.parametrize(
     ("edit", "days", "words"),
     [
-        ({}, 36_500, "is valid from"),
-        ({}, -10, "is valid from"),
-        ({"ETCD_ADVERTISE_CLIENT_URLS": "https://192.0.2.77:2379"}, 0, "does not name 192.0.2.77"),
-        ({"ETCD_INITIAL_ADVERTISE_PEER_URLS": "https://other.example.com:2380"}, 0, "does not name other.example.com"),
+        ({}, 36_500, "expired on"),
+        ({}, -10, "is not valid before"),
+        ({"advertise-client-urls": "https://192.0.2.77:2379"}, 0, "is not valid for 192.0.2.77"),
+        ({"initial-advertise-peer-urls": "https://other.example.com:2380"}, 0, "is not valid for other.example.com"),
     ],
 )
 def test_what_is_wrong_with_certificates(edit: dict[str, str], days: int, words: str) -> None:
     conf = env_file.parse(CONF.edited(edit))
-    assert any(words in problem for problem in FOUND.problems(conf, NOW + timedelta(days=days)))
+    assert any(words in problem.summary for problem in FOUND.problems(conf, NOW + timedelta(days=days)))
 
 
 @pytest.mark.parametrize(
     ("old", "new", "words"),
     [
-        ("ETCD_PEER_KEY_FILE yes", "ETCD_PEER_KEY_FILE no", "not there or not readable for etcd"),
+        ("ETCD_PEER_KEY_FILE yes", "ETCD_PEER_KEY_FILE no", "is missing, or etcd's user cannot read it"),
         ("ETCD_PEER_CERT_FILE ", "", "etcd.conf does not set ETCD_PEER_CERT_FILE"),
     ],
 )
@@ -342,21 +342,21 @@ def test_what_is_wrong_with_the_files(old: str, new: str, words: str) -> None:
     lines = printed("healthy", "certificates").splitlines()
     changed = [found.replace(old, new) if new else found for found in lines if new or not found.startswith(old)]
     problems = certificates.parse("\n".join(changed)).problems(CONF, NOW)
-    assert any(words in problem for problem in problems)
+    assert any(words in problem.summary for problem in problems)
 
 
 def test_a_key_of_another_certificate_is_told() -> None:
     lines = {found.split(" ")[0]: found.split(" ") for found in printed("healthy", "certificates").splitlines()}
     lines["ETCD_PEER_KEY_FILE"][3] = base64.b64encode(b"-----BEGIN PUBLIC KEY-----\nAAAA\n").decode()
     text = "\n".join(" ".join(words) for words in lines.values())
-    assert any("is not the key of" in problem for problem in certificates.parse(text).problems(CONF, NOW))
+    assert any("is not the key of" in problem.summary for problem in certificates.parse(text).problems(CONF, NOW))
 
 
 @pytest.mark.parametrize(
     "text", ["a banner\n", "ETCD_NAME yes /x eA==\n", "ETCD_CERT_FILE yes /a path with blanks eA==\n"]
 )
 def test_certificates_of_another_shape_are_told(text: str) -> None:
-    with pytest.raises(ValueError, match="expected variable, readable, path and content"):
+    with pytest.raises(ValueError, match="expected the variable, access, path and content"):
         certificates.parse(text)
 
 

@@ -15,8 +15,8 @@ from requorum.facts.certificates import CertificateFile, Certificates, trust_mis
 
 NOW = datetime.now(timezone.utc)
 KEYS = {name: generate_private_key(SECP256R1()) for name in ("ca", "other", "m")}
-MINE = "the peer certificate of a is not signed by the CA that b trusts"
-THEIRS = "the peer certificate of b is not signed by the CA that a trusts"
+MINE = "The peer certificate of a is not signed by a CA that b trusts."
+THEIRS = "The peer certificate of b is not signed by a CA that a trusts."
 
 
 def certificate(subject: str, issuer: str) -> bytes:
@@ -34,8 +34,8 @@ def certificate(subject: str, issuer: str) -> bytes:
 
 def member(signer: str, trusted: bytes, *, readable: bool = True, shown: bytes = b"") -> Certificates:
     """`shown`: what stands behind its certificate in the same file, and is shown with it."""
-    leaf = CertificateFile("ETCD_PEER_CERT_FILE", "/peer.crt", readable, certificate("m", signer) + shown)
-    return Certificates((leaf, CertificateFile("ETCD_PEER_TRUSTED_CA_FILE", "/ca.crt", True, trusted)))
+    leaf = CertificateFile("peer-cert-file", "/peer.crt", readable, certificate("m", signer) + shown)
+    return Certificates((leaf, CertificateFile("peer-trusted-ca-file", "/ca.crt", True, trusted)))
 
 
 CA, OTHER = certificate("ca", "ca"), certificate("other", "other")
@@ -57,4 +57,4 @@ CA, OTHER = certificate("ca", "ca"), certificate("other", "other")
     ],
 )
 def test_distrust(one: Certificates, found: list[str]) -> None:
-    assert trust_mismatch(one, "a", member("ca", CA), "b") == found
+    assert [problem.summary for problem in trust_mismatch(one, "a", member("ca", CA), "b")] == found
