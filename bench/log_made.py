@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+from itertools import accumulate
 from pathlib import Path
 
 from requorum.etcd.storage.protobuf import as_varint
-from requorum.etcd.storage.wal.crc32c import crc32c, running
+from requorum.etcd.storage.wal.segment import crc32c
 
 ENTRY, STATE = 2, 3  # record types
 AT_ONCE = 1 << 20
@@ -38,7 +39,7 @@ def write_log(folder: Path, *, segments: int, size: int, value: int, commits: bo
                 bodies = list(_bodies(index + 1, count, value, commits))
                 index += count
                 kinds = (ENTRY, STATE) * count if commits else (ENTRY,) * count
-                sums = list(running(bodies, crc))
+                sums = list(accumulate(bodies, lambda before, body: crc32c(body, before), initial=crc))[1:]
                 crc = sums[-1]
                 file.write(b"".join(_frame(_record(*one)) for one in zip(kinds, sums, bodies, strict=True)))
     return index

@@ -11,9 +11,8 @@ from itertools import pairwise
 from pathlib import Path
 
 from requorum.etcd.storage.protobuf import as_varint, parse
-from requorum.etcd.storage.wal.crc32c import crc32c
 from requorum.etcd.storage.wal.log import ENTRY, STATE
-from requorum.etcd.storage.wal.segment import SECTOR, records
+from requorum.etcd.storage.wal.segment import SECTOR, crc32c, records
 
 
 @dataclass(frozen=True)

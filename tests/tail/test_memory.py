@@ -14,7 +14,7 @@ import pytest
 
 from bench import log_made
 from requorum.etcd.storage.bootstrap import EVERY
-from requorum.etcd.storage.wal.crc32c import running
+from requorum.etcd.storage.wal.segment import crc32c
 from tests.unit.etcd.wal_writer import Writer, field, number
 
 MIB = 1 << 20
@@ -63,7 +63,9 @@ def write_log(folder: Path, segments: int) -> int:
             index += 1
             data = b"\x22\x06" + number(index).ljust(4, b"\0") + b"k" * (MIB - 6)
             bodies.append(field(1, 0) + field(2, 2) + field(3, index) + b"\x22" + number(len(data)) + data)
-        for body, crc in zip(bodies, running(bodies, writer.crc), strict=True):
+        crc = writer.crc
+        for body in bodies:
+            crc = crc32c(body, crc)
             frame = Writer()
             frame.content = b""
             frame.frame(field(1, 2) + field(2, crc) + b"\x1a" + number(len(body)) + body)

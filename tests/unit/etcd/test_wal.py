@@ -10,8 +10,8 @@ from functools import cache
 import pytest
 
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.wal.crc32c import crc32c, running
-from requorum.etcd.storage.wal.log import Log, is_segment
+from requorum.etcd.storage.wal.log import Log
+from requorum.etcd.storage.wal.segment import crc32c
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number, read_log
 from tests.unit.facts.samples import SEGMENTS, VERSIONS, Sample, segments
 
@@ -218,8 +218,6 @@ def test_noise_is_never_a_traceback() -> None:
         read_log([])
     with pytest.raises(DataError, match=r"found '0.tmp'"):
         read_log([("0.tmp", b"")])
-    assert is_segment(FIRST)
-    assert not is_segment(FIRST + ".broken")
 
 
 def test_overwritten_entries_do_not_count() -> None:
@@ -388,11 +386,5 @@ def test_overwriting_entries_of_an_older_segment() -> None:
 
 def test_checksum() -> None:
     assert crc32c(b"123456789") == 0xE3069283  # RFC 3720, appendix B.4 (iSCSI) names the polynomial; the usual check
-    chance = random.Random(5)
-    parts = [chance.randbytes(chance.choice([0, 1, 255, 256, 257, 3000])) for _ in range(400)]
-    expected, crc = [], 77
-    for part in parts:
-        crc = crc32c(part, crc)
-        expected.append(crc)
-    assert list(running(parts, 77)) == expected
-    assert list(running([], 1)) == []
+    assert crc32c(b"6789", crc32c(b"12345")) == 0xE3069283
+    assert crc32c(b"", 77) == 77

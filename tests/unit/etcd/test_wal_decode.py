@@ -13,7 +13,6 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse, varint
 from requorum.etcd.storage.wal import decode, segment
 from requorum.etcd.storage.wal import log as wal
-from requorum.etcd.storage.wal.crc32c import crc32c, running
 from requorum.etcd.storage.wal.replay import PLACE, Replay
 from tests.unit.etcd.wal_writer import FIRST, Writer, number
 from tests.unit.facts.samples import VERSIONS, Sample
@@ -255,17 +254,6 @@ def replayed(replay: Replay, chance: random.Random, step: Callable[..., None]) -
     told += [replay.first, replay.last, replay.last_term, replay.stale, [*replay.changes], [*replay.places()[1]]]
     told += [replay.term_at(index) for index in range(70)]
     return told
-
-
-def test_checksums_of_parts_of_every_size() -> None:
-    chance = random.Random(9)
-    parts = [chance.randbytes(size) for size in (*range(200), 64 * 4096 - 1, 64 * 4096, 64 * 4096 + 1, 0, 0, 1)]
-    chance.shuffle(parts)
-    expected, crc = [], 0xFFFFFFFF
-    for part in parts:
-        crc = crc32c(part, crc)
-        expected.append(crc)
-    assert list(running(parts, 0xFFFFFFFF)) == expected
 
 
 def test_many_small_records_are_more_than_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:

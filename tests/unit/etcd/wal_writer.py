@@ -5,9 +5,9 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 
-from requorum.etcd.storage.wal.crc32c import crc32c
 from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import Log, See, read_entries
+from requorum.etcd.storage.wal.segment import crc32c
 
 FIRST = f"{0:016x}-{0:016x}.wal"
 

@@ -8,8 +8,7 @@ from __future__ import annotations
 import struct
 
 from requorum.etcd.storage.protobuf import as_varint
-from requorum.etcd.storage.wal.crc32c import crc32c
-from requorum.etcd.storage.wal.segment import STATE
+from requorum.etcd.storage.wal.segment import STATE, crc32c
 
 
 def state_record(term: int, vote: int, commit: int, crc: int) -> bytes:

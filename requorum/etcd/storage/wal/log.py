@@ -188,11 +188,6 @@ def _log(replay: Replay, state: StateFields, metadata: Message, torn: bool, end:
     )
 
 
-def is_segment(name: str) -> bool:
-    """Whether a file of `member/wal` is a segment (others are `0.tmp`, `1.tmp`, `*.wal.broken`)."""
-    return NAME.fullmatch(name) is not None
-
-
 def _parse_name(name: str) -> tuple[int, int]:
     """The segment's number and the index of the first entry that it was made for."""
     found = NAME.fullmatch(name)

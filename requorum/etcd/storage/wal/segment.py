@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import NamedTuple, TypeAlias
 
+import google_crc32c
+
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.wal.crc32c import running
 from requorum.etcd.storage.wal.decode import Content, Padded, read_record
 
 ENTRY, STATE, CRC = 2, 3, 4
@@ -67,6 +68,11 @@ class _Stop:
     torn: bool
 
 
+def crc32c(data: bytes, crc: int = 0) -> int:
+    """Return the CRC-32C of `data`, continuing from the checksum `crc` as Go's `crc32.Update` does."""
+    return int(google_crc32c.extend(crc, data))
+
+
 def records(name: str, content: Content, crc: int | None, *, newest: bool) -> Generator[Record, None, SegmentEnd]:
     """The records of a segment, one after the other; returns where they end.
 
@@ -84,8 +90,8 @@ def records(name: str, content: Content, crc: int | None, *, newest: bool) -> Ge
         if not begun:
             crc = _chained(name, batch[0], crc)
             begun = True
-        summed = [b"" if kind == CRC else data for _, _, kind, _, data in batch]
-        for (at, end, kind, said, data), expected in zip(batch, running(summed, crc or 0), strict=True):
+        for at, end, kind, said, data in batch:
+            expected = crc32c(b"" if kind == CRC else data, crc or 0)
             if said != expected:
                 found = f"a record with the checksum {said:08x} where {expected:08x} is right"
                 stop = _Stop(at, found, _has_zero_sector(content, at + 8, end))
@@ -187,7 +193,7 @@ def _goes_on(content: Content, at: int) -> bool:
         if begin % 8:
             continue
         batch, _ = next(_batches(content, begin))
-        if len(batch) > 1 and next(running([batch[1][4]], batch[0][3])) == batch[1][3]:
+        if len(batch) > 1 and crc32c(batch[1][4], batch[0][3]) == batch[1][3]:
             kinds = [kind for _, _, kind, _, _ in batch if kind in (ENTRY, STATE)]
             synced = next((n for n, pair in enumerate(pairwise(kinds)) if pair == (ENTRY, STATE)), len(kinds))
             return ENTRY in kinds[synced + 1 :]
