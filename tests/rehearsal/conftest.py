@@ -39,12 +39,12 @@ LONGEST = ("test_kill_matrix.py", "test_recovery.py", "test_runtimes.py")
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Before `-m` is looked at; a test that a row of docs/hazards.md links to is a `hazard`."""
     here = Path(__file__).parent
-    rows = (here.parents[1] / "docs/hazards.md").read_text(encoding="utf-8")
+    rows = (here.parents[1] / "docs/design/hazards.md").read_text(encoding="utf-8")
     for item in items:
         if not item.path.is_relative_to(here):
             continue
         item.add_marker(pytest.mark.rehearsal)
-        if isinstance(item, pytest.Function) and f"[{item.originalname}](../tests/rehearsal/{item.path.name})" in rows:
+        if isinstance(item, pytest.Function) and f'/{item.path.name} "{item.originalname}")' in rows:
             item.add_marker(pytest.mark.hazard)
     items.sort(key=lambda item: item.path.name not in LONGEST)
 

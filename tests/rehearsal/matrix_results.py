@@ -33,7 +33,7 @@ from tests.rehearsal.sabotage import FAULTS, FULL, KILLS, Point
 from tests.rehearsal.sabotage import recorded as points
 
 FILE = os.environ.get("REQUORUM_MATRIX", "")
-TABLE = PROJECT / "docs/kill-matrix.md"
+TABLE = PROJECT / "reports/kill-matrix.md"
 COLUMNS = ("read", *KILLS, *FAULTS, *FULL)
 _CODE = ("requorum/**/*.py", "runbook/*.py", "conftest.py", "lab/*.py", "tests/rehearsal/*sabot*.py")
 Result = dict[str, Any]
@@ -118,7 +118,7 @@ def _versions(lab: Lab) -> str:
 
 
 def write_table(planned: Iterable[tuple[Point, str]]) -> None:
-    """Write docs/kill-matrix.md from the results so far."""
+    """Write reports/kill-matrix.md from the results so far."""
     names, found = [name_of(point, how) for point, how in planned], results()
     done = [found[name] for name in names if name in found]
     if not FILE or not done:

@@ -1,4 +1,4 @@
-"""What the cells of the systems came to, and what a recovery took in each: docs/systems.md is made of it.
+"""What the cells of the systems came to, and what a recovery took in each: reports/systems.md is made of it.
 
 A cell is a topology, an etcd, and a way to lose quorum; besides them there are tests marked `system("…")`, each a row that
 is made on the topologies where it makes sense. REQUORUM_SYSTEMS names the file; one line each, at once.
@@ -30,7 +30,7 @@ from tests.rehearsal.matrix_results import commit
 from tests.rehearsal.runbook_runs import PROJECT, Done
 
 FILE = os.environ.get("REQUORUM_SYSTEMS", "")
-TABLE = PROJECT / "docs/systems.md"
+TABLE = PROJECT / "reports/systems.md"
 TWIN = "external"
 TOPOLOGIES = (TWIN, "colocated", "container", "static-pod")
 RELEASES = {"bullseye": "3.3.25", "bookworm": "3.4.23", "trixie": "3.5.16"}
@@ -158,7 +158,7 @@ def _generations(made: Iterable[Made]) -> list[str]:
 
 
 def write_table() -> None:
-    """Write docs/systems.md from what was made so far."""
+    """Write reports/systems.md from what was made so far."""
     made = results()
     failed = [f"- failed: {one.topology}, {one.etcd}, {_name(one)}: {one.why}" for one in made if one.why]
     lines = [

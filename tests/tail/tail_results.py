@@ -26,7 +26,7 @@ class Results:
         self.tables: dict[str, str] = {}
 
     def page(self) -> str:
-        head = "# What the tail's tests found\n\nWritten by `tox -e tail`; docs/tail.md says what is tested and why."
+        head = "# What the tail's tests found\n\nWritten by `tox -e tail`; docs/testing.md says what is tested and why."
         day = f"{datetime.now(timezone.utc):%Y-%m-%d}"
         versions = ", ".join(sorted(self._versions))
         of = f"{day}, commit {self._code}; etcd {versions}; seed {self._seed}."

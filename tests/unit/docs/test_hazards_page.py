@@ -1,4 +1,4 @@
-"""docs/hazards.md and the hazard tests tell the same: every row has its test, and every test its row."""
+"""docs/design/hazards.md matches the hazard rehearsals: every row has a test, and every test has a row."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 PROJECT = Path(__file__).parents[3]
-DOC = PROJECT / "docs/hazards.md"
-LINK = re.compile(r"\[(test_\w+)\]\(\.\./(tests/rehearsal/\w+\.py)\)")
+DOC = PROJECT / "docs/design/hazards.md"
+LINK = re.compile(r'\(\.\./\.\./(tests/rehearsal/\w+\.py) "(test_\w+)"\)')
 
 
 def collected(*chosen: str) -> set[str]:
@@ -22,11 +22,11 @@ def collected(*chosen: str) -> set[str]:
 
 
 def test_every_row_has_its_test_and_every_hazard_test_its_row() -> None:
-    rows = [line for line in DOC.read_text(encoding="utf-8").splitlines() if re.match(r"\| (?!state |-)", line)]
-    told = {f"{path}::{name}" for row in rows for name, path in LINK.findall(row)}
+    rows = [line for line in DOC.read_text(encoding="utf-8").splitlines() if re.match(r"\| (?!ID |-)", line)]
+    listed = {f"{path}::{name}" for row in rows for path, name in LINK.findall(row)}
     assert [row for row in rows if not LINK.search(row)] == []
     there = collected()
-    assert sorted(told - there) == []
-    assert sorted(one for one in there - told if one.startswith("tests/rehearsal/test_hazards_")) == []
+    assert sorted(listed - there) == []
+    assert sorted(one for one in there - listed if one.startswith("tests/rehearsal/test_hazards_")) == []
     assert "`pytest tests/rehearsal -m hazard`" in DOC.read_text(encoding="utf-8")
-    assert sorted(collected("-m", "hazard") ^ told) == []
+    assert sorted(collected("-m", "hazard") ^ listed) == []
