@@ -1,0 +1,45 @@
+"""The documentation refers only to files that exist, and lists every problem code."""
+
+from __future__ import annotations
+
+import ast
+import re
+from pathlib import Path
+
+PROJECT = Path(__file__).parents[3]
+PAGES = sorted([*PROJECT.glob("*.md"), *PROJECT.glob("docs/**/*.md")])
+SOURCE = sorted(path for name in ("requorum", "runbook", "checks") for path in (PROJECT / name).rglob("*.py"))
+
+
+def anchors(page: Path) -> set[str]:
+    headings = re.findall(r"^#+ (.+)$", page.read_text(encoding="utf-8"), re.M)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def test_links_between_pages_resolve() -> None:
+    broken = []
+    for page in PAGES:
+        for file, anchor in re.findall(r"\]\((?!https?:)([^)# ]*)(?:#([^) ]+))?", page.read_text(encoding="utf-8")):
+            target = page.parent / file if file else page
+            if not target.exists() or (anchor and anchor not in anchors(target)):
+                broken.append(f"{page.name}: {file}#{anchor}")
+    assert broken == []
+
+
+def test_pages_that_the_source_cites_exist() -> None:
+    texts = [path.read_text(encoding="utf-8") for path in (*SOURCE, *PROJECT.glob("inventories/*"))]
+    cited = {name for text in texts for name in re.findall(r"docs/[\w/-]+\.md", text)}
+    assert [name for name in cited if not (PROJECT / name).exists()] == []
+
+
+def test_troubleshooting_lists_exactly_the_problem_codes() -> None:
+    used = {
+        code.value
+        for path in SOURCE
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+        if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Problem" and node.args
+        for code in ast.walk(node.args[0])
+        if isinstance(code, ast.Constant) and isinstance(code.value, str)
+    }
+    page = (PROJECT / "docs/troubleshooting.md").read_text(encoding="utf-8")
+    assert set(re.findall(r"^### ([a-z0-9-]+)$", page, re.M)) == used

@@ -1,0 +1,82 @@
+"""Rules of the architecture that import-linter cannot express."""
+
+from __future__ import annotations
+
+import ast
+import re
+import sys
+from collections.abc import Iterator
+from importlib.metadata import packages_distributions
+from pathlib import Path
+
+import pytest
+
+PROJECT = Path(__file__).parents[2]
+PURE = ("parsing", "etcd", "facts", "diagnosis", "runtimes", "operations")
+DOES_IO = {
+    "asyncio", "fcntl", "ftplib", "glob", "http", "io", "multiprocessing", "os", "paramiko", "pty", "select", "selectors",
+    "shutil", "signal", "socket", "ssl", "subprocess", "tarfile", "tempfile", "testinfra", "threading", "time", "zipfile",
+}  # fmt: skip
+
+
+def files(*directories: str) -> list[Path]:
+    found = sorted(path for directory in directories for path in (PROJECT / directory).rglob("*.py"))
+    assert found
+    return found
+
+
+def nodes(path: Path) -> Iterator[ast.AST]:
+    return ast.walk(ast.parse(path.read_text(encoding="utf-8"), str(path)))
+
+
+def imports(path: Path) -> set[str]:
+    found = {alias.name for node in nodes(path) if isinstance(node, ast.Import) for alias in node.names}
+    return found | {node.module or "." for node in nodes(path) if isinstance(node, ast.ImportFrom)}
+
+
+def calls(path: Path) -> set[str]:
+    functions = [node.func for node in nodes(path) if isinstance(node, ast.Call)]
+    return {one.attr if isinstance(one, ast.Attribute) else getattr(one, "id", "") for one in functions}
+
+
+@pytest.mark.parametrize("package", PURE)
+def test_pure_packages_do_no_io(package: str) -> None:
+    for path in files(f"requorum/{package}"):
+        assert not {name.partition(".")[0] for name in imports(path)} & DOES_IO, path
+        assert not calls(path) & {"open", "print", "input", "read_text", "read_bytes", "write_text", "write_bytes"}, (
+            path
+        )
+
+
+def test_the_library_never_asserts() -> None:
+    """`python -O` would remove its assertions."""
+    assert [path for path in files("requorum") if any(isinstance(node, ast.Assert) for node in nodes(path))] == []
+
+
+def test_only_the_executor_applies_changes() -> None:
+    callers = [path for path in files("requorum", "runbook", "checks") if "do" in calls(path)]
+    assert callers == [PROJECT / "requorum/changes/executor.py"]
+
+
+def test_steps_and_checks_import_only_the_api() -> None:
+    for path in files("runbook", "checks"):
+        assert {name for name in imports(path) if name.partition(".")[0] not in sys.stdlib_module_names} <= {
+            "requorum.api"
+        }, path
+
+
+def test_the_diagnosis_is_independent_of_platform_and_configuration_file() -> None:
+    specific = re.compile(r"openshift|flannel|etcd\.conf\b", re.IGNORECASE)
+    assert [path for path in files("requorum/diagnosis") if specific.search(path.read_text(encoding="utf-8"))] == []
+
+
+def test_every_imported_distribution_is_declared() -> None:
+    def normalized(name: str) -> str:
+        return name.lower().replace("_", "-")
+
+    listed = re.search(r"^dependencies = \[(.*?)^\]", (PROJECT / "pyproject.toml").read_text(), re.M | re.S)
+    declared = {normalized(name) for name in re.findall(r'^ +"([\w.-]+)', listed[1], re.M)}
+    used = {name.partition(".")[0] for path in files("requorum") for name in imports(path)}
+    distributions = packages_distributions()
+    for module in used - {"requorum", *sys.stdlib_module_names}:
+        assert declared & {normalized(name) for name in distributions[module]}, module
