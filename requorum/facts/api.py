@@ -1,4 +1,4 @@
-"""What a running member answers over its API: the member list, its status, and whether a quorum stands behind it."""
+"""What a running member reports over the v3 API: its member list, its status, and whether it has quorum."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from requorum.facts.runtime import FIND
 from requorum.facts.shell import CTL
 
 DEAF = r"""
-deaf() {  # for `$1` tenths of a second connections to this member's client port wait, and it has taken none
-  # Before etcd has had a leader it takes none; afterwards it does so at once, however slow its answers are.
+deaf() {  # succeeds if connections to the client port stay queued for `$1` tenths of a second and none is accepted
+  # etcd accepts no connection until it has had a leader. After that it accepts at once, even if it is slow to respond.
   local url ca cert key port left
   own_access
   port=${url##*:}; printf -v port :%04X "${port%%/*}" 2>/dev/null
@@ -19,18 +19,19 @@ deaf() {  # for `$1` tenths of a second connections to this member's client port
     cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk -v port="$port" '
       substr($2, length($2) - 4) != port {next}
       $4 == "0A" && $5 !~ /:0+$/ {waiting = 1; next}
-      $4 == "0A" || $10 > 0 {takes = 1}  # a connection has an inode once it is taken
+      $4 == "0A" || $10 > 0 {takes = 1}  # a connection gets an inode when it is accepted
       END {exit !waiting || takes}' || return 1
     [ $left = 0 ] || sleep 0.1
   done
 }
 """
-"""Shell: `deaf TENTHS`; after `CTL`. Connections are waiting wherever an API server, or a question before this one, has tried."""
+"""Defines the shell function `deaf TENTHS`; needs `CTL`. It relies on a client or an earlier query having tried to connect.
+"""
 
 LIST_COMMAND = CTL + "ctl member list -w json"
 STATUS_COMMAND = CTL + "ctl endpoint status -w json"
 API_COMMAND = (
-    "#: what the member answers\n"
+    "#: member status\n"
     + CTL
     + FIND
     + IS_RUNNING
@@ -38,46 +39,46 @@ API_COMMAND = (
     + r"""
 find_runtime
 if [ $kind = service ]; then
-  # systemd calls etcd active only once it has had a leader; before that, every question would time out. Of one that was
-  # started by hand, outside of its unit, it knows nothing.
+  # systemd reports etcd as active only once it has had a leader. Before that, every query would time out.
+  # systemd knows nothing about an etcd that was started outside its unit.
   state=$(systemctl show "$unit" -p ActiveState)
   [ "$state" = ActiveState=active ] || { [[ $state != *=activating ]] && etcd_lives && PATIENCE=3s; } ||
     { echo "etcd is not active" >&2; exit 0; }
 else
-  # Of a container nobody knows that. A member without a leader lets the first question time out, and is asked no other;
-  # none where it is seen to be deaf. One that has just begun may be about to have a leader.
-  etcd_lives || { echo "no etcd lives" >&2; exit 0; }
-  ! etcd_lives 5 || ! deaf 10 || { echo "it takes no connection: it has had no leader since it began" >&2; exit 0; }
+  # A container has no such signal. A member without a leader lets the first query time out and gets no other.
+  # Skip even that one if it is not accepting connections, unless it has just started and may soon have a leader.
+  etcd_lives || { echo "etcd is not running" >&2; exit 0; }
+  ! etcd_lives 5 || ! deaf 10 || { echo "etcd accepts no connections because it has had no leader since it started" >&2; exit 0; }
   PATIENCE=3s
 fi
 status=$(ctl endpoint status -w json) || exit 0
-[[ $status == [[n]* ]] || { echo "the etcdctl here does not speak the v3 API" >&2; exit 0; }  # 2.x prints its help
+[[ $status == [[n]* ]] || { echo "this host's etcdctl does not support the v3 API" >&2; exit 0; }  # 2.x prints its help
 echo "status=$status"
-case $status in *'"leader":'[1-9]*) ;; *) echo "it knows no leader" >&2; exit 0;; esac
+case $status in *'"leader":'[1-9]*) ;; *) echo "the member has no leader" >&2; exit 0;; esac
 [ -z "$with_health" ] || ctl endpoint health 2>&1 | sed 's/^/health=/' &
-{  # A linearizable read: only a member that reaches a leader with quorum answers it.
+{  # A linearizable read succeeds only through a leader that has quorum.
   ctl get --consistency=l requorum/probe -w json > /dev/null && echo linear=yes || exit 0
-  # The status of 3.2 and 3.3 has no alarms. Asked for only now: without a quorum the question would stay in the log.
+  # The status of 3.2 and 3.3 has no alarms. List them only now: without quorum, the request would stay in the WAL.
   [[ $status == *'"raftAppliedIndex"'* ]] || { ctl alarm list || echo "unknown: etcdctl alarm list fails"; } | sed 's/^/alarm=/'
 } &
 list=$(ctl member list -w json) && echo "list=$list"
 wait
 """
 )
-"""All of it in one, without a question that a member without a leader would let time out."""
+"""Reads status, quorum and member list in one command. It stops before any query that would time out without a leader."""
 API_AND_HEALTH_COMMAND = f"with_health=yes\n{API_COMMAND}"
-"""And what `endpoint health` says, as the chapter asks, for a reader; nothing is taken from it."""
+"""Also runs `endpoint health`. Its output is only shown to the operator, and no decision depends on it."""
 
 _PAGE = 1000
-"""So many keys are read at once."""
+"""The number of keys read per request."""
 
-_WHO_ARE_YOU = ("permission denied", "user name not found", "user name is empty", "authentication failed")
-"""What etcd answers (api/v3rpc/rpctypes) where its users and roles are switched on."""
+_AUTH_ERRORS = ("permission denied", "user name not found", "user name is empty", "authentication failed")
+"""etcd's errors (api/v3rpc/rpctypes) when authentication is enabled."""
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One line of a member list."""
+    """One entry of a member list."""
 
     id: int
     name: str
@@ -87,35 +88,35 @@ class Member:
 
     @property
     def hex_id(self) -> str:
-        """The ID as etcdctl writes it."""
+        """The ID as etcdctl prints it."""
         return f"{self.id:x}"
 
 
 @dataclass(frozen=True, slots=True)
 class MemberList:
-    """The members as one member sees them."""
+    """The membership as one member reports it."""
 
     cluster_id: int
     members: tuple[Member, ...]
 
     @property
     def voters(self) -> tuple[Member, ...]:
-        """The members that count for the quorum."""
+        """The members that count towards quorum."""
         return tuple(member for member in self.members if not member.is_learner)
 
     @property
     def quorum(self) -> int:
-        """How many voters make a majority."""
+        """The number of voters that make a majority."""
         return len(self.voters) // 2 + 1
 
     def of(self, peer_urls: tuple[str, ...]) -> Member | None:
-        """The member with one of these peer URLs."""
+        """Return the member that has one of these peer URLs."""
         return next((m for m in self.members if set(m.peer_urls) & set(peer_urls)), None)
 
 
 @dataclass(frozen=True, slots=True)
 class Hash:
-    """The hash of everything that a member holds up to a revision."""
+    """The hash of a member's key-value store up to a revision."""
 
     cluster_id: int
     value: int
@@ -126,7 +127,7 @@ class Hash:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """What one member says of itself."""
+    """A member's `endpoint status`."""
 
     cluster_id: int
     member_id: int
@@ -138,41 +139,47 @@ class Status:
     db_bytes: int
     is_learner: bool
     errors: tuple[str, ...] = ()
-    """Alarms (NOSPACE, CORRUPT). Read here, because `alarm list` is a Raft proposal: it needs quorum, and is logged.
+    """Active alarms (NOSPACE, CORRUPT). They come from the status, because `alarm list` needs quorum and writes to the WAL.
 
-    etcd 3.2 and 3.3 tell none here; with a quorum they are asked for them, without one only the database has them.
+    etcd 3.2 and 3.3 omit them from the status. With quorum, `alarm list` is used instead. Without it, they are only in
+    the database.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Api:
-    """A member's answers; None and False where it did not answer in time. `health`: lines of `endpoint health`."""
+    """A member's responses. A field is None or False if the member did not respond in time."""
 
     members: MemberList | None
     status: Status | None
     linear: bool
+    """A linearizable read succeeded."""
     error: str
+    """The last line of the error output."""
     health: tuple[str, ...] = ()
+    """The output of `endpoint health`."""
 
     @property
     def denied(self) -> bool:
-        """It asks who we are: its users and roles are switched on."""
-        return any(words in self.error for words in _WHO_ARE_YOU)
+        """Whether a request was denied because authentication is enabled."""
+        return any(text in self.error for text in _AUTH_ERRORS)
 
     @property
     def is_healthy(self) -> bool:
-        """The member stands in a quorum and says so."""
+        """Whether the member is part of a quorum and reports its member list."""
         return self.linear and self.members is not None
 
 
 def hash_command(revision: int, *, of_keys: bool) -> str:
-    """The command that `parse_hash` reads; a large store takes its time.
+    """Return the command that hashes the store at a revision, for `parse_hash`. It can be slow for a large store.
 
-    `of_keys`: etcd 3.2 tells no hash, so one is made of every key at the revision, and equals no other kind. They are read
-    a page at a time: one answer with all of them would hold up the member's writes.
+    etcd 3.2 has no `hashkv`. With `of_keys`, the command computes a checksum of all keys instead, which is comparable
+    only with another such checksum. It reads a page at a time, because one large response would block the member's
+    writes.
     """
     if not of_keys:
-        # Until 3.4 etcd tells no hash at the revision that was compacted last, which may be the present one: of that it does.
+        # Up to 3.4, etcd refuses to hash at the last compacted revision. If that is the current one, omitting --rev
+        # works.
         return f"""{CTL}PATIENCE=60s
 said=$(ctl endpoint hashkv --rev={revision} -w json) || said=$(ctl endpoint hashkv -w json) || exit 1
 echo "$said"
@@ -181,13 +188,13 @@ echo "$said"
         CTL
         + rf"""set -o pipefail
 PATIENCE=60s
-pages() {{  # to the standard output, each without its header, which names the member
+pages() {{  # prints each page without its header, which identifies the member
   local from= key last
   while last=$(ctl get "$from" --from-key --limit={_PAGE} --rev={revision} -w json | tee /dev/fd/3 |
       LC_ALL=C grep -oE '^.|"key":"[^"]*"|"more":true' | tail -n 2); do
     [[ $last == *'"more":true' ]] || return 0
     key=${{last%%$'\n'*}}; key=${{key:7:-1}}; from=$(printf %s "$key" | base64 -d 2>/dev/null; echo .); from=${{from%.}}
-    [ "$(printf %s "$from" | base64 -w 0)" = "$key" ] || {{ echo "the key $key (base64) cannot be asked for" >&2; return 1; }}
+    [ "$(printf %s "$from" | base64 -w 0)" = "$key" ] || {{ echo "the key $key (base64) cannot be passed to etcdctl" >&2; return 1; }}
   done
   return 1
 }} 3> >(sed 's/^{{"header":{{[^}}]*}}//')
@@ -199,7 +206,7 @@ printf '[{{"HashKV":{{"header":{{"cluster_id":%s}},"hash":%s}}}}]\n' "${{BASH_RE
 
 
 def parse_hash(output: str) -> Hash:
-    """The hash from ``etcdctl endpoint hashkv -w json``. Raises ValueError for anything else."""
+    """Parse the output of `etcdctl endpoint hashkv -w json`. Raises ValueError if it is malformed."""
     try:
         found = json.loads(output)[0]["HashKV"]
         return Hash(int(found["header"]["cluster_id"]), int(found["hash"]))
@@ -208,7 +215,7 @@ def parse_hash(output: str) -> Hash:
 
 
 def parse_list(output: str) -> MemberList:
-    """The member list from ``etcdctl member list -w json``. Raises ValueError for anything else."""
+    """Parse the output of `etcdctl member list -w json`. Raises ValueError if it is malformed."""
     try:
         fields = json.loads(output)
         members = tuple(
@@ -227,29 +234,26 @@ def parse_list(output: str) -> MemberList:
 
 
 def parse_api(output: str, error: str) -> Api:
-    """The answers from API_COMMAND, with or without health, whose error output is `error`.
-
-    Raises ValueError for anything else.
-    """
+    """Parse the output and error output of API_COMMAND or API_AND_HEALTH_COMMAND. Raises ValueError if it is malformed."""
     lines = [line.partition("=")[::2] for line in output.splitlines()]
-    said = dict(lines)
-    if said.keys() - {"status", "linear", "list", "health", "alarm"}:
+    values = dict(lines)
+    if values.keys() - {"status", "linear", "list", "health", "alarm"}:
         raise ValueError(f"expected status, list and linear, found {output[:200]!r}")
-    status = parse_status(said["status"]) if said.get("status", "null") not in ("null", "[]") else None
+    status = parse_status(values["status"]) if values.get("status", "null") not in ("null", "[]") else None
     if status is not None:
-        status = replace(status, errors=status.errors + tuple(words for key, words in lines if key == "alarm"))
+        status = replace(status, errors=status.errors + tuple(text for key, text in lines if key == "alarm"))
     return Api(
-        members=parse_list(said["list"]) if "list" in said else None,
+        members=parse_list(values["list"]) if "list" in values else None,
         status=status,
-        linear=said.get("linear") == "yes",
+        linear=values.get("linear") == "yes",
         error=error.strip().rpartition("\n")[2],
-        # etcd's own log of the attempt, in JSON, stands before the answer.
-        health=tuple(words for key, words in lines if key == "health" and words and not words.startswith("{")),
+        # etcdctl logs the attempt in JSON before it prints the result.
+        health=tuple(text for key, text in lines if key == "health" and text and not text.startswith("{")),
     )
 
 
 def parse_status(output: str) -> Status:
-    """The status from ``etcdctl endpoint status -w json``. Raises ValueError for anything else."""
+    """Parse the output of `etcdctl endpoint status -w json`. Raises ValueError if it is malformed."""
     try:
         status = json.loads(output)[0]["Status"]
         header = status["header"]

@@ -1,4 +1,4 @@
-"""Whether a disk is full: no block is left, or no inode."""
+"""Detect a full disk: one without free blocks or without free inodes."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ import shlex
 from collections.abc import Iterable
 
 LEAST_BYTES = 1 << 20
-"""With less than this a disk counts as full: etcd writes more in an instant."""
+"""A disk with less free space counts as full, because etcd would fill it at once."""
 SAID = ("No space left on device", "no space left on device", "Disk quota exceeded", "disk quota exceeded")
-"""What a command, or etcd, says that met a full disk."""
+"""The error messages with which commands and etcd report a full disk."""
 
 
-def command(places: Iterable[str]) -> str:
-    """The command that `parse` reads; of a place that is not there its nearest parent counts."""
-    return f"""for place in {shlex.join(places)}; do
+def command(paths: Iterable[str]) -> str:
+    """Return the command whose output `parse` reads. For a path that does not exist, it checks the nearest parent."""
+    return f"""for place in {shlex.join(paths)}; do
   at=$place
   until [ -e "$at" ]; do at=$(dirname "$at"); done
   echo "$(stat -f -c '%a %S %c %d' "$at") $place"
@@ -21,16 +21,16 @@ done"""
 
 
 def parse(output: str) -> list[str]:
-    """The places whose disk is full. Raises ValueError for anything that `command` does not print."""
-    return [place for line in output.splitlines() for place, full in (_read(line),) if full]
+    """Return the paths whose disk is full. Raises ValueError for malformed output."""
+    return [path for line in output.splitlines() for path, full in (_parse_line(line),) if full]
 
 
-def _read(line: str) -> tuple[str, bool]:
-    blocks, size, inodes, free_inodes, place = line.split(maxsplit=4)
-    # A file system that makes inodes as it needs them says that it has none.
-    return place, is_full(int(blocks) * int(size), int(inodes), int(free_inodes))
+def _parse_line(line: str) -> tuple[str, bool]:
+    blocks, size, inodes, free_inodes, path = line.split(maxsplit=4)
+    # A file system that allocates inodes on demand reports a total of 0.
+    return path, is_full(int(blocks) * int(size), int(inodes), int(free_inodes))
 
 
 def is_full(free: int, inodes: int, free_inodes: int) -> bool:
-    """Whether nothing more can be written, from free bytes, and inodes of which some are free."""
+    """Return whether a disk is full, given its free bytes and its total and free inodes."""
     return free < LEAST_BYTES or (inodes > 0 and free_inodes == 0)

@@ -1,8 +1,8 @@
-"""What a recovery writes down on the hosts: another operator's machine can carry on with it, without our journal.
+"""The recovery markers on the hosts. They let any control node resume or abort a recovery without its journal.
 
-Its mark, on each host that it touches, until it owes nothing there, with which it can be undone, too; and on the
-survivor, that it was forced, until every host of the inventory is a member again: whoever it removed may come back with
-its old data.
+`PATH` is written on every host that a recovery changes, and stays until no work is pending there. `FORCED_PATH` is
+written on the survivor and stays until every host in the inventory is a member again, because until then a removed
+member may return with stale data.
 """
 
 from __future__ import annotations
@@ -17,78 +17,92 @@ PATH = "/var/lib/requorum/recovery.json"
 FORCED_PATH = "/var/lib/requorum/forced.json"
 COMMAND = f"{{ cat {PATH} 2>/dev/null && echo; }} || true"
 _LEARNER = " learner"
-_BETWEEN = "\n--- forced ---\n"
-BOTH_COMMAND = f"{COMMAND}; printf '\\n%s\\n' '{_BETWEEN.strip()}'; {COMMAND.replace(PATH, FORCED_PATH)}"
-"""They print a line even of an empty file: that one is damaged, and not absent."""
+_SEPARATOR = "\n--- forced ---\n"
+BOTH_COMMAND = f"{COMMAND}; printf '\\n%s\\n' '{_SEPARATOR.strip()}'; {COMMAND.replace(PATH, FORCED_PATH)}"
+"""Reads both markers. An empty file yields an empty line, so that it counts as damaged and not as absent."""
 
-WRITE_AGAIN = "write it there again, as the report of the run that wrote it shows it"
+WRITE_AGAIN = "Write the file again on that host. Its content is in the report of the run that wrote it."
 
 
 class DamagedMarkerError(ValueError):
-    """A file of ours that is not what was written. A write is whole or nothing, so a fault of the disk or a hand did this."""
+    """A marker is empty or malformed. Markers are written atomically, so a disk fault or a manual edit caused this."""
 
     def __init__(self, path: str, found: str) -> None:
-        super().__init__(f"{path}, which a recovery has written, is empty or damaged: {found}")
-        instead = "and finish the recovery, without --abort: it cannot be undone then"
-        if path != PATH:
-            instead = "once no host can come back that the forced start has removed"
-        self.advice = f"{WRITE_AGAIN}; or, if no report is left, rm {path} there, {instead}"
+        super().__init__(f"the recovery marker {path} is empty or damaged: {found}")
+        if path == PATH:
+            fallback = (
+                "If that report is lost, remove the file and finish the recovery. --abort is then no longer possible."
+            )
+        else:
+            fallback = "If that report is lost, remove the file once no host that the forced start removed can return."
+        self.advice = f"{WRITE_AGAIN}\n{fallback}\nrm {path}"
 
 
 @dataclass(frozen=True, slots=True)
 class Baseline:
-    """How a recovery found a host, before it changed anything there: what `--abort` goes back to.
-
-    `etcd` and `enabled` are systemd's ActiveState and UnitFileState; `conf` is the SHA-256 of etcd.conf; `fenced`: by an
-    earlier recovery, for a host that is not to rejoin, or by this one at first contact, since its member was removed;
-    `written`: the data was a member's, and not what an emptied host makes when it starts.
-    """
+    """The state of a host before a recovery changed it. `--abort` restores this state."""
 
     etcd: str
+    """systemd's ActiveState."""
     enabled: str
+    """systemd's UnitFileState."""
     fenced: bool
+    """The host was already fenced.
+
+    An earlier recovery fences a host that is not to rejoin. This one fences a removed member on first contact.
+    """
     data: bool
     written: bool
+    """The data belonged to a real member. It was not created by etcd starting on a host that had lost its data."""
     conf: str
+    """The SHA-256 of etcd's configuration file."""
 
     @property
     def runs(self) -> bool:
-        """A process of the unit lived, or was about to."""
+        """Whether the unit had a process or was starting one."""
         return self.etcd in ("active", "activating", "reloading", "deactivating")
 
     @property
     def starts(self) -> bool:
-        """It is to run again: it did, on data of a member. A host without could only found a new cluster."""
+        """Whether an abort starts etcd again: it was running on a member's data. Without such data it could only bootstrap."""
         return self.runs and self.written
 
 
 @dataclass(frozen=True, slots=True)
 class Marker:
-    """Which recovery is under way here, whose data it keeps, who began it and when (UTC), and what it found.
-
-    `members` is the member list when it began, a line for each: what no abort brings back once it has changed.
-    In forced.json also whom earlier forces of the same data removed, and who had joined since.
-    `way_back`: the ID of the member that was dropped when the recovery took the way back (docs/old-peers.md); a recovery
-    does so once. In forced.json it stands once the recovery has ended.
-    `unseen`: the hosts beside the cluster that were silent; what runs there is restarted when they are back.
-    `earlier`: in forced.json, that of the recovery before, which an abort of this one gives back. `forces`: it forces its
-    survivor, or may have (an older version does not say); not so one beside a quorum, whose survivor is merely a member.
-    In forced.json, False once the data of that force is given up, and its host is another member. `term`: that of the last
-    entry in the survivor's log when it began; 0 where that was not read.
-    """
+    """The content of a marker. The field names are the JSON keys, which are a stored format."""
 
     recovery: str
+    """The recovery's ID."""
     cluster: str
     survivor: str
+    """The host whose data the recovery keeps."""
     operator: str
     since: str
+    """When the recovery began, in UTC."""
     members: tuple[str, ...] = ()
+    """The member list when the recovery began (see `line_of`). Once the membership has changed, no abort restores it.
+
+    In forced.json it also has the members removed by earlier forced starts of the same data, and those that joined
+    since.
+    """
     found: Baseline | None = None
     way_back: str = ""
+    """The ID of the member that was dropped by rolling back a join (docs/design/fencing-and-rejoin.md).
+
+    A recovery does this at most once. The ID is written to forced.json when the recovery ends.
+    """
     unseen: tuple[str, ...] = ()
+    """The client-only hosts that were unreachable. Their clients are restarted when they return."""
     earlier: Marker | None = None
+    """In forced.json, the marker of the previous recovery. An abort of this recovery restores it."""
     forces: bool = True
+    """The recovery forces its survivor, or may have done so if the key is absent. False if the cluster had quorum.
+
+    In forced.json it becomes False once the forced data has been discarded and its host has rejoined as a new member.
+    """
     term: int = 0
+    """The term of the last entry in the survivor's WAL when the recovery began; 0 if it was not read."""
 
     @property
     def member_ids(self) -> frozenset[int]:
@@ -96,77 +110,77 @@ class Marker:
         return frozenset(map(id_of, self.members))
 
     def text(self) -> str:
-        """The file's content, without what is as usual: an older version refuses a key that it does not know."""
-        return json.dumps(self._said(), indent=2) + "\n"
+        """Return the file's content. Default values are omitted, because an older version refuses unknown keys."""
+        return json.dumps(self._as_dict(), indent=2) + "\n"
 
-    def _said(self) -> dict[str, object]:
+    def _as_dict(self) -> dict[str, object]:
         values = {one.name: getattr(self, one.name) for one in fields(self)}
-        said = {one.name: values[one.name] for one in fields(self) if values[one.name] != one.default}
+        data = {one.name: values[one.name] for one in fields(self) if values[one.name] != one.default}
         if self.found is not None:
-            said["found"] = asdict(self.found)
+            data["found"] = asdict(self.found)
         if self.earlier is not None:
-            said["earlier"] = self.earlier._said()
-        return said
+            data["earlier"] = self.earlier._as_dict()
+        return data
 
 
 def marker_test(recovery: str) -> str:
-    """Shell: the host bears the mark of this recovery."""
+    """Return a shell test that succeeds if the host has the marker of this recovery."""
     line = f'"recovery": {json.dumps(recovery)}'
     return f"grep -qF {shlex.quote(line)} {PATH} 2>/dev/null"
 
 
 def id_of(line: str) -> int:
-    """The ID in a line of `Mark.members`."""
+    """Return the member ID in a line of `Marker.members`."""
     return int(line.partition(" ")[0], 16)
 
 
 def urls_of(line: str) -> tuple[str, ...]:
-    """The peer URLs in a line of `Mark.members`."""
+    """Return the peer URLs in a line of `Marker.members`."""
     return tuple(line.partition(" ")[2].removesuffix(_LEARNER).split(","))
 
 
 def is_learner(line: str) -> bool:
-    """Whether a line of `Mark.members` is a learner's."""
+    """Return whether a line of `Marker.members` describes a learner."""
     return line.endswith(_LEARNER)
 
 
 def line_of(number: int, peer_urls: Iterable[str], *, learner: bool) -> str:
-    """A line of `Mark.members`."""
+    """Return the line of `Marker.members` for a member."""
     return f"{number:x} {','.join(sorted(peer_urls))}{_LEARNER * learner}"
 
 
 def parse(output: str, path: str = PATH) -> Marker | None:
-    """The mark from the output of COMMAND; None where there is no file. Raises Damaged for anything else."""
+    """Parse the output of COMMAND; None if there is no marker. Raises DamagedMarkerError if it is malformed."""
     if not output:
         return None
     try:
-        return _mark(json.loads(output))
+        return _from_dict(json.loads(output))
     except (ValueError, TypeError, AttributeError) as error:
         raise DamagedMarkerError(path, f"{output[:200]!r} ({error})") from None
 
 
-def _mark(said: dict[str, Any]) -> Marker:
-    """A mark; what an earlier version did not write down is as usual, and what a later one added is not looked at."""
-    known = _known(Marker, said)
+def _from_dict(data: dict[str, Any]) -> Marker:
+    """Build a marker. Missing keys get their defaults, and keys added by a later version are ignored."""
+    known = _known_fields(Marker, data)
     found, earlier = known.get("found"), known.get("earlier")
     return Marker(
         **{
             **known,
             "members": tuple(str(line) for line in known.get("members", ())),
             "unseen": tuple(str(name) for name in known.get("unseen", ())),
-            "found": Baseline(**_known(Baseline, found)) if found else None,
-            "earlier": _mark(earlier) if earlier else None,
+            "found": Baseline(**_known_fields(Baseline, found)) if found else None,
+            "earlier": _from_dict(earlier) if earlier else None,
             "forces": bool(known.get("forces", True)),
         }
     )
 
 
-def _known(kind: type[Marker] | type[Baseline], said: dict[str, Any]) -> dict[str, Any]:
+def _known_fields(kind: type[Marker] | type[Baseline], data: dict[str, Any]) -> dict[str, Any]:
     names = {one.name for one in fields(kind)}
-    return {key: value for key, value in said.items() if key in names}
+    return {key: value for key, value in data.items() if key in names}
 
 
 def parse_both(output: str) -> tuple[Marker | None, Marker | None]:
-    """The mark, and that of the recovery that forced this host, from the output of BOTH_COMMAND. Raises as `parse`."""
-    here, _, forced = output.partition(_BETWEEN)
-    return parse(here), parse(forced, FORCED_PATH)
+    """Parse the output of BOTH_COMMAND into the recovery marker and the force marker. Raises as `parse` does."""
+    current, _, forced = output.partition(_SEPARATOR)
+    return parse(current), parse(forced, FORCED_PATH)

@@ -1,4 +1,4 @@
-"""Where a member's data may lie, if it is not where it is looked for: behind links, and near by."""
+"""Find a member's data when it is not in the configured place: behind symbolic links, or in a nearby directory."""
 
 from __future__ import annotations
 
@@ -8,30 +8,30 @@ from typing import Final
 from requorum.etcd.storage.data_dir import DataDir
 
 _LEVELS: Final = 4
-"""So deep is looked for data: `default.etcd/member/snap/db` is found from the data directory on."""
+"""The search depth. It is enough to find `default.etcd/member/snap/db` below the data directory."""
 SECONDS: Final = 10
-"""So long is looked for it, in the data directory first: around it may be anything, on a slow disk."""
+"""The time limit of the search. The data directory comes first, because its surroundings may be large and slow."""
 
 NEARBY = rf"""
-led_away() {{  # the first link on the way to a member's data, or its log $2, that leads to nothing, as "LINK -> TARGET"
+led_away() {{  # prints the first dangling link on the path to the data $1 or the WAL $2, as "LINK -> TARGET"
   local at data=$1 wal=$2
   for at in "$data" "$data/member" "$data/member/snap" "$wal"; do
     [ -L "$at" ] || continue
-    # Where a database is left, an empty place is none where a log was deleted: its disk may not be mounted.
+    # If a database exists, a WAL link to an empty directory also counts: its disk may not be mounted.
     if [ ! -e "$at" ] || {{ [ "$at" = "$data/member/wal" ] && [ -s "$data/member/snap/db" ]; }}; then
       echo "$at -> $(readlink -m "$at")"
       return
     fi
   done
 }}
-mounted_within() {{  # the mount points in a data directory, but not in what is set aside there; and at, or in, its log $2 where
-  # that lies elsewhere; as etcd.conf has the way there, each with // behind it
+mounted_within() {{  # prints the mount points in the data directory $1 (except in data moved aside), and at or in a separate
+  # WAL directory $2; each as a path below the configured one, followed by //
   local at data wal found= lines=()
   {{ read -r data; read -r wal; }} < <(readlink -m -- "$1" "$2")
-  [ ! -L "$2" ] || wal=$data  # etcd replaces the link, and not what it leads to
-  mapfile -t lines < /proc/self/mountinfo  # read line by line, the kernel would tell all from the first one on for each
+  [ ! -L "$2" ] || wal=$data  # etcd replaces the link, not its target
+  mapfile -t lines < /proc/self/mountinfo  # read at once: line by line, the kernel would regenerate the list for each read
   for at in "${{lines[@]}}"; do
-    at=${{at#* * * * }}; printf -v at %b "${{at%% *}}"  # a blank is written as \040
+    at=${{at#* * * * }}; printf -v at %b "${{at%% *}}"  # mountinfo writes a space as \040
     case $at/ in
       "$data"/|"$data"/openshift-backup*) continue;;
       "$data"/*) at=$1${{at#"$data"}};;
@@ -42,14 +42,14 @@ mounted_within() {{  # the mount points in a data directory, but not in what is 
   done
   printf %s "$found"
 }}
-near_by() {{  # folders like `member` around a data directory, each with // behind it; not its own, nor its log $2, nor what
-  # is set aside, nor backups in $3; and a line `near_cut=yes`, where the time was up before all was looked through
+near_by() {{  # prints other `member` directories near the data directory $1, each followed by //. It skips the member's
+  # own, its WAL $2, data moved aside, and the backups in $3. It adds the line `near_cut=yes` if the search timed out.
   local at data=$1 wal=$2 backup=$3 parent=${{1%/*}} found= cut=
-  # None is where etcd.conf says (`ETCD_WAL_DIR`), and here is one.
+  # There is a WAL in the default place, although `wal-dir` points elsewhere.
   [[ $data/member/wal -ef $wal ]] || ! compgen -G "$data/member/wal/*.wal" > /dev/null || found=$data/member/wal//
   while read -r at; do
     [ "$at" != cut ] || {{ cut=$'\nnear_cut=yes'; continue; }}
-    [[ ${{at%/*}} -ef $data/member/snap || ${{at%/*}} -ef $wal ]] && continue  # each may be a link to there
+    [[ ${{at%/*}} -ef $data/member/snap || ${{at%/*}} -ef $wal ]] && continue  # either may be a link
     at=${{at%/snap/db}}; at=${{at%/wal/*}}
     [[ $at -ef $data/member || //$found == *"//$at//"* ]] || found+=$at//
   done < <({{ timeout {SECONDS} find -H "$data" /var/lib/etcd "${{parent:-/}}" -xdev -mindepth 1 -maxdepth {_LEVELS} \
@@ -59,13 +59,16 @@ near_by() {{  # folders like `member` around a data directory, each with // behi
   printf %s "$found$cut"
 }}
 """
-"""`led_away DATA WAL`, where a data directory has no log; `mounted_within DATA WAL`; `near_by DATA WAL BACKUP`."""
+"""Defines the shell functions `led_away DATA WAL` (for data without a WAL), `mounted_within DATA WAL`, `near_by DATA WAL
+BACKUP`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class NearbyData:
-    """Data in a folder near by. `shared`: the hosts whose databases have a record in common with it, the newest they could."""
+    """etcd data found in a directory near the configured one."""
 
     folder: str
     data: DataDir
     shared: frozenset[str] = frozenset()
+    """The hosts whose database has a record in common with this one, at the newest revision that both could have."""

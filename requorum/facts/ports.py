@@ -1,4 +1,4 @@
-"""Which members of hosts that SSH does not reach still listen, as seen from a host that it does reach."""
+"""Probe, from a reachable host, whether the members on hosts that are unreachable over SSH still listen."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from collections.abc import Iterable
 from urllib.parse import urlsplit
 
 SECONDS = 2
-"""How long a connection may take: the hosts of a cluster are near each other."""
+"""The connection timeout. The hosts of a cluster are close to each other."""
 
 
 def command(urls: Iterable[str]) -> str:
-    """The command that `parse` reads: a connection to each URL, all at once; no byte is sent."""
+    """Return the command that connects to all URLs in parallel and sends no data. `parse` reads its output."""
     lines = []
     for url in urls:
-        place = urlsplit(url)
-        if not place.scheme.startswith("http"):  # a unix socket, which nobody reaches from elsewhere
+        parts = urlsplit(url)
+        if not parts.scheme.startswith("http"):  # a Unix socket cannot be reached from another host
             continue
-        at = shlex.quote(f"</dev/tcp/{place.hostname}/{place.port}")
+        at = shlex.quote(f"</dev/tcp/{parts.hostname}/{parts.port}")
         lines.append(f"{{ timeout {SECONDS} bash -c {at} 2>/dev/null && echo {shlex.quote(url)}; }} &")
     return "\n".join([*lines, "wait"])
 
 
 def parse(output: str) -> tuple[str, ...]:
-    """The URLs at which something listens."""
+    """Return the URLs that accepted a connection."""
     return tuple(sorted(output.split()))

@@ -1,7 +1,7 @@
-"""The v2 API of a member, and what its health command says.
+"""What a member reports over the v2 API, including `cluster-health`.
 
-Source: chapter 38, introduction (`cluster-health`); etcd's etcdctl/ctlv2, 3.2 to 3.5. etcd 3.2 and 3.3 serve the
-v2 API unless it is switched off, 3.4 and 3.5 only where it is switched on (ETCD_ENABLE_V2), 3.6 has none.
+Source: etcd's etcdctl/ctlv2, 3.2 to 3.5. etcd 3.2 and 3.3 serve the v2 API by default, 3.4 and 3.5 only with
+`enable-v2`, and 3.6 not at all.
 """
 
 from __future__ import annotations
@@ -19,33 +19,33 @@ from requorum.facts.service import Unit
 from requorum.facts.shell import CTL
 
 CTL2 = r"""
-ctl2() {  # etcdctl of the v2 API against this host's own member, and no other, with the member's own certificates
+ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the member's certificates
   local url ca cert key etcdctl words
   own_access
-  words=(--no-sync --endpoints="$url" --timeout 30s --total-timeout 60s)  # not 2 s and 5 s: a store may be large, a host busy
+  words=(--no-sync --endpoints="$url" --timeout 30s --total-timeout 60s)  # the defaults, 2 s and 5 s, are too short under load
   [ -n "$ca" ] && words+=(--ca-file="$ca")
   [ -n "$cert" ] && words+=(--cert-file="$cert" --key-file="$key")
   etcdctl=$(tool etcdctl) || { echo "no etcdctl was found" >&2; return 127; }
   ETCDCTL_API=2 "$etcdctl" "${words[@]}" "$@"
 }
-ctl2_within() {  # the same, for so many seconds at most; some of its commands know no timeout
+ctl2_within() {  # the same with a time limit of $1 seconds, because some v2 commands have no timeout
   timeout "$1" bash -c "$(declare -f conf_value own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
 }
 """
-"""`ctl2 ARGUMENTS…` runs etcdctl (v2 API), `ctl2_within SECONDS ARGUMENTS…` for a while; after `CTL`."""
+"""Defines the shell functions `ctl2 ARGUMENTS…` and `ctl2_within SECONDS ARGUMENTS…`; needs `CTL`."""
 
 COMMAND = (
-    "#: what the v2 API says\n"
+    "#: v2 API status\n"
     + CTL
     + CTL2
     + FIND
     + IS_RUNNING
     + r"""
-etcdctl=$(tool etcdctl) || exit 0  # that of an image is there only beside a living etcd
+etcdctl=$(tool etcdctl) || exit 0  # an image's etcdctl is available only while etcd is running
 echo there=yes
 words=$(ETCDCTL_API=2 "$etcdctl" --help 2>&1)
 for word in backup cluster-health; do grep -q "^\s*$word\s" <<< "$words" && echo "knows=$word"; done
-# Before it has had a leader a member serves nobody: every question would time out.
+# A member serves no client until it has had a leader, so every query would time out.
 find_runtime
 if [ $kind = static-pod ]; then
   etcd_lives || exit 0
@@ -54,7 +54,7 @@ else
 fi
 echo asked=yes
 if grep -q '^\s*cluster-health\s' <<< "$words"; then
-  # A read is answered without a leader, too; the member list is not.
+  # A read works without a leader; the member list does not.
   if said=$(ctl2 --timeout 1s --total-timeout 2s ls / 2>&1); then
     echo served=yes
     (ctl2_within 2 --timeout 1s cluster-health 2>&1 | sed 's/^/health=/') &
@@ -74,7 +74,7 @@ _FLAG = re.compile(r"--?enable-v2(?:=(\w+))?(?![\w-])")
 
 @dataclass(frozen=True, slots=True)
 class V2Member:
-    """One line of the v2 API's member list."""
+    """One entry of the v2 API's member list."""
 
     id: int
     name: str
@@ -83,58 +83,62 @@ class V2Member:
 
 @dataclass(frozen=True, slots=True)
 class V2:
-    """What was read: the lines of `cluster-health` as etcdctl printed them, and the v2 API's member list.
-
-    `asked`: the member ran, so that it could be asked. `served`: it answers the v2 API; else `error` is what etcdctl said.
-    `there`: this host has an etcdctl now; `speaks`: it speaks the v2 API at all; `backs_up`: it has the v2 `backup`.
-    """
+    """A member's responses over the v2 API, and what the host's etcdctl supports."""
 
     there: bool = False
+    """The host has an etcdctl at the moment."""
     speaks: bool = False
+    """That etcdctl supports the v2 API."""
     backs_up: bool = False
+    """That etcdctl has the v2 `backup` command."""
     asked: bool = False
+    """The member was running, so it was queried."""
     served: bool = False
+    """The member responded over the v2 API."""
     members: tuple[V2Member, ...] = ()
     health: tuple[str, ...] = ()
+    """The output of `cluster-health`."""
     error: str = ""
+    """etcdctl's error if the member did not respond."""
 
     @property
     def has_quorum(self) -> bool:
-        """The v2 API says that some member is healthy: such a one has a leader, and so a quorum."""
+        """Whether the v2 API reports a healthy member. A healthy member has a leader, and therefore quorum."""
         return any(" is healthy: " in line for line in self.health)
 
     def differences(self, listed: MemberList | None) -> list[str]:
-        """How the v2 API's member list differs from the v3 API's, in words; empty where it does not, or one is not known."""
+        """Return how the v2 member list differs from the v3 one; empty if they agree or either is unknown."""
         if not self.members or listed is None:
             return []
-        here = {m.id: (m.name, frozenset(m.peer_urls)) for m in self.members}
-        there = {m.id: (m.name, frozenset(m.peer_urls)) for m in listed.members}
+        v2_members = {m.id: (m.name, frozenset(m.peer_urls)) for m in self.members}
+        v3_members = {m.id: (m.name, frozenset(m.peer_urls)) for m in listed.members}
         return [
-            f"the member {id_:x}: the v2 API says {_told(here.get(id_))}, the v3 API says {_told(there.get(id_))}"
-            for id_ in sorted(here.keys() | there.keys())
-            if here.get(id_) != there.get(id_)
+            f"Member {id_:x}: the v2 API lists {_describe(v2_members.get(id_))}, but the v3 API lists {_describe(v3_members.get(id_))}."
+            for id_ in sorted(v2_members.keys() | v3_members.keys())
+            if v2_members.get(id_) != v3_members.get(id_)
         ]
 
 
 NOT_QUERIED = V2()
 
 MANUAL_V2_ADVICE = (
-    "where members are missing, recover this cluster by hand, in the end by `member remove ID` and `member add NAME URL`: "
-    "docs/v2.md, *Where v3 is not there*, has every command, with a quorum and without"
+    "If members are missing, recover this cluster manually, ending with `member remove ID` and `member add NAME URL`. "
+    "docs/v2.md has the commands, with and without quorum."
 )
-"""What to do where etcd has no other API than v2."""
+"""The advice for an etcd that has only the v2 API."""
 
 V3_DOWN_ADVICE = (
-    "a quorum is there, so nothing may be forced; and members are removed, added and proven by the v3 API alone, which does "
-    "not answer: find out why (users and roles; a proxy; an etcdctl of another release)"
+    "The cluster has quorum, so it must not be forced. "
+    "Requorum needs the v3 API to remove, add and verify members, and that API does not respond. "
+    "Check for authentication, a proxy, or an etcdctl of another release."
 )
-"""What to do where the v2 API answers and the v3 API does not."""
+"""The advice for a member that responds over the v2 API but not over the v3 API."""
 
 
 def is_enabled(conf: EtcdConfig, unit: Unit, processes: tuple[Process, ...], version: str) -> bool:
-    """Whether etcd is to serve the v2 API here: by its flag, its variable, or what this version does by itself.
+    """Return whether the v2 API is enabled by a flag, a setting, or the default of this version.
 
-    A living process counts before what files say.
+    A running process takes precedence over the configuration files.
     """
     release = release_of(version)
     if not release or release >= (3, 6):
@@ -145,8 +149,8 @@ def is_enabled(conf: EtcdConfig, unit: Unit, processes: tuple[Process, ...], ver
     return _enabled(unit.exec_start, conf.environment, release)
 
 
-def _enabled(words: str, variables: Mapping[str, str], release: tuple[int, ...]) -> bool:
-    flags = _FLAG.findall(words)
+def _enabled(command_line: str, variables: Mapping[str, str], release: tuple[int, ...]) -> bool:
+    flags = _FLAG.findall(command_line)
     if flags:
         return not flags[-1] or flags[-1] in TRUE
     variable = variables.get("ETCD_ENABLE_V2", "")
@@ -154,12 +158,12 @@ def _enabled(words: str, variables: Mapping[str, str], release: tuple[int, ...])
 
 
 def parse(output: str) -> V2:
-    """What COMMAND printed. Raises ValueError for a line of another shape."""
+    """Parse the output of COMMAND. Raises ValueError for a malformed line."""
     found: dict[str, list[str]] = {}
     for line in output.splitlines():
         key, equals, value = line.partition("=")
         if not equals or key not in ("there", "knows", "asked", "served", "error", "member", "health"):
-            raise ValueError(f"expected what the health commands say, found {line[:200]!r}")
+            raise ValueError(f"expected a line of the v2 API's status, found {line[:200]!r}")
         found.setdefault(key, []).append(value.strip())
     return V2(
         there="there" in found,
@@ -181,5 +185,5 @@ def _member(line: str) -> V2Member:
     return V2Member(int(found[1], 16), found[2] or "", urls)
 
 
-def _told(member: tuple[str, frozenset[str]] | None) -> str:
+def _describe(member: tuple[str, frozenset[str]] | None) -> str:
     return f"{member[0] or 'no name'} at {', '.join(sorted(member[1]))}" if member else "nothing"

@@ -1,4 +1,4 @@
-"""A file of variables as systemd reads it (EnvironmentFile): each value, and where it lies in the text."""
+"""Parse an environment file as systemd's `EnvironmentFile` does, keeping the position of each value."""
 
 from __future__ import annotations
 
@@ -7,40 +7,42 @@ from dataclasses import dataclass
 
 _ASSIGNMENT = re.compile(r"\s*([A-Za-z_][A-Za-z0-9_]*)=")
 _PLAIN = re.compile(r"""[^\s$`\\"'~;&|<>()]*|'[^'\\]*'|"[^$`\\"]*\"""")
-"""A value that a shell reads as systemd does."""
+"""Matches a value that a shell and systemd read identically."""
 
 
 class EnvFileError(ValueError):
-    """The file holds something that Requorum cannot read or write safely."""
+    """The file contains something that Requorum cannot read or write safely."""
 
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """One variable: its value without quotes, where that begins and ends in the text, and its line (from 1)."""
+    """One assignment of a variable."""
 
     key: str
     value: str
+    """The value without quotes. It is `text[start:end]`."""
     start: int
     end: int
     line: int
+    """The line number, from 1."""
 
 
 def assignments(text: str, path: str) -> tuple[Assignment, ...]:
-    """The assignments in a text, in its order; with systemd a later one of a variable replaces an earlier one.
+    """Return the assignments in a text, in order. For systemd, the last assignment of a variable counts.
 
-    Raises EnvFileError, with the line, where one is neither a comment nor an assignment, or is continued by a backslash.
+    Raises EnvFileError for a line that is neither a comment nor an assignment, or that ends in a backslash.
     """
     found, at = [], 0
-    for number, whole in enumerate(text.splitlines(keepends=True), start=1):
-        begin, at = at, at + len(whole)
-        line = whole.splitlines()[0]
+    for number, raw_line in enumerate(text.splitlines(keepends=True), start=1):
+        begin, at = at, at + len(raw_line)
+        line = raw_line.splitlines()[0]
         if not line.strip() or line.lstrip()[0] in "#;":
             continue
         match = _ASSIGNMENT.match(line)
         if not match:
             raise EnvFileError(f"{path}, line {number}: expected NAME=VALUE or a comment, found {line.strip()!r}")
         if line.endswith("\\"):
-            raise EnvFileError(f"{path}, line {number}: continued by a backslash; write it on one line")
+            raise EnvFileError(f"{path}, line {number}: the line ends in a backslash. Join it with the next one.")
         rest = line[match.end() :]
         start, value = begin + match.end() + len(rest) - len(rest.lstrip()), rest.strip()
         if value[:1] in ("'", '"'):
@@ -52,13 +54,14 @@ def assignments(text: str, path: str) -> tuple[Assignment, ...]:
 
 
 def refuse_unlike_shell(text: str, path: str) -> None:
-    """Raise EnvFileError, with the line, where a shell that sources the file reads another value than systemd would."""
+    """Raise EnvFileError for a line that a shell would read differently from systemd."""
     for number, line in enumerate(text.split("\n"), start=1):
         if line.lstrip()[:1] in ("", "#"):
             continue
         match = _ASSIGNMENT.match(line)
         if line.endswith("\r") or not match or not _PLAIN.fullmatch(line[match.end() :].rstrip(" \t")):
             raise EnvFileError(
-                f"{path}, line {number}: expected what a shell reads as it stands, for the pod sources this file; found "
-                f"{line.strip(' ')!r}: no comment behind a value, no $, blanks only within single quotes, no ; and no CR"
+                f"{path}, line {number}: a shell may read {line.strip(' ')!r} differently from systemd. "
+                "The etcd pod sources this file. "
+                "Remove trailing comments, `$`, `;` and carriage returns, and put values with spaces in single quotes."
             )

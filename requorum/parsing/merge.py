@@ -1,4 +1,4 @@
-"""Two edits of one text, brought together line by line. Pure."""
+"""A three-way merge of text, line by line."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from difflib import SequenceMatcher
 
 
 def merge_edits(base: str, ours: str, theirs: str) -> str | None:
-    """`theirs` with what was changed from `base` to `ours`; None where both changed the same lines."""
+    """Apply the changes from `base` to `ours` to `theirs`. Returns None if both changed the same lines."""
     lines, result = base.splitlines(keepends=True), theirs.splitlines(keepends=True)
     new = ours.splitlines(keepends=True)
     same = SequenceMatcher(None, lines, result, autojunk=False).get_matching_blocks()
-    # From the last change to the first, so that the lines of what comes before stay true.
+    # Go backwards, so that the line numbers of the remaining changes stay valid.
     for kind, start, end, new_start, new_end in reversed(
         SequenceMatcher(None, lines, new, autojunk=False).get_opcodes()
     ):

@@ -1,4 +1,4 @@
-"""Tabs between the words of a YAML text. Pure."""
+"""Handle tabs that separate tokens in YAML."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ _BETWEEN = re.compile(r"(?<=[^\s?-])[ \t]*\t[ \t]*")
 
 
 def without_tabs(text: str) -> str:
-    """The text with blanks for its tabs, every position as it was; but where no reader of YAML allows them: they stay.
+    """Replace separating tabs with spaces, preserving every position. Tabs that YAML forbids are left in place.
 
-    YAML parts words, and comments, by tabs as well. libyaml, and what OpenShift and Ansible read with, takes them; the
-    parser of PyYAML that tells positions the same everywhere refuses the whole file.
+    YAML allows tabs between tokens and before comments, and the parsers of OpenShift and Ansible accept them. PyYAML's
+    pure Python parser, which is used here for its consistent positions, rejects the whole file.
     """
     return _BETWEEN.sub(lambda found: " " * len(found[0]), text)

@@ -1,23 +1,22 @@
-"""Text that a host has shown: is it the file, byte for byte? Pure."""
+"""Verify that text read from a host matches the file byte for byte."""
 
 from __future__ import annotations
 
 import hashlib
 
-_NONE = "\ufffd"
-"""What stands in the text for a byte that is no UTF-8."""
+_REPLACEMENT = "\ufffd"
+"""The character that replaces a byte that is not UTF-8."""
 
 
 def verified_text(text: str, digest: str, path: str) -> str:
-    """The text, if it is the file at `path`, whose SHA-256 is `digest` (the output of sha256sum): else an edit would spoil it.
+    """Return the text if it matches `digest`, the output of sha256sum for the file at `path`.
 
-    Raises ValueError, with file and line.
+    Otherwise, writing back an edited version would corrupt the file. Raises ValueError with the path and, if known, the
+    line.
     """
     if digest.split()[:1] == [hashlib.sha256(text.encode(errors="replace")).hexdigest()]:
         return text
-    if _NONE not in text:
-        raise ValueError(
-            f"{path}: expected the text that its checksum tells of, found another: it was edited meanwhile"
-        )
-    line = text.count("\n", 0, text.index(_NONE)) + 1
-    raise ValueError(f"{path}, line {line}: expected text in UTF-8, found another byte (a comment counts, too)")
+    if _REPLACEMENT not in text:
+        raise ValueError(f"{path}: the content does not match its checksum. The file was edited while it was read.")
+    line = text.count("\n", 0, text.index(_REPLACEMENT)) + 1
+    raise ValueError(f"{path}, line {line}: expected text in UTF-8, found an invalid byte (comments must be UTF-8 too)")

@@ -1,7 +1,7 @@
-"""etcd's v3 database (`member/snap/db`), a bbolt file: what it says of the member, read by a few ranges of bytes.
+"""Read etcd's v3 database (`member/snap/db`), a bbolt file. A summary needs only a few byte ranges.
 
-Buckets and keys: etcd's `schema` package (bucket.go, membership.go, cindex.go, alarm.go, auth.go) and `mvcc`
-(revision.go, kvstore.go); seen with 3.2 to 3.5.
+Buckets and keys, in 3.2 to 3.5: etcd's `schema` package (bucket.go, membership.go, cindex.go, alarm.go, auth.go) and
+`mvcc` (revision.go, kvstore.go).
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse, varint
 
 SMALL = (b"meta", b"members", b"members_removed", b"cluster", b"alarm", b"auth")
-"""The buckets that are read whole: they hold a few items each."""
+"""The buckets that are read completely. Each has only a few items."""
 
 KeyDigest = tuple[int, bytes]
-"""What a member holds of a key: the revision of its last change, and the SHA-256 of its value."""
+"""A key's mod_revision and the SHA-256 of its value."""
 
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
 
 @dataclass(frozen=True, slots=True)
 class DbMember:
-    """A member as the database has it."""
+    """A member as recorded in the database."""
 
     id: int
     name: str
@@ -38,7 +38,7 @@ class DbMember:
 
 @dataclass(frozen=True, slots=True)
 class Alarm:
-    """An alarm that is raised; `kind` is NOSPACE or CORRUPT."""
+    """An active alarm. `kind` is NOSPACE or CORRUPT."""
 
     member_id: int
     kind: str
@@ -46,36 +46,37 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True)
 class Db:
-    """What the database says. `consistent_index` is the last log entry applied to it; `term` is its term (3.5).
-
-    `revision` is counted as etcd does at its start: an empty store has 1, and what was compacted counts.
-    `compact_revision` is 0 where nothing was compacted. `cluster_version` is as etcd writes it (3.4.0).
-    `size`: what it uses, in bytes, free pages included: what etcd holds against its quota.
-    `learners` are Raft's own (from 3.5 on, else None). With 3.5.16 a member's other fields are as they were when it was
-    added: a promotion, a changed URL, a published name or client URL did not reach the database (seen).
-    """
+    """A summary of the database."""
 
     page_size: int
     txid: int
     consistent_index: int | None
+    """The index of the last entry applied to the database."""
     term: int | None
+    """The term of that entry; recorded from 3.5 on."""
     revision: int
+    """Computed as etcd does at startup: an empty store has revision 1, and compacted revisions count."""
     compact_revision: int
+    """0 if the store was never compacted."""
     members: tuple[DbMember, ...]
+    """etcd 3.5.16 records a member as it was added, without later promotions, URL changes, names or client URLs."""
     removed: tuple[int, ...]
     learners: tuple[int, ...] | None
+    """The learners in Raft's own membership; None before 3.5."""
     auth_enabled: bool
-    cluster_version: str | None
     alarms: tuple[Alarm, ...]
     size: int = 0
+    """The size in bytes, including free pages. etcd compares this with its quota."""
+    cluster_version: str | None = None
 
 
 def read_db() -> Generator[list[Range], list[bytes], Db]:
-    """Read a database by asking for ranges of its bytes: yields them, is sent their bytes (shorter at the file's end).
+    """Read a database remotely: yield lists of byte ranges, receive their contents, and return the summary.
 
-    A range may lie beyond the file; the ranges of one round must be read in their order, for the last one is the meta
-    pages again: they show whether etcd wrote meanwhile. Returns what the database says.
-    Raises DataError for a damaged file, and for one that was changed while it was read: then read it again.
+    A range may extend past the end of the file, and its content is then shorter. The ranges of one round must be read
+    in order, because the last one rereads the meta pages to detect a concurrent write.
+
+    Raises DataError for a damaged file. Raises ConcurrentWriteError if the file changed; the caller may then retry.
     """
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
@@ -98,17 +99,16 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
         removed=tuple(_member_id(key) for key in items[b"members_removed"]),
         learners=_learners(meta.get(b"confState")),
         auth_enabled=items[b"auth"].get(b"authEnabled") == b"\x01",
-        cluster_version=_text(items[b"cluster"].get(b"clusterVersion")),
         alarms=tuple(_alarm(key) for key in items[b"alarm"]),
         size=reader.meta.pages * reader.meta.page_size,
     )
 
 
 def read_record(up_to: bytes) -> Generator[list[Range], list[bytes], Item | None]:
-    """Read the last record of a key that is not above `up_to`, a revision as the database has it; as `read_db` does.
+    """Read the last key-value record at or below `up_to`, an encoded revision. The protocol is that of `read_db`.
 
-    The last one up to an earlier revision that a database still has is the newest of its key, so that no compaction has
-    taken it from a copy that was made at that revision.
+    If a database still has this record, it was the newest version of its key at that revision. So a copy made at that
+    revision cannot have lost it to compaction.
     """
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
@@ -117,7 +117,7 @@ def read_record(up_to: bytes) -> Generator[list[Range], list[bytes], Item | None
 
 
 def serve(read: Callable[[list[Range]], list[bytes]]) -> Db:
-    """Run `read_db` with a function that reads the ranges, in their order. Raises what `read_db` raises."""
+    """Run `read_db` with a function that reads ranges in order. Raises what `read_db` raises."""
     parser = read_db()
     ranges = next(parser)
     while True:
@@ -129,22 +129,22 @@ def serve(read: Callable[[list[Range]], list[bytes]]) -> Db:
 
 
 def read_image(image: Image) -> Db:
-    """What a whole database says: a fetched copy, or a snapshot of `etcdctl snapshot save`. Raises as `read_db`."""
+    """Summarize a local database: a fetched copy, or the output of `etcdctl snapshot save`. Raises as `read_db` does."""
     return serve(lambda ranges: [image[at : at + length] for at, length in ranges])
 
 
 def keys_at(image: Image, revision: int | None = None) -> dict[bytes, int]:
-    """Every key that lives at a revision, with the revision of its last change (mod_revision).
+    """Return the mod_revision of every key that exists at a revision, by default the newest.
 
-    Arguments: a whole database (not one that etcd has open for writing); the revision, by default the newest.
-    Raises DataError for a damaged file, for a revision above the newest one, and for one below the last compaction.
+    `image` is a complete database that etcd is not writing to. Raises DataError for a damaged file, or for a revision
+    that is in the future or compacted.
     """
     db = read_image(image)
     return {key: main for key, (main, _) in _live_at(image, db, db.revision if revision is None else revision).items()}
 
 
 def check_all_buckets(image: Image) -> None:
-    """Read every record of every bucket of a whole database. Raises DataError for a damaged page."""
+    """Read every record in every bucket of a complete database. Raises DataError for a damaged page."""
     meta = newest_meta(image[:HEAD])
     for one in buckets_of(list(scan(image, meta, Bucket(meta.root, None)))).values():
         for _ in scan(image, meta, one):
@@ -152,7 +152,7 @@ def check_all_buckets(image: Image) -> None:
 
 
 def key_digests(image: Image) -> tuple[dict[bytes, KeyDigest], int]:
-    """Every key that lives at the newest revision, and that revision. Raises DataError for a damaged file."""
+    """Return a digest of every key at the newest revision, and that revision. Raises DataError for a damaged file."""
     db = read_image(image)
     live = _live_at(image, db, db.revision)
     digests = {key: (main, hashlib.sha256(parse(value).bytes(5)).digest()) for key, (main, value) in live.items()}
@@ -160,7 +160,7 @@ def key_digests(image: Image) -> tuple[dict[bytes, KeyDigest], int]:
 
 
 def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, tuple[int, bytes]]:
-    """Key → the revision of its last change, and the mvccpb.KeyValue. Raises as `keys_at`."""
+    """Return each key's mod_revision and encoded mvccpb.KeyValue at a revision. Raises as `keys_at` does."""
     if revision > db.revision:
         raise DataError(f"expected a revision up to {db.revision}, the newest of this database, found {revision}")
     if revision < db.compact_revision:
@@ -173,7 +173,7 @@ def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, tuple[int, byte
         if main > revision:
             break
         key = _user_key(value)
-        if not key:  # the empty record of `snapshot restore --bump-revision`; no client sees it
+        if not key:  # the empty record left by `snapshot restore --bump-revision`, invisible to clients
             continue
         if tombstone:
             live.pop(key, None)
@@ -183,25 +183,28 @@ def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, tuple[int, byte
 
 
 def buckets_of(root: list[Item]) -> dict[bytes, Bucket]:
-    """The buckets in the root bucket's items, by name."""
+    """Return the buckets among the root bucket's items, by name."""
     return {name: bucket(name, value) for flags, name, value in root if flags & BUCKET}
 
 
 def _compacted(meta: dict[bytes, bytes]) -> int:
-    """The last compaction, also one that was cut off: its revisions may be gone already (mvcc/kvstore.go, restore)."""
+    """Return the revision of the last compaction. An interrupted one counts too (mvcc/kvstore.go, restore)."""
     found = [meta[name] for name in (b"finishedCompactRev", b"scheduledCompactRev") if name in meta]
     return max((revision_of(key)[0] for key in found), default=0)
 
 
 def revision_of(key: bytes) -> tuple[int, bool]:
-    """Main revision, and whether this is a deletion (mvcc/revision.go: 8 bytes, `_`, 8 bytes, then perhaps `t`)."""
+    """Decode a revision key into its main revision and whether it is a tombstone.
+
+    The layout is 8 bytes, `_`, 8 bytes, and `t` for a tombstone (mvcc/revision.go).
+    """
     if len(key) not in (17, 18) or key[8] != 0x5F:
         raise DataError(f"expected a revision of 17 or 18 bytes in the database, found {key[:20]!r}")
     return int.from_bytes(key[:8], "big"), len(key) == 18 and key[17] == 0x74
 
 
 def _user_key(value: bytes) -> bytes:
-    """The key in a mvccpb.KeyValue, its first field."""
+    """Return the key of an encoded mvccpb.KeyValue, which is its first field."""
     if value[:1] != b"\x0a":
         return parse(value).bytes(1)
     size, at = varint(value, 1)
@@ -251,7 +254,3 @@ def _alarm(key: bytes) -> Alarm:
     message = parse(key)
     kind = message.number(2)
     return Alarm(message.number(1), ALARMS.get(kind, f"alarm {kind}"))
-
-
-def _text(value: bytes | None) -> str | None:
-    return None if value is None else value.decode("utf-8", "replace")

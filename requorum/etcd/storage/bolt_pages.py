@@ -1,6 +1,6 @@
-"""Pages of a bbolt file, the B+ tree database under etcd's v3 store (bbolt: page.go, meta.go, bucket.go).
+"""The pages of a bbolt file, the B+ tree behind etcd's v3 store (bbolt: page.go, meta.go, bucket.go).
 
-Numbers are in the byte order of the machine that wrote them; etcd runs on little-endian machines only.
+Numbers are stored in the byte order of the machine that wrote them. Only little-endian files are supported.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from requorum.etcd.storage.errors import DataError
 MAGIC, VERSION = 0xED0CDAED, 2
 BRANCH, LEAF, META = 0x01, 0x02, 0x04
 BUCKET = 0x01
-"""A leaf item with this flag holds another bucket."""
+"""The flag of a leaf item that contains a nested bucket."""
 
 Item: TypeAlias = tuple[int, bytes, bytes]
 """Flags, key and value in a leaf page."""
@@ -26,12 +26,12 @@ _LEAF_ITEM = struct.Struct("<IIII")  # flags, position (from this item), key siz
 _BRANCH_ITEM = struct.Struct("<IIQ")  # position, key size, page
 PAGE_SIZES = tuple(1 << power for power in range(9, 17))
 HEAD = PAGE_SIZES[-1] + HEADER.size + _META.size
-"""So many bytes from the start hold both meta pages, whatever the page size."""
+"""The number of leading bytes that contain both meta pages, whatever the page size."""
 
 
 @dataclass(frozen=True, slots=True)
 class Meta:
-    """The state that the file is in: bbolt commits by writing one of two meta pages, in turn."""
+    """The committed state of the file. bbolt commits by writing its two meta pages alternately."""
 
     page_size: int
     root: int
@@ -40,15 +40,15 @@ class Meta:
 
     @property
     def both(self) -> int:
-        """So many bytes from the start hold both meta pages of this file."""
+        """The number of leading bytes that contain both meta pages of this file."""
         return self.page_size + HEADER.size + _META.size
 
 
 def newest_meta(head: bytes) -> Meta:
-    """The valid meta page with the highest transaction, as bbolt opens the file (db.go, `meta`).
+    """Return the valid meta page with the highest transaction ID, as bbolt does (db.go, `meta`).
 
-    Arguments: the first `HEAD` bytes of the file (all of a smaller one), or `Meta.both` where that is known.
-    Raises DataError if neither page is valid.
+    `head` is the first `HEAD` bytes of the file, all of a smaller file, or the first `Meta.both` bytes. Raises
+    DataError if neither meta page is valid.
     """
     found = [meta for at in (0, *PAGE_SIZES) if (meta := _meta(head, at))]
     if not found:
@@ -75,7 +75,7 @@ def _fnv64a(data: bytes) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """A page with its overflow pages, or as much of it as is at hand."""
+    """A page with its overflow pages. `data` may be only the part that has been read."""
 
     id: int
     is_leaf: bool
@@ -84,11 +84,11 @@ class Page:
     data: bytes
 
     def children(self) -> list[int]:
-        """The pages below a branch page."""
+        """Return the numbers of a branch page's children."""
         return [page for _, _, page in self._items(_BRANCH_ITEM)]
 
     def child_of(self, key: bytes) -> int | None:
-        """The page below a branch page in which a key lies, or would; None where all that is below comes after it."""
+        """Return the child of a branch page where a key belongs; None if the key sorts before all children."""
         at, found = HEADER.size, None
         for position, size, below in self._items(_BRANCH_ITEM):
             if self.data[at + position : at + position + size] > key:
@@ -97,7 +97,7 @@ class Page:
         return found
 
     def items(self) -> list[Item]:
-        """Flags, key and value of each item of a leaf page."""
+        """Return the flags, key and value of each item of a leaf page."""
         data, at = self.data, HEADER.size
         found: list[Item] = []
         for flags, position, key_size, value_size in self._items(_LEAF_ITEM):
@@ -112,11 +112,11 @@ class Page:
 
     @property
     def table(self) -> int:
-        """How many bytes from a leaf page's start tell where its items lie."""
+        """The size in bytes of a leaf page's header and item table."""
         return HEADER.size + self.count * _LEAF_ITEM.size
 
     def last_key(self) -> tuple[int, int]:
-        """Where in a leaf page the key of its last item lies, and its length in bytes."""
+        """Return the offset and length of the last key in a leaf page."""
         _, position, key_size, _ = self._items(_LEAF_ITEM)[-1]
         return self.table - _LEAF_ITEM.size + position, key_size
 
@@ -128,10 +128,7 @@ class Page:
 
 
 def page(data: bytes, number: int) -> Page:
-    """The branch or leaf page in these bytes. Raises DataError if it is another one.
-
-    Arguments: the page's bytes, from its start; its number (0 for a page inside a bucket's value).
-    """
+    """Decode a branch or leaf page. `number` is 0 for an inline page. Raises DataError for any other page."""
     if len(data) < HEADER.size:
         raise DataError(f"expected page {number}, found the end of the file")
     found, flags, count, overflow = HEADER.unpack_from(data)
@@ -142,14 +139,14 @@ def page(data: bytes, number: int) -> Page:
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
-    """A bucket's root page: a page of the file, or, for a small one, a page inside the bucket's own value."""
+    """A bucket's root: a page number, or for a small bucket a page stored inline in its value."""
 
     root: int
     inline: Page | None
 
 
 def bucket(name: bytes, value: bytes) -> Bucket:
-    """The bucket in a leaf item's value. Raises DataError if it is too short."""
+    """Decode the bucket in a leaf item's value. Raises DataError if it is malformed."""
     if len(value) < 16:
         raise DataError(f"expected a bucket of at least 16 bytes at {name!r}, found {len(value)}")
     (root,) = struct.unpack_from("<Q", value)

@@ -1,4 +1,4 @@
-"""Walking through a bbolt file: in rounds of byte ranges where it is far away, item by item where it is at hand."""
+"""Traverse a bbolt file: a remote one in rounds of byte ranges, a local one item by item."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 Range: TypeAlias = tuple[int, int]
 """Offset and length, in bytes."""
 Image: TypeAlias = bytes | mmap
-"""A whole file."""
+"""The complete content of a file."""
 
 READ_AHEAD = 16 << 10
-"""So many bytes are asked for where a page begins: most overflow pages come with it, and no round is lost."""
+"""The number of bytes requested at the start of a page. This covers most overflow pages and saves a round trip."""
 
 
 class Reader:
-    """One state of a file that is read in rounds. Each round reads the meta pages again, last, to see it unchanged."""
+    """Read one consistent state of a remote file. Each round ends by rereading the meta pages to detect changes."""
 
     def __init__(self, head: bytes) -> None:
         self.meta: Meta = newest_meta(head)
@@ -28,7 +28,7 @@ class Reader:
     def items(
         self, buckets: dict[bytes, Bucket], last_of: bytes | None = None
     ) -> Generator[list[Range], list[bytes], dict[bytes, list[Item]]]:
-        """All items of these buckets, level by level; of the bucket `last_of` only the last one, without its value."""
+        """Read all items of these buckets, one tree level at a time. For the bucket `last_of`, read only the last key."""
         found: dict[bytes, list[Item]] = {name: [] for name in buckets}
         level = [(name, one.inline) for name, one in buckets.items() if one.inline]
         wanted = [(name, one.root) for name, one in buckets.items() if not one.inline]
@@ -47,7 +47,7 @@ class Reader:
         return found
 
     def last_up_to(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], Item | None]:
-        """The last item of a bucket whose key is not above this one; None where there is none."""
+        """Read the last item of a bucket whose key is at most `key`; None if there is none."""
         seen: set[int] = set()
         found, number = one.inline, None if one.inline else one.root
         while number is not None:
@@ -59,23 +59,23 @@ class Reader:
     def _pages(
         self, wanted: list[tuple[bytes, int]], seen: set[int], last_of: bytes | None
     ) -> Generator[list[Range], list[bytes], list[tuple[bytes, Page]]]:
-        """These pages, each with its overflow pages; of a leaf of `last_of` only where its items lie."""
+        """Read pages with their overflow pages. For a leaf of the bucket `last_of`, read only the item table."""
         size = self.meta.page_size
         for _, number in wanted:
             check_page(self.meta, number, seen)
-        begins = yield from self._read([(number * size, max(READ_AHEAD, size)) for _, number in wanted])
+        starts = yield from self._read([(number * size, max(READ_AHEAD, size)) for _, number in wanted])
         ranges: list[Range] = []
-        for (name, number), data in zip(wanted, begins, strict=True):
+        for (name, number), data in zip(wanted, starts, strict=True):
             one = page(data, number)
             check_overflow(self.meta, one)
-            partly = name == last_of and one.is_leaf
-            ranges.append((number * size, one.table if partly else (one.overflow + 1) * size))
-        wholes = yield from self._read(ranges)
-        return [(name, page(data, number)) for (name, number), data in zip(wanted, wholes, strict=True)]
+            table_only = name == last_of and one.is_leaf
+            ranges.append((number * size, one.table if table_only else (one.overflow + 1) * size))
+        contents = yield from self._read(ranges)
+        return [(name, page(data, number)) for (name, number), data in zip(wanted, contents, strict=True)]
 
     def _last_key(self, leaf: Page) -> Generator[list[Range], list[bytes], bytes]:
         at, length = leaf.last_key()
-        if leaf.id == 0:  # inside its bucket's value, and whole
+        if leaf.id == 0:  # an inline page, which is already complete
             return leaf.data[at : at + length]
         if at + length > (leaf.overflow + 1) * self.meta.page_size:
             raise DataError(f"expected the last key of page {leaf.id} inside it, found it at byte {at}")
@@ -83,8 +83,8 @@ class Reader:
         return key
 
     def _read(self, ranges: list[Range]) -> Generator[list[Range], list[bytes], list[bytes]]:
-        """The bytes of these ranges, fewer at the file's end; what is at hand is not asked for again."""
-        missing = [one for one in ranges if self._at_hand(*one) is None]
+        """Read byte ranges, using cached chunks where possible. A range at the end of the file comes back shorter."""
+        missing = [one for one in ranges if self._cached(*one) is None]
         fetched: dict[Range, bytes] = {}
         if missing:
             *found, head = yield [*missing, (0, self.meta.both)]
@@ -94,9 +94,9 @@ class Reader:
                 )
             fetched = dict(zip(missing, found, strict=True))
             self._chunks += [(at, data) for (at, _), data in fetched.items()]
-        return [fetched[one] if one in fetched else self._at_hand(*one) or b"" for one in ranges]
+        return [fetched[one] if one in fetched else self._cached(*one) or b"" for one in ranges]
 
-    def _at_hand(self, at: int, length: int) -> bytes | None:
+    def _cached(self, at: int, length: int) -> bytes | None:
         for start, data in self._chunks:
             if start <= at and at + length <= start + len(data):
                 return data[at - start : at - start + length]
@@ -104,14 +104,14 @@ class Reader:
 
 
 def scan(image: Image, meta: Meta, one: Bucket) -> Iterator[Item]:
-    """The items of a bucket in the order of their keys, from a whole file."""
+    """Yield the items of a bucket in key order, from a complete file."""
     seen: set[int] = set()
     size = meta.page_size
-    ahead = [] if one.inline else [one.root]  # the next page is the last of these
+    pending = [] if one.inline else [one.root]  # a stack
     if one.inline:
         yield from one.inline.items()
-    while ahead:
-        number = ahead.pop()
+    while pending:
+        number = pending.pop()
         check_page(meta, number, seen)
         found = page(image[number * size : (number + 1) * size], number)
         check_overflow(meta, found)
@@ -120,11 +120,11 @@ def scan(image: Image, meta: Meta, one: Bucket) -> Iterator[Item]:
         if found.is_leaf:
             yield from found.items()
         else:
-            ahead += reversed(found.children())
+            pending += reversed(found.children())
 
 
 def check_page(meta: Meta, number: int, seen: set[int]) -> None:
-    """Raise DataError for a reference that no tree of pages has; remember it in `seen`."""
+    """Add a page number to `seen`. Raises DataError if it is out of range or was already visited."""
     if not 1 < number < meta.pages:
         raise DataError(f"expected a page from 2 to {meta.pages - 1} in the database, found page {number}")
     if number in seen:
@@ -133,6 +133,6 @@ def check_page(meta: Meta, number: int, seen: set[int]) -> None:
 
 
 def check_overflow(meta: Meta, one: Page) -> None:
-    """Raise DataError for a page that goes on behind the database's last page."""
+    """Raise DataError if a page's overflow extends past the last page of the database."""
     if one.id + one.overflow >= meta.pages:
         raise DataError(f"expected page {one.id} to end by page {meta.pages - 1}, found {one.overflow} overflow pages")

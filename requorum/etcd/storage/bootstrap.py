@@ -1,7 +1,7 @@
-"""What tells a cluster that emptied hosts have founded from the one that was there before: its entries.
+"""Distinguish the original cluster from one that was bootstrapped again by hosts that lost their data.
 
-Both have the same IDs. Source: etcd's etcdserver/server.go (publish, updateClusterVersion), raft_internal.proto, and
-pkg/idutil/id.go.
+Both have the same member and cluster IDs, so only their WAL entries differ. Source: etcd's etcdserver/server.go
+(publish, updateClusterVersion), raft_internal.proto and pkg/idutil/id.go.
 """
 
 from __future__ import annotations
@@ -14,43 +14,43 @@ from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.wal.samples import Samples
 
 HOUSEKEEPING = frozenset({1, 10, 100, 1300, 1301, 1302})
-"""Fields of etcd's InternalRaftRequest that write no key: ID, header, and what members publish of themselves.
+"""The fields of InternalRaftRequest that write no key: ID, header, cluster and member attributes, and alarms.
 
-And alarms: a survey asks for them, which leaves an entry."""
+Alarms are included because listing them, as the survey does, adds an entry.
+"""
 _V2_WRITES = frozenset({b"PUT", b"POST", b"DELETE"})
 V2_METHODS = _V2_WRITES | {b"GET", b"QGET", b"HEAD", b"SYNC"}
 _HEADER = 100
 _START = (1 << 48) - 1
-"""In the ID of a request, below two bytes of the member's: when its etcd had started, in ms * 256, and a counter on top."""
+"""The low six bytes of a request ID: the start time of the etcd process in milliseconds, times 256, plus a counter."""
 _OWN_V2_PATH = b"/0/"
-"""Below it etcd keeps the members and its version in the v2 store; what clients write lies below /1 and /2."""
+"""etcd keeps its members and version under this path of the v2 store. Client data is under /1 and /2."""
 
 EVERY = 32
-"""Of so many entries one is kept as a sample, and all of the first ones: a new cluster has few."""
+"""One entry in this many is sampled. So are the first this many, because a new cluster has few entries."""
 
 
 @dataclass(slots=True)
 class BootstrapDetector:
-    """Is shown every entry of a log, in the order of the file (`read_entries`).
-
-    `wrote`: some entry may write for a client, by the v2 or the v3 API; what is not sure to write nothing counts.
-    `samples`: term and checksum of some entries, by index. `last_start`: the latest start of an etcd that any of them tells.
-    """
+    """Collect evidence from every entry of a WAL. Pass `visit` to `read_entries`."""
 
     wrote: bool = False
+    """Some entry may be a client's v2 or v3 write. An entry that is not recognized counts as one."""
     samples: Samples = field(default_factory=Samples)
+    """The term and checksum of some entries, by index."""
     last_start: int = 0
+    """The latest start of an etcd process among the request IDs of the samples."""
 
-    def see(self, index: int, term: int, kind: int, data: bytes) -> None:
-        """One more entry."""
+    def visit(self, index: int, term: int, kind: int, data: bytes) -> None:
+        """Process the next entry."""
         if index % EVERY == 0 or index <= EVERY:
             self.samples[index] = (term, crc32(data))
-            self.last_start = max(self.last_start, 0 if kind else _started(data))
+            self.last_start = max(self.last_start, 0 if kind else _process_start(data))
         self.wrote = self.wrote or _may_write(kind, data)
 
 
-def _started(data: bytes) -> int:
-    """When the etcd started that made this request, as its ID says; 0 where it says nothing."""
+def _process_start(data: bytes) -> int:
+    """Return when the etcd process that created a request started, from the request's ID; 0 if it has none."""
     try:
         request = parse(data)
         return (request.number(1) or parse(request.bytes(_HEADER)).number(1)) & _START
@@ -59,7 +59,7 @@ def _started(data: bytes) -> int:
 
 
 def _may_write(kind: int, data: bytes) -> bool:
-    if kind or not data:  # a change of the membership, or a new leader's empty entry
+    if kind or not data:  # a membership change, or a new leader's empty entry
         return False
     try:
         request = parse(data)

@@ -1,8 +1,8 @@
-"""The membership that etcd's applier makes of the database and the log: a change that it rejects is in the log, too.
+"""Compute the membership from the database and the WAL, the way etcd applies changes.
 
-etcd proposes and commits a change first, and looks whether it is valid when it applies it; Raft is then told of a change
-of nobody. Source: etcdserver/server.go (applyConfChange), membership/cluster.go (ValidateConfigurationChange); the same
-in 3.2 to 3.5.
+etcd commits a change first and validates it only when applying it, so the WAL also contains rejected changes. Raft then
+receives an empty change. Source: etcdserver/server.go (applyConfChange) and membership/cluster.go
+(ValidateConfigurationChange), which are the same in 3.2 to 3.5.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.wal.conf_change import ConfChange
 
 MAX_LEARNERS = 1
-"""membership/cluster.go, maxLearners, of 3.4 and 3.5; before 3.4 there are no learners."""
+"""maxLearners in membership/cluster.go of 3.4 and 3.5. Earlier versions have no learners."""
 
 _ADDS = ("add", "add-learner")
 
@@ -23,36 +23,37 @@ _ADDS = ("add", "add-learner")
 def membership(
     db: Db | None, changes: Sequence[ConfChange], committed: int, raft: ConfState | None = None
 ) -> dict[int, DbMember]:
-    """The members by ID: the database's, and the changes in the log up to the entry `committed` laid over it.
+    """Return the members by ID: those in the database, with the WAL's changes up to the index `committed` applied.
 
-    A change may be in both. An addition that the database has applied, and does not hold, was rejected; above that,
-    etcd's rules decide. Promotions and updates are laid over the database anyway: with 3.5.16 they did not reach it
-    (see `Db`). `raft` is Raft's own list at some entry above which no change is missing here.
+    The database may already include a change. An addition that it has applied but does not list was rejected. Later
+    additions are validated by etcd's rules. Promotions and updates are always applied, because etcd 3.5.16 does not
+    write them to the database (see `Db.members`). `raft` is Raft's membership at an index after which `changes` is
+    complete.
 
-    Where Raft's list is known, from the log's first entry on or from `raft`, nobody else is a member: of a database that
-    `etcdctl snapshot restore` up to 3.4 made, the old cluster's members and removals are never taken out (saveDB empties
-    the key space `members`, not the bucket; seen with 3.2.32 to 3.4.23).
+    If Raft's membership is known, from `raft` or from a WAL that reaches back to the bootstrap, all other IDs are
+    ignored. Up to 3.4, `etcdctl snapshot restore` leaves the old cluster's members and removals in the database: saveDB
+    clears the key range `members`, not the bucket (3.2.32 to 3.4.23).
     """
-    founders = frozenset() if raft else founders_of(changes)
+    bootstrap_indexes = frozenset() if raft else founders_of(changes)
     later = [change for change in changes if raft is None or change.index > raft.index]
     found = _listed(db)
-    removed = _gone(db)
-    decided = _decided(db, later)
-    if raft or founders:
+    removed = _removed_ids(db)
+    applied = _applied_up_to(db, later)
+    if raft or bootstrap_indexes:
         known = {change.node_id for change in later if change.kind in _ADDS} | (raft.ids if raft else set())
         found = {id_: member for id_, member in found.items() if id_ in known}
         removed &= {change.node_id for change in later if change.kind == "remove"}
     if raft:
-        found |= {id_: _of_raft(id_, found.get(id_), raft) for id_ in raft.ids - removed}
+        found |= {id_: _raft_member(id_, found.get(id_), raft) for id_ in raft.ids - removed}
     for change in later:
         if change.index > committed:
             break
         if change.node_id in removed:  # ErrIDRemoved, or the database is ahead
             continue
-        if change.index in founders:
-            found[change.node_id] = _founder(change, found.get(change.node_id), later)
+        if change.index in bootstrap_indexes:
+            found[change.node_id] = _initial_member(change, found.get(change.node_id), later)
         elif change.kind in _ADDS:
-            if change.index > decided and _may_be_added(found, change):
+            if change.index > applied and _is_valid_addition(found, change):
                 found.setdefault(change.node_id, _added(change))
         elif change.node_id not in found:  # ErrIDNotFound
             continue
@@ -61,36 +62,40 @@ def membership(
             removed.add(change.node_id)
         elif change.kind == "promote":  # ErrMemberNotLearner changes nothing here
             found[change.node_id] = replace(found[change.node_id], is_learner=False)
-        elif _urls_are_free(found, change):
+        elif _has_unused_urls(found, change):
             found[change.node_id] = replace(found[change.node_id], peer_urls=change.peer_urls)
     return found
 
 
 def rejected(db: Db | None, changes: Sequence[ConfChange], raft: ConfState | None = None) -> frozenset[int]:
-    """Who is none of the members, though nobody has removed it: etcd rejected its addition, or it is of an earlier life."""
+    """Return the IDs that are not members although no entry removed them: rejected additions, and members from before a
+    restore.
+    """
     added = {change.node_id for change in changes if change.kind in _ADDS} | {m.id for m in (db.members if db else ())}
     removed = {change.node_id for change in changes if change.kind == "remove"}
     last = max((change.index for change in changes), default=0)
     return frozenset(added - removed - membership(db, changes, last, raft).keys())
 
 
-def _gone(db: Db | None) -> set[int]:
-    """The removed members. One that is listed, too, was removed in an earlier life of the cluster.
+def _removed_ids(db: Db | None) -> set[int]:
+    """Return the removed IDs, except those that are also listed as members.
 
-    A founder's ID is a hash of its URLs and the cluster's token, and a restore under the same ones gives it again.
+    These were removed before a restore. An initial member's ID is a hash of its URLs and the cluster token, so a
+    restore with the same values produces it again.
     """
     return set(db.removed) - {m.id for m in db.members} if db else set()
 
 
-def _of_raft(id_: int, listed: DbMember | None, raft: ConfState) -> DbMember:
-    """A member that Raft has. The database of a restored cluster may lack one that has never run since."""
+def _raft_member(id_: int, listed: DbMember | None, raft: ConfState) -> DbMember:
+    """Return a member that Raft lists. After a restore, the database may lack a member that has not run since."""
     return replace(listed or DbMember(id_, f"{id_:x}", (), (), False), is_learner=id_ in raft.learners)
 
 
-def _founder(change: ConfChange, listed: DbMember | None, changes: Iterable[ConfChange]) -> DbMember:
-    """A member with which the cluster began. What the database has under its ID counts if the log gave it those URLs.
+def _initial_member(change: ConfChange, listed: DbMember | None, changes: Iterable[ConfChange]) -> DbMember:
+    """Return an initial member of the cluster.
 
-    Otherwise it is of an earlier life. A database can be ahead of the commit index on disk, so an update counts anywhere.
+    The database's record for its ID is used only if the WAL gave it those URLs. Otherwise the record predates a
+    restore. An update counts even if it is uncommitted, because the database can be ahead of the commit index on disk.
     """
     given = [set(other.peer_urls) for other in changes if other.node_id == change.node_id]
     return replace(listed, is_learner=False) if listed and set(listed.peer_urls) in given else _added(change)
@@ -103,29 +108,29 @@ def _listed(db: Db | None) -> dict[int, DbMember]:
     return {m.id: m if learners is None else replace(m, is_learner=m.id in learners) for m in db.members}
 
 
-def _decided(db: Db | None, changes: Iterable[ConfChange]) -> int:
-    """The last entry that the database is known to have applied, as far as a change of the membership can be one.
+def _applied_up_to(db: Db | None, changes: Iterable[ConfChange]) -> int:
+    """Return the index up to which the database is known to have applied membership changes.
 
-    Before 3.5 such a change does not move the consistent index (mvcc/kvstore.go, saveIndex: only a write does). But
-    entries are applied in their order: where the database shows a change, it has decided on all before it.
+    Before 3.5, only writes advance the consistent index (mvcc/kvstore.go, saveIndex). But entries are applied in order,
+    so a database that reflects one change has applied or rejected all earlier ones.
     """
     if db is None:
         return 0
-    gone = _gone(db)
-    known = gone | {m.id for m in db.members}
-    first: dict[tuple[bool, int], int] = {}  # one that comes again is rejected, and shows nothing
+    removed_ids = _removed_ids(db)
+    known = removed_ids | {m.id for m in db.members}
+    first: dict[tuple[bool, int], int] = {}  # a repeated change is rejected, so it proves nothing
     for change in changes:
         removes = change.kind == "remove"
-        if change.node_id in (gone if removes else known) and (removes or change.kind in _ADDS):
+        if change.node_id in (removed_ids if removes else known) and (removes or change.kind in _ADDS):
             first.setdefault((removes, change.node_id), change.index)
     return max(db.consistent_index or 0, *first.values(), 0)
 
 
 def founders_of(changes: Iterable[ConfChange]) -> frozenset[int]:
-    """The entries with which a cluster begins (raft's StartNode, `etcdctl snapshot restore`): they are always valid.
+    """Return the indexes of the entries that bootstrap a cluster (raft's StartNode, `etcdctl snapshot restore`).
 
-    A leader's own empty entry follows them, so no later addition is among them. None where the log does not begin with
-    them: then changes are missing before it.
+    They are always valid. The first leader's empty entry follows them, which separates them from later additions. The
+    result is empty if the WAL does not start with them, which means that earlier changes are missing.
     """
     last = 0
     for change in changes:
@@ -135,15 +140,15 @@ def founders_of(changes: Iterable[ConfChange]) -> frozenset[int]:
     return frozenset(range(1, last + 1))
 
 
-def _may_be_added(members: Mapping[int, DbMember], change: ConfChange) -> bool:
-    """Not ErrIDExists, ErrPeerURLexists or ErrTooManyLearners."""
-    if change.node_id in members or not _urls_are_free(members, change):
+def _is_valid_addition(members: Mapping[int, DbMember], change: ConfChange) -> bool:
+    """Return whether etcd accepts an addition: no ErrIDExists, ErrPeerURLexists or ErrTooManyLearners."""
+    if change.node_id in members or not _has_unused_urls(members, change):
         return False
     return change.kind != "add-learner" or sum(m.is_learner for m in members.values()) < MAX_LEARNERS
 
 
-def _urls_are_free(members: Mapping[int, DbMember], change: ConfChange) -> bool:
-    """Not ErrPeerURLexists: no other member has one of the URLs, letter by letter."""
+def _has_unused_urls(members: Mapping[int, DbMember], change: ConfChange) -> bool:
+    """Return whether no other member has one of the URLs, compared as text (ErrPeerURLexists)."""
     taken = {url for m in members.values() if m.id != change.node_id for url in m.peer_urls}
     return taken.isdisjoint(change.peer_urls)
 

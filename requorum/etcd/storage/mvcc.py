@@ -1,7 +1,7 @@
-"""What etcd's key-value store holds once entries of the log are applied to it: a model of the applier, for predictions.
+"""A model of how etcd applies WAL entries to its key-value store, used for predictions.
 
-Source: etcd's etcdserver/apply.go, mvcc/kvstore_txn.go and lease/lessor.go, 3.2 to 3.5. Leases end by entries of the log
-only; what a leader does by its clock comes after them, at higher revisions.
+Source: etcd's etcdserver/apply.go, mvcc/kvstore_txn.go and lease/lessor.go, 3.2 to 3.5. In this model only an entry
+ends a lease. Leases that a leader expires by its clock end later, at higher revisions.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from requorum.etcd.storage.requests import (
 NOSPACE, CORRUPT = 1, 2
 MAX_LEASE_SECONDS = 9_000_000_000
 VALUE = 3
-"""The target of a compare that looks at the value."""
+"""The target of a comparison on a key's value."""
 
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key that lives: revisions of its creation and last change, how often it was written since, its lease (0: none)."""
+    """A key's create_revision, mod_revision, version and lease (0 for none)."""
 
     created: int
     changed: int
@@ -43,7 +43,7 @@ class Key:
 
 @dataclass
 class Keyspace:
-    """The store at its newest revision. `values` has the value of a key where a transaction may look at it."""
+    """The store at its newest revision. `values` has only the values that a transaction may compare."""
 
     revision: int
     compacted: int
@@ -54,11 +54,11 @@ class Keyspace:
     wants_value: Callable[[bytes], bool] = lambda key: False
 
     def apply(self, request: Request) -> None:
-        """What the entry with this request does. Raises DataError where it cannot be said."""
+        """Apply one request. Raises DataError if its effect cannot be predicted."""
         if any(kind == CORRUPT for _, kind in self.alarms) and not isinstance(request, SetAlarm):
-            raise DataError("the alarm CORRUPT is raised: etcd applies no write")
+            raise DataError("the CORRUPT alarm is active, so etcd applies no writes")
         if isinstance(request, Auth) and request.enables:
-            raise DataError("users and roles are switched on in the log: what a write may do is not predicted")
+            raise DataError("authentication is enabled in the WAL, so the effect of writes cannot be predicted")
         if isinstance(request, SetAlarm):
             change = self.alarms.add if request.raised else self.alarms.discard
             change((request.member_id, request.kind))
@@ -66,14 +66,14 @@ class Keyspace:
             if self.compacted < request.revision <= self.revision:
                 self.compacted = request.revision
         elif isinstance(request, Grant):
-            if not self._full and request.lease and request.seconds <= MAX_LEASE_SECONDS:
+            if not self._is_out_of_space and request.lease and request.seconds <= MAX_LEASE_SECONDS:
                 self.leases.add(request.lease)
         elif isinstance(request, Revoke):
             if request.lease in self.leases:
                 self.leases.discard(request.lease)
                 self._delete([key for key, found in self.keys.items() if found.lease == request.lease])
         elif isinstance(request, Put):
-            if not self._full and self._may_put(request):
+            if not self._is_out_of_space and self._may_put(request):
                 self.revision += 1
                 self._put(request)
         elif isinstance(request, Delete):
@@ -82,7 +82,7 @@ class Keyspace:
             self._txn(request)
 
     @property
-    def _full(self) -> bool:
+    def _is_out_of_space(self) -> bool:
         return any(kind == NOSPACE for _, kind in self.alarms)
 
     def _may_put(self, put: Put) -> bool:
@@ -91,7 +91,7 @@ class Keyspace:
         return not put.lease or put.lease in self.leases
 
     def _put(self, put: Put) -> None:
-        """At the present revision."""
+        """Write a key at the current revision."""
         old = self.keys.get(put.key)
         lease = old.lease if put.keeps_lease and old else put.lease
         created, version = (old.created, old.version + 1) if old else (self.revision, 1)
@@ -115,22 +115,26 @@ class Keyspace:
         return (found for found in self.keys if found in KeyRange(key, end))
 
     def _txn(self, txn: Txn) -> None:
-        # No client waits for the answer of an entry that is replayed: etcd leaves out its looks, but not inner ones
-        # (apply.go, removeNeedlessRangeReqs), so that one at a compacted revision does not make it fail here.
-        path = list(self._path(replace(txn, success=_writes(txn.success), failure=_writes(txn.failure))))
-        if self._full and any(isinstance(one, Put) for one in (*txn.success, *txn.failure)):
+        # No client waits for a replayed entry, so etcd skips its top-level reads, though not nested ones (apply.go,
+        # removeNeedlessRangeReqs). A top-level read at a compacted revision therefore does not fail the transaction.
+        operations = list(
+            self._chosen_operations(
+                replace(txn, success=_without_reads(txn.success), failure=_without_reads(txn.failure))
+            )
+        )
+        if self._is_out_of_space and any(isinstance(one, Put) for one in (*txn.success, *txn.failure)):
             return
-        for one in path:
+        for one in operations:
             if isinstance(one, Put) and not self._may_put(one):
                 return
             if isinstance(one, Range) and one.revision and not self.compacted <= one.revision <= self.revision:
                 return
         self.revision += 1
         changed = False
-        for one in path:
+        for one in operations:
             if isinstance(one, Put):
                 if (one.keeps_value or one.keeps_lease) and one.key not in self.keys:
-                    raise DataError("a transaction deletes a key, then keeps its value or lease: etcd dies of it")
+                    raise DataError("a transaction deletes a key, then keeps its value or lease: this crashes etcd")
                 self._put(one)
                 changed = True
             elif isinstance(one, Delete):
@@ -140,24 +144,24 @@ class Keyspace:
         if not changed:
             self.revision -= 1
 
-    def _path(self, txn: Txn) -> Iterator[Operation]:
-        """The operations that are done: every compare, also an inner one, looks at the state before the transaction."""
-        for one in txn.success if all(self._holds(compare) for compare in txn.compares) else txn.failure:
+    def _chosen_operations(self, txn: Txn) -> Iterator[Operation]:
+        """Yield the operations that run. Every comparison, including nested ones, sees the state before the transaction."""
+        for one in txn.success if all(self._is_satisfied(compare) for compare in txn.compares) else txn.failure:
             if isinstance(one, Txn):
-                yield from self._path(one)
+                yield from self._chosen_operations(one)
             else:
                 yield one
 
-    def _holds(self, compare: Compare) -> bool:
+    def _is_satisfied(self, compare: Compare) -> bool:
         keys = list(self._range(compare.key, compare.end))
         if not keys:
-            return compare.target != VALUE and _compared(compare, Key(0, 0, 0, 0), b"")
-        return all(_compared(compare, self.keys[key], self.values.get(key, b"")) for key in keys)
+            return compare.target != VALUE and _evaluate(compare, Key(0, 0, 0, 0), b"")
+        return all(_evaluate(compare, self.keys[key], self.values.get(key, b"")) for key in keys)
 
 
 @dataclass(frozen=True, slots=True)
 class KeyRange:
-    """Keys from `key` on and below `end`; an `end` of one NUL is none, an empty one means `key` alone."""
+    """The keys from `key` up to but excluding `end`. An empty `end` means only `key`; a single NUL means no upper bound."""
 
     key: bytes
     end: bytes
@@ -168,19 +172,19 @@ class KeyRange:
         return self.key <= found and (self.end == b"\0" or found < self.end)
 
 
-def looked_at(requests: Iterable[Request | Operation]) -> Iterator[KeyRange]:
-    """The ranges whose values some transaction looks at."""
+def compared_ranges(requests: Iterable[Request | Operation]) -> Iterator[KeyRange]:
+    """Yield the key ranges whose values any of these transactions compares."""
     for one in requests:
         if isinstance(one, Txn):
             yield from (KeyRange(c.key, c.end) for c in one.compares if c.target == VALUE)
-            yield from looked_at((*one.success, *one.failure))
+            yield from compared_ranges((*one.success, *one.failure))
 
 
-def _writes(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
+def _without_reads(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:
     return tuple(one for one in operations if not isinstance(one, Range))
 
 
-def _compared(compare: Compare, key: Key, value: bytes) -> bool:
+def _evaluate(compare: Compare, key: Key, value: bytes) -> bool:
     if compare.target == VALUE:
         found = (value > compare.value) - (value < compare.value)
     else:

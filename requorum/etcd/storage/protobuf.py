@@ -1,4 +1,4 @@
-"""Reading protobuf messages of which only a few fields matter (raftpb, walpb, mvccpb, etcdserverpb)."""
+"""A minimal protobuf reader for the few fields needed from raftpb, walpb, mvccpb and etcdserverpb."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 
 
 def varint(buffer: bytes, at: int) -> tuple[int, int]:
-    """The number at this offset, and the offset behind it. Raises DataError where the message ends too early."""
+    """Return the varint at an offset, and the offset after it. Raises DataError if it is truncated or too long."""
     value = shift = 0
     while at < len(buffer) and shift < 70:
         byte = buffer[at]
@@ -24,23 +24,25 @@ def varint(buffer: bytes, at: int) -> tuple[int, int]:
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """The fields of a message by their number; of a field that is there more than once, `repeated` has them all."""
+    """The fields of a message, by field number."""
 
     numbers: dict[int, int] = field(default_factory=dict)
+    """The last value of each varint field."""
     repeated: dict[int, list[bytes]] = field(default_factory=dict)
+    """All values of each length-delimited or fixed-size field."""
 
     def number(self, tag: int) -> int:
-        """A number; 0 where it is absent, as in protobuf."""
+        """Return a varint field; 0 if it is absent, as in protobuf."""
         return self.numbers.get(tag, 0)
 
     def bytes(self, tag: int) -> bytes:
-        """The last value of a field of bytes; empty where it is absent."""
+        """Return the last value of a bytes field; empty if it is absent."""
         found = self.repeated.get(tag)
         return found[-1] if found else b""
 
 
 def as_varint(value: int) -> bytes:
-    """A number that is not negative, as `varint` reads it."""
+    """Encode a non-negative number as a varint."""
     out = bytearray()
     while value > 0x7F:
         out.append(value & 0x7F | 0x80)
@@ -49,18 +51,18 @@ def as_varint(value: int) -> bytes:
 
 
 def signed(value: int) -> int:
-    """A number that may be below zero, as the IDs of leases are that clients choose."""
+    """Interpret a varint as a signed 64-bit number. Clients may choose negative lease IDs, for example."""
     return value - (1 << 64) if value >> 63 else value
 
 
 def parse(buffer: bytes) -> Message:
-    """The fields of one message. Raises DataError if these bytes are none."""
+    """Decode one message. Raises DataError if it is malformed."""
     numbers: dict[int, int] = {}
     repeated: dict[int, list[bytes]] = {}
     at, end = 0, len(buffer)
     while at < end:
         tag = buffer[at]
-        if tag < 0x80:  # nearly always: one byte
+        if tag < 0x80:  # almost every tag is one byte
             at += 1
         else:
             tag, at = varint(buffer, at)

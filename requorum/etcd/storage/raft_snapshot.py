@@ -1,8 +1,8 @@
-"""Raft's own member list, from a snapshot of Raft (`member/snap/TERM-INDEX.snap`).
+"""Read Raft's own membership from a Raft snapshot (`member/snap/TERM-INDEX.snap`).
 
-Format: etcd's snappb.Snapshot (crc, data), within it raftpb.Snapshot (data, metadata), whose ConfState it is; seen with 3.2
-to 3.5. The data, all of the v2 store, lies between: only both ends of the file are read. No checksum is looked at: the
-file's name, its lengths and the index in it must agree.
+Format, in 3.2 to 3.5: a snappb.Snapshot (crc, data) wraps a raftpb.Snapshot (data, metadata), and the metadata has the
+ConfState. The data in between is the whole v2 store, so only the two ends of the file are read. The checksum is not
+verified. Instead, the file's name, its lengths and the index in it must agree.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from requorum.etcd.storage.protobuf import parse, varint
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.snap")
 _HEAD, _TAIL = 64, 2048
 _NEWEST = 5
-"""So many are looked at; etcd keeps as many (`--max-snapshots`)."""
+"""The number of snapshots to read. etcd keeps as many by default (`--max-snapshots`)."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConfState:
-    """Who voted, and who learned, in Raft after the entry `index`: no change that etcd rejected is in it."""
+    """Raft's voters and learners after the entry `index`. Changes that etcd rejected are not included."""
 
     index: int
     voters: frozenset[int]
@@ -32,14 +32,14 @@ class ConfState:
 
     @property
     def ids(self) -> frozenset[int]:
-        """Every member."""
+        """The IDs of all members."""
         return self.voters | self.learners
 
 
 def command(snap_dir: str) -> str:
-    """The command that sends of each of the newest snapshots a line: its name, its size, its first and last bytes.
+    """Return the command that prints one line for each of the newest snapshots: name, size, first bytes and last bytes.
 
-    Then the names of the databases that came with snapshots from a leader, one a line.
+    It then lists the databases that were received with snapshots from a leader, one per line.
     """
     return f"""cd {shlex.quote(snap_dir)} || exit 1
 for snap in $(ls | grep '^[0-9a-f]*-[0-9a-f]*[.]snap$' | sort | tail -n {_NEWEST}); do
@@ -50,16 +50,17 @@ ls | grep '^[0-9a-f]*[.]snap[.]db$' || :"""
 
 
 def newest(output: str, settled: int) -> ConfState | None:
-    """The newest one that can be read, of what `command` printed, of an entry that is known to be committed."""
+    """Return the newest readable snapshot in the output of `command` whose index is known to be committed."""
     return max(_readable(output.splitlines(), settled), key=lambda found: found.index, default=None)
 
 
 def missing(output: str, term: int, index: int, *, received: bool) -> str:
-    """Which file etcd lacks to start, of what `command` printed; empty where none.
+    """Return the name of a file that etcd needs to start and that the output of `command` lacks; empty if none.
 
-    Term and index are those of its log's newest snapshot, which its database is behind. Etcd 3.2 to 3.5 begins there, and takes
-    `INDEX.snap.db` in the database's place (`recoverSnapshotBackend`). Without the snapshot itself it begins with an older one,
-    and the log tells it the rest; but not what lies below a snapshot that a leader has sent (`received`).
+    `term` and `index` identify the newest snapshot in the WAL, which is ahead of the database. etcd 3.2 to 3.5 starts
+    from that snapshot and replaces the database with `INDEX.snap.db` (`recoverSnapshotBackend`). If the snapshot file
+    is missing, it starts from an older one and replays the WAL. That does not work if the snapshot was `received` from
+    a leader, because the WAL lacks the entries below it.
     """
     if all(found.index != index for found in _readable(output.splitlines(), index)):
         return f"{term:016x}-{index:016x}.snap" if received else ""
@@ -73,7 +74,7 @@ def _readable(lines: Iterable[str], settled: int) -> list[ConfState]:
         try:
             name, size, head, tail = line.split()
             one = read(name, int(size), base64.b64decode(head), base64.b64decode(tail))
-        except (DataError, ValueError, IndexError):  # a damaged one counts for etcd as little
+        except (DataError, ValueError, IndexError):  # etcd also ignores a damaged snapshot
             continue
         if one.index <= settled:
             found.append(one)
@@ -81,25 +82,25 @@ def _readable(lines: Iterable[str], settled: int) -> list[ConfState]:
 
 
 def read(name: str, size: int, head: bytes, tail: bytes) -> ConfState:
-    """The member list from a snapshot's name, its size, and its first and last bytes. Raises DataError."""
-    named = _NAME.fullmatch(name)
-    if not named:
+    """Return the membership, given a snapshot's name, size, first bytes and last bytes. Raises DataError."""
+    match = _NAME.fullmatch(name)
+    if not match:
         raise DataError(f"expected a snapshot like {0:016x}-{0:016x}.snap, found {name!r}")
-    at = _behind_the_data(head, size) - (size - len(tail))
+    at = _metadata_offset(head, size) - (size - len(tail))
     if at < 0:
         raise DataError(f"{name}: expected its metadata in the last {len(tail)} bytes")
     metadata = parse(parse(tail[at:]).bytes(2))
-    place = (metadata.number(3), metadata.number(2))
-    if place != (int(named[1], 16), int(named[2], 16)):
-        raise DataError(f"{name}: expected its term and index within, found {place}")
+    term_and_index = (metadata.number(3), metadata.number(2))
+    if term_and_index != (int(match[1], 16), int(match[2], 16)):
+        raise DataError(f"{name}: expected the term and index of its name, found {term_and_index}")
     voters, learners = _members(metadata.bytes(1))
     if not voters:
         raise DataError(f"{name}: expected members, found none")
-    return ConfState(place[1], voters, learners)
+    return ConfState(term_and_index[1], voters, learners)
 
 
-def _behind_the_data(head: bytes, size: int) -> int:
-    """Where raftpb's metadata begins. Raises DataError."""
+def _metadata_offset(head: bytes, size: int) -> int:
+    """Return the offset of raftpb's metadata. Raises DataError."""
     crc, at = varint(head, 0)
     if crc != 0x08:
         raise DataError("expected a checksum first")
@@ -115,7 +116,7 @@ def _behind_the_data(head: bytes, size: int) -> int:
 
 
 def _members(conf_state: bytes) -> tuple[frozenset[int], frozenset[int]]:
-    """Voters and learners; raftpb.ConfState repeats its fields. Raises DataError in the middle of a joint change."""
+    """Return the voters and learners of a raftpb.ConfState. Raises DataError during a joint configuration change."""
     found: dict[int, set[int]] = {1: set(), 2: set(), 5: set()}
     at = 0
     while at < len(conf_state):

@@ -1,6 +1,6 @@
-"""What an entry of the log asks of the key-value store: etcd's InternalRaftRequest, as 3.2 to 3.5 write it.
+"""Decode the request in a WAL entry: etcd's InternalRaftRequest, as written by 3.2 to 3.5.
 
-Source: etcdserverpb/raft_internal.proto and rpc.proto. An entry of the v2 API is a bare etcdserverpb.Request.
+Source: etcdserverpb/raft_internal.proto and rpc.proto. A v2 entry is a plain etcdserverpb.Request.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from requorum.etcd.storage.protobuf import Message, parse, signed
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """A look at some keys at a revision (0: the newest); only a transaction has one that counts."""
+    """A read at a revision (0 for the newest). It matters only inside a transaction."""
 
     revision: int
 
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """One key is written; `lease` is 0 where it has none. `keeps_*`: the value, or the lease, stays as it is."""
+    """A write of one key. `lease` is 0 for none. `keeps_value` and `keeps_lease` are etcd's ignore_value and ignore_lease."""
 
     key: bytes
     value: bytes
@@ -33,7 +33,7 @@ class Put:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """One key is deleted, or a range: up to `end`, which is a single NUL for all keys from `key` on."""
+    """A deletion of one key, or of the range up to `end`. A single NUL as `end` means all keys from `key` on."""
 
     key: bytes
     end: bytes
@@ -41,19 +41,21 @@ class Delete:
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """What a transaction asks first. `target`: 0 version, 1 creation, 2 change, 3 value, 4 lease; `result` 0 =, 1 >, 2 <, 3 ≠."""
+    """One condition of a transaction."""
 
     key: bytes
     end: bytes
     target: int
+    """0: version, 1: create_revision, 2: mod_revision, 3: value, 4: lease."""
     result: int
+    """0: equal, 1: greater, 2: less, 3: not equal."""
     number: int
     value: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Txn:
-    """A transaction: where all of `compares` hold, `success`, else `failure`."""
+    """A transaction. It runs `success` if all `compares` are true, and otherwise `failure`."""
 
     compares: tuple[Compare, ...]
     success: tuple[Operation, ...]
@@ -62,14 +64,14 @@ class Txn:
 
 @dataclass(frozen=True, slots=True)
 class Compact:
-    """Everything that only revisions below this one need goes."""
+    """A compaction of the history before a revision."""
 
     revision: int
 
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """A lease begins, for some seconds."""
+    """The grant of a lease with a TTL in seconds."""
 
     lease: int
     seconds: int
@@ -77,14 +79,14 @@ class Grant:
 
 @dataclass(frozen=True, slots=True)
 class Revoke:
-    """A lease ends, and its keys with it."""
+    """The revocation of a lease, which deletes its keys."""
 
     lease: int
 
 
 @dataclass(frozen=True, slots=True)
 class SetAlarm:
-    """An alarm is raised or lifted (`kind` 1 NOSPACE, 2 CORRUPT)."""
+    """An alarm is raised or disarmed. `kind` is 1 for NOSPACE and 2 for CORRUPT."""
 
     raised: bool
     member_id: int
@@ -93,7 +95,7 @@ class SetAlarm:
 
 @dataclass(frozen=True, slots=True)
 class Auth:
-    """A change of users, roles or their switch; `enables` switches them on."""
+    """A request about users, roles or authentication. `enables` is true for `auth enable`."""
 
     what: str
     enables: bool
@@ -101,7 +103,7 @@ class Auth:
 
 @dataclass(frozen=True, slots=True)
 class V2:
-    """A request of the v2 API; etcd itself uses it too, for the members' names and the cluster's version."""
+    """A v2 request. etcd also uses these itself, for member attributes and the cluster version."""
 
     method: str
     path: str
@@ -109,7 +111,7 @@ class V2:
 
 @dataclass(frozen=True, slots=True)
 class Other:
-    """What touches no key: nothing at all, a lease's checkpoint, the cluster's version."""
+    """A request that changes no key, such as an empty entry, a lease checkpoint or a cluster version update."""
 
     what: str
 
@@ -127,7 +129,7 @@ _OTHER = {3: "read", 11: "lease checkpoint", 1300: "cluster version", 1301: "mem
 
 
 def read_request(data: bytes) -> Request:
-    """What the data of an entry of type 0 asks. Raises DataError for a request that this version does not know."""
+    """Decode the data of a normal entry (type 0). Raises DataError for an unknown request."""
     if not data:
         return Other("a leader's first entry")
     message = parse(data)
@@ -151,7 +153,7 @@ def read_request(data: bytes) -> Request:
     if 10 in fields:
         alarm = parse(message.bytes(10))
         if alarm.number(1) == 0:
-            return Other("a look at the alarms")
+            return Other("alarm list")
         return SetAlarm(alarm.number(1) == 1, alarm.number(2), alarm.number(3))
     if 2 in fields:
         return _v2(message.bytes(2)) or Other("v2")
@@ -171,7 +173,7 @@ def _v2(data: bytes) -> V2 | None:
 
 
 def _v2_of(message: Message) -> V2 | None:
-    """A request of the v2 API, or None for any other: its second field is a word, where others have a message."""
+    """Return the v2 request in a message, or None. In a v2 request, field 2 is a method name instead of a message."""
     if message.bytes(2) not in V2_METHODS or (message.bytes(3) and not message.bytes(3).startswith(b"/")):
         return None
     return V2(message.bytes(2).decode(), message.bytes(3).decode(errors="replace"))
@@ -196,13 +198,13 @@ def _txn(data: bytes) -> Txn:
     )
 
 
-_UNION = {0: 4, 1: 5, 2: 6, 4: 8}
-"""Where a compare keeps the number that its target is held against."""
+_NUMBER_FIELDS = {0: 4, 1: 5, 2: 6, 4: 8}
+"""For each target of a comparison, the field with the number to compare with."""
 
 
 def _compare(one: Message) -> Compare:
     target = one.number(2)
-    number = signed(one.number(_UNION[target])) if target in _UNION else 0
+    number = signed(one.number(_NUMBER_FIELDS[target])) if target in _NUMBER_FIELDS else 0
     return Compare(one.bytes(3), one.bytes(64), target, one.number(1), number, one.bytes(7))
 
 

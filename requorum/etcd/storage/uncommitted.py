@@ -1,4 +1,7 @@
-"""The tail: the log entries above the commit index that the database does not hold either. A forced start drops them."""
+"""Summarize the tail: the WAL entries above both the commit index and the database's consistent index.
+
+`--force-new-cluster` discards these uncommitted entries.
+"""
 
 from __future__ import annotations
 
@@ -25,12 +28,12 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.log import Entry
 
 SHOWN = 10
-"""So many keys are named; of the others only the number is said."""
+"""The number of keys that are listed by name. The rest are only counted."""
 
 NO_END = b"\0"
-"""The end of a range that has none."""
+"""The end of a range without an upper bound."""
 
-_WORDS: dict[type, str] = {
+_LABELS: dict[type, str] = {
     Put: "put",
     Delete: "deletion",
     Txn: "transaction",
@@ -45,60 +48,58 @@ _WORDS: dict[type, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Tail:
-    """What stands in it, for a reader: names of keys, no values; a transaction's keys are those that it may write.
-
-    `kinds` counts the entries by what they are, `keys` are the first names, `more` how many others there are. `unread`
-    says why it cannot be read, where it cannot; then only the indexes are known.
-    """
+    """A summary of the uncommitted entries for the operator. It has key names, never values."""
 
     first: int
     last: int
     kinds: tuple[tuple[str, int], ...] = ()
+    """The number of entries of each kind."""
     keys: tuple[str, ...] = ()
+    """The first keys that are written. For a transaction, those of both branches are included."""
     more: int = 0
+    """The number of further keys."""
     changes: tuple[ConfChange, ...] = ()
     unread: str = ""
+    """Why an entry could not be decoded; empty if all could."""
 
     @property
     def count(self) -> int:
-        """How many entries."""
+        """The number of entries."""
         return self.last - self.first + 1
 
     @property
     def description(self) -> str:
-        """The whole of it in a line."""
+        """The summary in one line."""
         if not self.count:
-            return "no log entry"
+            return "no WAL entries"
         which = f"{self.first}" if self.count == 1 else f"{self.first} to {self.last}"
-        entries = "log entry" if self.count == 1 else "log entries"
-        said = f"{self.count} {entries} ({which}): " + ", ".join(f"{n} × {kind}" for kind, n in self.kinds)
+        entries = "WAL entry" if self.count == 1 else "WAL entries"
+        text = f"{self.count} {entries} ({which}): " + ", ".join(f"{n} × {kind}" for kind, n in self.kinds)
         if self.keys:
-            said += f"; keys: {', '.join(self.keys)}" + (f" and {self.more} more" if self.more else "")
+            text += f"; keys: {', '.join(self.keys)}" + (f" and {self.more} more" if self.more else "")
         if self.changes:
-            said += "; changes of the membership: " + ", ".join(
-                f"{c.kind} {c.name or f'{c.node_id:x}'}" for c in self.changes
-            )
-        return said
+            text += "; membership changes: " + ", ".join(f"{c.kind} {c.name or f'{c.node_id:x}'}" for c in self.changes)
+        return text
 
 
 def read_tail(entries: Iterable[Entry], above: int, last: int, changes: Iterable[ConfChange]) -> Tail:
-    """The tail above an index, from its entries."""
+    """Summarize the entries above an index."""
     kinds: Counter[str] = Counter()
     named: dict[str, None] = {}
     seen: set[int] = set()
     unread = ""
     for entry in entries:
         if entry.type:
-            kinds["change of the membership"] += 1
+            kinds["membership change"] += 1
             continue
         try:
             request = read_request(entry.data)
         except DataError as error:
-            unread = unread or f"log entry {entry.index}: {error}"
+            unread = unread or f"WAL entry {entry.index}: {error}"
             kinds["unreadable entry"] += 1
             continue
-        kinds[_WORDS.get(type(request), "entry without keys")] += 1
-        for name in _names(request):
+        kinds[_LABELS.get(type(request), "entry without keys")] += 1
+        for name in _written_keys(request):
             if len(named) < SHOWN:
                 named[name] = None
             seen.add(hash(name))
@@ -113,26 +114,26 @@ def read_tail(entries: Iterable[Entry], above: int, last: int, changes: Iterable
     )
 
 
-def _names(request: Request | Operation) -> Iterable[str]:
-    """The keys that a request names, a range as `from … to`."""
+def _written_keys(request: Request | Operation) -> Iterable[str]:
+    """Yield the keys and key ranges that a request may write."""
     if isinstance(request, Put):
         yield _text(request.key)
     elif isinstance(request, Delete):
         if not request.end:
             yield _text(request.key)
-        elif request.end == _successor(request.key):
+        elif request.end == _prefix_end(request.key):
             yield f"{_text(request.key)}*"
         else:
-            yield f"{_text(request.key)} to {_text(request.end) if request.end != NO_END else 'the last'}"
+            yield f"{_text(request.key)} to {_text(request.end) if request.end != NO_END else 'the last key'}"
     elif isinstance(request, Txn):
         for one in (*request.success, *request.failure):
-            yield from _names(one)
+            yield from _written_keys(one)
     elif isinstance(request, V2) and not request.path.startswith("/0/"):
         yield f"{request.path} (v2)"
 
 
-def _successor(key: bytes) -> bytes:
-    """The end of the range of everything that begins with this key."""
+def _prefix_end(key: bytes) -> bytes:
+    """Return the end of the range of all keys with this prefix."""
     return key[:-1] + bytes([key[-1] + 1]) if key and key[-1] < 0xFF else NO_END
 
 

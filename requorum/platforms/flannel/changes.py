@@ -1,4 +1,4 @@
-"""The change of Flannel's daemon."""
+"""The change that restarts flanneld."""
 
 from __future__ import annotations
 
@@ -10,31 +10,35 @@ from requorum.platforms.flannel.config import FlanneldConf
 from requorum.platforms.flannel.facts import DOCKER_OPTIONS, DOCKER_UNIT, RESTART, RESTART_PENDING, SUBNET, UNIT
 
 _NEXT = (
-    "next: does etcd serve the v2 API (ETCD_ENABLE_V2=true in etcd.conf; etcd from 3.4 on does not by itself), and is "
-    "Flannel's data there? The backup holds it"
+    "Check that etcd serves the v2 API: from 3.4 on, it needs ETCD_ENABLE_V2=true. "
+    "Then check that Flannel's data is in the v2 store. The backup has a copy."
 )
 _DOCKER_SECONDS = 120
 _SERVED = "/run/flannel/docker.requorum"
-"""With which options docker was started, kept until it serves this host's subnet: a change that is cut off is made again."""
+"""The options that Docker was started with. Kept until Docker uses this host's subnet, so that a rerun can finish the change.
+"""
 
 
 @dataclass(frozen=True)
 class RestartFlannel(ClientChange):
-    """Restart flanneld, and prove that a new process is ready and that this host's lease is in etcd.
+    """Restart flanneld, and verify that a new process is ready and that this host's lease is in etcd.
 
-    Not before etcd gives what flanneld reads at its start, by its own endpoints and certificates. In RHEL's package
-    docker.service requires flanneld.service: systemd would restart docker with it, and a member in a container. Where that is
-    the only one, flanneld waits for it, docker for flanneld, and the member for docker, for ever. So flanneld is restarted
-    alone, as Flannel allows; docker only behind it, where it is to serve another subnet than it was started with.
-    Only after the proof the note goes that says that the restart is owed.
+    It first checks that flanneld's network configuration can be read with flanneld's own endpoints and certificates.
+
+    In RHEL's package, docker.service requires flanneld.service, so systemd would also restart Docker and any etcd
+    container. If that is the only member, flanneld, Docker and etcd then wait for each other forever. So flanneld is
+    restarted on its own, which Flannel supports. Docker is restarted afterwards only if the subnet has changed.
+
+    The file that records the pending restart is removed only after the verification.
     """
 
     config: FlanneldConf
     patience: float = 60
+    """The seconds to wait for the new process."""
 
     @property
     def seconds(self) -> float:
-        """The patience, what etcd is given to answer before and after, and docker to restart."""
+        """The wait for flanneld, plus time for the etcd queries before and after it and for restarting Docker."""
         return self.patience + 45 + _DOCKER_SECONDS
 
     def describe(self) -> str:
@@ -47,12 +51,12 @@ class RestartFlannel(ClientChange):
         conf, patience = self.config, int(self.patience)
         tls = [word for flag, path in (("--cacert", conf.ca), ("--cert", conf.certificate), ("--key", conf.key)) if path
                for word in (flag, path)]  # fmt: skip
-        words = " ".join(map(quote, tls))
+        tls_options = " ".join(map(quote, tls))
         urls = " ".join(quote(url.rstrip("/")) for url in conf.urls)
-        return f"""v2() {{  # a key from the first endpoint that has it, read with a quorum; else what each of them says
+        return f"""v2() {{  # reads a key with quorum from the first endpoint that has it; otherwise prints each endpoint's response
   local url answer said=
   for url in {urls}; do
-    answer=$(curl -sS --max-time 5 {words} "$url/v2/keys{conf.prefix}/$1?quorum=true" 2>&1)
+    answer=$(curl -sS --max-time 5 {tls_options} "$url/v2/keys{conf.prefix}/$1?quorum=true" 2>&1)
     case $answer in '{{"action":"get"'*) return 0;; esac
     said+="$url: $answer; "
   done
@@ -67,19 +71,19 @@ said=$(v2 config) || {{
 }}
 before=$(state) begun=$SECONDS
 systemctl reset-failed {UNIT} 2>/dev/null
-chmod u+x {RESTART_PENDING}  # an abort has to know that it may have been restarted
+chmod u+x {RESTART_PENDING}  # tells an abort that flanneld may have been restarted
 [ -e {_SERVED} ] || cat {DOCKER_OPTIONS} 2>/dev/null > {_SERVED}
 {RESTART} --no-block || return 1
 until now=$(state) && [ "${{now#*MainPID=}}" != "${{before#*MainPID=}}" ] && [[ $now = *ActiveState=active* ]] &&
   subnet=$(sed -n 's/^FLANNEL_SUBNET=//p' {SUBNET} 2>/dev/null) && [ -n "$subnet" ]; do
   if [ $((SECONDS - begun)) -ge {patience} ]; then
-    echo "expected another process of flanneld that is ready, within {patience} s; found: before $before, now $now" >&2
+    echo "expected a new flanneld process to be ready within {patience} s; found: before $before, now $now" >&2
     journalctl -u {UNIT} -n 5 --no-pager -o cat >&2
     return 1
   fi
   sleep 0.1
 done
-# The file has the first address of the subnet, the key the subnet itself.
+# The file has the subnet's first host address, and the key has its network address.
 address=${{subnet%/*}} lease=
 lease=${{address%.*}}.$((${{address##*.}} - 1))-${{subnet#*/}}
 said=$(v2 "subnets/$lease") || {{
@@ -88,7 +92,7 @@ said=$(v2 "subnets/$lease") || {{
 }}
 if [ "$(cat {_SERVED})" != "$(cat {DOCKER_OPTIONS})" ] && systemctl is-active --quiet {DOCKER_UNIT}; then
   timeout {_DOCKER_SECONDS} systemctl restart {DOCKER_UNIT} || {{
-    echo "expected docker to restart, since Flannel has given this host another subnet ($subnet)" >&2
+    echo "Docker failed to restart. It needs a restart because Flannel gave this host a new subnet ($subnet)." >&2
     return 1
   }}
 fi

@@ -1,7 +1,7 @@
-"""What OpenShift keeps in etcd that names members, and is not edited, or API servers: read from etcd, judged here.
+"""Read from etcd the OpenShift add-ons that list etcd endpoints, and the API servers' leases. Neither is edited.
 
-Source: openshift-ansible 3.11, roles openshift_service_catalog, calico and nuage_master. An object is kept in etcd as
-protobuf or JSON; its urls are plain text in both, unless the API server encrypts what it stores.
+Source: openshift-ansible 3.11, roles openshift_service_catalog, calico and nuage_master. Objects are stored as protobuf
+or JSON. Their URLs are plain text in both, unless the API server encrypts its data.
 """
 
 from __future__ import annotations
@@ -15,58 +15,60 @@ from requorum.facts.shell import CTL
 
 @dataclass(frozen=True, slots=True)
 class Addon:
-    """One such object: what it is, its key below the API's prefix, and what to do where it names others than the members."""
+    """An API object that lists etcd endpoints."""
 
     name: str
     key: str
-    mend: str
+    """Its key in etcd, below the API server's prefix."""
+    remedy: str
+    """How to correct its endpoints."""
 
     def disagreement(self, named: set[str], wanted: set[str]) -> str:
-        """How the hosts that it names differ from those of the members, with what to do; empty where they do not."""
-        told = [f"names {host}, which is no member" for host in sorted(named - wanted)]
-        told += [f"does not name the member on {host}" for host in sorted(wanted - named)]
+        """Return how the hosts that it lists differ from the members' hosts, with the remedy; empty if they agree."""
+        findings = [f"It lists {host}, which is not a member." for host in sorted(named - wanted)]
+        findings += [f"It does not list the member on {host}." for host in sorted(wanted - named)]
         if not named:
-            told = ["is there, and whom it names cannot be read from etcd"]
-        return f"{self.name} {'; '.join(told)}: {self.mend}" if told else ""
+            findings = ["Its endpoints cannot be read from etcd."]
+        return f"Check the etcd endpoints of {self.name}. {' '.join(findings)}\n{self.remedy}" if findings else ""
 
 
 HOLDERS = (
     Addon(
         "the service catalog (DaemonSet kube-service-catalog/apiserver)",
         "daemonsets/kube-service-catalog/apiserver",
-        "oc -n kube-service-catalog edit daemonset apiserver: the word after --etcd-servers",
+        "Correct the value of --etcd-servers:\noc -n kube-service-catalog edit daemonset apiserver",
     ),
     Addon(
         "Calico (ConfigMap kube-system/calico-config)",
         "configmaps/kube-system/calico-config",
-        "oc -n kube-system edit configmap calico-config: etcd_endpoints; then delete the pods of calico-node and of "
-        "calico-kube-controllers, one after the other",
+        "Correct etcd_endpoints:\noc -n kube-system edit configmap calico-config\n"
+        "Then delete the calico-node and calico-kube-controllers pods, one at a time.",
     ),
     Addon(
         "Nuage (ConfigMap kube-system/nuage-master-config)",
         "configmaps/kube-system/nuage-master-config",
-        "oc -n kube-system edit configmap nuage-master-config: etcdClientConfig.urls; then delete the pods of "
-        "nuage-master-config, one after the other",
+        "Correct etcdClientConfig.urls:\noc -n kube-system edit configmap nuage-master-config\n"
+        "Then delete the nuage-master-config pods, one at a time.",
     ),
 )
 
 
 @dataclass(frozen=True, slots=True)
 class AddonEndpoints:
-    """The urls in each object that is there, and the addresses of API servers whose leases have not ended."""
+    """The URLs in each add-on that is installed, and the addresses of the API servers that have a current lease."""
 
     urls: Mapping[Addon, tuple[str, ...]]
     leases: tuple[str, ...]
 
 
 def command(prefix: str) -> str:
-    """The command that `parse` reads; `prefix` is the API's own in etcd. Of an object only its urls are printed."""
-    lines = [f"urls {number} {shlex.quote(f'/{prefix}/{holder.key}')} || exit" for number, holder in enumerate(HOLDERS)]
+    """Return the command whose output `parse` reads. It prints only URLs. `prefix` is the API server's prefix in etcd."""
+    lines = [f"urls {number} {shlex.quote(f'/{prefix}/{addon.key}')} || exit" for number, addon in enumerate(HOLDERS)]
     return (
         CTL
         + r"""set -o pipefail
 url='https?://(\[[0-9A-Fa-f:]+\]|[A-Za-z0-9._-]+)(:[0-9]+)?'
-# What `oc apply` wrote last stands beside the object as JSON, and `oc edit` leaves it: in JSON a string, else one line.
+# Skip the annotation that `oc apply` leaves, since `oc edit` does not update it. It is a JSON string or one line.
 applied='last-applied-configuration(":"[^"\\]*(\\.[^"\\]*)*"|\x12[^{]*\{[^\n]*)'
 urls() {
   local key
@@ -83,7 +85,7 @@ urls() {
 
 
 def parse(output: str) -> AddonEndpoints:
-    """What was found there. Raises ValueError for anything else."""
+    """Parse the output of `command`. Raises ValueError if it is malformed."""
     found: dict[Addon, tuple[str, ...]] = {}
     leases: list[str] = []
     try:
@@ -92,13 +94,13 @@ def parse(output: str) -> AddonEndpoints:
             if kind == "lease" and not url:
                 leases.append(number)
                 continue
-            holder = HOLDERS[int(number)]
+            addon = HOLDERS[int(number)]
             if kind == "there" and not url:
-                found[holder] = ()
+                found[addon] = ()
             elif kind == "url" and len(url) == 1:
-                found[holder] += (url[0],)
+                found[addon] += (url[0],)
             else:
                 raise ValueError(f"it begins with {kind!r}")
     except (ValueError, IndexError, KeyError) as error:
-        raise ValueError(f"expected urls and leases, found {output[:200]!r} ({error})") from None
+        raise ValueError(f"expected URLs and leases, found {output[:200]!r} ({error})") from None
     return AddonEndpoints(found, tuple(leases))

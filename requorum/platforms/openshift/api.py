@@ -1,4 +1,4 @@
-"""Shell words and parsers for a master's own API, asked on that master with the administrator's certificate."""
+"""Shell snippets and parsers for querying a master's own API server, on that master, with the admin certificate."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ def server_of(facts: AnyFacts) -> str:
 
 
 def here(server: str, *, seconds: str = "15") -> str:
-    """Shell: `here WORDS…` is oc against the API of this host and no other; `server` is its url.
+    """Return the shell function `here ARGUMENTS…`, which runs oc against `server`, the URL of this host's API server.
 
-    `seconds`: shell words that say how long a request may take. With `by=exec` a subshell becomes that oc.
+    `seconds` is a shell expression for the request timeout. With `by=exec`, oc replaces the calling subshell.
     """
     return f"""
 PATH=$PATH:/usr/local/bin
@@ -46,39 +46,42 @@ here() {{ ${{by:-}} oc --config={KUBECONFIG} --server={shlex.quote(server)} --re
 
 
 EVENT_SECONDS = 5
-"""For an event to be in a watch once it is in etcd: it takes milliseconds."""
+"""The time allowed for an event in etcd to reach a watch. It normally takes milliseconds."""
 
 _CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 _WATCH_SECONDS = 300
-"""It has to outlive a `delete`: oc asks every API group first, and waits for one whose API server is gone."""
+"""The watch must outlast a `delete`, for which oc queries every API group and waits for any whose server is down."""
 _WATCH = f"{_CONFIGMAPS}?watch=true&resourceVersion=0&timeoutSeconds={_WATCH_SECONDS}&fieldSelector=metadata.name="
-"""What is held in memory, as events, and then what comes; ends by itself, if nobody ends it."""
+"""A watch that first replays the watch cache and then follows it. It ends by itself if it is not killed."""
 
 
 def probe(restart: str) -> str:
-    """In a function, after `here`: a ConfigMap is written, read, watched and deleted through this API; returns 1 where one fails.
+    """Return the body of a shell function that writes, reads, watches and deletes a ConfigMap. It needs `here`.
 
-    The watch is answered from what the API keeps in memory, and only etcd's own watch brings an event there: ADDED proves that
-    the write has come that way (or was in the list that filled it), DELETED that it goes on.
-    `restart`: the command that restarts this API, for who reads the failure.
+    The function returns 1 if a request fails. The watch is served from the API server's watch cache, which only etcd's
+    watch updates. ADDED shows that the write reached the cache, possibly through its initial list. DELETED shows that
+    the cache still follows etcd.
+
+    `restart` is the command that restarts this API server, for the failure message.
     """
     return f"""
 probe=requorum-probe-$(uname -n | tr '[:upper:].' '[:lower:]-') value="$(uname -n)/$$/$RANDOM$RANDOM"
-here delete configmap "$probe" -n {NAMESPACE} < /dev/null > /dev/null 2>&1  # of a run that was killed
-failed() {{ echo "the API of this master does not $1 with quorum: ${{2:-no answer}}" >&2; }}
+here delete configmap "$probe" -n {NAMESPACE} < /dev/null > /dev/null 2>&1  # left by an interrupted run
+failed() {{ echo "The API server of this master cannot $1 with quorum: ${{2:-no response}}" >&2; }}
 object='{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"%s","namespace":"{NAMESPACE}"}},"data":{{"probe":"%s"}}}}'
 said=$(printf "$object" "$probe" "$value" | here create -f - 2>&1) || {{ failed write "$said"; return 1; }}
 said=$(here get configmap "$probe" -n {NAMESPACE} -o 'jsonpath={{.data.probe}}' < /dev/null 2>&1)
 [ "$said" = "$value" ] || {{ failed read "$said"; return 1; }}
-seen() {{  # an event of this type, of the very object that was written, comes in time
+seen() {{  # waits for an event of type $1 for the object that was just written
   local line='' last='no event'
   while IFS= read -r -t {EVENT_SECONDS} line <&"$events"; do
     case $line in *'"type":"'"$1"'"'*"$value"*) return;; esac
     last=$line
   done
   echo "expected the ConfigMap $probe as $1 in a watch through the API of $(uname -n), within {EVENT_SECONDS} s; found" \\
-    "${{last:0:200}}: if that names no other cause, its watch cache is stale (etcd's revision went back):" \\
-    "{restart} there" >&2
+    "${{last:0:200}}" >&2
+  echo "Unless that shows another cause, the watch cache is stale because etcd's revision went back. Run on that master:" >&2
+  echo "{restart}" >&2
   return 1
 }}
 exec {{events}}< <(echo "$BASHPID"; by=exec here get --raw "{_WATCH}$probe" --request-timeout={_WATCH_SECONDS}s < /dev/null 2>&1)
@@ -93,11 +96,11 @@ return $code
 
 
 LIST = f"here get --raw '{_CONFIGMAPS}?resourceVersion=0' < /dev/null"
-"""What the API lists from its memory, without asking etcd."""
+"""Lists ConfigMaps from the API server's watch cache, without querying etcd."""
 
 
 def parse_list(output: str) -> dict[str, int]:
-    """Name and revision of each ConfigMap in the output of LIST. Raises ValueError."""
+    """Return the resourceVersion of each ConfigMap in the output of LIST, by name. Raises ValueError."""
     try:
         found = [item["metadata"] for item in json.loads(output)["items"]]
         return {str(one["name"]): int(one["resourceVersion"]) for one in found}

@@ -1,4 +1,4 @@
-"""Changes of an OpenShift master's processes, and the note of how its configuration was found."""
+"""Changes on an OpenShift master: saving its original configuration and restarting its processes."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from requorum.platforms.openshift import facts as openshift_facts
 from requorum.platforms.openshift.api import CONTROLLERS_PORT, here, probe
 from requorum.platforms.openshift.facts import Component
 
-_RESTART = 120
-"""Seconds for the restart itself: master-restart stops a container (30 s) and waits for its end (60 s) before it returns."""
-_PATIENCE = {"api": 120, "controllers": 60}
-"""Seconds for the proof, once it has returned. The API gives etcd 30 s at its start, and the next one may be put off."""
+_RESTART_SECONDS = 120
+"""Seconds for the restart command. master-restart stops a container (30 s) and waits for it to exit (60 s)."""
+_VERIFY_SECONDS = {"api": 120, "controllers": 60}
+"""Seconds for the verification. The API server waits 30 s for etcd at startup, and its next attempt may be delayed."""
 
 
 @dataclass(frozen=True)
 class SaveOriginal(ClientChange):
-    """Keep master-config.yaml as it was found, owner and mode too, until every member is named again."""
+    """Save the original master-config.yaml, with its owner and mode, until it lists every member again."""
 
     def describe(self) -> str:
         return f"cp -a {config.PATH} {openshift_facts.ORIGINAL}"
@@ -40,21 +40,22 @@ class SaveOriginal(ClientChange):
 
 @dataclass(frozen=True)
 class RestartMaster(ClientChange):
-    """Restart the API or the controllers of one master, and prove that what answers is a new process that works.
+    """Restart the API server or the controllers of one master, and verify that a new process is working.
 
-    `command` restarts it (`Master.restart_command`). The exit code of master-restart proves nothing, and /healthz of the API
-    proves no quorum: a write, a read, a watch and a delete through this very API do. Only then the note goes that says that
-    the restart is owed.
+    The exit code of master-restart proves nothing, and the API server's /healthz does not prove quorum. So the check
+    writes, reads, watches and deletes an object through this API server. The file that records the pending restart is
+    removed only after that.
     """
 
     component: Component
     server: str
     port: int
     command: str
+    """The restart command (`Master.restart_command`)."""
 
     @property
     def seconds(self) -> float:
-        return _RESTART + _PATIENCE[self.component]
+        return _RESTART_SECONDS + _VERIFY_SECONDS[self.component]
 
     def describe(self) -> str:
         return self.command
@@ -63,51 +64,51 @@ class RestartMaster(ClientChange):
         return f"[ ! -e {openshift_facts.pending_path(self.component)} ]"
 
     def act(self) -> str:
-        owed, patience = openshift_facts.pending_path(self.component), _PATIENCE[self.component]
+        pending, patience = openshift_facts.pending_path(self.component), _VERIFY_SECONDS[self.component]
         port = self.port if self.component == "api" else CONTROLLERS_PORT
-        there = f"""{openshift_facts.MOVED_OUT}
-! back=$(moved_out {self.component}) || {{  # what is stopped would not start again
-  echo "expected the manifest of the {self.component} in {PODS}, found none: it was moved out; move it back: $back" >&2
+        manifest_check = f"""{openshift_facts.MOVED_OUT}
+! back=$(moved_out {self.component}) || {{  # without its manifest, the pod would not start again
+  echo "The manifest of the {self.component} was moved out of {PODS}. Move it back:" >&2; echo "$back" >&2
   return 1; }}"""
         works = '[ "$(here get --raw /healthz/ready 2>&1)" = ok ] && probed'
         if self.component == "controllers":
             works = f'[ "$(curl -ksS --max-time 5 https://127.0.0.1:{port}/healthz 2>&1)" = ok ]'
-        return f"""{"" if self.command.startswith("systemctl ") else there}
-patience() {{ local left=$((end - SECONDS)); echo $((left < 1 ? 1 : left < 15 ? left : 15)); }}  # a request
+        return f"""{"" if self.command.startswith("systemctl ") else manifest_check}
+patience() {{ local left=$((end - SECONDS)); echo $((left < 1 ? 1 : left < 15 ? left : 15)); }}  # seconds for one request
 {here(self.server, seconds="$(patience)")}
 probed() {{
 {probe(self.command)}
 }}
 works() {{ {works}; }}
-listening() {{ ss -ltnp 'sport = :{port}' | grep -oE '(pid=|",)[0-9]+' | sort; }}  # with iproute 3.10: ("name",PID,
+listening() {{ ss -ltnp 'sport = :{port}' | grep -oE '(pid=|",)[0-9]+' | sort; }}  # iproute 3.10 prints ("name",PID,
 before=$(listening)
-for name in atomic-openshift origin; do  # what failed again and again is started at once
+for name in atomic-openshift origin; do  # clears systemd's start limit
   systemctl reset-failed "$name-master-{self.component}.service" 2>/dev/null
 done
-earlier=$(! {is_begun(owed)} || echo yes)
-chmod u+x {owed}  # an abort has to know that it may have been restarted
-said=$(timeout {_RESTART} {self.command} 2>&1); code=$?
+earlier=$(! {is_begun(pending)} || echo yes)
+chmod u+x {pending}  # tells an abort that the process may have been restarted
+said=$(timeout {_RESTART_SECONDS} {self.command} 2>&1); code=$?
 begun=$SECONDS end=$((SECONDS + {patience})) cleared=
 until now=$(listening) && [ -n "$now" ] && [ "$now" != "$before" ] && why=$(works 2>&1); do
-  # A pod that failed without a quorum waits in back-off, for up to five minutes. What runs goes on meanwhile.
+  # A pod that failed without quorum waits in back-off for up to five minutes. Restarting the node keeps other pods running.
   if [ -z "$cleared$now" ] && [ -d {PODS} ] && [ $((SECONDS - begun)) -ge $([ -n "$before" ] && echo 30 || echo 5) ]; then
     cleared=yes
     for unit in {" ".join(NODE_UNITS)}; do
-      ! systemctl is-active -q $unit || {{ echo "nothing listens on port {port}: $unit is restarted, which ends a back-off"
+      ! systemctl is-active -q $unit || {{ echo "Nothing listens on port {port}. Restarting $unit to end the back-off."
         systemctl restart $unit; }}
     done
   fi
   if [ $SECONDS -ge $end ]; then
-    # Nothing was restarted: an abort has no need to, and would fail as this did. A stop that was cut off (124) may go on.
-    [ -z "$now" ] || [ "$now" != "$before" ] || [ "$earlier" ] || [ $code -eq 124 ] || chmod u-x {owed}
-    echo "expected another process of the {self.component} than before on port {port}, and that it says ok, within" \\
-      "{patience} s; found: before ${{before:-none}}, now ${{now:-none}}; {self.command} said (exit $code):" \\
+    # If nothing was restarted, an abort need not try and would fail too. A stop that timed out (124) may still complete.
+    [ -z "$now" ] || [ "$now" != "$before" ] || [ "$earlier" ] || [ $code -eq 124 ] || chmod u-x {pending}
+    echo "expected a new, healthy {self.component} process on port {port} within" \\
+      "{patience} s; found: before ${{before:-none}}, now ${{now:-none}}; {self.command} printed (exit $code):" \\
       "${{said:-nothing}}${{why:+; $why}}" >&2
     return 1
   fi
   sleep 0.3
 done
-rm -f {owed} && sync "$(dirname {owed})" """
+rm -f {pending} && sync "$(dirname {pending})" """
 
     def after(self, facts: Facts) -> Facts:
         return replace(facts, master=facts.master.settled(self.component)) if facts.master else facts

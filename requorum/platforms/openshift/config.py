@@ -1,7 +1,7 @@
-"""master-config.yaml as far as it names the members of etcd, and as it is after an edit that keeps everything else.
+"""Read and edit the etcd endpoints in master-config.yaml.
 
-Edited by the positions of YAML's nodes, never written anew: comments, layout and order stay byte for byte.
-Source: OpenShift 3.11, roles/openshift_control_plane/templates/master.yaml.v1.j2.
+Edits use the positions of the YAML nodes, so comments, layout and order are preserved byte for byte. Source: OpenShift
+3.11, roles/openshift_control_plane/templates/master.yaml.v1.j2.
 """
 
 from __future__ import annotations
@@ -22,26 +22,29 @@ from requorum.parsing.yaml_errors import NO_YAML, locate_error
 PATH = "/etc/origin/master/master-config.yaml"
 URLS = "etcdClientInfo.urls"
 SERVERS = ("kubernetesMasterConfig.apiServerArguments.etcd-servers", "apiServerArguments.etcd-servers")
-"""Where it is set, it wins over etcdClientInfo.urls. The API server takes its values one by one: empty, it is not set."""
+"""These override etcdClientInfo.urls. An empty list counts as not set, as it does for the API server."""
 
 _OVERRIDES = tuple(f"{field}-overrides" for field in SERVERS)
 _PREFIX = "etcdStorageConfig.kubernetesStoragePrefix"
 _ADDRESS = "servingInfo.bindAddress"
 _BREAKS = "\r\n"
-_TRIED = "https://added.example.com:2379"
-"""What a trial adds."""
+_TRIAL_URL = "https://added.example.com:2379"
+"""The URL that `uneditable` adds in its trial edits."""
 _LOADERS = (yaml.SafeLoader, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
-"""What reads a text, and what proves an edited one: libyaml, after which OpenShift's own reader is made. It takes an eighth of
-the time, and does not tell positions the same everywhere."""
+"""The loader that locates edits, and the one that verifies them.
+
+The second is libyaml, on which OpenShift's parser is modelled. It is eight times faster, but its positions are not
+consistent.
+"""
 
 
 class MasterConfigError(ValueError):
-    """master-config.yaml holds something that Requorum cannot read or edit safely."""
+    """master-config.yaml contains something that Requorum cannot read or edit safely."""
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One value of a list: the urls in it (an argument may hold several, by commas), and where it lies in the text."""
+    """One list item and its position in the text. An API server argument may contain several comma-separated URLs."""
 
     urls: tuple[str, ...]
     start: int
@@ -51,7 +54,7 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class UrlList:
-    """One place that names members: its field, its items in the file's order, and whether it stands in brackets."""
+    """A field that lists etcd endpoints, with its items in file order. `flow` is true for a list in brackets."""
 
     field: str
     items: tuple[Item, ...]
@@ -59,78 +62,80 @@ class UrlList:
 
     @property
     def urls(self) -> tuple[str, ...]:
-        """All urls, in the file's order."""
+        """All URLs, in file order."""
         return tuple(url for item in self.items for url in item.urls)
 
 
 @dataclass(frozen=True, slots=True)
 class MasterConfig:
-    """The text of master-config.yaml, the places in it that name members, and what else of it matters here.
-
-    `overrides`: what etcd-servers-overrides says, which is told and not edited. `port`: of the API. `prefix`: of the
-    platform's keys in etcd.
-    """
+    """The content of master-config.yaml and its etcd settings."""
 
     text: str
     lists: tuple[UrlList, ...]
     overrides: tuple[str, ...]
+    """The values of etcd-servers-overrides. They are reported, but never edited."""
     port: int
+    """The API server's port."""
     prefix: str
+    """The prefix of the API server's keys in etcd."""
 
     @property
     def urls(self) -> tuple[str, ...]:
-        """Every url that it names as a member's, each once."""
+        """Every endpoint in any of the lists, without duplicates."""
         return tuple(dict.fromkeys(url for found in self.lists for url in found.urls))
 
     def line_of(self, url: str) -> int:
-        """The line where a url stands first. Raises StopIteration for one that it does not name."""
+        """Return the first line on which a URL is written. Raises StopIteration if it is not listed."""
         at = next(item.start for found in self.lists for item in found.items if url in item.urls)
         return self.text.count("\n", 0, at) + 1
 
     def edited(self, keep: Callable[[str], bool], added: Callable[[Collection[str]], Sequence[str]]) -> str:
-        """The text with every list reduced to the urls to `keep`, in its own order, and what `added` says at its end.
+        """Return the text in which each list has only the URLs that `keep` accepts, followed by those that `added` returns.
 
-        `added` is asked with the urls that a list keeps. Raises MasterConfigError where a list would become empty, or where
-        the text, read again, does not say exactly that: there are ways to write a list that this does not edit.
+        `added` receives the URLs that a list keeps. Raises MasterConfigError if a list would become empty, or if
+        parsing the result gives anything else, since some YAML styles cannot be edited.
         """
         text, wanted = self.text, dict[str, tuple[str, ...]]()
         for found in sorted(self.lists, key=lambda one: one.items[0].start, reverse=True):
             kept = [url for url in found.urls if keep(url)]
             new = added(kept)
             if not kept and not new:
-                raise MasterConfigError(f"{PATH}: {found.field} would name nobody")
+                raise MasterConfigError(f"{PATH}: {found.field} would have no endpoints")
             wanted[found.field] = (*kept, *new)
             text = _with_list(text, found, keep, new)
         if text != self.text:
-            self._prove(text, wanted)
+            self._verify(text, wanted)
         return text
 
-    def _prove(self, text: str, wanted: Mapping[str, tuple[str, ...]]) -> None:
-        """An edited text has these urls in its lists, and else what this one has. Raises MasterConfigError."""
+    def _verify(self, text: str, wanted: Mapping[str, tuple[str, ...]]) -> None:
+        """Raise MasterConfigError unless an edited text has the wanted URLs and is otherwise unchanged."""
         try:
-            said = {one.field: one.urls for one in parse(text, proves=True).lists}
-            proven = _but_for(text, wanted) == _but_for(self.text, wanted)
+            content = {one.field: one.urls for one in parse(text, verifying=True).lists}
+            rest_unchanged = _content_without(text, wanted) == _content_without(self.text, wanted)
         except (MasterConfigError, yaml.YAMLError, RecursionError):
-            # Also where the other reader refuses what this one takes, or an alias holds itself.
-            said, proven = {}, False
-        wrong = next((one for one in self.lists if said.get(one.field) != wanted[one.field]), None)
-        if wrong or not proven:
+            # This includes text that only libyaml rejects, and recursive aliases.
+            content, rest_unchanged = {}, False
+        wrong = next((one for one in self.lists if content.get(one.field) != wanted[one.field]), None)
+        if wrong or not rest_unchanged:
             line = self.text.count("\n", 0, (wrong or self.lists[0]).items[0].start) + 1
             field = (wrong or self.lists[0]).field
-            raise _wrong(
-                line, f"the urls of {field} each behind its dash, or in brackets without comments", "another way"
+            raise _error(
+                line, f"each URL of {field} after its own dash, or all in brackets without comments", "another style"
             )
 
     @property
     def uneditable(self) -> str:
-        """Why its lists cannot be edited: each url is taken out of a copy, and each left alone, with and without a new one."""
-        trials = product(self.urls, (False, True), ((), (_TRIED,)))
-        tried = (self._refused({one for one in self.urls if (one == url) == alone}, new) for url, alone, new in trials)
+        """Why the lists cannot be edited; empty if they can.
+
+        It tries removing each URL and keeping only that URL, both with and without adding a new one.
+        """
+        trials = product(self.urls, (False, True), ((), (_TRIAL_URL,)))
+        tried = (self._try_edit({one for one in self.urls if (one == url) == alone}, new) for url, alone, new in trials)
         return next(filter(None, tried), "")
 
-    def _refused(self, kept: Collection[str], new: Sequence[str]) -> str:
+    def _try_edit(self, kept: Collection[str], new: Sequence[str]) -> str:
         if not new and any(set(kept).isdisjoint(found.urls) for found in self.lists):
-            return ""  # nobody would be left
+            return ""  # the list would be empty
         try:
             self.edited(kept.__contains__, lambda _: new)
         except MasterConfigError as error:
@@ -138,30 +143,32 @@ class MasterConfig:
         return ""
 
 
-def _but_for(text: str, fields: Collection[str]) -> object:
-    """All that a text says, but for these fields."""
+def _content_without(text: str, fields: Collection[str]) -> object:
+    """Return the parsed content of a text without these fields, for comparison."""
 
-    def said(node: yaml.Node | None, at: str) -> object:
+    def content(node: yaml.Node | None, at: str) -> object:
         if node is None or at in fields:
             return None
         if isinstance(node, yaml.MappingNode):
-            return [(said(key, ""), said(value, f"{at}.{_text(key)}".removeprefix("."))) for key, value in node.value]
+            return [
+                (content(key, ""), content(value, f"{at}.{_text(key)}".removeprefix("."))) for key, value in node.value
+            ]
         if isinstance(node, yaml.SequenceNode):
-            return [said(one, "[]") for one in node.value]
+            return [content(one, "[]") for one in node.value]
         return node.tag, node.value
 
-    return said(_composed(text, True), "")
+    return content(_composed(text, True), "")
 
 
 @lru_cache(maxsize=128)
-def _composed(text: str, proves: bool) -> yaml.Node | None:
-    """Kept: `uneditable` reads each text that it tries more than once, and the masters often have the same."""
-    root: yaml.Node | None = yaml.compose(without_tabs(text), Loader=_LOADERS[proves])
+def _composed(text: str, verifying: bool) -> yaml.Node | None:
+    """Parse YAML into nodes. Cached, because `uneditable` rereads its trial texts and masters often have identical files."""
+    root: yaml.Node | None = yaml.compose(without_tabs(text), Loader=_LOADERS[verifying])
     return root
 
 
 def _with_list(text: str, found: UrlList, keep: Callable[[str], bool], added: Sequence[str]) -> str:
-    """From the last item to the first, so that the positions of what comes before stay true."""
+    """Edit one list. It goes backwards, so that the positions of the remaining items stay valid."""
     last, first = found.items[-1], True
     kept_before = [any(map(keep, item.urls)) for item in found.items]
     joined = len(found.items) == 1 and len(last.urls) > 1
@@ -186,7 +193,7 @@ def _with_list(text: str, found: UrlList, keep: Callable[[str], bool], added: Se
 
 
 def _with_items(text: str, found: UrlList, added: Sequence[str]) -> str:
-    """New items behind the last one, written as that one is."""
+    """Append items in the style of the last one."""
     last = found.items[-1]
     written = [f"{last.quote}{url}{last.quote}" for url in added]
     if found.flow:
@@ -199,63 +206,63 @@ def _with_items(text: str, found: UrlList, added: Sequence[str]) -> str:
 
 
 def _without_flow_item(text: str, found: UrlList, number: int, kept_before: bool, added: bool) -> str:
-    """With the comma that parts it from the one before, or, where all before it goes, from the one behind."""
+    """Remove an item from a list in brackets, with the comma before it or, if no earlier item remains, the one after it."""
     item = found.items[number]
     if kept_before:
         return text[: found.items[number - 1].end] + text[item.end :]
     last = number + 1 == len(found.items)
-    behind = re.match(r"\s*,\s*", text[item.end :]) if not last or added else None
-    return text[: item.start] + text[item.end + (behind.end() if behind else 0) :]
+    comma = re.match(r"\s*,\s*", text[item.end :]) if not last or added else None
+    return text[: item.start] + text[item.end + (comma.end() if comma else 0) :]
 
 
 def _line_of(text: str, at: int) -> tuple[int, int]:
-    """Where the line of a position begins, and where the next one does."""
+    """Return the offsets at which the line containing `at` and the next line begin."""
     start = max(text.rfind(one, 0, at) for one in _BREAKS) + 1
     ends = re.compile(r"\r\n|\r|\n").search(text, at)
     return start, ends.end() if ends else len(text)
 
 
-def parse(text: str, *, proves: bool = False) -> MasterConfig:
-    """The places in master-config.yaml that name members. Raises MasterConfigError, with the line.
+def parse(text: str, *, verifying: bool = False) -> MasterConfig:
+    """Parse master-config.yaml. Raises MasterConfigError, with the line number.
 
-    `proves`: read by another reader than the one that an edit goes by.
+    With `verifying`, use the second loader, which is independent of the one that locates edits.
     """
     try:
-        root = _composed(text, proves)
+        root = _composed(text, verifying)
     except NO_YAML as error:
         line, found = locate_error(text, error)
-        raise _wrong(line, "YAML", found) from None
+        raise _error(line, "YAML", found) from None
     if not isinstance(root, yaml.MappingNode):
-        raise _wrong(1, "a mapping with etcdClientInfo", "something else")
+        raise _error(1, "a mapping with etcdClientInfo", "something else")
     lists = [_url_list(root, URLS), *(_url_list(root, field) for field in SERVERS)]
     if lists[0] is None:
         info = _node(root, URLS.partition(".")[0])
-        raise _wrong(max(1, info.start_mark.line) if info else 1, f"the field {URLS}", "no such field")
+        raise _error(max(1, info.start_mark.line) if info else 1, f"the field {URLS}", "no such field")
     overrides = [value for field in _OVERRIDES for value in _values(_node(root, field))]
     bound = _node(root, _ADDRESS)
     address = _text(bound) or "0.0.0.0:8443"
     port = address.rpartition(":")[2]
     if not port.isdigit():
-        raise _wrong(bound.start_mark.line + 1 if bound else 1, f"a port at the end of {_ADDRESS}", repr(address))
+        raise _error(bound.start_mark.line + 1 if bound else 1, f"a port at the end of {_ADDRESS}", repr(address))
     prefix = (_text(_node(root, _PREFIX)) or "kubernetes.io").strip("/")
     return MasterConfig(text, tuple(found for found in lists if found), tuple(overrides), int(port), prefix)
 
 
-def _wrong(line: int, expected: str, found: str) -> MasterConfigError:
+def _error(line: int, expected: str, found: str) -> MasterConfigError:
     return MasterConfigError(f"{PATH}, line {line}: expected {expected}, found {found}")
 
 
 def _node(root: yaml.Node, field: str) -> yaml.Node | None:
-    """The node of a field, or None. Raises MasterConfigError for a key that is there twice, or a value by alias."""
+    """Return the node of a dotted field, or None. Raises MasterConfigError for a duplicate key or an alias."""
     node: yaml.Node | None = root
     for part in field.split("."):
         if not isinstance(node, yaml.MappingNode):
             return None
         found = [(key, value) for key, value in node.value if _text(key) == part]
         if len(found) > 1:
-            raise _wrong(found[1][0].start_mark.line + 1, f"{part} once", "it a second time")
+            raise _error(found[1][0].start_mark.line + 1, f"{part} once", "it a second time")
         if found and found[0][1].start_mark.index < found[0][0].end_mark.index:
-            raise _wrong(found[0][0].start_mark.line + 1, f"the value of {part} written out", "an alias")
+            raise _error(found[0][0].start_mark.line + 1, f"the value of {part} written out", "an alias")
         node = found[0][1] if found else None
     return node
 
@@ -276,21 +283,21 @@ def _url_list(root: yaml.Node, field: str) -> UrlList | None:
         return None
     line = node.start_mark.line + 1
     if not isinstance(node, yaml.SequenceNode) or not node.value:
-        raise _wrong(
-            line, f"a list of urls in {field}", "no list" if not isinstance(node, yaml.SequenceNode) else "none"
+        raise _error(
+            line, f"a list of URLs in {field}", "no list" if not isinstance(node, yaml.SequenceNode) else "none"
         )
     items = [_item(item, field) for item in node.value]
     if not node.flow_style and len({item.start_mark.line for item in node.value}) < len(items):
-        raise _wrong(line, f"each url of {field} on a line of its own", "two on one line")
+        raise _error(line, f"each URL of {field} on a line of its own", "two on one line")
     return UrlList(field, tuple(items), bool(node.flow_style))
 
 
 def _item(node: yaml.Node, field: str) -> Item:
     line = node.start_mark.line + 1
     if not isinstance(node, yaml.ScalarNode) or node.start_mark.line != node.end_mark.line or node.style in ("|", ">"):
-        raise _wrong(line, f"a url on one line in {field}", "something else")
+        raise _error(line, f"a URL on one line in {field}", "something else")
     urls = tuple(url.strip() for url in node.value.split(","))
     for url in urls:
         if not host_of(url) or urlsplit(url).scheme not in ("http", "https"):
-            raise _wrong(line, f"a url such as https://master-0.example.com:2379 in {field}", repr(url))
+            raise _error(line, f"a URL such as https://master-0.example.com:2379 in {field}", repr(url))
     return Item(urls, node.start_mark.index, node.end_mark.index, node.style or "")

@@ -1,4 +1,4 @@
-"""Changes of the membership, as they stand in the log (raftpb's ConfChange, etcd's membership/cluster.go)."""
+"""Membership changes in the WAL (raftpb's ConfChange, etcd's membership/cluster.go)."""
 
 from __future__ import annotations
 
@@ -18,11 +18,7 @@ KINDS: tuple[Kind, ...] = ("add", "remove", "update", "add-learner")
 
 @dataclass(frozen=True, slots=True)
 class ConfChange:
-    """A change of the membership in the log; it counts from the moment that its entry, of this term, is committed.
-
-    `forced`: a forced start has removed the member, and no quorum was asked: each change that one makes has the number of a
-    request, and this has none (etcdserver/raft.go, createConfigChangeEnts; server.go, configure; the same in 3.2 to 3.5).
-    """
+    """A membership change in the WAL. It takes effect when its entry is committed."""
 
     index: int
     kind: Kind
@@ -31,10 +27,15 @@ class ConfChange:
     peer_urls: tuple[str, ...]
     term: int = 0
     forced: bool = False
+    """`--force-new-cluster` removed the member, without a quorum.
+
+    Such a removal has no request ID, unlike every change that a client requests. See createConfigChangeEnts in
+    etcdserver/raft.go and configure in server.go, which are the same in 3.2 to 3.5.
+    """
 
 
 def read_changes(index: int, term: int, kind: int, data: bytes) -> Iterator[ConfChange]:
-    """The changes in one entry of the log, by its index, term, type and data. Raises DataError for anything else."""
+    """Yield the membership changes in one entry. Raises DataError if the entry is not a membership change."""
     if kind == CONF_CHANGE:
         message = parse(data)
         change = _conf_change(index, term, message.number(2), message.number(3), message.bytes(4))
@@ -49,7 +50,7 @@ def read_changes(index: int, term: int, kind: int, data: bytes) -> Iterator[Conf
 
 
 def _conf_change(index: int, term: int, number: int, node_id: int, context: bytes) -> ConfChange:
-    """One change; its context is the member in JSON (membership/cluster.go, ConfigChangeContext)."""
+    """Decode one change. Its context describes the member in JSON (membership/cluster.go, ConfigChangeContext)."""
     if number >= len(KINDS):
         raise DataError(f"expected a membership change of type 0 to 3 at index {index}, found type {number}")
     kind = KINDS[number]

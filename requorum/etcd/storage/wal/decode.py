@@ -1,8 +1,10 @@
-"""The messages that a log is full of, read by the layout in which etcd writes them: records, entries, hard states.
+"""Fast decoders for the three messages that fill a WAL: records, entries and hard states.
 
-A general parser looks at each field of each of a million messages; here one look at the first bytes is enough. Whatever
-is not laid out exactly so goes to the general parser, and so does all that is damaged: what is found, and what is
-refused in which words, is the same (tests/unit/facts/test_wal_layout.py). Source: walpb (record.proto) and raftpb (raft.proto).
+A WAL can have millions of messages, and etcd always writes their fields in the same order. These functions recognize
+that layout from a few bytes. Anything else, including every damaged message, goes to the general parser, so results and
+errors are identical (tests/unit/etcd/test_wal_decode.py).
+
+Source: walpb (record.proto) and raftpb (raft.proto).
 """
 
 from __future__ import annotations
@@ -15,13 +17,13 @@ from requorum.etcd.storage.protobuf import parse
 
 
 class Padded(mmap):
-    """A mapped file that is known to hold only zeros from the byte `zeros_from` on: there nobody has to look."""
+    """A mapped file that is known to contain only zeros from the offset `zeros_from` on, so that part need not be read."""
 
     zeros_from: int
 
 
 Content: TypeAlias = bytes | mmap
-"""A whole segment, with its zeros; mapped, it need not fit into the memory."""
+"""A complete segment, including its trailing zeros. A mapped one need not fit in memory."""
 
 RecordFields: TypeAlias = tuple[int, int, bytes]
 """Type, checksum and data of a record."""
@@ -30,21 +32,21 @@ EntryFields: TypeAlias = tuple[int, int, int, bytes]
 StateFields: TypeAlias = tuple[int, int, int]
 """Term, vote and commit index of a hard state."""
 
-# The first eight bytes of a record, the lowest first: tag 1 and a type of one byte, tag 2 and a checksum of five bytes
-# (fifteen out of sixteen have that many). Of a number's bytes only the top bit is known: whether another one follows.
+# The first eight bytes of a record, little-endian: tag 1 with a one-byte type, then tag 2 with a five-byte checksum
+# (true of 15 in 16 checksums). Of each varint byte, only the continuation bit is compared.
 _MASK, _LAYOUT = 0x80808080_80FF80FF, 0x00808080_80100008
-_FIRST, _SECOND, _THIRD = 0x08, 0x10, 0x18  # tags of numbers
+_FIRST, _SECOND, _THIRD = 0x08, 0x10, 0x18  # tags of the varint fields 1 to 3
 _ENTRY_DATA, _RECORD_DATA = 0x22, 0x1A
-_LOOKED_AT = 16
+_PREFIX_SIZE = 16
 _two_numbers = struct.Struct("<QQ").unpack_from
 
 
 def read_record(content: Content, at: int, end: int) -> RecordFields:
-    """The record in these bytes of a segment. Raises DataError if they are none."""
-    if end - at >= _LOOKED_AT:
+    """Decode the record between two offsets of a segment. Raises DataError if it is malformed."""
+    if end - at >= _PREFIX_SIZE:
         low, high = _two_numbers(content, at)
         if low & _MASK == _LAYOUT and high & 0xFF == _RECORD_DATA:
-            # The size of the data: one byte, two or three; the general parser reads what is longer than two megabytes.
+            # The data size is a varint of one to three bytes. Records over two megabytes go to the general parser.
             if not high & 0x8000:
                 size, begin = high >> 8 & 0x7F, at + 10
             elif not high & 0x80_0000:
@@ -67,34 +69,34 @@ def read_record(content: Content, at: int, end: int) -> RecordFields:
 
 
 def read_entry(buffer: bytes) -> EntryFields:
-    """The entry in the data of a record. Raises DataError if these bytes are none."""
+    """Decode the entry in a record's data. Raises DataError if it is malformed."""
     try:
         kind, term = buffer[1], buffer[3]
         if buffer[0] == _FIRST and kind < 0x80 and buffer[2] == _SECOND:
             at = 4
             if term > 0x7F:
-                term, at = _number(buffer, 3)
+                term, at = _varint(buffer, 3)
             if buffer[at] == _THIRD:
-                index, at = _number(buffer, at + 1)
+                index, at = _varint(buffer, at + 1)
                 if buffer[at] == _ENTRY_DATA:
-                    size, at = _number(buffer, at + 1)
+                    size, at = _varint(buffer, at + 1)
                     if at + size == len(buffer):
                         return index, term, kind, buffer[at:]
     except IndexError:
-        pass  # it is short: a leader's first entry, which has no data, or one that is cut off
+        pass  # a leader's first entry, which has no data, or a truncated entry
     message = parse(buffer)
     return message.number(3), message.number(2), message.number(1), message.bytes(4)
 
 
 def read_state(buffer: bytes) -> StateFields:
-    """The hard state in the data of a record (raftpb.HardState). Raises DataError if these bytes are none."""
+    """Decode the raftpb.HardState in a record's data. Raises DataError if it is malformed."""
     try:
         if buffer[0] == _FIRST:
-            term, at = _number(buffer, 1)
+            term, at = _varint(buffer, 1)
             if buffer[at] == _SECOND:
-                vote, at = _number(buffer, at + 1)
+                vote, at = _varint(buffer, at + 1)
                 if buffer[at] == _THIRD:
-                    commit, at = _number(buffer, at + 1)
+                    commit, at = _varint(buffer, at + 1)
                     if at == len(buffer):
                         return term, vote, commit
     except IndexError:
@@ -103,8 +105,8 @@ def read_state(buffer: bytes) -> StateFields:
     return message.number(1), message.number(2), message.number(3)
 
 
-def _number(buffer: bytes, at: int) -> tuple[int, int]:
-    """A number and the offset behind it. Raises IndexError where it is cut off, or has more than ten bytes."""
+def _varint(buffer: bytes, at: int) -> tuple[int, int]:
+    """Return a varint and the offset after it. Raises IndexError if it is truncated or longer than ten bytes."""
     value = buffer[at]
     at += 1
     if value < 0x80:

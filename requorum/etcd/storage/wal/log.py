@@ -1,6 +1,6 @@
-"""The write-ahead log of a member (`member/wal`): what Raft holds on disk, read from its newest segments.
+"""Read a member's write-ahead log (`member/wal`) from its newest segments.
 
-Format: etcd's `wal` package (record.proto, decoder.go, `ReadAll`) and raft.proto; seen with 3.2 to 3.5.
+Format: etcd's `wal` package (record.proto, decoder.go, `ReadAll`) and raft.proto, in 3.2 to 3.5.
 """
 
 from __future__ import annotations
@@ -15,38 +15,32 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import Message, parse
 from requorum.etcd.storage.wal.conf_change import ConfChange, read_changes
 from requorum.etcd.storage.wal.decode import Content, StateFields, read_entry, read_state
-from requorum.etcd.storage.wal.replay import PLACE, Replay
+from requorum.etcd.storage.wal.replay import LOCATION_BITS, Replay
 from requorum.etcd.storage.wal.segment import ENTRY, STATE, SegmentEnd, record_at, records
 
-METADATA, SNAPSHOT = 1, 5  # record types, beside those that a segment knows
+METADATA, SNAPSHOT = 1, 5  # record types; `segment` defines the others
 
-See: TypeAlias = Callable[[int, int, int, bytes], None]
-"""Is shown index, term, type and data of an entry."""
+Visitor: TypeAlias = Callable[[int, int, int, bytes], None]
+"""A callback that receives the index, term, type and data of an entry."""
 
 NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 
 
 @dataclass(frozen=True, slots=True)
 class LogEnd:
-    """Where the newest segment's records end, the checksum there, and the size of the file, in bytes."""
+    """Where the records of the newest segment end, which is where another one would be appended."""
 
     segment: str
     offset: int
     crc: int
+    """The running checksum at `offset`."""
     size: int
+    """The size of the segment file, in bytes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Log:
-    """What the log says.
-
-    `last_index` is always known (a segment's name says where it begins); `last_term` is 0 while `needs_more` is true.
-    `first_index` is the first entry in the given segments that still counts. The snapshot is the newest valid one that
-    the given segments record (0 if none). `torn`: the last record was half written, and the log ends before it.
-    `stale`: entries of an older leader lie above a received snapshot (TAIL.md, rule 2); they are not counted here,
-    but etcd would load them. `commit_term` is the term of the entry at the commit index, None where it was not read.
-    `unconfirmed`: index and term of the snapshots above the commit index; they count for etcd once that reaches them.
-    """
+    """A summary of the WAL: the member's identity, Raft's hard state and the range of entries."""
 
     node_id: int
     cluster_id: int
@@ -54,32 +48,41 @@ class Log:
     vote: int
     commit: int
     commit_term: int | None
+    """The term of the entry at the commit index; None if that entry was not read."""
     first_index: int | None
+    """The first entry in the given segments that has not been superseded."""
     last_index: int
+    """Always known, because a segment's name gives the index at which it begins."""
     last_term: int
+    """0 while `needs_more` is true."""
     torn: bool
+    """The last record was only partly written. The WAL ends before it."""
     stale: bool
+    """Entries of an older leader remain above a received snapshot. They are not counted here, but etcd would load them."""
     snapshot_index: int
+    """The newest valid snapshot recorded in the given segments; 0 if there is none."""
     snapshot_term: int
     conf_changes: tuple[ConfChange, ...]
     needs_more: bool
+    """The term of the last entry is unknown until older segments are read."""
     end: LogEnd
     unconfirmed: tuple[tuple[int, int], ...] = ()
+    """The index and term of each snapshot above the commit index. etcd uses one once the commit index reaches it."""
 
     @property
     def tail(self) -> int:
-        """How many entries lie above the commit index: what a forced start would throw away."""
+        """The number of entries above the commit index, which `--force-new-cluster` would discard."""
         return max(0, self.last_index - self.commit)
 
     @property
     def begins(self) -> int:
-        """The first entry in the given segments that still counts, or the next one that will."""
+        """`first_index`, or the index of the next entry if the given segments have none."""
         return self.last_index + 1 if self.first_index is None else self.first_index
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One entry of the log; `type` is 0 for a write, else a change of the membership."""
+    """One Raft log entry. `type` is 0 for a normal request; any other type is a membership change."""
 
     index: int
     term: int
@@ -89,33 +92,40 @@ class Entry:
 
 @dataclass(frozen=True)
 class Entries:
-    """Entries of a log from `first` on, read from the segments' contents one at a time; any number of times."""
+    """The entries from index `first` on, decoded lazily from the segments. They can be iterated repeatedly."""
 
     contents: tuple[Content, ...]
     first: int
-    where: Sequence[int]
+    locations: Sequence[int]
+    """The location of each entry, encoded as described at `LOCATION_BITS`."""
 
     def __iter__(self) -> Iterator[Entry]:
-        for place in self.where:
-            index, term, kind, data = read_entry(record_at(self.contents[place >> PLACE], place & ((1 << PLACE) - 1)))
+        for location in self.locations:
+            index, term, kind, data = read_entry(
+                record_at(self.contents[location >> LOCATION_BITS], location & ((1 << LOCATION_BITS) - 1))
+            )
             yield Entry(index, term, kind, data)
 
     def above(self, index: int) -> Entries:
-        """Those above an index."""
+        """Return the entries above an index."""
         skipped = max(0, index + 1 - self.first)
-        return Entries(self.contents, self.first + skipped, self.where[skipped:])
+        return Entries(self.contents, self.first + skipped, self.locations[skipped:])
 
 
 def read_entries(
-    segments: Sequence[tuple[str, Content]], above: int | None, see: See | None = None
+    segments: Sequence[tuple[str, Content]], above: int | None, visit: Visitor | None = None
 ) -> tuple[Log, Entries]:
-    """The log in the newest segments of a `member/wal`, and its entries above an index (None: none).
+    """Return a summary of the WAL, and its entries above an index.
 
-    Arguments: name and whole content of each segment (with its zeros: they tell a torn record from a cut file), any
-    order, without a gap, and the newest among them. One is enough unless the result says `needs_more`. `see` is shown
-    every entry, in the order in which they were written. Reads in one pass and holds some ten megabytes, however
-    large the segments are, and eight bytes for each entry above the index.
-    Raises DataError for a wrong checksum that is not a torn last record, a gap, or what is no WAL at all.
+    `segments` gives the name and complete content of consecutive segments, in any order, including the newest. The
+    content must include the trailing zeros, which distinguish a torn record from a truncated file. One segment is
+    enough unless the result has `needs_more`. If `above` is None, no entries are returned. `visit` is called for every
+    entry, in the order written.
+
+    The WAL is read in one pass. That takes about ten megabytes of memory whatever the size of the segments, plus eight
+    bytes for each returned entry.
+
+    Raises DataError for a wrong checksum (except in a torn last record), a gap, or a file that is not a WAL.
     """
     ordered = _ordered(segments)
     state: StateFields = (0, 0, 0)
@@ -129,14 +139,14 @@ def read_entries(
             try:
                 record = next(found)
             except StopIteration as stop:
-                closed: SegmentEnd = stop.value
+                segment_end: SegmentEnd = stop.value
                 break
             at, kind, data = record
             if kind == ENTRY:
                 entry = read_entry(data)
-                replay.entry(*entry, position << PLACE | at)
-                if see is not None:
-                    see(*entry)
+                replay.entry(*entry, position << LOCATION_BITS | at)
+                if visit is not None:
+                    visit(*entry)
             elif kind == STATE:
                 state = read_state(data)
                 replay.commit_to(state[2])
@@ -147,11 +157,13 @@ def read_entries(
                 replay.snapshot_at(message.number(1), message.number(2))
             else:
                 raise DataError(f"{name}: expected a record of type 1 to 5, found type {kind}")
-        crc = closed.crc
+        crc = segment_end.crc
     if not metadata.numbers:
         raise DataError(f"{ordered[-1][0]}: expected the member's identity in its first records, found none")
-    end = LogEnd(ordered[-1][0], closed.end, closed.crc or 0, closed.size)
-    return _log(replay, state, metadata, closed.torn, end), Entries(tuple(c for _, c in ordered), *replay.places())
+    end = LogEnd(ordered[-1][0], segment_end.end, segment_end.crc or 0, segment_end.size)
+    return _log(replay, state, metadata, segment_end.torn, end), Entries(
+        tuple(c for _, c in ordered), *replay.locations()
+    )
 
 
 def _same_member(name: str, known: Message, found: Message) -> Message:
@@ -189,7 +201,7 @@ def _log(replay: Replay, state: StateFields, metadata: Message, torn: bool, end:
 
 
 def _parse_name(name: str) -> tuple[int, int]:
-    """The segment's number and the index of the first entry that it was made for."""
+    """Return a segment's sequence number and the index of the first entry it was created for."""
     found = NAME.fullmatch(name)
     if not found:
         raise DataError(f"expected a segment like {0:016x}-{0:016x}.wal, found {name!r}")

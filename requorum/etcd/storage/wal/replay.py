@@ -1,4 +1,4 @@
-"""Lays the entries of a log over each other, as etcd's ReadAll and Raft's log do, without keeping them."""
+"""Replay WAL records as etcd's `ReadAll` and Raft's log do, without keeping the entries in memory."""
 
 from __future__ import annotations
 
@@ -8,29 +8,29 @@ from dataclasses import dataclass
 
 from requorum.etcd.storage.errors import DataError
 
-PLACE = 40
-"""A place is the segment's position, then so many bits for the byte where the record's frame begins."""
+LOCATION_BITS = 40
+"""An entry's location is its segment's position, shifted left by this many bits, plus the offset of its frame."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Item:
-    """An entry; with type -1 a snapshot."""
+    """An entry, or a snapshot record if `type` is `_SNAPSHOT`."""
 
     index: int
     term: int
     type: int
-    data: bytes  # kept for changes of the membership only
-    place: int
+    data: bytes  # kept only for membership changes
+    location: int
 
 
 _SNAPSHOT = -1
 
 
 class Replay:
-    """The log as far as it was fed, in the order of the file.
+    """The state of the Raft log after the records fed so far, in file order.
 
-    Of the entries only the runs of equal terms are kept, the changes of the membership, and, above the index `above`,
-    where each entry lies. `before` is the last index before the segments, `oldest` whether nothing lies before them.
+    It keeps only the runs of equal terms, the membership changes, and the location of each entry above the index
+    `above`. `before` is the last index before the given segments. `oldest` says that no earlier segment ever existed.
     """
 
     def __init__(self, *, before: int, oldest: bool, above: int | None) -> None:
@@ -41,46 +41,46 @@ class Replay:
         self.unconfirmed: list[tuple[int, int]] = []
         self.stale = False
         self.changes: list[tuple[int, int, int, bytes]] = []
-        self._start_term = self.last_term  # the term of the entry that the first kept one follows
-        self._runs: list[tuple[int, int]] = []  # first index and term
+        self._start_term = self.last_term  # the term of the entry before `first`
+        self._runs: list[tuple[int, int]] = []  # the first index and the term of each run
         self._above = above
         self._base = 0
-        self._where = array("Q")
+        self._locations = array("Q")
         self._commit = 0
-        self._left = 0  # the last entry of an older leader that is still in the file
-        self._queue: list[_Item] = []  # a snapshot that no hard state has confirmed yet, or a gap; and what follows it
+        self._last_stale = 0  # the last entry of an older leader that is still in the file
+        self._queue: list[_Item] = []  # an unconfirmed snapshot or an entry after a gap, then all later records
 
-    def entry(self, index: int, term: int, kind: int, data: bytes, place: int) -> None:
-        """An entry's record, and where it lies. Raises DataError for a gap, and for a term that decreases."""
-        next_ = index == self.last + 1 and term == self.last_term
-        if kind or not next_ or self.first is None or self._queue or self._left:
-            self._feed(_Item(index, term, kind, data if kind else b"", place))
+    def entry(self, index: int, term: int, kind: int, data: bytes, location: int) -> None:
+        """Process an entry record. Raises DataError for a gap or a decreasing term."""
+        is_next = index == self.last + 1 and term == self.last_term
+        if kind or not is_next or self.first is None or self._queue or self._last_stale:
+            self._feed(_Item(index, term, kind, data if kind else b"", location))
             return
-        # Nearly all are a write behind the one before, in its term: nothing that `_take_entry` looks for is in them.
+        # Fast path: a normal entry that follows the previous one in the same term needs none of `_take_entry`'s checks.
         self.last = index
         if self._above is not None and index > self._above:
-            self._keep(index, place)
+            self._record_location(index, location)
 
     def snapshot_at(self, index: int, term: int) -> None:
-        """A snapshot's record; it counts once a hard state confirms it (wal.go, ValidSnapshotEntries)."""
+        """Process a snapshot record. It takes effect once a hard state confirms it (wal.go, ValidSnapshotEntries)."""
         self._feed(_Item(index, term, _SNAPSHOT, b"", 0))
 
     def commit_to(self, index: int) -> None:
-        """A hard state's record."""
+        """Process the commit index of a hard state record."""
         self._commit = index
-        if self._queue and not self._gap and self._queue[0].index <= index:
-            self._again(self._queue)
+        if self._queue and not self._is_at_gap and self._queue[0].index <= index:
+            self._refeed(self._queue)
 
     def finish(self) -> None:
-        """Nothing follows: a snapshot that was not confirmed does not count."""
+        """End the replay. Snapshots that are still unconfirmed do not take effect."""
         while self._queue:
-            if self._gap:
-                raise self._missing()
+            if self._is_at_gap:
+                raise self._gap_error()
             self.unconfirmed.append((self._queue[0].index, self._queue[0].term))
-            self._again(self._queue[1:])
+            self._refeed(self._queue[1:])
 
     def term_at(self, index: int) -> int | None:
-        """The term of the entry at an index; None where it was not read."""
+        """Return the term of the entry at an index; None if it was not read."""
         if index == self.last:
             return self.last_term
         if index == self.snapshot[0]:
@@ -89,39 +89,40 @@ class Replay:
             return None
         return self._start_term if index == self.first - 1 else self._term_at(index)
 
-    def places(self) -> tuple[int, array[int]]:
-        """The index of the first entry above `above`, and where it and all that follow lie."""
-        return self._base, self._where
+    def locations(self) -> tuple[int, array[int]]:
+        """Return the index of the first entry above `above`, and the locations of that entry and all later ones."""
+        return self._base, self._locations
 
-    def _again(self, items: list[_Item]) -> None:
+    def _refeed(self, items: list[_Item]) -> None:
         self._queue = []
         for item in items:
             self._feed(item)
 
     @property
-    def _gap(self) -> bool:
+    def _is_at_gap(self) -> bool:
         return self._queue[0].type != _SNAPSHOT
 
-    def _missing(self) -> DataError:
+    def _gap_error(self) -> DataError:
         found = self._queue[0].index
         return DataError(f"expected the entry {self.last + 1} in the WAL, found {found}: entries are missing")
 
-    def _behind_gap(self, item: _Item) -> None:
-        """Entries may come before the record of the received snapshot that they follow, and one hard state between them.
+    def _feed_after_gap(self, item: _Item) -> None:
+        """Process a record that follows a gap in the indexes.
 
-        So etcd wrote them before its PR 11888 (3.2, and the first releases of 3.3 and 3.4), where they came together.
+        Entries may precede the record of the received snapshot that they follow, with one hard state in between. etcd
+        wrote them in that order if they arrived together, until its pull request 11888 (3.2, and early 3.3 and 3.4).
         """
         snapshot = self._queue[0].index - 1
         if item.type == _SNAPSHOT and item.index == snapshot <= self._commit:
-            self._again([item, *self._queue])
+            self._refeed([item, *self._queue])
         elif item.type != _SNAPSHOT and self._commit >= snapshot:
-            raise self._missing()
+            raise self._gap_error()
         else:
             self._queue.append(item)
 
     def _feed(self, item: _Item) -> None:
-        if self._queue and self._gap:
-            self._behind_gap(item)
+        if self._queue and self._is_at_gap:
+            self._feed_after_gap(item)
         elif self._queue or (item.type == _SNAPSHOT and item.index > self._commit):
             self._queue.append(item)
         elif item.type == _SNAPSHOT:
@@ -135,10 +136,10 @@ class Replay:
         self.snapshot = (item.index, item.term)
         kept = self.first is not None and item.index >= self.first
         if item.index > self.last or (kept and self._term_at(item.index) != item.term):
-            # Received from a leader: Raft's log begins again behind it, though old entries stay in the file.
-            self._left = max(self._left, self.last)
-            self.stale = item.index < self._left
-            self._cut(item.index, item.term)
+            # The snapshot came from a leader. Raft's log restarts after it, although the old entries stay in the file.
+            self._last_stale = max(self._last_stale, self.last)
+            self.stale = item.index < self._last_stale
+            self._restart_after(item.index, item.term)
         elif self.first is None and item.index == self.last:
             self.last_term = self._start_term = item.term
 
@@ -147,8 +148,9 @@ class Replay:
             self._queue.append(item)
             return
         if item.index == self.snapshot[0] + 1:
-            # The leader went on behind its snapshot: etcd's ReadAll cuts off here what was left above it.
-            self.stale, self._left = False, 0
+            # The leader continued after its snapshot. Here etcd's ReadAll discards the older entries above the
+            # snapshot.
+            self.stale, self._last_stale = False, 0
         if item.index <= self.last:
             self._overwrite(item.index)
         if self.last_term is not None and item.term < self.last_term:
@@ -163,19 +165,19 @@ class Replay:
         if item.type:
             self.changes.append((item.index, item.term, item.type, item.data))
         if self._above is not None and item.index > self._above:
-            self._keep(item.index, item.place)
+            self._record_location(item.index, item.location)
 
-    def _keep(self, index: int, place: int) -> None:
-        if not self._where:
+    def _record_location(self, index: int, location: int) -> None:
+        if not self._locations:
             self._base = index
-        self._where.append(place)
+        self._locations.append(location)
 
     def _overwrite(self, index: int) -> None:
-        """Forget this entry and all that follow it."""
+        """Discard the entry at an index and all later ones."""
         if self.first is None or index <= self.first:
-            # It may go below the first one that was read: what lies before it then is not known.
+            # If the index is below the first entry read, the term of the entry before it is unknown.
             before = self._start_term if index == self.first else None
-            self._cut(index - 1, before)
+            self._restart_after(index - 1, before)
             return
         self.last = index - 1
         while self._runs[-1][0] >= index:
@@ -183,13 +185,13 @@ class Replay:
         self.last_term = self._runs[-1][1]
         while self.changes and self.changes[-1][0] >= index:
             self.changes.pop()
-        del self._where[max(0, index - self._base) :]
+        del self._locations[max(0, index - self._base) :]
 
-    def _cut(self, last: int, term: int | None) -> None:
+    def _restart_after(self, last: int, term: int | None) -> None:
         self.first, self.last, self.last_term, self._start_term = None, last, term, term
         self._runs.clear()
         self.changes.clear()
-        del self._where[:]
+        del self._locations[:]
 
     def _term_at(self, index: int) -> int:
         return self._runs[bisect_right(self._runs, index, key=lambda run: run[0]) - 1][1]

@@ -1,4 +1,4 @@
-"""Samples of a log's entries, kept small: a log of a gigabyte has some twenty million entries."""
+"""Compact storage for samples of WAL entries. A gigabyte of WAL can have twenty million entries."""
 
 from __future__ import annotations
 
@@ -8,26 +8,26 @@ from collections.abc import Iterator, MutableMapping
 
 
 class Samples(MutableMapping[int, tuple[int, int]]):
-    """Term and checksum by index, as a dict has them, in twenty bytes each; sorted by the index."""
+    """A mapping from index to term and checksum, sorted by index. Each item takes twenty bytes."""
 
     def __init__(self) -> None:
-        self._indexes, self._terms, self._sums = array("Q"), array("Q"), array("I")
+        self._indexes, self._terms, self._checksums = array("Q"), array("Q"), array("I")
 
     def __setitem__(self, index: int, sample: tuple[int, int]) -> None:
-        place = bisect_left(self._indexes, index) if self._indexes and index <= self._indexes[-1] else len(self)
-        if place == len(self) or self._indexes[place] != index:
-            for column in (self._indexes, self._terms, self._sums):
-                column.insert(place, 0)
-        self._indexes[place], (self._terms[place], self._sums[place]) = index, sample
+        position = bisect_left(self._indexes, index) if self._indexes and index <= self._indexes[-1] else len(self)
+        if position == len(self) or self._indexes[position] != index:
+            for column in (self._indexes, self._terms, self._checksums):
+                column.insert(position, 0)
+        self._indexes[position], (self._terms[position], self._checksums[position]) = index, sample
 
     def __getitem__(self, index: int) -> tuple[int, int]:
-        place = self._place(index)
-        return self._terms[place], self._sums[place]
+        position = self._position(index)
+        return self._terms[position], self._checksums[position]
 
     def __delitem__(self, index: int) -> None:
-        place = self._place(index)
-        for column in (self._indexes, self._terms, self._sums):
-            del column[place]
+        position = self._position(index)
+        for column in (self._indexes, self._terms, self._checksums):
+            del column[position]
 
     def __iter__(self) -> Iterator[int]:
         return iter(self._indexes)
@@ -38,9 +38,9 @@ class Samples(MutableMapping[int, tuple[int, int]]):
     def __repr__(self) -> str:
         return f"Samples({len(self)} entries)"
 
-    def _place(self, index: int) -> int:
-        """Where an index stands. Raises KeyError where it does not."""
-        place = bisect_left(self._indexes, index)
-        if place == len(self) or self._indexes[place] != index:
+    def _position(self, index: int) -> int:
+        """Return the position of an index in the arrays. Raises KeyError if it is absent."""
+        position = bisect_left(self._indexes, index)
+        if position == len(self) or self._indexes[position] != index:
             raise KeyError(index)
-        return place
+        return position

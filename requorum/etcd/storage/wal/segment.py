@@ -1,4 +1,4 @@
-"""One file of the write-ahead log: frames of 8 bytes (length, padding), each before a record; then zeros.
+"""Read one WAL segment: a sequence of records, each after an 8-byte frame (length and padding), followed by zeros.
 
 Source: etcd's wal/decoder.go, wal/repair.go and record.proto.
 """
@@ -18,24 +18,24 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content, Padded, read_record
 
 ENTRY, STATE, CRC = 2, 3, 4
-"""Types of records; the last one begins a chain of checksums."""
+"""Record types. A CRC record starts a segment's chain of checksums."""
 SECTOR = 512
-"""A disk writes whole sectors: a record that was half written has a sector of zeros in it."""
+"""Disks write whole sectors, so a torn record contains a sector of zeros."""
 MAX_RECORD = 10 << 20
-"""etcd 3.3 and 3.4 die on a longer record ("max entry size limit exceeded"); so long a length is damage, no tear."""
+"""etcd 3.3 and 3.4 fail on a longer record ("max entry size limit exceeded"). Such a length is damage, not a torn write."""
 BATCH = 4 << 20
-"""So many bytes of records are held at once: their checksums are made side by side."""
+"""The number of bytes of records that are decoded at a time."""
 BATCHED = 1 << 14
-"""And no more records than so many: a small one takes more room in memory than its bytes."""
+"""The most records in a batch. A small record takes more memory than its size on disk."""
 
 _LENGTH = (1 << 56) - 1
 _ENTRY_OR_STATE = re.compile(rb"\x08[\x02\x03]\x10")
-"""How such a record begins, behind its frame."""
+"""The first bytes of an entry or hard state record, after its frame."""
 _frame_at = struct.Struct("<Q").unpack_from
 
 
 class Record(NamedTuple):
-    """A record whose checksum is right: where its frame begins, its type and its data."""
+    """A record with a correct checksum. `at` is the offset of its frame."""
 
     at: int
     type: int
@@ -44,24 +44,25 @@ class Record(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SegmentEnd:
-    """Where the records of a segment end: the last checksum (None: not even a first record), whether one is torn.
-
-    `end` is the byte behind the last of them, `size` the file's.
-    """
+    """Where the valid records of a segment end."""
 
     crc: int | None
+    """The last checksum; None if no checksum is known, as in an empty first segment."""
     torn: bool
+    """A partly written record follows."""
     end: int
+    """The offset after the last valid record."""
     size: int
+    """The size of the file."""
 
 
 _Frame: TypeAlias = tuple[int, int, int, int, bytes]
-"""Where a record's frame begins, the byte behind its padding, its type, checksum and data."""
+"""A record's frame offset, the offset after its padding, and its type, checksum and data."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Stop:
-    """Where the records end, other than before zeros or with the file; torn, or damaged."""
+    """A point at which reading stopped because of a torn or damaged record."""
 
     at: int
     found: str
@@ -74,11 +75,12 @@ def crc32c(data: bytes, crc: int = 0) -> int:
 
 
 def records(name: str, content: Content, crc: int | None, *, newest: bool) -> Generator[Record, None, SegmentEnd]:
-    """The records of a segment, one after the other; returns where they end.
+    """Yield the records of a segment, then return where they end.
 
-    Arguments: its name, for messages; its whole content; the checksum where the segment before ended, if that is known;
-    whether it is the newest one: only that may end in a torn record (etcd repairs no other).
-    Raises DataError for a wrong checksum that is not a torn last record, as etcd understands it.
+    `name` is used in messages. `crc` is the last checksum of the previous segment, if known. Only the `newest` segment
+    may end in a torn record, because etcd repairs no other.
+
+    Raises DataError for a wrong checksum, unless etcd would treat it as a torn last record.
     """
     last = 0
     begun = False
@@ -88,12 +90,12 @@ def records(name: str, content: Content, crc: int | None, *, newest: bool) -> Ge
         if not batch:
             break
         if not begun:
-            crc = _chained(name, batch[0], crc)
+            crc = _initial_crc(name, batch[0], crc)
             begun = True
-        for at, end, kind, said, data in batch:
+        for at, end, kind, stored, data in batch:
             expected = crc32c(b"" if kind == CRC else data, crc or 0)
-            if said != expected:
-                found = f"a record with the checksum {said:08x} where {expected:08x} is right"
+            if stored != expected:
+                found = f"a record with the checksum {stored:08x} instead of {expected:08x}"
                 stop = _Stop(at, found, _has_zero_sector(content, at + 8, end))
                 break
             crc, last = expected, end
@@ -102,44 +104,47 @@ def records(name: str, content: Content, crc: int | None, *, newest: bool) -> Ge
         if stop:
             break
     if stop and (why := _why_damaged(content, stop, newest=newest)):
-        raise DataError(f"{name}: at byte {stop.at}: expected a whole record, found {stop.found}; {why}")
+        raise DataError(f"{name}: at byte {stop.at}: expected a complete record, found {stop.found}; {why}")
     return SegmentEnd(crc, stop is not None, last, len(content))
 
 
 def record_at(content: Content, at: int) -> bytes:
-    """The data of a record that was read before, by the byte where its frame begins."""
+    """Return the data of a record that was already verified, given the offset of its frame."""
     (frame,) = _frame_at(content, at)
     return read_record(content, at + 8, at + 8 + (frame & _LENGTH))[2]
 
 
-def _chained(name: str, first: _Frame, crc: int | None) -> int:
+def _initial_crc(name: str, first: _Frame, crc: int | None) -> int:
     _, _, kind, found, _ = first
     if kind != CRC:
         raise DataError(f"{name}: expected a checksum record first, found a record of type {kind}")
     if crc is not None and found != crc:
         raise DataError(
-            f"{name}: expected the chain of checksums to go on with {crc:08x}, found {found:08x}: "
-            "the segment does not follow the one before"
+            f"{name}: expected the chain of checksums to continue with {crc:08x}, found {found:08x}: "
+            "the segment does not follow the previous one"
         )
     return found
 
 
 def _batches(content: Content, at: int = 0) -> Iterator[tuple[list[_Frame], _Stop | None]]:
-    """The records from a byte on, checksums not yet compared, some at a time; with the last what ended them, if not zeros."""
+    """Yield the records from an offset on in batches, with unverified checksums.
+
+    The last batch comes with the reason for stopping, unless only zeros or the end of the file follow.
+    """
     size = len(content)
     found: list[_Frame] = []
     full = at + BATCH
     while at + 8 <= size:
         (frame,) = _frame_at(content, at)
         if frame == 0:
-            # etcd ends here too. Other bytes behind were written, but never synced, before a power loss.
-            yield found, None if _only_zeros(content, at) else _Stop(at, "zeros before other bytes", torn=True)
+            # etcd also stops here. Any later bytes were written but not synced before a power loss.
+            yield found, None if _has_only_zeros(content, at) else _Stop(at, "zeros before other bytes", torn=True)
             return
         length = frame & _LENGTH
         end = at + 8 + length + (frame >> 56 & 7 if frame >> 63 else 0)
         if end > size:
-            said = f"a record of {length} bytes where the file has {size - at - 8}"
-            yield found, _Stop(at, said, torn=length < MAX_RECORD)
+            truncated = f"a record of {length} bytes where the file has {size - at - 8}"
+            yield found, _Stop(at, truncated, torn=length < MAX_RECORD)
             return
         try:
             found.append((at, end, *read_record(content, at + 8, at + 8 + length)))
@@ -153,8 +158,8 @@ def _batches(content: Content, at: int = 0) -> Iterator[tuple[list[_Frame], _Sto
     yield found, _Stop(at, f"{size - at} bytes where a frame of 8 begins", torn=True) if at < size else None
 
 
-def _only_zeros(content: Content, start: int) -> bool:
-    """Whether nothing but zeros follows; in steps, for a segment has some 64 MB of them."""
+def _has_only_zeros(content: Content, start: int) -> bool:
+    """Return whether only zeros follow an offset. Reads in chunks, because a segment can have 64 MB of them."""
     zeros = bytes(1 << 16)
     for at in range(start, content.zeros_from if isinstance(content, Padded) else len(content), len(zeros)):
         found = content[at : at + len(zeros)]
@@ -164,7 +169,7 @@ def _only_zeros(content: Content, start: int) -> bool:
 
 
 def _has_zero_sector(content: Content, start: int, end: int) -> bool:
-    """Whether one of the disk's sectors under the record holds only zeros (wal/decoder.go, isTornEntry)."""
+    """Return whether the record's part of any disk sector contains only zeros (wal/decoder.go, isTornEntry)."""
     while start < end:
         stop = min(end, start - start % SECTOR + SECTOR)
         if not content[start:stop].strip(b"\0"):
@@ -174,19 +179,20 @@ def _has_zero_sector(content: Content, start: int, end: int) -> bool:
 
 
 def _why_damaged(content: Content, stop: _Stop, *, newest: bool) -> str:
-    """Why a log does not end where its records do; empty where it does, in a record that was half written."""
+    """Return why a stop indicates damage; empty if it is just a torn last record."""
     if not stop.torn:
         return "it is damaged, not half written"
     if not newest:
         return "newer segments follow"
-    return "later records follow" if _goes_on(content, stop.at) else ""
+    return "later records follow" if _has_later_writes(content, stop.at) else ""
 
 
-def _goes_on(content: Content, at: int) -> bool:
-    """Whether records follow that were begun after the one at this byte had been synced: it is damaged, and not half written.
+def _has_later_writes(content: Content, at: int) -> bool:
+    """Return whether later records prove that the record at this offset had been synced, so it is damaged and not torn.
 
-    etcd syncs the log with each entry that it appends, the state behind it included (wal.go, Save): what a loss of power may
-    spoil has no entry behind such a state. Whatever lies there is believed only where its chain of checksums holds.
+    etcd syncs the WAL whenever it appends entries, together with the hard state after them (wal.go, Save). A power loss
+    can therefore only tear a record that is not followed by such a hard state and then another entry. Later records
+    count only if their chain of checksums is intact.
     """
     for found in _ENTRY_OR_STATE.finditer(content, at + 16):
         begin = found.start() - 8
