@@ -1,4 +1,4 @@
-"""``python -m requorum.audit FOLDER``: check a run's journal and make its reports again."""
+"""``python -m requorum.audit DIRECTORY``: verify a run's journal and rebuild its reports."""
 
 from __future__ import annotations
 
@@ -10,25 +10,25 @@ from requorum.audit.render import JOURNAL, read_report, write_all
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Make the reports of one run again. Returns 0, 1 where the journal does not hold, 2 where it cannot be read."""
+    """Rebuild the reports of one run. Return 0, or 1 if the journal fails verification, or 2 if it cannot be read."""
     parser = argparse.ArgumentParser(
-        prog="python -m requorum.audit", description="Check a run's journal, remake its reports."
+        prog="python -m requorum.audit", description="Verify a run's journal and rebuild its reports."
     )
-    parser.add_argument("folder", type=Path, help=f"the folder of the run, which holds {JOURNAL}")
-    folder: Path = parser.parse_args(arguments).folder
+    parser.add_argument("directory", type=Path, help=f"the run directory, which contains {JOURNAL}")
+    directory: Path = parser.parse_args(arguments).directory
     try:
-        report = write_all(folder)
-        chain = read_report(folder).chain
+        report = write_all(directory)
+        chain = read_report(directory).chain
     except OSError as error:
         sys.stderr.write(
-            f"expected the folder of a run with a readable {JOURNAL}, found {error.strerror or error}: "
-            f"{error.filename or folder}\nName a folder reports/<cluster>/<run>.\n"
+            f"Cannot rebuild the reports: {error.filename or directory}: {error.strerror or error}.\n"
+            f"Give a run directory, reports/<cluster>/<run>, that contains a readable {JOURNAL}.\n"
         )
         return 2
     if chain.fault:
-        sys.stdout.write(f"the journal does NOT hold from line {chain.line} on: {chain.fault}\n")
+        sys.stdout.write(f"The journal FAILS verification at line {chain.line}: {chain.fault}.\n")
     else:
-        sys.stdout.write(f"the journal holds: {chain.records} records, hash of the last {chain.head}\n")
+        sys.stdout.write(f"The journal is intact: {chain.records} records.\nHash of the last record: {chain.head}\n")
     sys.stdout.write(f"{report}\n")
     return 1 if chain.fault else 0
 

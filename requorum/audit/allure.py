@@ -1,7 +1,8 @@
-"""allure-results/: the story for those who have Allure. One result per step and host, each file named by what it tells.
+"""Write allure-results/ from the report model, with one result per step and host.
 
-Allure's own files would call an interrupted step passed and leave out those not reached (REPORTS.md): these come from
-the journal. Names and ids follow from the run and the step, so making them again replaces the same files.
+Allure's pytest plugin would report an interrupted step as passed and omit the steps that were not reached, so the
+results are derived from the journal instead. File names and IDs depend only on the run and the step, so rebuilding
+produces the same files.
 """
 
 from __future__ import annotations
@@ -39,8 +40,8 @@ from requorum.audit.records import Run
 from requorum.audit.text import command_title, visible
 from requorum.audit.times import clock, duration, milliseconds
 
-_SPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
-"""The name space of our ids (a UUID made once, for this purpose)."""
+_NAMESPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
+"""An arbitrary, fixed UUID from which the result IDs are derived."""
 
 _STATUS: dict[Outcome, str] = {
     "passed": Status.PASSED, "failed": Status.FAILED, "interrupted": Status.BROKEN, "blocked": Status.SKIPPED,
@@ -53,12 +54,12 @@ _CATEGORIES = (
     ("Interrupted: the state may be unknown", Status.BROKEN, "(?s).*"),
     ("Precondition: the step changed nothing", Status.FAILED, "(?s)^precondition.*"),
     ("Action: the state may be unknown", Status.FAILED, "(?s)^action.*"),
-    ("Postcondition: not as required", Status.FAILED, "(?s)^postcondition.*"),
+    ("Postcondition: verification failed", Status.FAILED, "(?s)^postcondition.*"),
 )
 
 
 def _id(*names: str) -> str:
-    return str(uuid.uuid5(_SPACE, "\n".join(names)))
+    return str(uuid.uuid5(_NAMESPACE, "\n".join(names)))
 
 
 def _item(name: str, status: str, began: str, ended: str) -> TestStepResult:
@@ -69,90 +70,95 @@ def _item(name: str, status: str, began: str, ended: str) -> TestStepResult:
 
 @dataclass(frozen=True, slots=True)
 class _Writer:
-    """Writes results and attachments of one run into a folder."""
+    """Write the results and attachments of one run into a directory."""
 
-    folder: Path
+    directory: Path
     run: str
     last: str
 
     def attachment(self, record: int, name: str, text: str) -> Attachment:
-        """A text, whole, in a file named by its record; returns how a result refers to it."""
+        """Write the full text to a file named after its record, and return the reference to it."""
         source = f"{_id(self.run, str(record), name)}-attachment.txt"
-        (self.folder / source).write_text(visible(text), encoding="utf-8")
+        (self.directory / source).write_text(visible(text), encoding="utf-8")
         return Attachment(name=name, source=source, type="text/plain")
 
     def result(self, result: TestResult) -> None:
-        """One result, in Allure's own form: fields without a value are left out."""
+        """Write one result in Allure's format, which omits empty fields."""
         data = attr.asdict(result, filter=lambda _, value: bool(value) or value is False or value == 0)
         text = json.dumps(data, ensure_ascii=True, sort_keys=True, indent=1)
-        (self.folder / TestResult.file_pattern.format(prefix=result.uuid)).write_text(text, encoding="utf-8")
+        (self.directory / TestResult.file_pattern.format(prefix=result.uuid)).write_text(text, encoding="utf-8")
 
-    def command(self, told: CommandReport) -> TestStepResult:
-        """A command with everything it said in one attachment."""
-        code = "no answer" if told.exit is None else f"exit {told.exit}"
-        item = _item(f"{clock(told.at)} UTC  {command_title(told.command)}  → {code}",
-                     Status.BROKEN if told.exit is None else Status.PASSED, told.at, told.at)  # fmt: skip
-        item.start = item.stop - told.milliseconds
-        text = f"{told.command}\n\n{code}, {duration(told.milliseconds / 1000)}, {told.host}, ended {told.at}\n"
-        text += "".join(f"\n{n}:\n{s}" for n, s in (("stdout", told.stdout), ("stderr", told.stderr)) if s)
-        item.attachments.append(self.attachment(told.record, "command and output", text))
+    def command(self, command: CommandReport) -> TestStepResult:
+        """Convert a command. Its text and output go into one attachment."""
+        code = "no exit status" if command.exit is None else f"exit {command.exit}"
+        item = _item(f"{clock(command.at)} UTC  {command_title(command.command)}  → {code}",
+                     Status.BROKEN if command.exit is None else Status.PASSED, command.at, command.at)  # fmt: skip
+        item.start = item.stop - command.milliseconds
+        text = f"{command.command}\n\n{code}, {duration(command.milliseconds / 1000)}, {command.host}, ended {command.at}\n"
+        text += "".join(f"\n{n}:\n{s}" for n, s in (("stdout", command.stdout), ("stderr", command.stderr)) if s)
+        item.attachments.append(self.attachment(command.record, "command and output", text))
         return item
 
-    def change(self, told: ChangeReport) -> TestStepResult:
-        """A change, shown in a step of its own, then its commands."""
-        status = {"failed": Status.FAILED, "unknown": Status.BROKEN}.get(told.result, Status.PASSED)
+    def change(self, change: ChangeReport) -> TestStepResult:
+        """Convert a change: first its command or diff, then the commands that applied it."""
+        status = {"failed": Status.FAILED, "unknown": Status.BROKEN}.get(change.result, Status.PASSED)
         item = _item(
-            f"{clock(told.began)} UTC  {told.title}: {told.result}", status, told.began, told.ended or self.last
+            f"{clock(change.began)} UTC  {change.title}: {change.result}",
+            status,
+            change.began,
+            change.ended or self.last,
         )
-        item.statusDetails = StatusDetails(message=visible(told.detail)) if told.detail else None
-        shown = _item("what was changed", Status.PASSED, told.began, told.began)
-        shown.attachments.append(self.attachment(told.record, "command or difference", told.shown))
-        item.steps = [shown, *map(self.command, told.commands)]
+        item.statusDetails = StatusDetails(message=visible(change.detail)) if change.detail else None
+        shown = _item("what was changed", Status.PASSED, change.began, change.began)
+        shown.attachments.append(self.attachment(change.record, "command or diff", change.shown))
+        item.steps = [shown, *map(self.command, change.commands)]
         return item
 
-    def event(self, told: Event) -> TestStepResult:
-        """Whatever happened, as a step."""
-        match told:
+    def event(self, event: Event) -> TestStepResult:
+        """Convert any event to an Allure step."""
+        match event:
             case CommandReport():
-                return self.command(told)
+                return self.command(event)
             case ChangeReport():
-                return self.change(told)
+                return self.change(event)
             case WaitReport():
-                limit = duration(told.seconds)
-                name = f"{clock(told.began)} UTC  waited for {told.what}, at most {limit}"
-                return _item(name, Status.PASSED if told.until else Status.BROKEN, told.began, told.until or self.last)
+                limit = duration(event.seconds)
+                name = f"{clock(event.began)} UTC  waited: {event.what}, timeout {limit}"
+                return _item(
+                    name, Status.PASSED if event.until else Status.BROKEN, event.began, event.until or self.last
+                )
             case NoteReport():
-                return _item(f"{clock(told.at)} UTC  note: {told.text}", Status.PASSED, told.at, told.at)
+                return _item(f"{clock(event.at)} UTC  note: {event.text}", Status.PASSED, event.at, event.at)
 
-    def word(self, told: PhaseReport) -> TestStepResult:
-        """One of the three words, with what happened in it."""
-        name = f"{clock(told.began)} UTC  {told.word}: {told.text}"
-        item = _item(name, _STATUS[told.outcome], told.began, told.ended or self.last)
-        item.statusDetails = _details(told)
-        item.steps = [self.event(event) for event in told.events]
+    def phase(self, phase: PhaseReport) -> TestStepResult:
+        """Convert a phase and its events."""
+        name = f"{clock(phase.began)} UTC  {phase.kind}: {phase.text}"
+        item = _item(name, _STATUS[phase.outcome], phase.began, phase.ended or self.last)
+        item.statusDetails = _details(phase)
+        item.steps = [self.event(event) for event in phase.events]
         return item
 
-    def step(self, story: Report, told: StepReport, order: int) -> TestResult:
-        """One step on one host."""
-        began = told.began or told.ended or self.last
-        title = f"{told.name} [{told.host}]"
-        result = self._result(story, told.id, title, told.stage or "Steps", told.host, order)
-        result.status = _STATUS[told.outcome]
-        result.start, result.stop = milliseconds(began), milliseconds(told.ended or self.last)
-        result.statusDetails = _reason(told)
-        result.description = visible(told.section) or None
-        result.steps = [*map(self.word, told.words), *map(self.event, told.events)]
+    def step(self, report: Report, step: StepReport, order: int) -> TestResult:
+        """Convert one step on one host."""
+        began = step.began or step.ended or self.last
+        title = f"{step.name} [{step.host}]"
+        result = self._result(report, step.id, title, step.stage or "Steps", step.host, order)
+        result.status = _STATUS[step.outcome]
+        result.start, result.stop = milliseconds(began), milliseconds(step.ended or self.last)
+        result.statusDetails = _reason(step)
+        result.description = visible(step.description) or None
+        result.steps = [*map(self.phase, step.phases), *map(self.event, step.events)]
         return result
 
-    def survey(self, story: Report, host: str, events: list[Event]) -> TestResult:
-        """The survey of one host: facts, then commands."""
-        result = self._result(story, f"survey[{host}]", f"Survey [{host}]", "Survey", host, 0)
-        surveyed = next((s for s in story.hosts if s.host.host == host), None)
+    def survey(self, report: Report, host: str, events: list[Event]) -> TestResult:
+        """Convert the survey of one host: its facts, then its commands."""
+        result = self._result(report, f"survey[{host}]", f"Survey [{host}]", "Survey", host, 0)
+        surveyed = next((s for s in report.hosts if s.host.host == host), None)
         reached = surveyed is None or surveyed.host.reached
         result.status = Status.PASSED if reached else Status.SKIPPED
-        result.statusDetails = None if reached else StatusDetails(message="the host does not answer")
+        result.statusDetails = None if reached else StatusDetails(message="The host is unreachable over SSH.")
         result.steps = [self.event(event) for event in events]
-        stop = milliseconds(surveyed.at if surveyed else story.began)
+        stop = milliseconds(surveyed.at if surveyed else report.began)
         result.start = min([stop, *(step.start for step in result.steps)])
         result.stop = max([stop, *(step.stop for step in result.steps)])
         if surveyed:
@@ -162,8 +168,8 @@ class _Writer:
             result.steps.insert(0, facts)
         return result
 
-    def _result(self, story: Report, name: str, title: str, suite: str, host: str, order: int) -> TestResult:
-        cluster = story.run.cluster if story.run else "unknown cluster"
+    def _result(self, report: Report, name: str, title: str, suite: str, host: str, order: int) -> TestResult:
+        cluster = report.run.cluster if report.run else "unknown cluster"
         result = TestResult(uuid=_id(self.run, name), name=visible(title), fullName=f"{cluster}: {name}")
         result.testCaseId = result.historyId = _id(cluster, name)
         result.titlePath = [cluster, visible(suite)]
@@ -173,24 +179,27 @@ class _Writer:
         return result
 
 
-def _details(told: PhaseReport) -> StatusDetails | None:
-    lines = [f"{told.word}: {told.text}"]
-    lines += [f"expected: {told.expected}"] if told.expected else []
-    lines += [f"found: {told.found}"] if told.found else []
-    lines += [f"advice: {told.advice}"] if told.advice else []
-    return StatusDetails(message=visible("\n".join(lines))) if told.outcome in ("failed", "interrupted") else None
+def _details(phase: PhaseReport) -> StatusDetails | None:
+    lines = [f"{phase.kind}: {phase.text}"]
+    lines += [f"expected: {phase.expected}"] if phase.expected else []
+    lines += [f"found: {phase.found}"] if phase.found else []
+    lines += [f"next: {phase.advice}"] if phase.advice else []
+    lines += [f"problem codes: {', '.join(phase.codes)}"] if phase.codes else []
+    return StatusDetails(message=visible("\n".join(lines))) if phase.is_failure else None
 
 
-def _reason(told: StepReport) -> StatusDetails | None:
-    if told.outcome == "passed":
+def _reason(step: StepReport) -> StatusDetails | None:
+    if step.outcome == "passed":
         return None
-    if told.broken_word:
-        details = _details(told.broken_word)
-        if details and told.outcome == "interrupted":
+    if step.failed_phase:
+        details = _details(step.failed_phase)
+        if details and step.outcome == "interrupted":
             details.message = f"INTERRUPTED in {details.message}"
         return details
-    lead = told.outcome.upper()
-    reason = told.reason if told.reason.upper().startswith(lead) else f"{lead}: {told.reason}" if told.reason else lead
+    prefix = step.outcome.upper()
+    reason = (
+        step.reason if step.reason.upper().startswith(prefix) else f"{prefix}: {step.reason}" if step.reason else prefix
+    )
     return StatusDetails(message=visible(reason))
 
 
@@ -198,51 +207,51 @@ def _property(text: str) -> str:
     return visible(text).replace("\\", "\\\\").replace("\n", " ")
 
 
-def _write_run(folder: Path, story: Report, run: Run, told: Conclusion) -> None:
+def _write_run(directory: Path, report: Report, run: Run, conclusion: Conclusion) -> None:
     environment = {
-        "answer": told.title, "cluster": run.cluster, "run": run.run, "recovery": run.recovery, "mode": run.mode,
+        "answer": conclusion.title, "cluster": run.cluster, "run": run.run, "recovery": run.recovery, "mode": run.mode,
         "operator": f"{run.operator} on {run.machine}", "command": rerun_command(run), "inventory": run.inventory,
-        "inventory.sha256": run.inventory_sha256, "began": story.began, "last.record": story.last,
-        "verdict": story.verdicts[-1].verdict.verdict if story.verdicts else "none",
-        "survivor": story.survivor or "none",
-        "journal.head": story.chain.head, "versions": ", ".join(run.versions),
+        "inventory.sha256": run.inventory_sha256, "began": report.began, "last.record": report.last,
+        "verdict": report.verdict.verdict if report.verdict else "none",
+        "survivor": report.survivor or "none",
+        "journal.head": report.chain.head, "versions": ", ".join(run.versions),
     }  # fmt: skip
     text = "".join(f"{key} = {_property(value)}\n" for key, value in environment.items())
-    (folder / "environment.properties").write_text(text, encoding="utf-8")
+    (directory / "environment.properties").write_text(text, encoding="utf-8")
     executor = {
         "name": "Requorum",
         "type": "requorum",
         "buildName": run.run,
-        "reportName": f"{run.cluster}: {told.title}",
+        "reportName": f"{run.cluster}: {conclusion.title}",
     }
-    _write_json(folder / "executor.json", executor)
+    _write_json(directory / "executor.json", executor)
 
 
 def _write_json(path: Path, data: object) -> None:
     path.write_text(json.dumps(data, indent=1, ensure_ascii=True) + "\n", encoding="utf-8")
 
 
-def _survey(story: Report) -> Iterable[tuple[str, list[Event]]]:
-    """Each host with what ran there outside of the steps, in the order of the survey."""
-    hosts: dict[str, list[Event]] = {surveyed.host.host: [] for surveyed in story.hosts}
-    for event in story.survey:
+def _survey(report: Report) -> Iterable[tuple[str, list[Event]]]:
+    """Return each host with its events outside of the steps, in survey order."""
+    hosts: dict[str, list[Event]] = {surveyed.host.host: [] for surveyed in report.hosts}
+    for event in report.survey:
         host = "" if isinstance(event, WaitReport) else event.host
-        hosts.setdefault(host or "the operator's machine", []).append(event)
+        hosts.setdefault(host or "control node", []).append(event)
     return hosts.items()
 
 
-def write_results(story: Report, folder: Path) -> None:
-    """Write the results of the story into an existing, empty folder.
+def write_results(report: Report, directory: Path) -> None:
+    """Write the results of a run into an existing, empty directory.
 
-    Raises OSError where a file cannot be written.
+    Raises OSError if a file cannot be written.
     """
-    if story.run is None:
+    if report.run is None:
         return
-    writer = _Writer(folder, story.run.run, story.last)
-    for host, events in _survey(story):
-        writer.result(writer.survey(story, host, events))
-    for order, step in enumerate(story.steps, start=1):
-        writer.result(writer.step(story, step, order))
-    _write_run(folder, story, story.run, conclude(story))
+    writer = _Writer(directory, report.run.run, report.last)
+    for host, events in _survey(report):
+        writer.result(writer.survey(report, host, events))
+    for order, step in enumerate(report.steps, start=1):
+        writer.result(writer.step(report, step, order))
+    _write_run(directory, report, report.run, conclude(report))
     categories = [{"name": n, "matchedStatuses": [s], "messageRegex": r} for n, s, r in _CATEGORIES]
-    _write_json(folder / "categories.json", categories)
+    _write_json(directory / "categories.json", categories)

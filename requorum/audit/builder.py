@@ -1,7 +1,7 @@
-"""Tells the story of a run from the entries of its journal. No I/O.
+"""Build the report model from the entries of a journal. No I/O.
 
-Several processes write to one journal, so its entries are interleaved: each goes to the step that it names. Within a
-step they are in order, since one process runs it.
+Several processes write to one journal, so the entries of different steps are interleaved. Each entry names its step.
+The entries of one step are in order, because one process runs it.
 """
 
 from __future__ import annotations
@@ -50,15 +50,15 @@ from requorum.audit.records import (
 )
 from requorum.audit.times import between
 
-GAP = 60.0
-"""Seconds without a record that an auditor is told of."""
+GAP_SECONDS = 60.0
+"""A period without a record is reported if it is longer than this."""
 
-_Inside = PhaseBegan | PhaseEnded | CommandRan | ChangeIntended | ChangeEnded | WaitBegan | Noted
+_StepRecord = PhaseBegan | PhaseEnded | CommandRan | ChangeIntended | ChangeEnded | WaitBegan | Noted
 
 
 @dataclass(slots=True)
 class _Change:
-    """A change as far as it is told; until its outcome comes the result is unknown."""
+    """A change under construction. Its result is unknown until its end is read."""
 
     record: int
     intent: ChangeIntended | ChangeEnded
@@ -68,40 +68,40 @@ class _Change:
     detail: str = ""
     commands: list[CommandReport] = field(default_factory=list)
 
-    def told(self) -> ChangeReport:
-        it = self.intent
-        detail = self.detail or ("" if self.ended else "the intent is recorded, an outcome is not")
+    def build(self) -> ChangeReport:
+        intent = self.intent
+        detail = self.detail or ("" if self.ended else "The change was started, but its result was not recorded.")
         return ChangeReport(
-            self.record, it.step, it.host, it.change, it.shown, self.began, self.ended, self.result, detail,
+            self.record, intent.step, intent.host, intent.change, intent.shown, self.began, self.ended, self.result, detail,
             tuple(self.commands),
         )  # fmt: skip
 
 
 @dataclass(slots=True)
 class _Wait:
-    """A wait as far as it is told."""
+    """A wait under construction."""
 
     began: str
     what: str
     seconds: float
     until: str = ""
 
-    def told(self) -> WaitReport:
+    def build(self) -> WaitReport:
         return WaitReport(self.began, self.until, self.what, self.seconds)
 
 
-_Growing = _Change | _Wait | CommandReport | NoteReport
+_PartialEvent = _Change | _Wait | CommandReport | NoteReport
 
 
-def _told(events: Iterable[_Growing]) -> tuple[Event, ...]:
-    return tuple(event.told() if isinstance(event, (_Change, _Wait)) else event for event in events)
+def _build_events(events: Iterable[_PartialEvent]) -> tuple[Event, ...]:
+    return tuple(event.build() if isinstance(event, (_Change, _Wait)) else event for event in events)
 
 
 @dataclass(slots=True)
-class _Word:
-    """A word as far as it is told; until its end comes it counts as interrupted."""
+class _Phase:
+    """A phase under construction. It counts as interrupted until its end is read."""
 
-    word: Phase
+    kind: Phase
     text: str
     began: str
     ended: str = ""
@@ -109,18 +109,19 @@ class _Word:
     expected: str = ""
     found: str = ""
     advice: str = ""
-    events: list[_Growing] = field(default_factory=list)
+    codes: tuple[str, ...] = ()
+    events: list[_PartialEvent] = field(default_factory=list)
 
-    def told(self) -> PhaseReport:
+    def build(self) -> PhaseReport:
         return PhaseReport(
-            self.word, self.text, self.began, self.ended, self.outcome, self.expected, self.found, self.advice,
-            _told(self.events),
+            self.kind, self.text, self.began, self.ended, self.outcome, self.expected, self.found, self.advice,
+            self.codes, _build_events(self.events),
         )  # fmt: skip
 
 
 @dataclass(slots=True)
 class _Step:
-    """A step as far as it is told; the survey is one without a name."""
+    """A step under construction. The survey is collected as a step without a name."""
 
     began: str = ""
     ended: str = ""
@@ -128,26 +129,26 @@ class _Step:
     outcome: StepOutcome | None = None
     reason: str = ""
     record: int = 0
-    words: list[_Word] = field(default_factory=list)
-    events: list[_Growing] = field(default_factory=list)
+    phases: list[_Phase] = field(default_factory=list)
+    events: list[_PartialEvent] = field(default_factory=list)
     changes: list[_Change] = field(default_factory=list)
 
     @property
-    def _word(self) -> _Word | None:
-        return self.words[-1] if self.words and not self.words[-1].ended else None
+    def _open_phase(self) -> _Phase | None:
+        return self.phases[-1] if self.phases and not self.phases[-1].ended else None
 
-    def take(self, entry: Entry, record: _Inside) -> None:
-        """One entry that names this step."""
-        events = self._word.events if self._word else self.events
-        if not isinstance(record, CommandRan) and events and isinstance(last := self._last_wait(events), _Wait):
+    def add(self, entry: Entry, record: _StepRecord) -> None:
+        """Add an entry that belongs to this step."""
+        events = self._open_phase.events if self._open_phase else self.events
+        if not isinstance(record, CommandRan) and events and isinstance(last := self._last_non_command(events), _Wait):
             last.until = last.until or entry.at
         match record:
             case PhaseBegan():
-                self.words.append(_Word(record.word, record.text, entry.at))
+                self.phases.append(_Phase(record.word, record.text, entry.at))
             case PhaseEnded():
-                self._end_word(entry, record)
+                self._end_phase(entry, record)
             case CommandRan():
-                self._command(entry, record, events)
+                self._add_command(entry, record, events)
             case ChangeIntended():
                 self.changes.append(_Change(entry.number, record, entry.at))
                 events.append(self.changes[-1])
@@ -156,29 +157,30 @@ class _Step:
             case WaitBegan():
                 events.append(_Wait(entry.at, record.what, record.seconds))
             case Noted():
-                events.append(NoteReport(entry.at, record.host, record.text))
+                events.append(NoteReport(entry.at, record.host, record.text, record.topic))
 
-    def _last_wait(self, events: list[_Growing]) -> _Growing | None:
-        """The newest event that is not a command: polling commands do not end a wait."""
+    def _last_non_command(self, events: list[_PartialEvent]) -> _PartialEvent | None:
+        """Return the newest event that is not a command. Polling commands do not end a wait."""
         return next((event for event in reversed(events) if not isinstance(event, CommandReport)), None)
 
-    def _command(self, entry: Entry, record: CommandRan, events: list[_Growing]) -> None:
+    def _add_command(self, entry: Entry, record: CommandRan, events: list[_PartialEvent]) -> None:
         command = CommandReport(
             entry.number, entry.at, record.host, record.command, record.exit, record.milliseconds, record.stdout,
             record.stderr,
         )  # fmt: skip
-        making = next((c for c in reversed(self.changes) if not c.ended and c.intent.host == record.host), None)
-        (making.commands if making else events).append(command)
+        open_change = next((c for c in reversed(self.changes) if not c.ended and c.intent.host == record.host), None)
+        (open_change.commands if open_change else events).append(command)
 
-    def _end_word(self, entry: Entry, record: PhaseEnded) -> None:
-        word = self._word
-        if word is None or (word.word, word.text) != (record.word, record.text):
-            word = _Word(record.word, record.text, entry.at)
-            self.words.append(word)
-        word.ended, word.outcome = entry.at, record.outcome
-        word.expected, word.found, word.advice = record.expected, record.found, record.advice
+    def _end_phase(self, entry: Entry, record: PhaseEnded) -> None:
+        phase = self._open_phase
+        if phase is None or (phase.kind, phase.text) != (record.word, record.text):
+            phase = _Phase(record.word, record.text, entry.at)
+            self.phases.append(phase)
+        phase.ended, phase.outcome = entry.at, record.outcome
+        phase.expected, phase.found, phase.advice = record.expected, record.found, record.advice
+        phase.codes = record.codes
 
-    def _end_change(self, entry: Entry, record: ChangeEnded, events: list[_Growing]) -> None:
+    def _end_change(self, entry: Entry, record: ChangeEnded, events: list[_PartialEvent]) -> None:
         identity = (record.change, record.host)
         change = next((c for c in self.changes if not c.ended and (c.intent.change, c.intent.host) == identity), None)
         if change is None:
@@ -187,17 +189,17 @@ class _Step:
             events.append(change)
         change.ended, change.result, change.detail = entry.at, record.result, record.detail
 
-    def told(self, step: PlannedStep) -> StepReport:
+    def build(self, step: PlannedStep) -> StepReport:
         outcome: Outcome = self.outcome or ("interrupted" if self.began else "not reached")
         return StepReport(
             step.step, step.number, step.title, step.host or self.host, step.stage, step.section, outcome, self.reason,
-            self.began, self.ended, tuple(word.told() for word in self.words), _told(self.events), self.record,
+            self.began, self.ended, tuple(phase.build() for phase in self.phases), _build_events(self.events), self.record,
         )  # fmt: skip
 
 
 @dataclass(slots=True)
-class _Teller:
-    """Collects the entries of one run."""
+class _Builder:
+    """Collect the entries of one run."""
 
     run: Run | None = None
     hosts: list[SurveyReport] = field(default_factory=list)
@@ -212,8 +214,8 @@ class _Teller:
     def _step(self, name: str) -> _Step:
         return self.steps.setdefault(name, _Step()) if name else self.survey
 
-    def take(self, entry: Entry) -> None:
-        """One entry, to where it belongs."""
+    def add(self, entry: Entry) -> None:
+        """Add an entry to the part of the report that it belongs to."""
         record = entry.record
         match record:
             case Run():
@@ -240,31 +242,31 @@ class _Teller:
             case Ended():
                 self.ended = record
             case _:
-                self._step(record.step).take(entry, record)
+                self._step(record.step).add(entry, record)
 
-    def told_steps(self) -> Iterator[StepReport]:
-        """The steps in the plan's order, then those that no plan names, in the order in which they came."""
+    def build_steps(self) -> Iterator[StepReport]:
+        """Yield the planned steps in order, then any unplanned steps in order of appearance."""
         for name, planned in self.planned.items():
-            yield self.steps.get(name, _Step()).told(planned)
+            yield self.steps.get(name, _Step()).build(planned)
         for name, step in self.steps.items():
             if name not in self.planned:
-                yield step.told(PlannedStep(name, 0, name, step.host, "not in the plan", ""))
+                yield step.build(PlannedStep(name, 0, name, step.host, "not in the plan", ""))
 
 
 def build_report(entries: Iterable[Entry], line: int = 0, fault: str = "") -> Report:
-    """The story of a run from its entries, in the journal's order.
+    """Return the report of a run from its entries, given in journal order.
 
-    `line` and `fault` say from where on, and why, the journal does not hold; `entries` are then those before.
+    If the journal fails verification, `line` and `fault` say where and why, and `entries` are those before that line.
     """
-    teller, gaps = _Teller(), []
+    builder, gaps = _Builder(), []
     began, previous, count, head = "", "", 0, START
     for entry in entries:
-        if (between(previous, entry.at) or 0.0) > GAP:
+        if (between(previous, entry.at) or 0.0) > GAP_SECONDS:
             gaps.append(Gap(count, previous, entry.at))
-        teller.take(entry)
+        builder.add(entry)
         began, previous, count, head = began or entry.at, entry.at, entry.number, entry.hash
     return Report(
-        Chain(count, head, line, fault), began, previous, teller.run, tuple(teller.hosts), tuple(teller.verdicts),
-        teller.confirmed, _told(teller.survey.events), tuple(teller.told_steps()), tuple(teller.backups), tuple(gaps),
-        teller.ended,
+        Chain(count, head, line, fault), began, previous, builder.run, tuple(builder.hosts), tuple(builder.verdicts),
+        builder.confirmed, _build_events(builder.survey.events), tuple(builder.build_steps()), tuple(builder.backups),
+        tuple(gaps), builder.ended,
     )  # fmt: skip

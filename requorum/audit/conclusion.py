@@ -1,216 +1,247 @@
-"""The answer that an operator looks for first: may I go on, or stop? Computed from the story. No I/O."""
+"""Work out the outcome of a run and what the operator should do next. No I/O."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Literal
 
-from requorum.audit.model import ChangeReport, Report, StepReport
-from requorum.audit.records import FINISH, NEVER_WRITTEN, Ended, Run
+from requorum.audit.model import ChangeReport, Effect, Report, StepReport
+from requorum.audit.records import ABORT_TOO_LATE, Ended, Run
 
 INTERRUPTED = "interrupted"
-"""The class of a run that was cut off, recorded or not."""
+"""The outcome class of a run that was cut short, whether or not it recorded its end."""
 
 REFUSED = "refused"
-"""The class of a run that did not begin, or that a precondition stopped before anything was changed."""
+"""The outcome class of a run that did not start, or that a precondition stopped before any change."""
 
 Tone = Literal["good", "warn", "bad"]
+_Outcome = tuple[Tone, str, str, str]
+"""The tone, headline, state and explanation of a `Conclusion`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Conclusion:
-    """`headline` in one or two words, `state` what was changed, `sentence` whether to go on; then what it rests on."""
+    """What the top of the report says."""
 
     tone: Tone
     headline: str
+    """The outcome in a few capitalised words, such as RECOVERED."""
     state: str
-    sentence: str
+    """What was changed, or how many members are healthy."""
+    explanation: str
+    """What the outcome means for the operator, in full sentences."""
     advice: tuple[str, ...]
+    """The remedies of a run that did not succeed. An entry may have several lines."""
+    codes: tuple[str, ...]
+    """The codes of the problems that stopped the run."""
     next_command: str
     stopped_by: tuple[StepReport, ...]
+    """The steps that failed or were interrupted."""
     last_finished: StepReport | None
     unknown: tuple[ChangeReport, ...]
+    """The changes that may or may not have been applied."""
     healthy: tuple[str, ...]
     missing: tuple[str, ...]
     writable_at: str
 
     @property
     def title(self) -> str:
-        """Headline and state in one line."""
+        """The headline and the state in one line."""
         return f"{self.headline}: {self.state}" if self.state else self.headline
 
 
+def conclude(report: Report) -> Conclusion:
+    """Return the conclusion of a run.
+
+    It says "nothing was changed" only if no change was started, or if every change was already applied.
+    """
+    stopped_by = tuple(step for step in report.steps if step.outcome in ("failed", "interrupted"))
+    tone, headline, state, explanation = _outcome(report, stopped_by)
+    advice = _advice(report, stopped_by) if tone == "bad" else ()
+    codes = _codes(report, stopped_by) if tone == "bad" else ()
+    next_command = _next_command(report, tone)
+    if report.run and ABORT_TOO_LATE in codes:
+        explanation = "The recovery can no longer be rolled back. Finish it with the command below."
+        next_command = rerun_command(report.run, "--abort")
+    finished = [step for step in report.steps if step.ended and step.outcome == "passed"]
+    return Conclusion(
+        tone=tone,
+        headline=headline,
+        state=state,
+        explanation=explanation,
+        advice=advice,
+        codes=codes,
+        next_command=next_command,
+        stopped_by=stopped_by,
+        last_finished=max(finished, key=lambda step: step.record, default=None),
+        unknown=report.unknown_changes,
+        healthy=report.ended.healthy if report.ended else (),
+        missing=report.ended.missing if report.ended else (),
+        writable_at=report.writable_at,
+    )
+
+
 def rerun_command(run: Run, *without: str) -> str:
-    """The command that the operator typed, as `pytest …`, without the given options."""
-    words = list(run.argv)
-    if words and (PurePath(words[0]).name in ("pytest", "py.test") or words[0].endswith("pytest/__main__.py")):
-        del words[0]
-    return shlex.join(["pytest", *(word for word in words if word not in without)])
+    """Return the operator's command as ``pytest ...``, leaving out the options in `without`."""
+    arguments = list(run.argv)
+    program = arguments[0] if arguments else ""
+    if PurePath(program).name in ("pytest", "py.test") or program.endswith("pytest/__main__.py"):
+        del arguments[0]
+    return shlex.join(["pytest", *(argument for argument in arguments if argument not in without)])
 
 
-def _checks(run: Run) -> str:
-    return shlex.join(["pytest", "checks/", "--inventory", run.inventory])
+def _outcome(report: Report, stopped_by: tuple[StepReport, ...]) -> _Outcome:
+    chain, run, ended = report.chain, report.run, report.ended
+    if chain.fault:
+        explanation = (
+            f"This page covers only the {_count(chain.records, 'record')} before line {chain.line}. "
+            "Do not rely on it. Check the hosts themselves."
+        )
+        return "bad", "JOURNAL BROKEN", f"verification fails at line {chain.line}", explanation
+    if run is None:
+        return "bad", "NOTHING RECORDED", "", "The journal contains no run. Nothing was started or changed."
+    if ended is None or ended.result == INTERRUPTED or any(step.outcome == "interrupted" for step in stopped_by):
+        return _interrupted(report)
+    if ended.exit == 0:
+        return _succeeded(report, run, ended)
+    return _failed(report, run, ended, stopped_by)
+
+
+def _interrupted(report: Report) -> _Outcome:
+    explanation = "Repeat the command. Requorum inspects the hosts again and resumes."
+    if report.unknown_changes:
+        explanation += " It checks each unknown change before it changes anything."
+    if report.ended is None:
+        explanation = f"The journal has no final record: the run was killed or is still in progress. {explanation}"
+    return "bad", "INTERRUPTED", _describe_changes(report), explanation
+
+
+def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
+    """Describe a run that ended with exit code 0."""
+    changed, changes = bool(report.effective_changes), _describe_changes(report)
+    if run.mode != "abort" and not ended.missing and not changed and _is_healthy_but_empty(report):
+        explanation = (
+            "Nothing was ever written to this cluster through the v3 API. "
+            "If it used to contain data, every member has lost it: restore a snapshot."
+        )
+        return "warn", "HEALTHY BUT EMPTY", changes, explanation
+    if run.mode == "checks":
+        return "good", "CHECKS PASSED", changes, "The checks found no problem."
+    if run.mode in ("preconditions", "plan") and _is_healthy(report):
+        return "good", "NOTHING TO DO", changes, "The cluster is healthy. There is nothing to recover."
+    if run.mode == "preconditions":
+        return "good", "PRECONDITIONS MET", changes, "The recovery can be run."
+    if run.mode == "plan":
+        return "good", "PLAN", changes, "This page shows what a recovery would do. Review it, then run the recovery."
+    if run.mode == "abort":
+        return "good", "ROLLED BACK" if changed else "NOTHING TO ROLL BACK", changes, _as_sentence(ended.answer)
+    total = len(ended.healthy) + len(ended.missing)
+    if not total:
+        explanation = "Every step passed, but the final health check could not be completed. Repeat the command."
+        return "warn", "RECOVERED" if changed else "COMPLETED", "member health not checked", explanation
+    members = f"{len(ended.healthy)} of {total} members healthy"
+    if ended.missing or ended.awaits:
+        explanation = f"The cluster accepts writes. {_as_sentence(ended.awaits)}".strip()
+        return "warn", "RECOVERED" if changed else "SERVING", members, explanation
+    if changed:
+        remaining = "Complete the manual tasks below." if ended.by_hand else "Nothing is left to do."
+        return "good", "RECOVERED", members, f"The cluster is at full membership. {remaining}"
+    return "good", "HEALTHY", changes, "The cluster is healthy and no steps are pending."
+
+
+def _failed(report: Report, run: Run, ended: Ended, stopped_by: tuple[StepReport, ...]) -> _Outcome:
+    """Describe a run that ended by itself with an exit code other than 0."""
+    if report.confirmation and not report.confirmation.confirmed.given:
+        explanation = (
+            f"The {'abort' if run.mode == 'abort' else 'recovery'} was not confirmed. "
+            f"On a terminal, repeat the command to be asked again. Without a terminal, add --confirm {run.cluster}."
+        )
+        return "bad", "NOT CONFIRMED", _describe_changes(report), explanation
+    refused = ended.result == REFUSED
+    if not stopped_by:  # no step failed, so only the final record has the reason
+        return "bad", "REFUSED" if refused else "STOPPED", _describe_changes(report), _as_sentence(ended.answer)
+    state = _describe_failure(report, stopped_by)
+    steps_skipped = refused or any(step.outcome in ("blocked", "not reached") for step in report.steps)
+    if run.mode == "recovery" and not steps_skipped:
+        explanation = "A step failed, but the other steps ran. Fix the cause shown below, then repeat the command."
+        return "bad", "PARTLY FAILED", state, explanation
+    headline = "CHECKS FAILED" if run.mode == "checks" else "REFUSED" if refused else "FAILED"
+    return "bad", headline, state, "Fix the cause shown below, then repeat the command."
+
+
+def _describe_changes(report: Report) -> str:
+    """Summarise the changes in a few words. A failed change counts, because it may be partly applied."""
+    if report.unknown_changes:
+        return f"the result of {_count(len(report.unknown_changes), 'change')} is unknown"
+    if not report.effective_changes:
+        return "nothing was changed"
+    return f"{_count(len(report.effective_changes), 'change')} made, none with an unknown result"
+
+
+def _describe_failure(report: Report, stopped_by: tuple[StepReport, ...]) -> str:
+    """Return the most serious effect of the failed steps."""
+    if report.unknown_changes or not report.effective_changes:
+        return _describe_changes(report)
+    effects = {step.effect for step in stopped_by}
+    for effect in (Effect.UNKNOWN, Effect.UNVERIFIED, Effect.ROLLED_BACK):
+        if effect in effects:
+            return effect.value
+    return f"{_count(len(report.effective_changes), 'change')} made before the failure"
+
+
+def _advice(report: Report, stopped_by: tuple[StepReport, ...]) -> tuple[str, ...]:
+    """Return the advice of the failed phases and of the verdict, leaving out entries that add no new line."""
+    entries = [step.failed_phase.advice for step in stopped_by if step.failed_phase]
+    entries += report.verdict.advice if report.verdict else ()
+    advice: list[str] = []
+    seen = {""}
+    for entry in entries:
+        lines = {line.strip() for line in entry.splitlines()}
+        if not lines <= seen:
+            advice.append(entry)
+            seen |= lines
+    return tuple(advice)
+
+
+def _codes(report: Report, stopped_by: tuple[StepReport, ...]) -> tuple[str, ...]:
+    codes = [code for step in stopped_by if step.failed_phase for code in step.failed_phase.codes]
+    codes += report.verdict.codes if report.verdict else ()
+    return tuple(dict.fromkeys(codes))
+
+
+def _next_command(report: Report, tone: Tone) -> str:
+    run = report.run
+    if run is None:
+        return ""
+    if report.chain.fault:
+        return shlex.join(["pytest", "checks/", "--inventory", run.inventory])
+    if tone != "good":
+        return rerun_command(run)
+    if run.mode in ("preconditions", "plan") and not _is_healthy(report):
+        return rerun_command(run, "--preconditions", "--plan")
+    return ""
+
+
+def _is_healthy(report: Report) -> bool:
+    return report.verdict is not None and report.verdict.verdict == "healthy"
+
+
+def _is_healthy_but_empty(report: Report) -> bool:
+    return _is_healthy(report) and report.verdict is not None and report.verdict.never_written
 
 
 def _count(number: int, noun: str) -> str:
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
-def _unique(lines: Iterable[str]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(line for line in lines if line))
+def _as_sentence(text: str) -> str:
+    """Capitalise a one-line fragment and end it with a full stop.
 
-
-def _state(story: Report) -> str:
-    """What is known about changes, in a few words; the strict reading: a failed change is a change."""
-    if story.unknown:
-        number = len(story.unknown)
-        return f"the state of {_count(number, 'change')} is unknown"
-    if not story.touched:
-        return "nothing was changed"
-    return f"{_count(len(story.touched), 'change')} made, none of unknown state"
-
-
-def _stopped_state(story: Report, stopped_by: tuple[StepReport, ...]) -> str:
-    if story.unknown or not story.touched:
-        return _state(story)
-    means = {step.means for step in stopped_by}
-    worst = next((state for state in ("state unknown", "changed, but not as required") if state in means), "")
-    taken = "the failed step was taken back" if "taken back" in means else ""  # and not what came before it
-    return worst or taken or f"{_count(len(story.touched), 'change')} made before"
-
-
-def _is_healthy(story: Report) -> bool:
-    return bool(story.verdicts) and story.verdicts[-1].verdict.verdict == "healthy"
-
-
-def _is_empty(story: Report) -> bool:
-    """The cluster is healthy, and was never written to."""
-    return _is_healthy(story) and NEVER_WRITTEN in story.verdicts[-1].verdict.proof
-
-
-def _said(ended: Ended) -> str:
-    """The run's own answer, as a sentence."""
-    return f"{ended.answer[:1].upper()}{ended.answer[1:]}."
-
-
-def _finished(story: Report) -> tuple[Tone, str, str, str]:
-    """Tone, headline, state and sentence of a run that ended with exit 0."""
-    mode = story.run.mode if story.run else "recovery"
-    ended = story.ended
-    missing, awaits = (ended.missing, ended.awaits) if ended else ((), "")
-    members = len(missing) + (len(ended.healthy) if ended else 0)
-    if mode != "abort" and not missing and not story.touched and _is_empty(story):
-        sentence = (
-            "Nothing was ever written to this cluster. If it held data, its members were emptied: restore a snapshot."
-        )
-        return "warn", "HEALTHY, AND EMPTY", _state(story), sentence
-    if mode == "checks":
-        return "good", "CHECKS PASSED", _state(story), "The cluster is as the checks want it."
-    if mode in ("preconditions", "plan") and _is_healthy(story):
-        return "good", "NOTHING TO DO", _state(story), "The cluster is healthy: there is nothing to recover."
-    if mode == "preconditions":
-        return "good", "PRECONDITIONS HOLD", _state(story), "You may go on: the recovery may be run."
-    if mode == "plan":
-        return "good", "PLAN", _state(story), "This is what a recovery would do. Read it, then run it."
-    if mode == "abort":
-        headline = "UNDONE" if story.touched else "NOTHING TO UNDO"
-        return "good", headline, _state(story), _said(ended) if ended else ""
-    if not members:
-        headline = "RECOVERED" if story.touched else "CARRIED OUT"
-        sentence = "Every step passed, and the last look at the members failed. Run the same command again."
-        return "warn", headline, "members not looked at", sentence
-    if missing or awaits:
-        headline = "RECOVERED" if story.touched else "SERVING"
-        state = f"{members - len(missing)} of {members} members"
-        return "warn", headline, state, f"The cluster takes writes{f'; {awaits}' if awaits else ''}."
-    if story.touched:
-        left = ended.by_hand if ended else ()
-        sentence = "Etcd is whole. Now do what is left to be done by hand." if left else "You may go on: all is done."
-        return "good", "RECOVERED", f"{members} of {members} members", sentence
-    return "good", "HEALTHY", "nothing to do, nothing was changed", "You may go on: nothing is owed."
-
-
-def _next(story: Report, tone: Tone) -> str:
-    run = story.run
-    if run is None:
-        return ""
-    if story.chain.fault:
-        return _checks(run)
-    if tone != "good":
-        return rerun_command(run)
-    if run.mode in ("preconditions", "plan") and not _is_healthy(story):
-        return rerun_command(run, "--preconditions", "--plan")
-    return ""
-
-
-def _judge(story: Report, stopped_by: tuple[StepReport, ...]) -> tuple[Tone, str, str, str]:
-    if story.chain.fault:
-        sentence = (
-            f"Stop. The journal does not hold from line {story.chain.line} on: {story.chain.fault}. "
-            f"This page tells the {_count(story.chain.records, 'record')} before it and nothing after. "
-            "Do not rely on it; look at the hosts."
-        )
-        return "bad", "JOURNAL BROKEN", f"its chain does not hold from line {story.chain.line} on", sentence
-    if story.run is None:
-        return "bad", "NOTHING RECORDED", "", "The journal has no run in it: nothing was begun, so nothing was changed."
-    ended = story.ended
-    if ended is None or ended.result == INTERRUPTED or any(step.outcome == "interrupted" for step in stopped_by):
-        looks = (
-            "it looks at what is unknown before it changes anything" if story.unknown else "it looks, and carries on"
-        )
-        sentence = f"Run the same command again: {looks}."
-        if ended is None:
-            sentence = f"No end is recorded: the run was cut off, or is still going. {sentence}"
-        return "bad", "INTERRUPTED", _state(story), sentence
-    if ended.exit == 0:
-        return _finished(story)
-    if story.confirmed and not story.confirmed.confirmed.given:
-        how = f"On a terminal the same command asks again; without one add --confirm {story.run.cluster}."
-        what = "abort" if story.run.mode == "abort" else "recovery"
-        return "bad", "STOPPED", _state(story), f"The {what} was not agreed to. {how}"
-    refused = ended.result == REFUSED
-    if not stopped_by:  # no step says why
-        return "bad", "STOPPED", _state(story), f"Refused: {ended.answer}" if refused else _said(ended)
-    held_back = refused or any(step.outcome in ("blocked", "not reached") for step in story.steps)
-    if story.run.mode == "recovery" and not held_back:
-        sentence = "A step failed, and the others went on. Read why, mend it, and run the same command again."
-        return "bad", "FAILED IN PART", _stopped_state(story, stopped_by), sentence
-    headline = "CHECKS FAILED" if story.run.mode == "checks" else "STOPPED"
-    return "bad", headline, _stopped_state(story, stopped_by), "Stop. Read why first; then run the same command again."
-
-
-def conclude(story: Report) -> Conclusion:
-    """What an operator must know first, from the whole story.
-
-    "Nothing was changed" is said only where no change began, or all held already.
+    Text that is already punctuated, or that has several lines, is returned as it is: it may start with a host name or
+    end in a command.
     """
-    stopped_by = tuple(step for step in story.steps if step.outcome in ("failed", "interrupted"))
-    tone, headline, state, sentence = _judge(story, stopped_by)
-    ended = story.ended
-    advice: tuple[str, ...] = ()
-    if tone == "bad":
-        words = (step.broken_word for step in stopped_by)
-        last = story.verdicts[-1].verdict.advice if story.verdicts else ()
-        advice = _unique([*(line for word in words if word for line in word.advice.splitlines()), *last])
-    next_command = _next(story, tone)
-    if story.run and FINISH in advice:
-        sentence = "This cannot be undone any more: finish the recovery."
-        next_command = rerun_command(story.run, "--abort")
-    finished = [step for step in story.steps if step.ended and step.outcome == "passed"]
-    return Conclusion(
-        tone=tone,
-        headline=headline,
-        state=state,
-        sentence=sentence,
-        advice=advice,
-        next_command=next_command,
-        stopped_by=stopped_by,
-        last_finished=max(finished, key=lambda step: step.record, default=None),
-        unknown=story.unknown,
-        healthy=ended.healthy if ended else (),
-        missing=ended.missing if ended else (),
-        writable_at=story.writable_at,
-    )
+    if not text or "\n" in text or text.endswith("."):
+        return text
+    return f"{text[0].upper()}{text[1:]}."

@@ -1,93 +1,79 @@
-"""report.html: one file without script or network, the same byte for byte when made again from the same journal."""
+"""Render report.html from the template.
+
+The page is one file with no scripts and no network access. The same journal always gives the same bytes.
+"""
 
 from __future__ import annotations
 
-from requorum.audit.conclusion import Conclusion, conclude
-from requorum.audit.markup import Content, Markup, tag
-from requorum.audit.model import Report
-from requorum.audit.overview import (
-    answer_section,
-    backups_section,
-    changes_section,
-    hosts_section,
-    run_section,
-    timeline_section,
-    verdict_section,
-)
-from requorum.audit.pieces import bullets
-from requorum.audit.steps import steps_section, survey_section
-from requorum.audit.style import STYLE
-from requorum.audit.times import between, date_and_clock, duration
+from collections import Counter
+from collections.abc import Iterable
+from itertools import groupby
 
-_POLICY = "default-src 'none'; style-src 'unsafe-inline'"
+from jinja2 import Environment, PackageLoader, StrictUndefined
+from markupsafe import Markup
+
+from requorum.audit import text, times
+from requorum.audit.conclusion import conclude, rerun_command
+from requorum.audit.model import ChangeReport, CommandReport, Event, NoteReport, Report, StepReport, WaitReport
+
+_EVENT_KINDS = {CommandReport: "commands", ChangeReport: "change", WaitReport: "wait", NoteReport: "note"}
 
 
-def _over(story: Report) -> Markup:
-    cluster = story.run.cluster if story.run else "unknown cluster"
-    mode = story.run.mode if story.run else ""
-    return tag("div", tag("span", "etcd cluster ", tag("b", cluster)), tag("span", mode),
-               tag("span", date_and_clock(story.began)), tag("span", "Requorum"), class_="over")  # fmt: skip
-
-
-def _alarm(story: Report) -> Content:
-    if not story.chain.fault:
-        return None
-    text = f"The journal's chain does not hold from line {story.chain.line} on: {story.chain.fault}."
-    return tag("p", text, class_="alarm", role="alert")
-
-
-def _foot(story: Report) -> Markup:
-    chain = story.chain
-    held = f"{chain.records} records"
-    if chain.fault:
-        held += f" before line {chain.line}, which breaks the chain"
-    gaps = [
-        f"{duration(between(gap.began, gap.ended))} after record {gap.after_record}, {date_and_clock(gap.began)}"
-        for gap in story.gaps
-    ]
-    return tag(
-        "footer",
-        tag("h2", "The record"),
-        tag("p", f"This page was made from journal.jsonl alone: {held}. "
-            "Each record carries the hash of the one before."),
-        tag("p", "Hash of the last record: ", tag("code", chain.head), class_="hash"),
-        tag("p", "To check the chain and make this page again, byte for byte: ",
-            tag("code", "python -m requorum.audit FOLDER"), ", FOLDER being the one this page lies in."),
-        tag("p", "The chain shows a change inside the journal. That its last lines are all there shows only the hash "
-            "above, kept somewhere else.", class_="soft"),
-        tag("p", "More than a minute without a record:") if gaps else None,
-        bullets(gaps) if gaps else None,
-    )  # fmt: skip
-
-
-def page(story: Report, told: Conclusion | None = None) -> str:
-    """The whole page as text; `told` is the story's answer, computed where it is not given."""
-    told = told or conclude(story)
-    cluster = story.run.cluster if story.run else "unknown cluster"
-    head = tag(
-        "head",
-        tag("meta", charset="utf-8"),
-        Markup(f'<meta http-equiv="Content-Security-Policy" content="{_POLICY}">'),
-        tag("meta", name="viewport", content="width=device-width, initial-scale=1"),
-        tag("title", f"{told.title} · {cluster} · {date_and_clock(story.began)}"),
-        tag("style", Markup(STYLE)),
+def render_page(report: Report) -> str:
+    """Return the text of report.html."""
+    template = _environment().get_template("report.html.j2")
+    return template.render(
+        report=report,
+        conclusion=conclude(report),
+        anchors={step.id: f"step-{number}" for number, step in enumerate(report.steps, start=1)},
+        steps_by_id={step.id: step for step in report.steps},
+        stages=[(stage, list(steps)) for stage, steps in groupby(report.steps, key=lambda step: step.stage)],
+        outcome_counts=Counter(step.outcome for step in report.steps),
+        survey_labels=list(dict.fromkeys(label for survey in report.hosts for label, _ in survey.host.found)),
     )
-    body = tag(
-        "body",
-        _alarm(story),
-        _over(story),
-        tag(
-            "main",
-            answer_section(story, told),
-            verdict_section(story),
-            run_section(story),
-            hosts_section(story),
-            timeline_section(story),
-            changes_section(story),
-            backups_section(story),
-            steps_section(story),
-            survey_section(story),
-        ),
-        _foot(story),
+
+
+def _environment() -> Environment:
+    environment = Environment(
+        loader=PackageLoader("requorum.audit"),
+        autoescape=True,
+        finalize=_finalize,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+        keep_trailing_newline=True,
     )
-    return f'<!doctype html>\n<html lang="en">{head.html}\n{body.html}</html>\n'
+    environment.filters.update(
+        visible=text.visible,
+        excerpt=text.excerpt,
+        shorten=text.shorten,
+        command_title=text.command_title,
+        clock=times.clock,
+        date_and_clock=times.date_and_clock,
+        duration=times.duration,
+        rerun_command=rerun_command,
+        group_events=_group_events,
+        found_without_rollback=_found_without_rollback,
+    )
+    environment.tests.update(short_diff=lambda shown: len(shown) <= text.DISPLAY_LIMIT and text.is_diff(shown))
+    environment.globals.update(between=times.between)
+    return environment
+
+
+def _finalize(value: object) -> object:
+    """Apply `visible` to every value that a template prints, so that no template can forget it."""
+    return text.visible(value) if isinstance(value, str) and not isinstance(value, Markup) else value
+
+
+def _group_events(events: Iterable[Event]) -> list[tuple[str, list[Event]]]:
+    """Group consecutive events of one kind, so that a long series of commands can be folded."""
+    return [(_EVENT_KINDS[kind], list(group)) for kind, group in groupby(events, key=type)]
+
+
+def _found_without_rollback(step: StepReport) -> str:
+    """Return what the failed phase found, without the rollback note at its end.
+
+    The page prints that note separately. Otherwise a long service log before it would push it out of the excerpt.
+    """
+    found = step.failed_phase.found if step.failed_phase else ""
+    return found.replace(step.rollback.text, "").strip() if step.rollback else found

@@ -1,7 +1,7 @@
-"""The journal of one run: JSON lines, append-only, on disk before a change and after it, chained by their hashes.
+"""The journal of a run: an append-only file of JSON lines, chained by their hashes.
 
-It is the truth about the run; every report is made from it. Several processes (pytest-xdist's workers) append to one
-journal, each under an exclusive lock of the file.
+Every report is derived from it. It is synced to disk before and after each change. Several processes (the workers of
+pytest-xdist) append to one journal, each under an exclusive file lock.
 """
 
 from __future__ import annotations
@@ -11,30 +11,40 @@ import hashlib
 import json
 import os
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timezone
 from pathlib import Path
 
+from requorum.audit import legacy
 from requorum.audit.records import ChangeEnded, ChangeIntended, Confirmed, Ended, Record, StepEnded, as_json, from_json
 
-LASTING = (Confirmed, ChangeIntended, ChangeEnded, StepEnded, Ended)
-"""Records that outlive a power loss from the moment they are added, with all before them; the others soon after."""
+SYNCED = (Confirmed, ChangeIntended, ChangeEnded, StepEnded, Ended)
+"""Records that are synced to disk, with all earlier ones, before `add` returns. Others are written back later."""
 START = "0" * 64
-"""The hash before the first record."""
+"""The previous hash of the first record."""
 _CHAIN = ',"previous":"'
-"""Where the record ends in its line. In a text in it, the quotes have backslashes."""
+"""Marks the end of the record within its line. It cannot occur in a JSON string, where quotes are escaped."""
 
-MAKE_ROOM = "free space where the reports are, then run the same command again"
-"""What to do where a journal cannot be written."""
+MAKE_ROOM = "Free space in the reports directory, then repeat the command."
+"""The remedy when the journal cannot be written."""
 
 
 class JournalError(Exception):
-    """The journal cannot be written or read; without a record there is no change."""
+    """The journal cannot be written or read. No change may be applied without a record."""
+
+
+class VerificationError(JournalError):
+    """A line of the journal is not a valid record, or breaks the hash chain."""
+
+    def __init__(self, path: Path, line: int, reason: str) -> None:
+        super().__init__(f"{path}, line {line}: {reason}")
+        self.line = line
+        self.reason = reason
 
 
 @dataclass(frozen=True)
 class Entry:
-    """One line of a journal: its place in the chain, the UTC time, the writing process and the record."""
+    """One line of a journal: its position in the chain, the UTC time, the writing process and the record."""
 
     number: int
     at: str
@@ -44,123 +54,129 @@ class Entry:
 
 
 def utc_now() -> str:
-    """The time now, UTC, ISO 8601 with microseconds and a final Z."""
+    """Return the current UTC time in ISO 8601, with microseconds and a final Z."""
     return datetime.now(timezone.utc).isoformat(timespec="microseconds").replace("+00:00", "Z")
 
 
-def _chained(body: bytes, previous: str) -> tuple[bytes, str]:
-    """The line of a record whose JSON is `body`, behind the line with the hash `previous`; and its own hash."""
+def _chain_line(body: bytes, previous: str) -> tuple[bytes, str]:
+    """Return the line for a record's JSON `body`, chained to the hash `previous`, and the new line's hash."""
     digest = hashlib.sha256(f"{previous}\n".encode() + body).hexdigest()
     return body[:-1] + f'{_CHAIN}{previous}","hash":"{digest}"}}\n'.encode(), digest
 
 
-def _readable(value: object) -> object:
-    """The value without what UTF-8 cannot say: a byte of a file name that is no text is spelt out."""
+def _encodable(value: object) -> object:
+    """Return the value with everything escaped that UTF-8 cannot encode, such as raw bytes in a file name."""
     if isinstance(value, str):
         return value.encode("utf-8", "backslashreplace").decode()
     if isinstance(value, dict):
-        return {key: _readable(of) for key, of in value.items()}
-    return [_readable(of) for of in value] if isinstance(value, (list, tuple)) else value
+        return {key: _encodable(item) for key, item in value.items()}
+    return [_encodable(item) for item in value] if isinstance(value, (list, tuple)) else value
 
 
 class Journal:
-    """Appends to, and reads, one journal file."""
+    """Append to and read one journal file."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._end = (0, 0, START)  # of what this object has added: the file's size, the last number and hash
+        self._end = (0, 0, START)  # file size, record number and hash after this object's last write
 
     def add(self, record: Record) -> None:
-        """Append one record; returns when it is in the file, and, for one of LASTING, on disk.
+        """Append one record. A record of a `SYNCED` kind is on disk when this returns.
 
-        Raises JournalError where it cannot be written (a full disk): the caller must not go on to change anything.
+        Raises JournalError if it cannot be written, for example on a full disk. The caller must then change nothing.
         """
         try:
             with self.path.open("a+b") as file:
                 fcntl.flock(file, fcntl.LOCK_EX)
                 number, previous = self._last(file.fileno())
                 fields = {"number": number + 1, "at": utc_now(), "pid": os.getpid(), **as_json(record)}
-                body = json.dumps(_readable(fields), ensure_ascii=False, separators=(",", ":"))
-                line, digest = _chained(body.encode(), previous)
+                body = json.dumps(_encodable(fields), ensure_ascii=False, separators=(",", ":"))
+                line, digest = _chain_line(body.encode(), previous)
                 file.write(line)
                 file.flush()
                 end = (os.fstat(file.fileno()).st_size, number + 1, digest)
-                if isinstance(record, LASTING):
+                if isinstance(record, SYNCED):
                     os.fsync(file.fileno())
-            self._end = end  # only now: what did not come to the disk is looked for
+            self._end = end  # set last, so that after a failed write the end of the file is read again
         except OSError as error:
-            raise JournalError(f"the journal {self.path} cannot be written: {error.strerror or error}") from error
+            raise JournalError(f"The journal {self.path} cannot be written: {error.strerror or error}.") from error
 
     def _last(self, fd: int) -> tuple[int, str]:
-        """Number and hash of the last whole line. A torn last line (a kill in the middle of a write) is cut off."""
+        """Return the number and hash of the last complete line.
+
+        Truncate a partial line left by an interrupted write.
+        """
         size = os.fstat(fd).st_size
-        if size == self._end[0]:  # nobody else has added one since
+        if size == self._end[0]:  # no other process has appended since
             return self._end[1:]
         end, chunk, tail = size, 65536, b""
         while end > 0:
             start = max(0, end - chunk)
             tail = os.pread(fd, end - start, start) + tail
             end = start
-            whole = tail[: tail.rfind(b"\n") + 1]
-            before = whole[:-1].rfind(b"\n")
-            if whole and (before >= 0 or start == 0):
-                os.ftruncate(fd, size - (len(tail) - len(whole)))
+            complete = tail[: tail.rfind(b"\n") + 1]
+            before = complete[:-1].rfind(b"\n")
+            if complete and (before >= 0 or start == 0):
+                os.ftruncate(fd, size - (len(tail) - len(complete)))
                 try:
-                    last = _plain(json.loads(whole[before + 1 :]))
+                    last = _parse_entry(json.loads(complete[before + 1 :]))
                 except (ValueError, KeyError, TypeError, AttributeError) as error:
-                    why = f"{self.path}: its last line is no record ({error}); nothing is added"
-                    raise JournalError(why) from error
+                    message = f"Cannot append to {self.path}: its last line is not a valid record ({error})."
+                    raise JournalError(message) from error
                 return last.number, last.hash
         os.ftruncate(fd, 0)
         return 0, START
 
     def entries(self, after: int = 0) -> Iterator[Entry]:
-        """The entries from the first on, the chain checked; those up to number `after` are left out.
+        """Yield the entries numbered above `after`, verifying the chain from the start.
 
-        A torn last line is passed over. Raises JournalError where the chain does not hold.
+        A partial last line is ignored. Raises VerificationError at the first line that fails verification.
         """
         previous = START
         with self.path.open("rb") as file:
             for index, line in enumerate(file, start=1):
                 if not line.endswith(b"\n"):
                     return
-                entry, previous = self._entry(line, index, previous)
+                entry, previous = self._verify_line(line, index, previous)
                 if entry.number > after:
                     yield entry
 
-    def _entry(self, line: bytes, index: int, previous: str) -> tuple[Entry, str]:
+    def _verify_line(self, line: bytes, index: int, previous: str) -> tuple[Entry, str]:
         try:
-            entry = _plain(json.loads(line))
-            chained, digest = _chained(line.rpartition(_CHAIN.encode())[0] + b"}", previous)
+            entry = _parse_entry(json.loads(line))
+            chained, digest = _chain_line(line.rpartition(_CHAIN.encode())[0] + b"}", previous)
             if line != chained or entry.number != index:
-                raise ValueError("the chain of hashes does not hold")
+                raise ValueError("the hash chain is broken")
             return entry, digest
         except (ValueError, KeyError, TypeError, AttributeError) as error:
-            raise JournalError(f"{self.path}, line {index}: {error}") from error
+            raise VerificationError(self.path, index, str(error)) from error
 
 
 class Tail:
-    """Reads a journal as it grows: each call gives the entries that are new, their chain unchecked."""
+    """Follow a journal as it grows, without verifying the chain."""
 
     def __init__(self, path: Path) -> None:
         self._path, self._offset = path, 0
 
     def new(self) -> list[Entry]:
-        """The whole lines since the last call. Raises JournalError for a line that is no record."""
+        """Return the complete entries added since the last call. Raises JournalError for an invalid line."""
         if not self._path.exists():
             return []
         with self._path.open("rb") as file:
             file.seek(self._offset)
             data = file.read()
-        whole = data[: data.rfind(b"\n") + 1]
-        self._offset += len(whole)
+        complete = data[: data.rfind(b"\n") + 1]
+        self._offset += len(complete)
         try:
-            return [_plain(json.loads(line)) for line in whole.splitlines()]
+            return [_parse_entry(json.loads(line)) for line in complete.splitlines()]
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise JournalError(f"{self._path}: {error}") from error
 
 
-def _plain(fields: dict[str, object]) -> Entry:
+def _parse_entry(fields: dict[str, object]) -> Entry:
     fields.pop("previous")
     number, at, pid, digest = (fields.pop(key) for key in ("number", "at", "pid", "hash"))
-    return Entry(int(str(number)), str(at), int(str(pid)), from_json(fields), str(digest))
+    record = from_json(fields)
+    if derived := legacy.derive_fields(record, stored=fields):
+        record = replace(record, **derived)
+    return Entry(int(str(number)), str(at), int(str(pid)), record, str(digest))

@@ -1,19 +1,18 @@
-"""The story of one run, told from its journal: a frozen tree that every report is a view of. No I/O."""
+"""The report model: one run as an immutable tree, built from its journal. Every report is a view of it. No I/O."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import Enum
 from typing import Literal
 
 from requorum.audit.records import (
-    NOT_TAKEN_BACK,
-    TAKEN_BACK,
-    WRITABLE,
     BackupVerified,
     ChangeResult,
     Confirmed,
     Ended,
     HostSurveyed,
+    NoteTopic,
     Phase,
     Run,
     StepOutcome,
@@ -25,15 +24,27 @@ from requorum.audit.times import between
 Outcome = StepOutcome | Literal["not reached"]
 
 
+class Effect(Enum):
+    """The state in which a failed step left its host. The values are for display."""
+
+    NONE = "this step changed nothing"
+    ROLLED_BACK = "the failed step was rolled back"
+    UNKNOWN = "an action failed partway"
+    UNVERIFIED = "changes were applied but failed verification"
+
+
 @dataclass(frozen=True, slots=True)
 class CommandReport:
-    """One command; `record` is its number in the journal, `at` when it ended, `exit` None where no answer came."""
+    """One command and its output."""
 
     record: int
+    """Its record number in the journal."""
     at: str
+    """When it ended."""
     host: str
     command: str
     exit: int | None
+    """The exit status; None if it never arrived."""
     milliseconds: int
     stdout: str
     stderr: str
@@ -41,7 +52,7 @@ class CommandReport:
 
 @dataclass(frozen=True, slots=True)
 class ChangeReport:
-    """One change with the commands that made it. An intent without an outcome has the result ``unknown``."""
+    """One change and the commands that applied it. If only its intent is recorded, the result is ``unknown``."""
 
     record: int
     step: str
@@ -56,32 +67,34 @@ class ChangeReport:
 
     @property
     def title(self) -> str:
-        """The change in one line: the file that it edits, or the beginning of its command."""
+        """The change in one line: the file that it edits, or the start of its command."""
         return title_of(self.shown) or self.change
 
     @property
-    def touched(self) -> bool:
-        """Whether the host is, or may be, other than before."""
+    def has_effect(self) -> bool:
+        """Whether the change altered the host, or may have."""
         return self.result in ("done", "failed", "unknown")
 
 
 @dataclass(frozen=True, slots=True)
 class WaitReport:
-    """A wait for `what`, at most `seconds`; `until` is empty where its end is not recorded."""
+    """A wait for `what`, with a timeout of `seconds`."""
 
     began: str
     until: str
+    """When the wait ended; empty if that was not recorded."""
     what: str
     seconds: float
 
 
 @dataclass(frozen=True, slots=True)
 class NoteReport:
-    """Something that a reader should know."""
+    """A note for the reader."""
 
     at: str
     host: str
     text: str
+    topic: NoteTopic
 
 
 Event = CommandReport | ChangeReport | WaitReport | NoteReport
@@ -89,51 +102,60 @@ Event = CommandReport | ChangeReport | WaitReport | NoteReport
 
 @dataclass(frozen=True, slots=True)
 class PhaseReport:
-    """A precondition, an action or a postcondition, with what happened in it. No `ended`: interrupted."""
+    """A precondition, action or postcondition, and what happened during it."""
 
-    word: Phase
+    kind: Phase
     text: str
     began: str
     ended: str
+    """Empty if the phase was interrupted."""
     outcome: StepOutcome
     expected: str
     found: str
     advice: str
+    codes: tuple[str, ...]
     events: tuple[Event, ...]
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether the phase failed or was interrupted."""
+        return self.outcome in ("failed", "interrupted")
 
 
 @dataclass(frozen=True, slots=True)
 class StepReport:
-    """One step on one host. `events` are those outside of its words, `record` is the number of its end in the journal."""
+    """One step on one host."""
 
     id: str
     number: int
     title: str
     host: str
     stage: str
-    section: str
+    description: str
     outcome: Outcome
     reason: str
     began: str
     ended: str
-    words: tuple[PhaseReport, ...]
+    phases: tuple[PhaseReport, ...]
     events: tuple[Event, ...]
+    """The events outside of the step's phases."""
     record: int
+    """The number of the journal record that ends the step."""
 
     @property
     def name(self) -> str:
-        """``40 · Force a new cluster on the survivor``; a step that no plan names has no number."""
+        """The number and the title. A step that is not in the plan has no number."""
         return f"{self.number} · {self.title}" if self.number else self.title
 
     @property
     def seconds(self) -> float | None:
-        """How long it took; None where that is not known (see `between`)."""
+        """The duration; None if it is unknown (see `between`)."""
         return between(self.began, self.ended)
 
     @property
     def all_events(self) -> tuple[Event, ...]:
-        """What happened in the step, word after word, then what happened outside of them."""
-        return tuple(event for word in self.words for event in word.events) + self.events
+        """The events of each phase in turn, followed by those outside of the phases."""
+        return tuple(event for phase in self.phases for event in phase.events) + self.events
 
     @property
     def changes(self) -> tuple[ChangeReport, ...]:
@@ -141,25 +163,33 @@ class StepReport:
         return tuple(event for event in self.all_events if isinstance(event, ChangeReport))
 
     @property
-    def broken_word(self) -> PhaseReport | None:
-        """The word that failed or was interrupted; None where there is none."""
-        return next((word for word in self.words if word.outcome in ("failed", "interrupted")), None)
+    def effective_changes(self) -> tuple[ChangeReport, ...]:
+        """The changes of this step that altered a host, or may have."""
+        return tuple(change for change in self.changes if change.has_effect)
 
     @property
-    def way_back(self) -> str:
-        """What became of the way back, where this step failed and had one; empty where it had none."""
-        notes = (event.text for event in self.all_events if isinstance(event, NoteReport))
-        return next((text for text in notes if text.startswith((TAKEN_BACK, NOT_TAKEN_BACK))), "")
+    def failed_phase(self) -> PhaseReport | None:
+        """The phase that failed or was interrupted, if any."""
+        return next((phase for phase in self.phases if phase.is_failure), None)
 
     @property
-    def means(self) -> str:
-        """What the failure of this step means: by what was done, since a check fails in a postcondition, too, and never acts."""
-        if self.way_back.startswith(TAKEN_BACK):
-            return "taken back"
-        word = self.broken_word
-        if word is None or word.word == "precondition" or not any(change.touched for change in self.changes):
-            return "this step changed nothing"
-        return "state unknown" if word.word == "action" else "changed, but not as required"
+    def rollback(self) -> NoteReport | None:
+        """The note on the result of this step's rollback, if one was attempted."""
+        notes = (event for event in self.all_events if isinstance(event, NoteReport))
+        return next((note for note in notes if note.topic in ("rolled-back", "rollback-failed")), None)
+
+    @property
+    def effect(self) -> Effect:
+        """What the failure of this step left behind.
+
+        The failed phase alone does not decide this: a check fails in a postcondition without having changed anything.
+        """
+        if self.rollback and self.rollback.topic == "rolled-back":
+            return Effect.ROLLED_BACK
+        phase = self.failed_phase
+        if phase is None or phase.kind == "precondition" or not self.effective_changes:
+            return Effect.NONE
+        return Effect.UNKNOWN if phase.kind == "action" else Effect.UNVERIFIED
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,10 +199,14 @@ class SurveyReport:
     at: str
     host: HostSurveyed
 
+    def value_of(self, label: str) -> str:
+        """Return the value with this label, or a dash if the host has none."""
+        return next((value for name, value in self.host.found if name == label), "–")
+
 
 @dataclass(frozen=True, slots=True)
 class VerdictReport:
-    """A verdict, and when it was given; it is given again before the force and at a resume."""
+    """A verdict and its time. The verdict is determined again before forcing a new cluster and on resuming."""
 
     at: str
     verdict: VerdictGiven
@@ -180,7 +214,7 @@ class VerdictReport:
 
 @dataclass(frozen=True, slots=True)
 class ConfirmationReport:
-    """The operator's word, and when it was given."""
+    """The operator's response to the confirmation, and its time."""
 
     at: str
     confirmed: Confirmed
@@ -188,7 +222,7 @@ class ConfirmationReport:
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A stretch of more than a minute in which nothing was recorded."""
+    """A period of more than a minute without a record."""
 
     after_record: int
     began: str
@@ -197,17 +231,21 @@ class Gap:
 
 @dataclass(frozen=True, slots=True)
 class Chain:
-    """How well the journal holds: the records read, the hash of the last; `fault`: why it stops holding at `line`."""
+    """The result of verifying the journal's hash chain."""
 
     records: int
+    """The number of verified records."""
     head: str
+    """The hash of the last verified record."""
     line: int = 0
+    """The first line that fails verification; 0 if none does."""
     fault: str = ""
+    """Why that line fails."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """One run. `survey` is what happened outside of the steps."""
+    """One run."""
 
     chain: Chain
     began: str
@@ -215,12 +253,18 @@ class Report:
     run: Run | None
     hosts: tuple[SurveyReport, ...]
     verdicts: tuple[VerdictReport, ...]
-    confirmed: ConfirmationReport | None
+    confirmation: ConfirmationReport | None
     survey: tuple[Event, ...]
+    """The events outside of the steps."""
     steps: tuple[StepReport, ...]
     backups: tuple[BackupVerified, ...]
     gaps: tuple[Gap, ...]
     ended: Ended | None
+
+    @property
+    def verdict(self) -> VerdictGiven | None:
+        """The latest verdict, if any."""
+        return self.verdicts[-1].verdict if self.verdicts else None
 
     @property
     def changes(self) -> tuple[ChangeReport, ...]:
@@ -230,26 +274,26 @@ class Report:
         return tuple(sorted(outside + inside, key=lambda change: change.record))
 
     @property
-    def touched(self) -> tuple[ChangeReport, ...]:
-        """The changes after which a host is, or may be, other than before."""
-        return tuple(change for change in self.changes if change.touched)
+    def effective_changes(self) -> tuple[ChangeReport, ...]:
+        """The changes that altered a host, or may have."""
+        return tuple(change for change in self.changes if change.has_effect)
 
     @property
-    def unknown(self) -> tuple[ChangeReport, ...]:
-        """The changes of which nobody knows whether they happened; one that was looked at later is known."""
+    def unknown_changes(self) -> tuple[ChangeReport, ...]:
+        """The changes that may or may not have been applied, except those that a later attempt resolved."""
         known = {(c.host, c.change): c.record for c in self.changes if c.result in ("held", "done")}
         unknown = (change for change in self.changes if change.result == "unknown")
         return tuple(change for change in unknown if known.get((change.host, change.change), 0) < change.record)
 
     @property
     def writable_at(self) -> str:
-        """When this run made writes possible again; empty where it did not. A run that was killed noted it down, too."""
+        """When this run made the cluster writable again, or "". It comes from a note, so a killed run has it too."""
         events = (event for step in self.steps for event in step.all_events)
-        return max((e.at for e in events if isinstance(e, NoteReport) and e.text.startswith(WRITABLE)), default="")
+        return max((e.at for e in events if isinstance(e, NoteReport) and e.topic == "writable"), default="")
 
     @property
     def survivor(self) -> str:
-        """The survivor's host name; empty where none was chosen."""
+        """The survivor's host name; empty if none was chosen."""
         if self.ended and self.ended.survivor:
             return self.ended.survivor
-        return self.verdicts[-1].verdict.survivor if self.verdicts else ""
+        return self.verdict.survivor if self.verdict else ""

@@ -1,6 +1,7 @@
-"""What a journal holds: one frozen class for each kind of record. No I/O; imports nothing of ours.
+"""The records of a journal: one frozen class for each kind. No I/O.
 
-Times are UTC, ISO 8601 with a final Z. `step` is a step's id, as pytest shows it: ``test_fence[etcd-1.example.com]``.
+Kinds and field names are a stored format. Times are UTC in ISO 8601 with a final Z. `step` is a step's ID as pytest
+shows it, such as ``test_fence[etcd-1.example.com]``; it is empty outside of steps.
 """
 
 from __future__ import annotations
@@ -16,14 +17,26 @@ ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
 NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "manual-task"]
 Mode = Literal["recovery", "abort", "preconditions", "plan", "checks"]
 
+ABORT_TOO_LATE = "abort-too-late"
+"""The problem code of an abort after the point of no return. The report then suggests finishing the recovery."""
+
+
+def __getattr__(name: str) -> str:
+    from requorum.audit import legacy
+
+    if name in ("WRITABLE", "TAKEN_BACK", "NOT_TAKEN_BACK", "BY_HAND", "NEVER_WRITTEN", "FINISH"):
+        return str(getattr(legacy, name))
+    raise AttributeError(name)
+
 
 @dataclass(frozen=True)
 class Run:
-    """The first record: who runs what, with which inventory. Until the survey says more, a run is its own recovery."""
+    """The first record: who ran which command with which inventory."""
 
     kind: ClassVar[str] = "run"
     run: str
     recovery: str
+    """The ID of the recovery. It equals `run` here; `VerdictGiven.recovery` overrides it when a recovery is resumed."""
     cluster: str
     mode: Mode
     operator: str
@@ -36,24 +49,18 @@ class Run:
 
 @dataclass(frozen=True)
 class HostSurveyed:
-    """What the survey found on one host, as label and value."""
+    """What the survey found on one host."""
 
     kind: ClassVar[str] = "host"
     host: str
     reached: bool
     found: tuple[tuple[str, str], ...]
-
-
-NEVER_WRITTEN = (
-    "nothing was ever written to it by the v3 API: it is new, holds v2 data only, or every member was emptied and founded "
-    "it again"
-)
-"""Stands in the proof of a verdict on a cluster that answers, and whose v3 store was never written to."""
+    """Pairs of label and value, for display."""
 
 
 @dataclass(frozen=True)
 class VerdictGiven:
-    """The verdict with its proof in words; `hosts` are the inventory's, `recovery` what is begun or carried on."""
+    """The verdict and the evidence for it."""
 
     kind: ClassVar[str] = "verdict"
     verdict: str
@@ -62,7 +69,9 @@ class VerdictGiven:
     survivor: str
     loss: str
     hosts: tuple[str, ...]
+    """The hosts in the inventory."""
     recovery: str = ""
+    """The ID of the recovery that this run starts or resumes."""
     codes: tuple[str, ...] = ()
     """The codes of the problems that keep the runbook from acting."""
     never_written: bool = False
@@ -71,17 +80,18 @@ class VerdictGiven:
 
 @dataclass(frozen=True)
 class Confirmed:
-    """The operator's word before the first change; `how` says where it came from."""
+    """The operator's response to the confirmation that precedes the first change."""
 
     kind: ClassVar[str] = "confirmed"
     how: str
+    """Where the response came from: the terminal or an option."""
     by: str
     given: bool
 
 
 @dataclass(frozen=True)
 class PlannedStep:
-    """One step on one host, in the order of the run."""
+    """One step on one host."""
 
     step: str
     number: int
@@ -89,11 +99,12 @@ class PlannedStep:
     host: str
     stage: str
     section: str
+    """The step's docstring."""
 
 
 @dataclass(frozen=True)
 class Planned:
-    """Every step of this run, before the first begins: what is not reached is known from it."""
+    """All steps of the run, in order. It is written before the first step, so a report can list those not reached."""
 
     kind: ClassVar[str] = "planned"
     steps: tuple[PlannedStep, ...]
@@ -101,7 +112,7 @@ class Planned:
 
 @dataclass(frozen=True)
 class StepBegan:
-    """A step begins on its host."""
+    """A step started on its host."""
 
     kind: ClassVar[str] = "step-began"
     step: str
@@ -110,18 +121,19 @@ class StepBegan:
 
 @dataclass(frozen=True)
 class StepEnded:
-    """A step ended; `reason` is empty when it passed."""
+    """A step ended."""
 
     kind: ClassVar[str] = "step-ended"
     step: str
     host: str
     outcome: StepOutcome
     reason: str
+    """Why the step did not pass; empty if it passed."""
 
 
 @dataclass(frozen=True)
 class PhaseBegan:
-    """A precondition, an action or a postcondition begins."""
+    """A precondition, action or postcondition started."""
 
     kind: ClassVar[str] = "word-began"
     step: str
@@ -132,7 +144,7 @@ class PhaseBegan:
 
 @dataclass(frozen=True)
 class PhaseEnded:
-    """A word ended. `expected`, `found` and `advice` are filled when it failed."""
+    """A phase ended. `expected`, `found` and `advice` are set only if it failed."""
 
     kind: ClassVar[str] = "word-ended"
     step: str
@@ -149,13 +161,14 @@ class PhaseEnded:
 
 @dataclass(frozen=True)
 class CommandRan:
-    """A command on a host, its output capped, secrets redacted. `exit` is None where the answer did not arrive."""
+    """A command that ran on a host. Its output is capped and secrets are redacted."""
 
     kind: ClassVar[str] = "command"
     step: str
     host: str
     command: str
     exit: int | None
+    """The exit status; None if it never arrived."""
     milliseconds: int
     stdout: str
     stderr: str
@@ -163,22 +176,22 @@ class CommandRan:
 
 @dataclass(frozen=True)
 class ChangeIntended:
-    """On disk before a change begins. `change` is its identity, `shown` a command or a file difference.
-
-    `seconds` is how long it may take.
-    """
+    """A change is about to start. This record is synced to disk first."""
 
     kind: ClassVar[str] = "change-intended"
     step: str
     host: str
     change: str
+    """The identity of the change, which `ChangeEnded` repeats."""
     shown: str
+    """The change for display: a command or a unified diff."""
     seconds: float = 0
+    """How long the change may take."""
 
 
 @dataclass(frozen=True)
 class ChangeEnded:
-    """What became of a change: `held` means that it held already and nothing was done."""
+    """The result of a change."""
 
     kind: ClassVar[str] = "change-ended"
     step: str
@@ -186,6 +199,7 @@ class ChangeEnded:
     change: str
     shown: str
     result: ChangeResult
+    """"held" means that the change was already applied and nothing was done."""
     detail: str
     writes: str = ""
     """The path of the file that the change writes, if it is of that kind."""
@@ -195,7 +209,7 @@ class ChangeEnded:
 
 @dataclass(frozen=True)
 class WaitBegan:
-    """The run waits for `what`, at most `seconds`."""
+    """The run started to wait for `what`, with a timeout of `seconds`."""
 
     kind: ClassVar[str] = "wait-began"
     step: str
@@ -206,7 +220,7 @@ class WaitBegan:
 
 @dataclass(frozen=True)
 class Noted:
-    """Something that a reader should know: a warning, what is still missing, the moment writes were possible again."""
+    """A note for the reader, such as a warning, a manual task, or that the cluster accepts writes again."""
 
     kind: ClassVar[str] = "note"
     step: str
@@ -218,51 +232,41 @@ class Noted:
 
 @dataclass(frozen=True)
 class BackupVerified:
-    """A backup that counts: where it lies on the host, its copy in the run's folder, and what it was proven to hold."""
+    """A backup that was verified."""
 
     kind: ClassVar[str] = "backup"
     step: str
     host: str
     place: str
+    """Its path on the host."""
     copy: str
+    """Its copy in the run directory; empty if it was not fetched."""
     sha256: str
     holds: str
+    """What it was verified to contain."""
 
 
 @dataclass(frozen=True)
 class Ended:
-    """The last record. `result` is a class of outcome (see docs/exit-codes.md), `exit` the process's exit code.
-
-    `awaits`: whom a run that ended well still waits for, and what to do then, in words; a part of `answer`.
-    """
+    """The last record."""
 
     kind: ClassVar[str] = "ended"
     result: str
+    """The outcome class; see docs/reference/exit-codes.md."""
     exit: int
+    """The exit code of the process."""
     verdict: str
     survivor: str
     healthy: tuple[str, ...]
     missing: tuple[str, ...]
     writable_at: str
     answer: str
+    """The outcome as the terminal describes it."""
     awaits: str = ""
+    """The hosts that a successful run still waits for, and what to do when they return. `answer` includes this text."""
     by_hand: tuple[str, ...] = ()
+    """The manual tasks that remain."""
 
-
-WRITABLE = "writes are possible again"
-"""The note that marks the moment."""
-
-TAKEN_BACK = "the way back was taken: "
-"""How the note of a step begins that failed, and took back what it had begun."""
-
-NOT_TAKEN_BACK = "THE WAY BACK DID NOT COME TO ITS END: "
-"""How it begins where that failed, too."""
-
-FINISH = "finish the recovery: the same command without --abort"
-"""What an abort advises, in a line of its own, where the point of no return has passed."""
-
-BY_HAND = "by hand: "
-"""How a note begins that leaves something to the administrator: the last lines of the run repeat it."""
 
 Record = (
     Run
@@ -287,7 +291,7 @@ KINDS: dict[str, type[Record]] = {kind.kind: kind for kind in get_args(Record)}
 
 
 def as_json(record: Record) -> dict[str, object]:
-    """The record's fields, ready for `json.dumps`."""
+    """Return the record's fields, ready for `json.dumps`."""
     return {"kind": record.kind, **dataclasses.asdict(record)}
 
 
@@ -296,18 +300,18 @@ def _frozen(value: object) -> object:
 
 
 def from_json(fields: dict[str, object]) -> Record:
-    """The record that `as_json` wrote.
+    """Return the record that `as_json` wrote.
 
-    Raises ValueError for a kind or fields that this version does not know.
+    Raises ValueError for a kind or a field that this version does not know.
     """
     values = {key: _frozen(value) for key, value in fields.items()}
     kind = KINDS.get(str(values.pop("kind", None)))
     if kind is None:
-        raise ValueError(f"expected a known kind of record, found {fields.get('kind')!r}")
-    make: Callable[..., Record] = kind  # what a line holds is known when it is read, not when it is checked
+        raise ValueError(f"unknown record kind {fields.get('kind')!r}")
+    constructor: Callable[..., Record] = kind  # the fields are known only at run time
     try:
         if kind is Planned and isinstance(fields["steps"], list):
             return Planned(tuple(PlannedStep(**step) for step in fields["steps"]))
-        return make(**values)
+        return constructor(**values)
     except (TypeError, KeyError) as error:
-        raise ValueError(f"a record of kind {kind.kind!r} does not fit: {error}") from None
+        raise ValueError(f"invalid record of kind {kind.kind!r}: {error}") from None

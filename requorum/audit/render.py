@@ -1,4 +1,4 @@
-"""The reports of a run, each a view of its journal: report.html, allure-results/, summary.json."""
+"""Write the reports of a run from its journal: report.html, summary.json and allure-results/."""
 
 from __future__ import annotations
 
@@ -8,56 +8,54 @@ from pathlib import Path
 
 from requorum.audit.allure import write_results
 from requorum.audit.builder import build_report
-from requorum.audit.html import page
-from requorum.audit.journal import Entry, Journal, JournalError
+from requorum.audit.html import render_page
+from requorum.audit.journal import Entry, Journal, VerificationError
 from requorum.audit.model import Report
 from requorum.audit.summary import summarize
 
 JOURNAL, REPORT, SUMMARY, ALLURE = "journal.jsonl", "report.html", "summary.json", "allure-results"
-"""The names of the files in a run's folder."""
+"""The names of the files in a run directory."""
 
 
-def read_report(folder: Path) -> Report:
-    """The story of the run in `folder`; where the journal does not hold, of the records before, with the fault.
+def read_report(directory: Path) -> Report:
+    """Return the report of the run in `directory`.
 
-    Raises OSError where the journal cannot be read.
+    If the journal fails verification, the report covers the records before the fault and includes the fault. Raises
+    OSError if the journal cannot be read.
     """
     entries: list[Entry] = []
     try:
-        entries.extend(Journal(folder / JOURNAL).entries())
-    except (JournalError, TypeError) as error:  # TypeError: a line that is JSON of another shape
-        line = len(entries) + 1
-        fault = str(error).removeprefix(f"{folder / JOURNAL}, line {line}: ")
-        return build_report(entries, line, fault)
+        entries.extend(Journal(directory / JOURNAL).entries())
+    except VerificationError as error:
+        return build_report(entries, error.line, error.reason)
     return build_report(entries)
 
 
-def write_all(folder: Path) -> Path:
-    """Write report.html, allure-results/ and summary.json of the run in `folder`, from its journal; the same again.
+def write_all(directory: Path) -> Path:
+    """Write or replace all reports of the run in `directory`, and return the path of report.html.
 
-    Returns the path of report.html. A journal whose chain does not hold is no error: the report says so, on top.
-    Raises OSError where the journal cannot be read or a report cannot be written.
+    A broken hash chain is not an error here: the report shows it at the top. Raises OSError if the journal cannot be
+    read or a report cannot be written.
     """
-    story = read_report(folder)
-    report = folder / REPORT
-    _replace(report, page(story))
-    _replace(folder / SUMMARY, summarize(story, REPORT).as_json())
-    fresh, old = folder / f"{ALLURE}.new", folder / f"{ALLURE}.old"
-    for left_over in (fresh, old):
-        if left_over.exists():
-            shutil.rmtree(left_over)
+    report = read_report(directory)
+    page = directory / REPORT
+    _write_atomically(page, render_page(report))
+    _write_atomically(directory / SUMMARY, summarize(report, REPORT).as_json())
+    fresh, old = directory / f"{ALLURE}.new", directory / f"{ALLURE}.old"
+    for leftover in (fresh, old):
+        if leftover.exists():
+            shutil.rmtree(leftover)
     fresh.mkdir()
-    write_results(story, fresh)
-    if (folder / ALLURE).exists():
-        (folder / ALLURE).rename(old)
-    fresh.rename(folder / ALLURE)
+    write_results(report, fresh)
+    if (directory / ALLURE).exists():
+        (directory / ALLURE).rename(old)
+    fresh.rename(directory / ALLURE)
     if old.exists():
         shutil.rmtree(old)
-    return report
+    return page
 
 
-def _replace(path: Path, text: str) -> None:
-    """Write a file whole or not at all."""
+def _write_atomically(path: Path, text: str) -> None:
     new = path.with_name(f"{path.name}.new")
     new.write_text(text, encoding="utf-8", newline="\n")
     os.replace(new, path)

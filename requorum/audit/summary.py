@@ -1,4 +1,4 @@
-"""summary.json: the run in a few fields, for machines (docs/summary.md)."""
+"""Build summary.json, the machine-readable summary of a run (docs/reference/summary.md)."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from requorum.audit.conclusion import INTERRUPTED
 from requorum.audit.model import Report
 
 JOURNAL_BROKEN = "journal-broken"
-"""The class of a run whose journal does not hold, whatever it says."""
+"""The outcome class of a run whose journal fails verification, regardless of the recorded outcome."""
 
 
 @dataclass(frozen=True, slots=True)
 class UnknownChange:
-    """A change of which nobody knows whether it happened."""
+    """A change that may or may not have been applied."""
 
     step: str
     host: str
@@ -26,7 +26,7 @@ class UnknownChange:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The fields of summary.json; docs/summary.md says what each means. Times are UTC, ISO 8601; empty: not known."""
+    """The fields of summary.json, as docs/reference/summary.md describes them. An empty value means unknown."""
 
     outcome: str
     exit: int | None
@@ -50,35 +50,35 @@ class Summary:
     journal_fault: str
 
     def as_json(self) -> str:
-        """The text of summary.json, keys sorted; `outcome` is called ``class`` there."""
+        """Return the text of summary.json with sorted keys. `outcome` is stored as ``class``."""
         fields = dataclasses.asdict(self)
         fields["class"] = fields.pop("outcome")
         return json.dumps({"schema": 1, **fields}, indent=2, sort_keys=True, ensure_ascii=True) + "\n"
 
 
-def summarize(story: Report, report: str = "report.html") -> Summary:
-    """The summary of a story; `report` is the page's path, relative to the run's folder."""
-    run, ended, chain = story.run, story.ended, story.chain
-    verdict = story.verdicts[-1].verdict.verdict if story.verdicts else ""
+def summarize(report: Report, page: str = "report.html") -> Summary:
+    """Return the summary of a run. `page` is the path of the HTML report, relative to the run directory."""
+    run, ended, chain = report.run, report.ended, report.chain
+    verdict = report.verdict.verdict if report.verdict else ""
     outcome = ended.result if ended else INTERRUPTED
     return Summary(
         outcome=JOURNAL_BROKEN if chain.fault else outcome,
         exit=ended.exit if ended else None,
         mode=run.mode if run else "",
         verdict=(ended.verdict if ended else "") or verdict,
-        survivor=story.survivor,
+        survivor=report.survivor,
         healthy=ended.healthy if ended else (),
         missing=ended.missing if ended else (),
         cluster=run.cluster if run else "",
         run=run.run if run else "",
         recovery=run.recovery if run else "",
-        started=story.began,
-        ended=story.last if ended else "",
-        writable_at=story.writable_at,
-        changes_made=len(story.touched) - len(story.unknown),
-        unknown_changes=tuple(UnknownChange(c.step, c.host, c.change, c.shown) for c in story.unknown),
-        steps=dict(sorted(Counter(step.outcome for step in story.steps).items())),
-        report=report,
+        started=report.began,
+        ended=report.last if ended else "",
+        writable_at=report.writable_at,
+        changes_made=len(report.effective_changes) - len(report.unknown_changes),
+        unknown_changes=tuple(UnknownChange(c.step, c.host, c.change, c.shown) for c in report.unknown_changes),
+        steps=dict(sorted(Counter(step.outcome for step in report.steps).items())),
+        report=page,
         journal_records=chain.records,
         journal_head=chain.head,
         journal_fault=f"line {chain.line}: {chain.fault}" if chain.fault else "",

@@ -1,39 +1,39 @@
-"""Times of the journal as a reader wants them: clock, date, durations. Everything is UTC."""
+"""Parse and format the times in a journal. All times are UTC."""
 
 from __future__ import annotations
 
 from datetime import datetime, timezone
 
 
-def moment(at: str) -> datetime:
-    """The journal's time (ISO 8601 with a final Z) as a datetime in UTC."""
+def parse_time(at: str) -> datetime:
+    """Parse a journal time (ISO 8601 with a final Z)."""
     return datetime.fromisoformat(at.replace("Z", "+00:00")).astimezone(timezone.utc)
 
 
 def milliseconds(at: str) -> int:
-    """Milliseconds since 1970 (UTC), as Allure counts."""
-    since = moment(at) - datetime(1970, 1, 1, tzinfo=timezone.utc)
+    """Return the milliseconds since the Unix epoch, which Allure uses."""
+    since = parse_time(at) - datetime(1970, 1, 1, tzinfo=timezone.utc)
     return (since.days * 86400 + since.seconds) * 1000 + since.microseconds // 1000
 
 
 def between(began: str, ended: str) -> float | None:
-    """Seconds from one time to the other; None where either is not recorded, or the clock was set back in between."""
-    seconds = (moment(ended) - moment(began)).total_seconds() if began and ended else -1
+    """Return the seconds between two times; None if one is missing or the clock was set back between them."""
+    seconds = (parse_time(ended) - parse_time(began)).total_seconds() if began and ended else -1
     return seconds if seconds >= 0 else None
 
 
 def clock(at: str) -> str:
-    """``02:41:07`` (UTC), or a dash for a time that is not recorded."""
-    return moment(at).strftime("%H:%M:%S") if at else "–"
+    """Format a time as ``02:41:07``, or as a dash if it is missing."""
+    return parse_time(at).strftime("%H:%M:%S") if at else "–"
 
 
 def date_and_clock(at: str) -> str:
-    """``2026-11-23 02:41:07 UTC``, or a dash for a time that is not recorded."""
-    return moment(at).strftime("%Y-%m-%d %H:%M:%S UTC") if at else "–"
+    """Format a time as ``2026-11-23 02:41:07 UTC``, or as a dash if it is missing."""
+    return parse_time(at).strftime("%Y-%m-%d %H:%M:%S UTC") if at else "–"
 
 
 def duration(seconds: float | None) -> str:
-    """``42 ms``, ``4.7 s``, ``2 min 05 s``, ``1 h 02 min``; a dash for None."""
+    """Format a duration as ``42 ms``, ``4.7 s``, ``2 min 05 s`` or ``1 h 02 min``, or as a dash for None."""
     if seconds is None:
         return "–"
     if seconds < 0.9995:

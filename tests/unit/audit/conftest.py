@@ -1,4 +1,4 @@
-"""The story of events, as its journal tells it."""
+"""Fixtures for the tests of the report model."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ import pytest
 
 from requorum.audit.model import Report
 from requorum.audit.render import read_report
-from tests.unit.audit.audit_journals import Scribe, Timed, Told
+from tests.unit.audit.journals import JournalWriter, ReportOf, Timed
 
 
 @pytest.fixture
-def told(tmp_path: Path) -> Told:
-    """Writes the events, one stream after the other."""
+def report_of(tmp_path: Path) -> ReportOf:
+    """Return a function that appends streams of events to a journal and returns its report."""
 
-    def tell(*streams: Iterable[Timed]) -> Report:
-        scribe = Scribe(tmp_path)
+    def write_and_read(*streams: Iterable[Timed]) -> Report:
+        writer = JournalWriter(tmp_path)
         for stream in streams:
-            scribe.write(stream)
+            writer.write(stream)
         return read_report(tmp_path)
 
-    return tell
+    return write_and_read

@@ -1,4 +1,4 @@
-"""The journal: chain, torn lines, several writers, full disks, tampering, and text that is no text."""
+"""The journal: hash chain, partial lines, concurrent writers, full disks, tampering and invalid UTF-8."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_what_was_written_is_read(journal: Journal) -> None:
     assert [e.number for e in journal.entries(after=1)] == [2]
 
 
-def test_each_line_bears_the_hash_of_the_one_before(journal: Journal) -> None:
+def test_each_line_contains_the_previous_hash(journal: Journal) -> None:
     for n in range(3):
         journal.add(note(str(n)))
     lines = [json.loads(line) for line in journal.path.read_text(encoding="utf-8").splitlines()]
@@ -56,25 +56,25 @@ def test_each_line_bears_the_hash_of_the_one_before(journal: Journal) -> None:
 
 
 @pytest.mark.parametrize("cut", [1, 20, 100])
-def test_a_torn_last_line_is_cut_off_and_the_chain_goes_on(journal: Journal, cut: int) -> None:
-    """A kill in the middle of a write."""
+def test_a_partial_last_line_is_truncated_and_the_chain_continues(journal: Journal, cut: int) -> None:
+    """A kill during a write leaves a partial line."""
     journal.add(note("one"))
     journal.add(note("two"))
-    whole = journal.path.read_bytes()
-    journal.path.write_bytes(whole[:-cut])
+    content = journal.path.read_bytes()
+    journal.path.write_bytes(content[:-cut])
     assert texts(journal) == ["one"]
     journal.add(note("three"))
     assert texts(journal) == ["one", "three"]
 
 
-def test_a_torn_first_line_is_cut_off(journal: Journal) -> None:
+def test_a_partial_first_line_is_truncated(journal: Journal) -> None:
     journal.path.write_bytes(b'{"number":1,"at"')
     assert texts(journal) == []
     journal.add(note("one"))
     assert texts(journal) == ["one"]
 
 
-def test_lines_longer_than_a_read_are_whole(journal: Journal) -> None:
+def test_lines_longer_than_the_read_buffer_stay_intact(journal: Journal) -> None:
     for size in (65_530, 200_000, 10):
         journal.add(note("x" * size))
     journal.path.write_bytes(journal.path.read_bytes() + b'{"number":4' + b"x" * 70_000)
@@ -99,22 +99,24 @@ def test_several_processes_write_one_chain(journal: Journal) -> None:
     entries = list(journal.entries())
     assert [e.number for e in entries] == list(range(1, 101))
     for host in "0123":
-        said = [e.record.text for e in entries if isinstance(e.record, Noted) and e.record.host == host]
-        assert said == [str(n) for n in range(25)]
+        written = [e.record.text for e in entries if isinstance(e.record, Noted) and e.record.host == host]
+        assert written == [str(n) for n in range(25)]
 
 
 @pytest.fixture
 def full_disk(tmp_path: Path) -> Iterator[Path]:
-    folder = tmp_path / "full"
-    folder.mkdir()
-    done = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4k", "full", folder], capture_output=True, check=False)
+    directory = tmp_path / "full"
+    directory.mkdir()
+    done = subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", "size=4k", "full", directory], capture_output=True, check=False
+    )
     if done.returncode != 0:
         pytest.skip(f"cannot mount a file system here: {done.stderr.decode().strip()}")
-    yield folder
-    subprocess.run(["umount", folder], check=True)
+    yield directory
+    subprocess.run(["umount", directory], check=True)
 
 
-def test_a_full_disk_is_an_error_and_what_was_there_stays(full_disk: Path) -> None:
+def test_a_full_disk_raises_and_keeps_earlier_records(full_disk: Path) -> None:
     journal = Journal(full_disk / "journal.jsonl")
     journal.add(note("one"))
     with pytest.raises(JournalError, match="No space left"):
@@ -124,8 +126,8 @@ def test_a_full_disk_is_an_error_and_what_was_there_stays(full_disk: Path) -> No
     assert texts(journal) == ["one", "two"]
 
 
-def test_a_line_that_the_disk_has_not_taken_is_cut_off(journal: Journal, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Written, and lost on the way to the disk: zeros are there, and the file has its size."""
+def test_a_line_that_failed_to_sync_is_truncated(journal: Journal, monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a failed writeback the file has its new size but contains zeros."""
     journal.add(ended("one"))
     size = journal.path.stat().st_size
 
@@ -143,12 +145,12 @@ def test_a_line_that_the_disk_has_not_taken_is_cut_off(journal: Journal, monkeyp
     assert [entry.record for entry in journal.entries()] == [ended("one"), ended("three")]
 
 
-def test_a_folder_that_is_gone_is_an_error(tmp_path: Path) -> None:
+def test_a_missing_directory_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(JournalError, match="cannot be written"):
         Journal(tmp_path / "gone" / "journal.jsonl").add(NOTE)
 
 
-def three(journal: Journal) -> list[bytes]:
+def write_three(journal: Journal) -> list[bytes]:
     for text in ("one", "two", "three"):
         journal.add(note(text))
     return journal.path.read_bytes().splitlines(keepends=True)
@@ -174,7 +176,7 @@ def three(journal: Journal) -> list[bytes]:
     ],
 )
 def test_tampering_is_found_at_its_line(journal: Journal, changed: object, line: int) -> None:
-    lines = three(journal)
+    lines = write_three(journal)
     journal.path.write_bytes(b"".join(changed(*lines)))  # type: ignore[operator]
     with pytest.raises(JournalError, match=f"line {line}:"):
         list(journal.entries())
@@ -183,8 +185,8 @@ def test_tampering_is_found_at_its_line(journal: Journal, changed: object, line:
 @pytest.mark.parametrize(
     "last", [b"[1, 2]\n", b"null\n", b"no json\n", b"{}\n", b'{"number":"x","hash":"y"}\n', b"\xff\n"]
 )
-def test_nothing_is_added_to_what_is_no_journal(journal: Journal, last: bytes) -> None:
-    three(journal)
+def test_nothing_is_appended_after_an_invalid_line(journal: Journal, last: bytes) -> None:
+    write_three(journal)
     damaged = journal.path.read_bytes() + last
     journal.path.write_bytes(damaged)
     with pytest.raises(JournalError):
@@ -221,14 +223,14 @@ def test_a_text_that_looks_like_the_end_of_a_record(journal: Journal) -> None:
     assert texts(journal) == [text, "after"]
 
 
-def test_what_another_one_adds_in_between_is_in_the_chain(journal: Journal) -> None:
+def test_records_of_another_writer_join_the_chain(journal: Journal) -> None:
     journal.add(note("one"))
     Journal(journal.path).add(note("two"))
     journal.add(note("three"))
     assert texts(journal) == ["one", "two", "three"]
 
 
-def test_the_tail_gives_what_is_new(journal: Journal) -> None:
+def test_tail_returns_only_new_entries(journal: Journal) -> None:
     tail = Tail(journal.path)
     assert tail.new() == []
     journal.add(note("one"))
@@ -242,7 +244,7 @@ def test_the_tail_gives_what_is_new(journal: Journal) -> None:
 
 
 @pytest.mark.parametrize("line", [b"[1]\n", b"null\n", b"no json\n", b"{}\n", b"\xff\n"])
-def test_the_tail_tells_what_is_no_record(journal: Journal, line: bytes) -> None:
+def test_tail_rejects_an_invalid_line(journal: Journal, line: bytes) -> None:
     journal.path.write_bytes(line)
     with pytest.raises(JournalError):
         Tail(journal.path).new()

@@ -1,4 +1,4 @@
-"""The three reports: the same each time, closed to the network, and honest about a journal that does not hold."""
+"""The reports are reproducible, self-contained, and explicit about a journal that fails verification."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ import pytest
 
 from requorum.audit.__main__ import main
 from requorum.audit.render import write_all
-from requorum.audit.text import DISPLAY_LIMIT, command_title, difference_of, is_diff, one_line, shorten, visible
+from requorum.audit.text import DISPLAY_LIMIT, command_title, diff_path, excerpt, is_diff, shorten, visible
 from requorum.facts.host import commands
-from tests.unit.audit.audit_journals import (
+from tests.unit.audit.journals import (
     HOSTILE,
     OTHERS,
     SURVIVOR,
-    Scribe,
+    JournalWriter,
     Timed,
     hostile,
     interrupted,
@@ -35,7 +35,7 @@ VOID = {"meta", "br", "hr"}
 
 
 class Page(HTMLParser):
-    """Elements, attributes and ids of a page; raises where elements do not nest."""
+    """Collect the elements, attributes and text of a page, and assert that the elements nest properly."""
 
     def __init__(self, text: str) -> None:
         super().__init__()
@@ -61,37 +61,37 @@ class Page(HTMLParser):
 
 
 @pytest.fixture(params=RUNS)
-def folder(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
+def directory(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     write(tmp_path, RUNS[request.param])
     return tmp_path
 
 
-def write(folder: Path, run: Callable[[], Iterator[Timed]]) -> None:
-    Scribe(folder).write(run())
+def write(directory: Path, run: Callable[[], Iterator[Timed]]) -> None:
+    JournalWriter(directory).write(run())
 
 
-def contents(folder: Path) -> dict[str, bytes]:
-    return {str(p.relative_to(folder)): p.read_bytes() for p in sorted(folder.rglob("*")) if p.is_file()}
+def contents(directory: Path) -> dict[str, bytes]:
+    return {str(p.relative_to(directory)): p.read_bytes() for p in sorted(directory.rglob("*")) if p.is_file()}
 
 
-def results(folder: Path) -> dict[str, dict[str, object]]:
-    files = (folder / "allure-results").glob("*-result.json")
+def results(directory: Path) -> dict[str, dict[str, object]]:
+    files = (directory / "allure-results").glob("*-result.json")
     return {str(data["fullName"]): data for data in (json.loads(file.read_text()) for file in files)}
 
 
-def test_made_again_it_is_the_same_byte_for_byte(folder: Path) -> None:
-    write_all(folder)
-    first = contents(folder)
-    (folder / "allure-results" / "stale-result.json").write_text("{}")
-    (folder / "allure-results.old").mkdir()
-    elsewhere = {**os.environ, "PYTHONHASHSEED": "7", "TZ": "Asia/Tokyo", "LC_ALL": "C", "PYTHONUTF8": "0"}
-    command = [sys.executable, "-m", "requorum.audit", str(folder)]
-    subprocess.run(command, check=True, env=elsewhere, cwd=ROOT, capture_output=True)
-    assert contents(folder) == first
+def test_rebuilding_gives_identical_files(directory: Path) -> None:
+    write_all(directory)
+    first = contents(directory)
+    (directory / "allure-results" / "stale-result.json").write_text("{}")
+    (directory / "allure-results.old").mkdir()
+    other_environment = {**os.environ, "PYTHONHASHSEED": "7", "TZ": "Asia/Tokyo", "LC_ALL": "C", "PYTHONUTF8": "0"}
+    command = [sys.executable, "-m", "requorum.audit", str(directory)]
+    subprocess.run(command, check=True, env=other_environment, cwd=ROOT, capture_output=True)
+    assert contents(directory) == first
 
 
-def test_the_page_is_closed_to_script_and_network(folder: Path) -> None:
-    text = write_all(folder).read_text()
+def test_the_page_uses_no_scripts_and_no_network(directory: Path) -> None:
+    text = write_all(directory).read_text()
     page = Page(text)
     assert (
         "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">"
@@ -108,45 +108,45 @@ def test_the_page_is_closed_to_script_and_network(folder: Path) -> None:
     assert not re.search(r"url\(|@import|expression", style)
 
 
-def test_nothing_from_a_host_becomes_markup_or_hides(tmp_path: Path) -> None:
+def test_text_from_hosts_is_escaped_and_made_visible(tmp_path: Path) -> None:
     write(tmp_path, hostile)
     text = write_all(tmp_path).read_text()
     assert "<script" not in text
-    assert "&lt;script&gt;alert(&#x27;x&#x27;)" in text
+    assert "&lt;script&gt;alert(&#39;x&#39;)" in text
     assert not re.search("[\x00\x1b\u202e]", text)
     for file in (tmp_path / "allure-results").iterdir():
         assert not re.search("[\x00\x1b\u202e]", file.read_text(encoding="utf-8"))
 
 
-def test_a_megabyte_is_cut_in_the_page_and_whole_in_allure(tmp_path: Path) -> None:
+def test_long_output_is_shortened_in_the_page_and_complete_in_allure(tmp_path: Path) -> None:
     write(tmp_path, hostile)
     report = write_all(tmp_path)
     assert report.stat().st_size < 100_000
-    assert "characters left out; journal.jsonl, record" in report.read_text()
+    assert "characters omitted; see record" in report.read_text()
     assert max(f.stat().st_size for f in (tmp_path / "allure-results").iterdir()) > 1_000_000
 
 
-def test_the_answer_comes_first(tmp_path: Path) -> None:
+def test_the_outcome_comes_first(tmp_path: Path) -> None:
     write(tmp_path, interrupted)
-    told = Page(write_all(tmp_path).read_text()).text
-    order = ["INTERRUPTED", "the state of 1 change is unknown", "Stopped by", "systemctl mask", "Next command",
-             "Last finished", "Backup", "Verdict", "Operator", "Hosts as surveyed", "Timeline", "Steps",
-             "The record"]  # fmt: skip
-    body = told[told.index("etcd cluster") :]
-    places = [body.index(words) for words in order]
-    assert places == sorted(places)
+    found = Page(write_all(tmp_path).read_text()).text
+    order = ["INTERRUPTED", "the result of 1 change is unknown", "Where the run stopped", "systemctl mask", "Next command",
+             "Last completed", "Backup", "Verdict", "Operator", "Hosts as surveyed", "Timeline", "Steps",
+             "Verifying this report"]  # fmt: skip
+    body = found[found.index("etcd cluster") :]
+    positions = [body.index(heading) for heading in order]
+    assert positions == sorted(positions)
 
 
-def test_an_interrupted_run_has_not_looked_at_the_members(tmp_path: Path) -> None:
+def test_an_interrupted_run_reports_member_health_as_not_checked(tmp_path: Path) -> None:
     write(tmp_path, interrupted)
-    assert "Members healthynot looked at" in Page(write_all(tmp_path).read_text()).text
+    assert "Healthy membersnot checked" in Page(write_all(tmp_path).read_text()).text
 
 
-def test_backups_have_a_place_of_their_own(tmp_path: Path) -> None:
-    """Above them comes what decides; the answer only leads to them."""
+def test_backups_are_listed_in_their_own_section(tmp_path: Path) -> None:
+    """The top of the page only links to them."""
     write(tmp_path, recovery)
     text = write_all(tmp_path).read_text()
-    assert '<a href="#backups">1 proven</a>' in text
+    assert '<a href="#backups">1 verified</a>' in text
     assert text.index("Verdict at the start</h2>") < text.index('<h2 id="backups">') < text.index("Steps</h2>")
     assert text.count("/backup/etcd-20261123/snap.db") == 1
 
@@ -157,7 +157,7 @@ def test_a_page_is_small(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("spoil", "line"),
+    ("damage", "line"),
     [
         (lambda lines: [*lines[:6], lines[6].replace(b"etcd", b"etce", 1), *lines[7:]], 7),
         (lambda lines: [*lines[:6], *lines[7:]], 7),
@@ -168,15 +168,15 @@ def test_a_page_is_small(tmp_path: Path) -> None:
         (lambda lines: [*lines[:3], b"\n", *lines[3:]], 4),
     ],
 )
-def test_a_journal_that_does_not_hold_is_said_on_top(
-    tmp_path: Path, spoil: Callable[[list[bytes]], list[bytes]], line: int
+def test_a_broken_journal_is_reported_at_the_top(
+    tmp_path: Path, damage: Callable[[list[bytes]], list[bytes]], line: int
 ) -> None:
     write(tmp_path, recovery)
     journal = tmp_path / "journal.jsonl"
-    journal.write_bytes(b"".join(spoil(journal.read_bytes().splitlines(keepends=True))))
+    journal.write_bytes(b"".join(damage(journal.read_bytes().splitlines(keepends=True))))
     text = write_all(tmp_path).read_text()
     body = Page(text.split("<body>")[1].split("</body>")[0]).text
-    assert body.startswith(f"The journal's chain does not hold from line {line} on")
+    assert body.lstrip().startswith(f"The journal fails verification at line {line}:")
     assert "RECOVERED" not in body
     assert str(tmp_path) not in text
     summary = json.loads((tmp_path / "summary.json").read_text())
@@ -184,7 +184,7 @@ def test_a_journal_that_does_not_hold_is_said_on_top(
     assert main([str(tmp_path)]) == 1
 
 
-def test_a_torn_last_line_is_passed_over(tmp_path: Path) -> None:
+def test_a_partial_last_line_is_ignored(tmp_path: Path) -> None:
     write(tmp_path, recovery)
     journal = tmp_path / "journal.jsonl"
     journal.write_bytes(journal.read_bytes()[:-20])
@@ -194,31 +194,32 @@ def test_a_torn_last_line_is_passed_over(tmp_path: Path) -> None:
 def test_allure_has_every_step_with_its_true_state(tmp_path: Path) -> None:
     write(tmp_path, interrupted)
     write_all(tmp_path)
-    told = results(tmp_path)
-    assert len(told) == 27 + 3
-    cut = told[f"prod: test_30[{OTHERS[0]}]"]
-    assert cut["status"] == "broken"
-    assert "INTERRUPTED in action" in str(cut["statusDetails"])
-    later = told[f"prod: test_31[{SURVIVOR}]"]
+    found = results(tmp_path)
+    assert len(found) == 27 + 3
+    killed = found[f"prod: test_30[{OTHERS[0]}]"]
+    assert killed["status"] == "broken"
+    assert "INTERRUPTED in action" in str(killed["statusDetails"])
+    later = found[f"prod: test_31[{SURVIVOR}]"]
     assert (later["status"], later["statusDetails"]) == ("skipped", {"message": "NOT REACHED"})
-    assert {"name": "target", "value": OTHERS[0]} in cut["labels"]  # type: ignore[operator]
-    assert told[f"prod: test_30[{OTHERS[1]}]"]["status"] == "passed"
+    assert {"name": "target", "value": OTHERS[0]} in killed["labels"]  # type: ignore[operator]
+    assert found[f"prod: test_30[{OTHERS[1]}]"]["status"] == "passed"
 
 
 def test_allure_says_what_failed_and_what_is_blocked(tmp_path: Path) -> None:
     write(tmp_path, refused)
     write_all(tmp_path)
-    told = results(tmp_path)
-    failed = told[f"prod: test_11[{SURVIVOR}]"]
+    found = results(tmp_path)
+    failed = found[f"prod: test_11[{SURVIVOR}]"]
     message = failed["statusDetails"]["message"]  # type: ignore[index]
     assert failed["status"] == "failed"
-    assert message.startswith("precondition: quorum is proven lost\nexpected: ")
-    assert "advice: " in message
-    assert told[f"prod: test_40[{SURVIVOR}]"]["statusDetails"] == {"message": f"BLOCKED: step 11 failed on {SURVIVOR}"}
+    assert message.startswith("precondition: quorum is lost\nexpected: ")
+    assert "next: " in message
+    assert message.endswith("problem codes: host-unreachable")
+    assert found[f"prod: test_40[{SURVIVOR}]"]["statusDetails"] == {"message": f"BLOCKED: step 11 failed on {SURVIVOR}"}
 
 
-def test_every_attachment_is_there_and_alone_in_its_step(folder: Path) -> None:
-    write_all(folder)
+def test_every_attachment_exists_and_has_its_own_step(directory: Path) -> None:
+    write_all(directory)
 
     def sources(item: dict[str, object]) -> Iterator[str]:
         attachments: list[dict[str, str]] = item.get("attachments", [])  # type: ignore[assignment]
@@ -227,17 +228,17 @@ def test_every_attachment_is_there_and_alone_in_its_step(folder: Path) -> None:
         for inner in item.get("steps", []):  # type: ignore[attr-defined]
             yield from sources(inner)
 
-    named = [source for result in results(folder).values() for source in sources(result)]
+    named = [source for result in results(directory).values() for source in sources(result)]
     assert len(named) == len(set(named))
-    assert set(named) == {file.name for file in (folder / "allure-results").glob("*-attachment.txt")}
+    assert set(named) == {file.name for file in (directory / "allure-results").glob("*-attachment.txt")}
 
 
-def test_the_summary_has_what_its_page_says(tmp_path: Path) -> None:
+def test_the_summary_has_exactly_the_documented_fields(tmp_path: Path) -> None:
     write(tmp_path, interrupted)
     write_all(tmp_path)
     text = (tmp_path / "summary.json").read_text()
     summary = json.loads(text)
-    documented = (ROOT / "docs" / "summary.md").read_text()
+    documented = next((ROOT / "docs").rglob("summary.md")).read_text()
     rows = [line.split("|")[1] for line in documented.splitlines() if line.startswith("| `")]
     assert set(summary) == {name for row in rows for name in re.findall("`([a-z_]+)`", row)}
     assert list(summary) == sorted(summary)
@@ -245,45 +246,47 @@ def test_the_summary_has_what_its_page_says(tmp_path: Path) -> None:
     assert [change["host"] for change in summary["unknown_changes"]] == [OTHERS[0]]
 
 
-def test_the_command_says_what_it_wants(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_explains_a_wrong_directory_and_verifies_a_right_one(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main([str(tmp_path / "nowhere")]) == 2
-    assert "Name a folder reports/<cluster>/<run>" in capsys.readouterr().err
+    assert "Give a run directory, reports/<cluster>/<run>" in capsys.readouterr().err
     write(tmp_path, recovery)
     assert main([str(tmp_path)]) == 0
-    assert "the journal holds: " in capsys.readouterr().out
+    assert "The journal is intact: " in capsys.readouterr().out
 
 
 def test_text_is_made_visible() -> None:
     assert visible("\x1b[1;31mred\x1b[0m\r\nnext\ttab") == "red\nnext\ttab"
     assert visible("a\rb\x1b[2J\x7f\u202e\udc80") == "a⟨U+000D⟩b⟨U+001B⟩[2J⟨U+007F⟩⟨U+202E⟩⟨U+DC80⟩"
-    assert one_line("two\n lines\tand more", 9) == "two line…"
+    assert excerpt("two\nlines and more", 9) == "two\nline…"
     assert HOSTILE not in visible(HOSTILE)
 
 
-def test_a_command_is_named_by_what_it_does() -> None:
-    """The functions that many commands begin with would name them all the same."""
+def test_a_command_title_skips_leading_functions() -> None:
+    """Many commands start with the same functions, which would give them all the same title."""
     functions = "\nconf() {  # a value\n  sed 1p\n}\n\nctl() {\n  case $x in\n    *) etcdctl;;\n  esac\n}\n"
     assert command_title(f"{functions}# who is there\nctl member list -w json\n") == "ctl member list -w json"
     assert command_title("cat /etc/etcd/etcd.conf") == "cat /etc/etcd/etcd.conf"
     assert command_title(functions) == "conf() {  # a value"
     assert command_title("only() {\n never closed") == "only() {"
-    assert command_title(f"\n#: the living processes\n{functions}for x in *; do") == "the living processes"
+    assert command_title(f"\n#: running processes\n{functions}for x in *; do") == "running processes"
 
 
-def test_every_question_of_the_survey_has_a_title_for_a_reader() -> None:
-    titles = {noun: command_title(text) for noun, text in commands("/backup", is_master=True).items()}
-    assert [noun for noun, title in titles.items() if title.startswith(("find_", "for ", "set ", "with_", "["))] == []
+def test_every_survey_command_has_a_readable_title() -> None:
+    titles = {fact: command_title(text) for fact, text in commands("/backup", is_master=True).items()}
+    assert [fact for fact, title in titles.items() if title.startswith(("find_", "for ", "set ", "with_", "["))] == []
     assert len(set(titles.values())) == len(titles)
 
 
 def test_text_is_shortened_in_the_middle() -> None:
     assert shorten("x" * DISPLAY_LIMIT) == ("x" * DISPLAY_LIMIT, 0, "")
-    head, left_out, tail = shorten("a" * DISPLAY_LIMIT + "z" * DISPLAY_LIMIT)
-    assert (len(head) + len(tail), left_out, head[-1], tail[-1]) == (DISPLAY_LIMIT, DISPLAY_LIMIT, "a", "z")
+    head, omitted, tail = shorten("a" * DISPLAY_LIMIT + "z" * DISPLAY_LIMIT)
+    assert (len(head) + len(tail), omitted, head[-1], tail[-1]) == (DISPLAY_LIMIT, DISPLAY_LIMIT, "a", "z")
 
 
-def test_a_difference_is_told_from_a_command() -> None:
+def test_a_diff_is_distinguished_from_a_command() -> None:
     assert is_diff("--- a\n+++ b\n@@ -1 +1 @@\n")
-    assert difference_of("--- /dev/null\n+++ /etc/new\n") == "/etc/new"
-    assert difference_of("--- /etc/old\n+++ /dev/null\n") == "/etc/old"
+    assert diff_path("--- /dev/null\n+++ /etc/new\n") == "/etc/new"
+    assert diff_path("--- /etc/old\n+++ /dev/null\n") == "/etc/old"
     assert not is_diff("etcdctl member add --peer-urls=x\n--- nothing\n")

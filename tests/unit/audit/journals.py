@@ -1,4 +1,4 @@
-"""Journals as real runs write them, made with a fixed clock: recoveries, refusals, interruptions, hostile output."""
+"""Realistic journals with a fixed clock: a recovery, a refusal, an interruption and hostile output."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ from requorum.audit.records import (
 HOSTS = ("etcd-0.example.com", "etcd-1.example.com", "etcd-2.example.com")
 SURVIVOR, *OTHERS = HOSTS
 Timed = tuple[float, Record]
-"""Seconds since the event before, and the record."""
+"""The seconds since the previous event, and the record."""
 
 
-class Told(Protocol):
-    """The fixture that writes events down, and reads the story that they tell."""
+class ReportOf(Protocol):
+    """The type of the `report_of` fixture."""
 
     def __call__(self, *streams: Iterable[Timed]) -> Report: ...
 
@@ -61,8 +61,8 @@ HOSTILE = (
 )
 
 
-class Scribe:
-    """Writes a journal with a clock that moves only as told."""
+class JournalWriter:
+    """Write a journal with a clock that advances only by each event's delay."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
@@ -84,32 +84,32 @@ class Scribe:
 
 
 def interleaved(*streams: Iterable[Timed]) -> Iterator[Timed]:
-    """The streams of several workers, one record of each in turn."""
-    alive = [iter(stream) for stream in streams]
-    while alive:
-        for stream in list(alive):
+    """Merge the streams of several workers, taking one record from each in turn."""
+    remaining = [iter(stream) for stream in streams]
+    while remaining:
+        for stream in list(remaining):
             if (event := next(stream, None)) is None:
-                alive.remove(stream)
+                remaining.remove(stream)
             else:
                 yield event
 
 
 PLAN: tuple[tuple[int, str, str, str, tuple[str, ...]], ...] = (
-    (10, "Every member is reached and known", "1 · Survey", "38", HOSTS),
-    (11, "Quorum is lost, and the survivor is the best one", "1 · Survey", "38", (SURVIVOR,)),
+    (10, "Reach and identify every member", "1 · Survey", "38", HOSTS),
+    (11, "Confirm quorum loss and choose the survivor", "1 · Survey", "38", (SURVIVOR,)),
     (20, "Copy the configuration", "2 · Back up", "38.1.1.1", HOSTS),
     (21, "Copy the survivor's data", "2 · Back up", "38.1.1.2", (SURVIVOR,)),
-    (22, "Fetch the backup and prove it", "2 · Back up", "38.1.1.2", (SURVIVOR,)),
+    (22, "Fetch the backup and verify it", "2 · Back up", "38.1.1.2", (SURVIVOR,)),
     (30, "Fence the other members", "3 · Take the others out", "38.1.2", tuple(OTHERS)),
     (31, "Drop the lost members from etcd.conf", "3 · Take the others out", "38.1.2", (SURVIVOR,)),
     (40, "Force a new cluster on the survivor", "4 · A cluster of one", "38.1.3", (SURVIVOR,)),
-    (41, "Take the force away again", "4 · A cluster of one", "38.1.3", (SURVIVOR,)),
+    (41, "Remove --force-new-cluster", "4 · A cluster of one", "38.1.3", (SURVIVOR,)),
     (50, "Move the old data aside", "5 · Add the members back", "38.1.4", tuple(OTHERS)),
     (51, "Join the member", "5 · Add the members back", "38.1.4", tuple(OTHERS)),
     (52, "Promote the learner", "5 · Add the members back", "38.1.4", tuple(OTHERS)),
-    (60, "All members hold the same data", "6 · Close", "38.1.4", HOSTS),
-    (61, "Nothing forces a new cluster, no fence is left", "6 · Close", "", HOSTS),
-    (62, "A fresh backup", "6 · Close", "38.1.1.2", (SURVIVOR,)),
+    (60, "Compare the data of all members", "6 · Close", "38.1.4", HOSTS),
+    (61, "Check that no force flag or fence remains", "6 · Close", "", HOSTS),
+    (62, "Take a fresh backup", "6 · Close", "38.1.1.2", (SURVIVOR,)),
 )
 
 
@@ -156,19 +156,19 @@ def opening(mode: Mode = "recovery", verdict: str = "lost") -> Iterator[Timed]:
             ),
         )
     proof = (
-        "the member list in etcd-0's log names 3 voting members: quorum is 2",
-        "etcd-1 answers and its data directory is empty",
-        "etcd-2 is declared lost and does not answer",
-        "so at most 1 of 3 members can ever answer",
+        "The WAL of etcd-0 lists 3 voting members, so quorum is 2.",
+        "etcd-1 is reachable and its data directory is empty.",
+        "etcd-2 is declared lost and is unreachable.",
+        "At most 1 of 3 members can start.",
     )
     advice = ("Bring up etcd-2 or declare it lost: write `lost: true` under etcd.hosts.etcd-2.example.com",)
     yield 0.1, VerdictGiven(
         verdict, proof, () if verdict == "lost" else advice, SURVIVOR if verdict == "lost" else "",
-        "nothing that the survivor holds; what only lost members held is unknown; last contact 02:13:55 UTC", HOSTS,
+        "Writes that reached only the lost members after 02:13:55 UTC may be lost.", HOSTS,
     )  # fmt: skip
 
 
-def word(step: str, host: str, kind: Phase, text: str, inside: Iterable[Timed] = ()) -> Iterator[Timed]:
+def phase(step: str, host: str, kind: Phase, text: str, inside: Iterable[Timed] = ()) -> Iterator[Timed]:
     yield 0.01, PhaseBegan(step, host, kind, text)
     yield from inside
     yield 0.01, PhaseEnded(step, host, kind, text, "passed", "", "", "")
@@ -181,20 +181,20 @@ def change(step: str, host: str, name: str, shown: str, command: str) -> Iterato
 
 
 def step(number: int, host: str) -> Iterator[Timed]:
-    """One step on one host, from begin to end, all well."""
+    """Yield the records of one successful step on one host."""
     name = step_id(number, host)
     yield 0.02, StepBegan(name, host)
     read: list[Timed] = [(0.03, CommandRan(name, host, "etcdctl member list -w json", 0, 28, '{"members":[]}\n', ""))]
-    yield from word(name, host, "precondition", "every other member is fenced or declared lost", read)
+    yield from phase(name, host, "precondition", "every other member is fenced or declared lost", read)
     if number in (20, 21, 30, 31, 40, 41, 50, 51, 52, 62):
-        difference = number in (31, 51)
-        shown = DIFF if difference else f"systemctl do-{number} etcd.service"
-        inside = [*change(name, host, f"{'edit' if difference else 'run'} {number} on {host}", shown, f"do {number}")]
+        is_edit = number in (31, 51)
+        shown = DIFF if is_edit else f"systemctl do-{number} etcd.service"
+        inside = [*change(name, host, f"{'edit' if is_edit else 'run'} {number} on {host}", shown, f"do {number}")]
         if number == 30:
             inside.append(
                 (0.01, ChangeEnded(name, host, f"mask etcd on {host}", "systemctl mask etcd", "held", "masked already"))
             )
-        yield from word(name, host, "action", f"do what step {number} is for", inside)
+        yield from phase(name, host, "action", f"do what step {number} is for", inside)
     polls: list[Timed] = [(0.01, WaitBegan(name, host, "the member to answer a linearizable read", 60.0))] * (
         number >= 40
     )
@@ -202,9 +202,9 @@ def step(number: int, host: str) -> Iterator[Timed]:
         (0.9, CommandRan(name, host, "etcdctl endpoint health", 1, 880, "", "context deadline exceeded\n"))
         for _ in range(5 * (number in (40, 51)))
     ]
-    yield from word(name, host, "postcondition", "the member list holds exactly what it must", polls)
+    yield from phase(name, host, "postcondition", "the member list is as expected", polls)
     if number == 40:
-        yield 0, Noted(name, host, "writes are possible again")
+        yield 0, Noted(name, host, "The cluster accepts writes again.", "writable")
     if number == 22:
         yield (
             0,
@@ -216,7 +216,7 @@ def step(number: int, host: str) -> Iterator[Timed]:
 
 
 def recovery() -> Iterator[Timed]:
-    """A complete recovery by three workers, their records interleaved."""
+    """Yield a complete recovery by three workers, with interleaved records."""
     yield from opening()
     yield 0.1, planned()
     yield 11.2, Confirmed("typed at the terminal", "anna", True)
@@ -230,46 +230,49 @@ def recovery() -> Iterator[Timed]:
 
 
 def refused() -> Iterator[Timed]:
-    """An unproven verdict: stage 1 fails, nothing is changed, all else is blocked."""
+    """Yield a run with the verdict unproven: the first stage fails and blocks the rest, and nothing is changed."""
     yield from opening(verdict="unproven")
     yield 0.1, planned()
     yield from interleaved(*(step(10, host) for host in HOSTS))
-    name, text = step_id(11, SURVIVOR), "quorum is proven lost"
+    name, text = step_id(11, SURVIVOR), "quorum is lost"
     yield 0.1, StepBegan(name, SURVIVOR)
     yield 0.1, PhaseBegan(name, SURVIVOR, "precondition", text)
-    expected = "fewer than 2 of 3 members can ever answer"
-    found = "2 hosts do not answer and could still hold quorum:\netcd-1.example.com, etcd-2.example.com"
+    expected = "fewer than 2 of 3 members can start"
+    found = "2 hosts are unreachable and may still have quorum:\netcd-1.example.com, etcd-2.example.com"
     advice = "Bring them up, or write `lost: true` under etcd.hosts in prod site.yaml"
-    yield 0.1, PhaseEnded(name, SURVIVOR, "precondition", text, "failed", expected, found, advice)
+    yield (
+        0.1,
+        PhaseEnded(name, SURVIVOR, "precondition", text, "failed", expected, found, advice, ("host-unreachable",)),
+    )
     yield 0.1, StepEnded(name, SURVIVOR, "failed", f"expected {expected}, found {found}")
     for number, _, _, _, hosts in PLAN[2:]:
         for host in hosts:
             reason = f"BLOCKED: step 11 failed on {SURVIVOR}"
             yield 0, StepEnded(step_id(number, host), host, "blocked", reason)
-    yield 0.1, Ended("unproven", 1, "unproven", "", (), (), "", "")
+    yield 0.1, Ended("refused", 6, "unproven", "", (), (), "", "")
 
 
 def interrupted() -> Iterator[Timed]:
-    """Killed in the middle of the action of step 30 on one host, while the other host's worker finished."""
+    """Yield a run that is killed during the action of step 30 on one host, while the other host finishes."""
     yield from opening()
     yield 0.1, planned()
     yield 9.0, Confirmed("--confirm prod", "anna", True)
     for number, _, _, _, hosts in PLAN[:5]:
         yield from interleaved(*(step(number, host) for host in hosts))
     name = step_id(30, OTHERS[0])
-    cut: list[Timed] = [
+    partial: list[Timed] = [
         (0.02, StepBegan(name, OTHERS[0])),
         (0.02, PhaseBegan(name, OTHERS[0], "action", "stop etcd so that a reboot does not start it")),
         (0.02, ChangeIntended(name, OTHERS[0], "mask etcd", "systemctl mask --now etcd.service")),
     ]
-    yield from interleaved(cut, step(30, OTHERS[1]))
+    yield from interleaved(partial, step(30, OTHERS[1]))
 
 
 def hostile() -> Iterator[Timed]:
-    """A recovery whose every text tries to be markup, and a command that says a megabyte."""
+    """Yield a recovery in which every text contains markup and one command prints a megabyte."""
     yield 0, Run(HOSTILE, HOSTILE, HOSTILE, "recovery", HOSTILE, HOSTILE, (HOSTILE,), (HOSTILE,), HOSTILE, HOSTILE)
     yield 0, HostSurveyed(HOSTILE, True, ((HOSTILE, HOSTILE),))
-    yield 0, VerdictGiven("lost", (HOSTILE,), (HOSTILE,), HOSTILE, HOSTILE, (HOSTILE,))
+    yield 0, VerdictGiven("lost", (HOSTILE,), (HOSTILE,), HOSTILE, HOSTILE, (HOSTILE,), codes=(HOSTILE,))
     yield 0, Confirmed(HOSTILE, HOSTILE, True)
     yield 0, Planned((PlannedStep(HOSTILE, 1, HOSTILE, HOSTILE, HOSTILE, HOSTILE),))
     yield 0, StepBegan(HOSTILE, HOSTILE)
@@ -278,8 +281,8 @@ def hostile() -> Iterator[Timed]:
     yield 0, CommandRan(HOSTILE, HOSTILE, HOSTILE, None, 5, HOSTILE + "x" * 1_000_000 + "END", HOSTILE)
     yield 0, ChangeEnded(HOSTILE, HOSTILE, HOSTILE, HOSTILE, "failed", HOSTILE)
     yield 0, WaitBegan(HOSTILE, HOSTILE, HOSTILE, 5.0)
-    yield 0, Noted(HOSTILE, HOSTILE, HOSTILE)
+    yield 0, Noted(HOSTILE, HOSTILE, HOSTILE, "rollback-failed")
     yield 0, BackupVerified(HOSTILE, HOSTILE, HOSTILE, HOSTILE, HOSTILE, HOSTILE)
-    yield 90, PhaseEnded(HOSTILE, HOSTILE, "action", HOSTILE, "failed", HOSTILE, HOSTILE, HOSTILE)
+    yield 90, PhaseEnded(HOSTILE, HOSTILE, "action", HOSTILE, "failed", HOSTILE, HOSTILE, HOSTILE, (HOSTILE,))
     yield 0, StepEnded(HOSTILE, HOSTILE, "failed", HOSTILE)
-    yield 0, Ended(HOSTILE, 1, HOSTILE, HOSTILE, (HOSTILE,), (HOSTILE,), "", HOSTILE)
+    yield 0, Ended(HOSTILE, 1, HOSTILE, HOSTILE, (HOSTILE,), (HOSTILE,), "", HOSTILE, HOSTILE, (HOSTILE,))
