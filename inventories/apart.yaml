@@ -1,8 +1,9 @@
-# Etcd on hosts of its own (topology `external`), its clients beside it: OpenShift 3 masters and nodes with Flannel.
+# etcd on dedicated hosts, with separate OpenShift 3 masters and Flannel nodes as its clients.
 #
-# The recovery takes them along: on the masters master-config.yaml names the members that are left, then all of them again,
-# and API and controllers are restarted one master at a time (docs/masters.md); where a host has /etc/sysconfig/flanneld
-# its endpoints follow, too (docs/flannel.md). Everything else: external.yaml.
+# The recovery also updates the clients. master-config.yaml on each master first lists the remaining members, and later
+# all of them again. The API and the controllers are restarted one master at a time. On hosts that have
+# /etc/sysconfig/flanneld, Flannel's endpoints are updated too (docs/design/platforms.md).
+# external.yaml explains the other fields.
 cluster: prod
 ssh: {user: root}
 
@@ -12,15 +13,16 @@ etcd:
     etcd-1.example.com: {address: 192.0.2.12}
     etcd-2.example.com: {address: 192.0.2.13}
 
-# Every master. They run no member here: they are never fenced, joined or chosen. One that is silent holds nothing up, and is
-# taken along by the same command when it is back. One that runs etcd, too, is named here with {} (colocated.yaml).
+# List every master. These run no etcd member, so they are never fenced, joined or chosen as the survivor. An unreachable
+# master does not block the recovery: repeat the command when it is back. For a master that also runs etcd, write {}
+# (see colocated.yaml).
 masters:
   hosts:
     master-0.example.com: {address: 192.0.2.20}
     master-1.example.com: {address: 192.0.2.21}
 
-# Hosts that run neither etcd nor a master, and have Flannel. Leave it out where you have none: on the hosts above it is
-# looked for anyway.
+# Hosts that run Flannel but neither etcd nor a master. Omit this section if there are none. The hosts above are always
+# checked for Flannel.
 nodes:
   hosts:
     node-0.example.com: {address: 192.0.2.30}

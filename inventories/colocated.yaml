@@ -1,10 +1,9 @@
-# Topology `colocated`: etcd as a systemd service on OpenShift masters up to 3.9; root over SSH.
+# etcd as a systemd service on OpenShift masters up to 3.9, with SSH as root. For 3.10 and 3.11 see static-pod.yaml.
 #
-# From 3.10 on etcd, API and controllers are static pods there: static-pod.yaml.
-#
-# The recovery takes the masters along: etcdClientInfo.urls (and etcd-servers, where it is set) in
-# /etc/origin/master/master-config.yaml names the members that are left, then all of them again; API and controllers are
-# restarted one master at a time, and each API is proven by a write. Everything else: external.yaml.
+# The recovery also updates the masters. In /etc/origin/master/master-config.yaml, etcdClientInfo.urls (and etcd-servers,
+# if set) first lists the remaining members, and later all of them again. The API and the controllers are restarted one
+# master at a time, and each API is verified with a write.
+# external.yaml explains the other fields.
 cluster: prod
 ssh: {user: root}
 
@@ -14,7 +13,8 @@ etcd:
     master-1.example.com: {address: 192.0.2.21}
     master-2.example.com: {address: 192.0.2.22}
 
-# Every master. Of one that is a host of etcd, too, address and login are those above ({} says it all); others: apart.yaml.
+# List every master. One that also runs etcd uses the address and SSH settings above, so {} is enough.
+# For masters on separate hosts see apart.yaml.
 masters:
   hosts:
     master-0.example.com: {}

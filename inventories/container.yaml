@@ -1,12 +1,13 @@
-# Topology `container`: etcd in a container that etcd_container.service runs (docker run --env-file=/etc/etcd/etcd.conf).
+# etcd in a container run by etcd_container.service (docker run --env-file=/etc/etcd/etcd.conf).
 #
-# That it is a container is found on the hosts; docs/runtimes.md says what that changes: the force goes into etcd.conf, which
-# must hold no quotes. Everything else: external.yaml.
+# Requorum detects the container. It then sets --force-new-cluster temporarily in etcd.conf, which must not contain
+# quotes (docs/design/runtimes.md).
+# external.yaml explains the other fields.
 cluster: prod
 ssh: {user: root}
 
 etcd:
-  # runtime: container         # refuse anything else than what is declared here; default: auto, whatever is found
+  # runtime: container         # refuse to run if another runtime is found; the default is auto
   hosts:
     etcd-0.example.com: {address: 192.0.2.10}
     etcd-1.example.com: {address: 192.0.2.11}

@@ -1,5 +1,5 @@
-# Topology `external`, where root may not log in: a user with sudo, another port, and hosts that differ.
-# external.yaml explains the fields that are not explained here.
+# Like external.yaml, for sites where root cannot log in: a user with sudo, another port, and per-host settings.
+# external.yaml explains the other fields.
 
 cluster: staging-eu.1
 
@@ -8,7 +8,7 @@ ssh:
   port: 2222
   # Every command runs through `sudo -n`: the user needs NOPASSWD, and `Defaults requiretty` must be off.
   sudo: true
-  # identity_file: keys/ops_ed25519         # relative: next to this file
+  # identity_file: keys/ops_ed25519         # relative to this file
 
 etcd:
   hosts:
@@ -16,7 +16,7 @@ etcd:
       address: 198.51.100.10
     etcd-1.staging.example.com:
       address: 198.51.100.11
-      # What a host says here counts for this host only; what it leaves out is taken from `ssh:` above.
+      # These settings apply to this host only. The others come from `ssh:` above.
       ssh: {port: 22}
     etcd-2.staging.example.com:
       address: 2001:db8::12                 # IPv6: without brackets
@@ -24,23 +24,23 @@ etcd:
         user: root
         sudo: false
 
-    # This host has no address: its name must resolve on this machine, or be known to your ssh_config.
+    # Without an address, the name must resolve on the control node or be defined in your ssh_config.
     etcd-3.staging.example.com: {}
 
     etcd-4.staging.example.com:
       address: 198.51.100.14
-      lost: true                            # burnt down; do not wait for it
+      lost: true                            # permanently gone; do not wait for it
 
-  # etcd-4 is not to come back for now.
+  # The hosts to add back. etcd-4 is left out for now.
   rejoin:
     - etcd-1.staging.example.com
     - etcd-2.staging.example.com
     - etcd-3.staging.example.com
 
-  # With a survivor named, the runbook says what is lost against the member that has the most data. Never one of
-  # `rejoin`, never a lost one.
+  # If you name the survivor, Requorum reports what it lacks compared with the most up-to-date member.
+  # The survivor must not be in `rejoin` or be declared lost.
   survivor: etcd-0.staging.example.com
 
 backup:
   directory: /srv/backup/etcd
-  fetch: false                              # nothing leaves the hosts
+  fetch: false                              # do not copy backups to the control node

@@ -1,12 +1,13 @@
-# Topology `static-pod`: etcd as a static pod on OpenShift 3.10 or 3.11 masters (/etc/origin/node/pods/etcd.yaml); root over SSH.
+# etcd as a static pod on OpenShift 3.10 or 3.11 masters (/etc/origin/node/pods/etcd.yaml), with SSH as root.
 #
-# That it is a static pod is found on the hosts; docs/runtimes.md says what that changes: the manifest is moved, its liveness
-# probe leaves it meanwhile, and the node service has to run. The masters are taken along, as in colocated.yaml.
+# Requorum detects the static pod. It stops etcd by moving the manifest, and removes the liveness probe for the duration
+# of the recovery. The node service must be running (docs/design/runtimes.md). The masters are updated as described in
+# colocated.yaml.
 cluster: prod
 ssh: {user: root}
 
 etcd:
-  # runtime: static-pod        # refuse anything else than what is declared here; default: auto, whatever is found
+  # runtime: static-pod        # refuse to run if another runtime is found; the default is auto
   hosts:
     master-0.example.com: {address: 192.0.2.20}
     master-1.example.com: {address: 192.0.2.21}

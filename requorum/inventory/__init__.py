@@ -1,7 +1,8 @@
-"""What the operator declares: the file behind ``--inventory``, read, checked and typed.
+"""Load and validate the inventory, the file given with ``--inventory``.
 
-inventory = load(Path("prod.yaml"))     # InventoryError tells every problem at once
-unresolvable(inventory)                 # asks the resolver; still no host is contacted
+Example:
+    inventory = load(Path("prod.yaml"))  # raises InventoryError with every problem at once
+    problems = unresolvable(inventory)  # resolves the addresses but contacts no host
 """
 
 from __future__ import annotations
@@ -47,10 +48,10 @@ __all__ = [
 
 
 def load(path: Path) -> Inventory:
-    """Read and check an inventory; contacts no host and asks no resolver.
+    """Read and validate an inventory, without contacting a host or resolving a name.
 
-    path: the file. Relative paths in it start at its folder, and `~` is the home of the user who runs this.
-    Raises InventoryError with all problems: of the file (not there, no text, no YAML), or of every field.
+    Relative paths in the file start at its directory, and `~` is the current user's home. Raises InventoryError if the
+    file is missing or not YAML, or with the problems of all invalid fields.
     """
     data = read(path)
     return read_inventory(path, hashlib.sha256(data).hexdigest(), compose(path, data))

@@ -1,4 +1,4 @@
-"""What may be a host's name or address, by its form alone; whether it resolves is asked in `resolve`."""
+"""Check the syntax of host names and addresses. `resolve` checks whether they resolve."""
 
 from __future__ import annotations
 
@@ -6,62 +6,64 @@ import ipaddress
 import re
 from dataclasses import dataclass
 
-from requorum.inventory.problem import without_hidden
+from requorum.inventory.problem import invisible_advice
 
 _LABEL = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)")
 _NUMERIC = re.compile(r"[0-9]+|0[xX][0-9a-fA-F]*")
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
-    """Why a text is no name or address, as the two halves of a problem."""
+class AddressFault:
+    """Why a text is not a valid name or address: what was expected, and how to fix it."""
 
     expected: str
     fix: str
 
 
-def name_fault(text: str) -> Fault | None:
-    """What is wrong with a host's name (RFC 1123, and underscores); an IPv4 address will do, None where all is well."""
+def name_fault(text: str) -> AddressFault | None:
+    """Return what is wrong with a host name, or None. RFC 1123 names, underscores and IPv4 addresses are valid."""
     if _ip(text) is not None and ":" in text:
-        # A pytest node id is split at `::`, and a folder or a shell word with colons is trouble elsewhere.
-        return Fault("a host name", "give the host a name here, and write the IPv6 address in its field 'address'")
-    if fix := without_hidden(text):
-        return Fault("a host name of characters that show", fix)
+        # A pytest node id is split at `::`, and colons also cause trouble in paths and shell commands.
+        return AddressFault(
+            "a host name", "give the host a name here, and write the IPv6 address in its field 'address'"
+        )
+    if fix := invisible_advice(text):
+        return AddressFault("a host name without invisible characters", fix)
     if text == "auto":
-        return Fault("a host name", "'auto' means 'choose' for the survivor; give the host its full name")
+        return AddressFault("a host name", "'auto' is reserved for `survivor: auto`; give the host its full name")
     if _LABEL.fullmatch(text):
-        return None  # also a number: a name needs to be no address where the inventory gives one
+        return None  # even a number is valid, because the address can be given separately
     return address_fault(text)
 
 
-def address_fault(text: str) -> Fault | None:
-    """What is wrong with an address: an IPv4 or IPv6 address, or a name as the resolver takes it."""
+def address_fault(text: str) -> AddressFault | None:
+    """Return what is wrong with an address, or None. IPv4 addresses, IPv6 addresses and DNS names are valid."""
     expected = "a host name or an IP address"
     ip = _ip(text)
     if ip is not None:
         if ip.is_unspecified or ip.is_multicast or text == "255.255.255.255":
-            return Fault("the address of one host", "write the address that ssh is to connect to")
+            return AddressFault("the address of one host", "write the address that SSH should connect to")
         return None
     if "@" in text:
-        return Fault(expected, "the user belongs into ssh: {user: …}")
+        return AddressFault(expected, "put the user in ssh: {user: …}")
     if "://" in text or "/" in text:
-        return Fault(expected, "write the host only, without scheme or path")
+        return AddressFault(expected, "write the host only, without scheme or path")
     if text.startswith("["):
-        return Fault(expected, "write an IPv6 address without brackets; the port belongs into ssh: {port: …}")
+        return AddressFault(expected, "write an IPv6 address without brackets; put the port in ssh: {port: …}")
     if ":" in text:
-        return Fault(expected, "the port belongs into ssh: {port: …}")
+        return AddressFault(expected, "put the port in ssh: {port: …}")
     if text.endswith("."):
-        return Fault(expected, "remove the dot at its end")
+        return AddressFault(expected, "remove the trailing dot")
     labels = text.split(".")
     if _NUMERIC.fullmatch(labels[-1]):
-        return Fault(expected, "an IPv4 address has four numbers from 0 to 255, without leading zeros")
+        return AddressFault(expected, "an IPv4 address has four numbers from 0 to 255, without leading zeros")
     if len(text) > 253 or not all(_LABEL.fullmatch(label) for label in labels):
-        return Fault(expected, "a name has letters, digits, '-' and '.', at most 63 characters between two dots")
+        return AddressFault(expected, "a name has letters, digits, '-' and '.', at most 63 characters between two dots")
     return None
 
 
 def canonical_address(address: str) -> str:
-    """One spelling for all spellings of an address, to find two hosts that are one."""
+    """Return the canonical spelling of an address, so that duplicate hosts can be detected."""
     ip = _ip(address)
     if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:
         return str(ip.ipv4_mapped)

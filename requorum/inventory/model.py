@@ -1,4 +1,4 @@
-"""What an inventory says, once it is known to be right. Values only; `requorum.inventory.load` makes them."""
+"""The values of a validated inventory. `requorum.inventory.load` creates them."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from pathlib import Path, PurePosixPath
 from typing import Literal
 
 Runtime = Literal["auto", "service", "container", "static-pod"]
-Kept = Literal["keep", "make"]
+CertificatePolicy = Literal["keep", "make"]
 
 
 @dataclass(frozen=True, slots=True)
 class Ssh:
-    """How to log in to one host. None: what ssh_config says, else ssh's own default; for the user it is root."""
+    """How to log in to one host. None means ssh_config's value or else SSH's default; the default user is root."""
 
     user: str | None = None
     port: int | None = None
@@ -24,24 +24,23 @@ class Ssh:
 
 @dataclass(frozen=True, slots=True)
 class EtcdHost:
-    """A host that runs, or is to run, a member. `lost` gives up the member, not the host.
-
-    `address` is what to connect to: an IP address or a name, the host's own name where the inventory gives none.
-    `certificates`: `make` lets others take the place of those that will not do; those that are missing are made anyway.
-    `line` is where the inventory names the host; it takes no part in comparisons.
-    """
+    """A host that runs, or will run, an etcd member."""
 
     name: str
     address: str
+    """The IP address or name to connect to. It defaults to the host's name."""
     lost: bool
+    """The operator has declared the member lost. The host may still rejoin as a new member."""
     ssh: Ssh
     line: int = field(default=1, compare=False)
-    certificates: Kept = "keep"
+    """The host's line in the inventory file."""
+    certificates: CertificatePolicy = "keep"
+    """"make" allows unusable certificates to be replaced. Missing ones are issued either way."""
 
 
 @dataclass(frozen=True, slots=True)
 class MasterHost:
-    """A host that runs an OpenShift master; one that is a host of etcd, too, is reached as that."""
+    """An OpenShift master. If it is also an etcd host, it has that host's address and SSH settings."""
 
     name: str
     address: str
@@ -51,7 +50,7 @@ class MasterHost:
 
 @dataclass(frozen=True, slots=True)
 class NodeHost:
-    """A host that runs neither etcd nor a master, and is looked at for Flannel."""
+    """A host that runs neither etcd nor a master, and is inspected only for Flannel."""
 
     name: str
     address: str
@@ -61,48 +60,53 @@ class NodeHost:
 
 @dataclass(frozen=True, slots=True)
 class Etcd:
-    """The cluster's hosts in the order of the file; survivor None: the best one; rejoin None: every other host.
-
-    `keep_tail`: log entries of the survivor above its commit index are kept, not discarded.
-    `accept_loss`: the named survivor is taken although another member holds more.
-    """
+    """The `etcd:` section."""
 
     runtime: Runtime
     hosts: tuple[EtcdHost, ...]
+    """The hosts in file order."""
     survivor: str | None = None
+    """The host whose data is kept. None lets the diagnosis choose."""
     rejoin: tuple[str, ...] | None = None
+    """The hosts to add back. None means every other host."""
     accept_loss: bool = False
+    """Use the named survivor even if another member has newer data."""
     keep_tail: bool = True
+    """Keep the survivor's WAL entries above its recorded commit index instead of discarding them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Masters:
-    """The OpenShift masters that use this etcd, in the order of the file."""
+    """The OpenShift masters that use this etcd cluster, in file order."""
 
     hosts: tuple[MasterHost, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Nodes:
-    """The hosts that are looked at for Flannel alone, in the order of the file."""
+    """The hosts that are inspected only for Flannel, in file order."""
 
     hosts: tuple[NodeHost, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """Where backups go: a folder on every etcd host, and (`fetch`) a copy on the machine that runs the runbook."""
+    """Where backups are stored."""
 
     directory: PurePosixPath = field(default_factory=lambda: PurePosixPath("/backup"))
+    """A directory on every etcd host."""
     fetch: bool = True
+    """Also copy the backups to the control node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """What the operator declares. `path` is the file as it was named, `sha256` that of its bytes."""
+    """A validated inventory."""
 
     path: Path
+    """The file's path as the operator gave it."""
     sha256: str
+    """The SHA-256 of the file's bytes."""
     cluster: str
     etcd: Etcd
     masters: Masters | None = None
@@ -113,42 +117,42 @@ class Inventory:
 
     @property
     def beside(self) -> tuple[MasterHost | NodeHost, ...]:
-        """The hosts beside the cluster, which run no etcd: masters on hosts of their own, then nodes."""
+        """The client-only hosts, which run no etcd: masters first, then nodes."""
         members = set(self.host_names)
-        apart = tuple(host for host in (self.masters.hosts if self.masters else ()) if host.name not in members)
-        return apart + (self.nodes.hosts if self.nodes else ())
+        separate = tuple(host for host in (self.masters.hosts if self.masters else ()) if host.name not in members)
+        return separate + (self.nodes.hosts if self.nodes else ())
 
     @property
     def client_host_names(self) -> tuple[str, ...]:
-        """The names of the hosts beside the cluster, in their order."""
+        """The names of the client-only hosts."""
         return tuple(host.name for host in self.beside)
 
     @property
     def all_names(self) -> tuple[str, ...]:
-        """The names of all hosts: those of etcd, then those beside the cluster."""
+        """The names of all hosts: the etcd hosts, then the client-only hosts."""
         return (*self.host_names, *self.client_host_names)
 
     @property
     def host_names(self) -> tuple[str, ...]:
-        """The etcd hosts' names, in the order of the file."""
+        """The names of the etcd hosts, in file order."""
         return tuple(host.name for host in self.etcd.hosts)
 
     @property
     def master_names(self) -> tuple[str, ...]:
-        """The masters' names, in the order of the file; none where it names no masters."""
+        """The names of the masters, in file order."""
         return tuple(host.name for host in self.masters.hosts) if self.masters else ()
 
     def host(self, name: str) -> EtcdHost:
-        """The etcd host of this name; KeyError where there is none."""
+        """Return the etcd host with this name. Raises KeyError if there is none."""
         for host in self.etcd.hosts:
             if host.name == name:
                 return host
-        raise KeyError(f"no etcd host {name!r} in {self.path}; there are {', '.join(self.host_names)}")
+        raise KeyError(f"no etcd host {name!r} in {self.path}; the etcd hosts are {', '.join(self.host_names)}")
 
 
-def owner_of(called: str, names: Sequence[str]) -> str:
-    """The host of the inventory that has this name, with or without its domain; empty where none has."""
-    if called in names:
-        return called
-    short = [name for name in names if name.partition(".")[0] == called.partition(".")[0]]
-    return short[0] if len(short) == 1 and ("." not in called or "." not in short[0]) else ""
+def owner_of(host_name: str, names: Sequence[str]) -> str:
+    """Return the one entry of `names` that matches `host_name`, with or without its domain, or "" if there is none."""
+    if host_name in names:
+        return host_name
+    short = [name for name in names if name.partition(".")[0] == host_name.partition(".")[0]]
+    return short[0] if len(short) == 1 and ("." not in host_name or "." not in short[0]) else ""

@@ -1,4 +1,4 @@
-"""Asks the resolver about every address, all at once and with a deadline. Contacts no host."""
+"""Resolve every address in an inventory, concurrently and with a deadline. No host is contacted."""
 
 from __future__ import annotations
 
@@ -20,76 +20,76 @@ _SSH_PORT = 22
 _Host = EtcdHost | MasterHost | NodeHost
 
 Resolver = Callable[[str], frozenset[str]]
-"""From a name to its addresses; raises OSError where there are none."""
+"""Return the addresses of a name. Raises OSError if it has none."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Target:
-    """What this machine has to resolve to reach a host, and the port there."""
+    """The name that the control node must resolve to reach a host, and the SSH port."""
 
     name: str
     port: int
 
 
 @dataclass(frozen=True, slots=True)
-class _Answer:
-    """What came of one question; neither field is set while the resolver is still at it."""
+class _Lookup:
+    """The result of resolving one name. Both fields are empty until the resolver responds."""
 
     addresses: frozenset[str] = frozenset()
     fault: str = ""
 
 
-def ask_system(name: str) -> frozenset[str]:
-    """The addresses of a name, as this machine's resolver gives them; OSError where it has none."""
+def resolve_name(name: str) -> frozenset[str]:
+    """Return the addresses of a name from the system resolver. Raises OSError if it has none."""
     return frozenset(
         canonical_address(str(found[4][0])) for found in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     )
 
 
 def unresolvable(
-    inventory: Inventory, *, deadline: float = 10.0, ask: Resolver = ask_system
+    inventory: Inventory, *, deadline: float = 10.0, resolver: Resolver = resolve_name
 ) -> tuple[InventoryProblem, ...]:
-    """A problem for every host whose address does not resolve here, or resolves to that of another host.
+    """Return a problem for every host whose address does not resolve, or resolves to another host's.
 
-    deadline: seconds for all answers together. A host that ssh_config reaches through a jump host or a proxy command
-    is not asked about: its name is resolved there. A HostName in ssh_config is asked about instead of the address.
-    A lost host need not resolve.
+    `deadline` is in seconds, for all lookups together. A host behind a jump host or a proxy command is skipped, because
+    its name is resolved at the far end. A HostName in ssh_config replaces the address. A host declared lost does not
+    have to resolve.
     """
     targets = _targets(inventory)
-    answers = _ask_all(sorted({target.name for target in targets.values()}), deadline, ask)
+    lookups = _resolve_all(sorted({target.name for target in targets.values()}), deadline, resolver)
     problems: list[InventoryProblem] = []
     earlier: list[_Host] = []
     for host in (*inventory.etcd.hosts, *inventory.beside):
         target = targets.get(host.name)
         if target is None:
             continue
-        answer = answers[target.name]
+        lookup = lookups[target.name]
         lost = isinstance(host, EtcdHost) and host.lost
-        if not answer.addresses and not lost:  # the name service may have forgotten a host that is given up
-            fault = answer.fault or f"no answer from the resolver within {deadline:g} s"
+        if not lookup.addresses and not lost:  # a lost host may already be gone from DNS
+            fault = lookup.fault or f"no response from the resolver within {deadline:g} s"
             fix = "correct the name, write an IP address in the field 'address', or add the name to /etc/hosts"
             problems.append(
                 InventoryProblem(
                     inventory.path,
                     host.line,
                     _field(host),
-                    "an address that resolves on this machine",
+                    "an address that resolves on the control node",
                     f"{quoted(target.name)}: {printable(fault)}",
                     fix,
                 )
             )
         for other in earlier:
-            same = answer.addresses & answers[targets[other.name].name].addresses
+            same = lookup.addresses & lookups[targets[other.name].name].addresses
             if same and target.port == targets[other.name].port:
-                found = f"{quoted(target.name)}, at {min(same)} like {quoted(other.name)} in line {other.line}"
+                found = f"{quoted(target.name)}, which resolves to {min(same)} like {quoted(other.name)} in line {other.line}"
                 problems.append(
                     InventoryProblem(
                         inventory.path,
                         host.line,
                         _field(host),
-                        "a machine of its own for every host",
+                        "a different machine for every host",
                         found,
-                        "correct one of the two addresses, or the name service",
+                        "correct one of the two addresses, or their DNS records",
                     )
                 )
                 break
@@ -103,37 +103,39 @@ def _field(host: _Host) -> str:
 
 
 def _targets(inventory: Inventory) -> dict[str, _Target]:
-    """By host, what this machine has to resolve; hosts whose name another machine resolves are left out."""
+    """Return what the control node must resolve for each host, leaving out the hosts behind a proxy."""
     hosts = (*inventory.etcd.hosts, *inventory.beside)
     targets: dict[str, _Target] = {}
     try:
         config = read_config()
         for host in hosts:
             found = config.lookup(host.address)
-            ways = (found, config.lookup(host.name))  # the connection goes by either name
-            if all((way.get(key) or "none") == "none" for way in ways for key in ("proxyjump", "proxycommand")):
+            settings = (found, config.lookup(host.name))  # the connection uses settings for either name
+            if all(
+                (setting.get(key) or "none") == "none" for setting in settings for key in ("proxyjump", "proxycommand")
+            ):
                 targets[host.name] = _Target(found["hostname"], host.ssh.port or int(found.get("port", _SSH_PORT)))
         return targets
     except (OSError, RuntimeError, ValueError, KeyError, SSHException):
-        # What is wrong with ssh_config is told by the connection that needs it; names can be asked about without it.
+        # The connection reports a broken ssh_config later. The declared addresses can be resolved without it.
         return {host.name: _Target(host.address, host.ssh.port or _SSH_PORT) for host in hosts}
 
 
-def _ask_all(names: list[str], deadline: float, ask: Resolver) -> dict[str, _Answer]:
-    """Daemon threads: the resolver's own waiting (minutes, with the name server gone) must not hold up the end."""
-    answers = {name: _Answer() for name in names}
+def _resolve_all(names: list[str], deadline: float, resolver: Resolver) -> dict[str, _Lookup]:
+    """Resolve the names in daemon threads, because a lookup can block for minutes if the name server is down."""
+    lookups = {name: _Lookup() for name in names}
 
-    def one(name: str) -> None:
+    def resolve_one(name: str) -> None:
         try:
-            answers[name] = _Answer(addresses=ask(name))
+            lookups[name] = _Lookup(addresses=resolver(name))
         except (OSError, UnicodeError) as error:
             reason = error.strerror if isinstance(error, OSError) else None
-            answers[name] = _Answer(fault=reason or str(error) or "no answer")
+            lookups[name] = _Lookup(fault=reason or str(error) or "no response")
 
-    threads = [threading.Thread(target=one, args=(name,), daemon=True) for name in names]
+    threads = [threading.Thread(target=resolve_one, args=(name,), daemon=True) for name in names]
     for thread in threads:
         thread.start()
-    ends = time.monotonic() + deadline
+    end_time = time.monotonic() + deadline
     for thread in threads:
-        thread.join(max(0.0, ends - time.monotonic()))
-    return dict(answers)
+        thread.join(max(0.0, end_time - time.monotonic()))
+    return dict(lookups)

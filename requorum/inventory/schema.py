@@ -1,4 +1,4 @@
-"""From YAML nodes to an `Inventory`: every field, its type, its default, and what fields must agree on."""
+"""Build an `Inventory` from YAML nodes: the type and default of every field, and the rules between fields."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from typing import get_args
 import yaml
 
 from requorum.inventory.address import address_fault, canonical_address, name_fault
-from requorum.inventory.login import Login, behind_forwarding, read_login, read_path
+from requorum.inventory.login import Login, has_distinct_ports, read_login, read_path
 from requorum.inventory.model import (
     Backup,
+    CertificatePolicy,
     Etcd,
     EtcdHost,
     Inventory,
-    Kept,
     MasterHost,
     Masters,
     NodeHost,
@@ -28,30 +28,30 @@ from requorum.inventory.model import (
 from requorum.inventory.problem import Problems, quoted
 from requorum.inventory.value import Value
 
-_TOP = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm")
+_TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm")
 _RUNTIMES: tuple[Runtime, ...] = get_args(Runtime)
-_KEPT: tuple[Kept, ...] = get_args(Kept)
+_CERTIFICATE_POLICIES: tuple[CertificatePolicy, ...] = get_args(CertificatePolicy)
 _CLUSTER = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-_EMPTIED = ("/dev", "/proc", "/run", "/sys", "/tmp", "/var/lock", "/var/run")
-"""Folders that a reboot empties; /var/lock and /var/run are links into /run."""
-_ETCD = "/etc/etcd"
-"""Where etcd's configuration and certificates are; the backup is to keep them."""
-_READ = ("/bin", "/boot", "/etc", "/lib", "/lib32", "/lib64", "/libx32", "/sbin", "/usr", "/var/lib/requorum")
-"""Folders whose files are read, or even run (units, static pods), by others, or are a recovery's own notes."""
-_LONGEST_NAME, _LONGEST_PATH = 255, 3072
-"""In bytes: of one name, and of a path below which etcd's files, and what they are called here, still fit into PATH_MAX."""
+_VOLATILE_DIRS = ("/dev", "/proc", "/run", "/sys", "/tmp", "/var/lock", "/var/run")
+"""Directories that a reboot empties. /var/lock and /var/run are links into /run."""
+_CONFIG_DIR = "/etc/etcd"
+"""etcd's configuration and certificates. A backup must not be stored inside what it copies."""
+_SYSTEM_DIRS = ("/bin", "/boot", "/etc", "/lib", "/lib32", "/lib64", "/libx32", "/sbin", "/usr", "/var/lib/requorum")
+"""Directories whose files other programs read or run (units, static pods), and Requorum's own state."""
+_MAX_NAME_BYTES, _MAX_PATH_BYTES = 255, 3072
+"""Limits for one path component and for the directory, which leaves room within PATH_MAX for the backup's files."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Declared:
-    """A host as declared, in `etcd`, in `masters` or in `nodes`."""
+    """A host as declared in `etcd`, `masters` or `nodes`."""
 
     name: str
     address: str
     lost: bool
     ssh: Ssh
     value: Value
-    certificates: Kept = "keep"
+    certificates: CertificatePolicy = "keep"
 
     @property
     def line(self) -> int:
@@ -59,32 +59,32 @@ class _Declared:
 
 
 _Known = _Declared | EtcdHost | MasterHost
-"""A host that the file names before another."""
+"""A host that was declared earlier in the file."""
 
 
 def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
-    """The inventory that the document says. Raises InventoryError with every problem of the document."""
+    """Return the inventory that the document describes. Raises InventoryError with every problem found."""
     problems = Problems(path)
     top = Value(root, "", root.start_mark.line + 1, problems)
-    fields = top.fields(_TOP) or {}
-    folder = path.absolute().parent
-    login = read_login(fields.get("ssh"), folder)
-    cluster = _cluster(_needed(top, fields, "cluster", "name it: `cluster: prod`"))
-    etcd = _etcd(_needed(top, fields, "etcd", "write `etcd:` with the members' hosts below it"), login, folder)
-    masters = _masters(fields.get("masters"), etcd, login, folder)
-    nodes = _nodes(fields.get("nodes"), etcd, masters, login, folder)
-    ansible = _ansible(fields.get("ansible_inventory"), folder)
+    fields = top.fields(_TOP_FIELDS) or {}
+    base_dir = path.absolute().parent
+    login = read_login(fields.get("ssh"), base_dir)
+    cluster = _cluster(_required(top, fields, "cluster", "name it: `cluster: prod`"))
+    etcd = _etcd(_required(top, fields, "etcd", "write `etcd:` with the members' hosts below it"), login, base_dir)
+    masters = _masters(fields.get("masters"), etcd, login, base_dir)
+    nodes = _nodes(fields.get("nodes"), etcd, masters, login, base_dir)
+    ansible = _ansible(fields.get("ansible_inventory"), base_dir)
     backup = _backup(fields.get("backup"))
-    confirm = _truth(fields, "confirm", default=True)
+    confirm = _boolean(fields, "confirm", default=True)
     error = problems.error()
     if error is not None:
         raise error
     if cluster is None or etcd is None:
-        raise RuntimeError(f"{path}: a field was dropped without a problem; this is a defect of Requorum")
+        raise RuntimeError(f"{path}: a field was dropped without a reported problem; this is a bug in Requorum")
     return Inventory(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes)
 
 
-def _needed(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
+def _required(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
     found = fields.get(name)
     if found is None and isinstance(parent.node, yaml.MappingNode):
         field = f"{parent.field}.{name}" if parent.field else name
@@ -92,107 +92,109 @@ def _needed(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Val
     return found
 
 
-def _truth(fields: dict[str, Value], name: str, *, default: bool) -> bool:
-    said = fields[name].truth() if name in fields else None
-    return default if said is None else said
+def _boolean(fields: dict[str, Value], name: str, *, default: bool) -> bool:
+    given = fields[name].boolean() if name in fields else None
+    return default if given is None else given
 
 
 def _cluster(value: Value | None) -> str | None:
     name = value.text("the cluster's name") if value else None
     if value and name is not None and not _CLUSTER.fullmatch(name):
-        value.complain(
-            "a name of letters, digits, '.', '_' and '-', at most 63, the first a letter or a digit",
-            "choose a plain name: it becomes a folder's, and is typed before anything destructive",
+        value.reject(
+            "a name of letters, digits, '.', '_' and '-', at most 63 characters long, starting with a letter or a digit",
+            "choose a plain name: it is used as a directory name, and you type it to confirm a recovery",
         )
     return name
 
 
-def _etcd(value: Value | None, login: Login, folder: Path) -> Etcd | None:
+def _etcd(value: Value | None, login: Login, base_dir: Path) -> Etcd | None:
     fields = value.fields(("hosts", "runtime", "survivor", "accept_loss", "rejoin", "keep_tail")) if value else None
     if value is None or fields is None:
         return None
     runtime = _runtime(fields.get("runtime"))
-    declared = _hosts(_needed(value, fields, "hosts", _HOSTS_FIX), login, folder, with_lost=True)
-    _distinct(declared)
+    declared = _hosts(_required(value, fields, "hosts", _HOSTS_FIX), login, base_dir, is_etcd=True)
+    _check_distinct(declared)
     if declared and all(host.lost for host in declared):
-        fix = "remove `lost: true` from a host that has data; if none has, only a backup can help: restore that"
-        fields["hosts"].complain("a host that is not lost", fix, "no host that could survive")
+        fix = "remove `lost: true` from a host that has data; if none has, restore the cluster from a backup"
+        fields["hosts"].reject("a host that is not lost", fix, "only hosts declared lost")
     survivor, rejoin = _survivor(fields.get("survivor"), declared), _rejoin(fields.get("rejoin"), declared)
     if survivor is not None and rejoin is not None and survivor in rejoin:
-        fields["rejoin"].complain(
+        fields["rejoin"].reject(
             "hosts other than the survivor",
-            f"remove {quoted(survivor)} from the list: it is a member throughout",
+            f"remove {quoted(survivor)} from the list: the survivor never leaves the cluster",
             f"the survivor {quoted(survivor)}",
         )
-    accept_loss = _truth(fields, "accept_loss", default=False)
+    accept_loss = _boolean(fields, "accept_loss", default=False)
     if accept_loss and survivor is None:
-        fields["accept_loss"].complain(
-            "`accept_loss: true` beside a named survivor only",
-            "remove it: with `survivor: auto` the member that holds the most is taken",
-            "no survivor that is named",
+        fields["accept_loss"].reject(
+            "`accept_loss: true` only together with a named survivor",
+            "remove it: with `survivor: auto` the member with the newest data is chosen",
+            "no named survivor",
         )
     hosts = tuple(EtcdHost(d.name, d.address, d.lost, d.ssh, d.value.line, d.certificates) for d in declared)
-    return Etcd(runtime, hosts, survivor, rejoin, accept_loss, _truth(fields, "keep_tail", default=True))
+    return Etcd(runtime, hosts, survivor, rejoin, accept_loss, _boolean(fields, "keep_tail", default=True))
 
 
 _HOSTS_FIX = "write each host as `name: {address: …}` below `hosts:`, indented"
 
 
-def _hosts(value: Value | None, login: Login, folder: Path, *, with_lost: bool) -> tuple[_Declared, ...]:
+def _hosts(value: Value | None, login: Login, base_dir: Path, *, is_etcd: bool) -> tuple[_Declared, ...]:
     entries = value.entries("a mapping of host names", _HOSTS_FIX, bracketed=True) if value else None
     if value is None or entries is None:
         return ()
     if not entries and not value.node.value:
-        value.complain("at least one host", _HOSTS_FIX, "no host")
-    return tuple(_host(name, host, login, folder, with_lost) for name, host in entries.items())
+        value.reject("at least one host", _HOSTS_FIX, "no host")
+    return tuple(_host(name, host, login, base_dir, is_etcd) for name, host in entries.items())
 
 
-def _host(name: str, value: Value, login: Login, folder: Path, with_lost: bool) -> _Declared:
+def _host(name: str, value: Value, login: Login, base_dir: Path, is_etcd: bool) -> _Declared:
     if (fault := name_fault(name)) is not None:
-        value.complain(fault.expected, fault.fix, quoted(name))
-    known = ("address", "lost", "certificates", "ssh") if with_lost else ("address", "ssh")
+        value.reject(fault.expected, fault.fix, quoted(name))
+    known = ("address", "lost", "certificates", "ssh") if is_etcd else ("address", "ssh")
     if isinstance(value.node, yaml.ScalarNode) and value.node.tag.endswith(":null"):
-        value.complain(f"a mapping with {', '.join(known)}", "write {} where there is nothing to say")
+        value.reject(f"a mapping with {', '.join(known)}", "write {} for a host without settings")
         fields = None
     else:
         fields = value.fields(known)
     fields = fields or {}
     address = fields["address"].text("a host name or an IP address") if "address" in fields else None
     if address is not None and (fault := address_fault(address)) is not None:
-        fields["address"].complain(fault.expected, fault.fix)
+        fields["address"].reject(fault.expected, fault.fix)
     elif "address" not in fields and name_fault(name) is None and address_fault(name) is not None:
-        value.complain("the field 'address'", "add the address to connect to; this name cannot be one", "no such field")
-    ssh = read_login(fields.get("ssh"), folder).over(login)
-    kept = _kept(fields.get("certificates"))
-    return _Declared(name, address or name, _truth(fields, "lost", default=False), ssh, value, kept)
+        value.reject(
+            "the field 'address'", "add the address to connect to; this name is not a valid address", "no such field"
+        )
+    ssh = read_login(fields.get("ssh"), base_dir).with_defaults(login)
+    policy = _certificate_policy(fields.get("certificates"))
+    return _Declared(name, address or name, _boolean(fields, "lost", default=False), ssh, value, policy)
 
 
-def _kept(value: Value | None) -> Kept:
-    expected = f"one of {', '.join(_KEPT)}"
-    said = value.text(expected) if value else None
-    if value is None or said is None:
+def _certificate_policy(value: Value | None) -> CertificatePolicy:
+    expected = f"one of {', '.join(_CERTIFICATE_POLICIES)}"
+    given = value.text(expected) if value else None
+    if value is None or given is None:
         return "keep"
-    for kept in _KEPT:
-        if kept == said:
-            return kept
-    value.complain(expected, "write make where certificates that will not do are to be replaced; else leave it out")
+    for policy in _CERTIFICATE_POLICIES:
+        if policy == given:
+            return policy
+    value.reject(expected, "write make to replace unusable certificates, or leave the field out")
     return "keep"
 
 
-def _distinct(hosts: tuple[_Declared, ...], known: tuple[_Known, ...] = ()) -> None:
-    """Two names for one machine would be taken for two members, or a member for a host beside them."""
+def _check_distinct(hosts: tuple[_Declared, ...], known: tuple[_Known, ...] = ()) -> None:
+    """Reject duplicate names and addresses. One machine listed twice would be treated as two hosts."""
     for number, host in enumerate(hosts):
         for other in (*known, *hosts[:number]):
             if host.name.lower() == other.name.lower():
-                found = f"{quoted(host.name)}, which is {quoted(other.name)} in line {other.line}: case does not count"
-                host.value.complain("a name of its own for every host", "give it its own name, or remove it", found)
+                found = f"{quoted(host.name)}, which is {quoted(other.name)} in line {other.line}: names are case-insensitive"
+                host.value.reject("a unique name for every host", "give it its own name, or remove it", found)
                 break
             is_same = canonical_address(host.address) == canonical_address(other.address)
-            if is_same and not behind_forwarding(host.ssh, other.ssh):
-                found = f"{quoted(host.address)}, also that of {quoted(other.name)} in line {other.line}"
-                host.value.complain(
-                    "an address of its own for every host",
-                    "correct one of them, or remove the host that is there twice",
+            if is_same and not has_distinct_ports(host.ssh, other.ssh):
+                found = f"{quoted(host.address)}, also used by {quoted(other.name)} in line {other.line}"
+                host.value.reject(
+                    "a unique address for every host",
+                    "correct one of them, or remove the duplicate host",
                     found,
                 )
                 break
@@ -200,13 +202,13 @@ def _distinct(hosts: tuple[_Declared, ...], known: tuple[_Known, ...] = ()) -> N
 
 def _runtime(value: Value | None) -> Runtime:
     expected = f"one of {', '.join(_RUNTIMES)}"
-    said = value.text(expected) if value else None
-    if value is None or said is None:
+    given = value.text(expected) if value else None
+    if value is None or given is None:
         return "auto"
     for runtime in _RUNTIMES:
-        if runtime == said:
+        if runtime == given:
             return runtime
-    value.complain(expected, _nearest(said, _RUNTIMES, "write auto: how etcd runs is read from the hosts"))
+    value.reject(expected, _suggest(given, _RUNTIMES, "write auto to detect how etcd runs"))
     return "auto"
 
 
@@ -214,9 +216,9 @@ def _survivor(value: Value | None, hosts: tuple[_Declared, ...]) -> str | None:
     name = value.text("auto or a host of this inventory") if value else None
     if value is None or name is None or name == "auto":
         return None
-    host = _of_these(value, name, hosts, "auto or a host of this inventory")
+    host = _find_host(value, name, hosts, "auto or a host of this inventory")
     if host is not None and host.lost:
-        value.complain(
+        value.reject(
             "a survivor that is not lost",
             f"choose another host or auto, or remove `lost: true` in line {host.value.line}",
             f"{quoted(name)}, declared lost",
@@ -234,118 +236,122 @@ def _rejoin(value: Value | None, hosts: tuple[_Declared, ...]) -> tuple[str, ...
         if name is None:
             continue
         if name in names:
-            item.complain("each host once", "remove one of them", f"{quoted(name)} a second time")
+            item.reject("each host once", "remove one of them", f"{quoted(name)} a second time")
         else:
-            _of_these(item, name, hosts, "a host of this inventory")
+            _find_host(item, name, hosts, "a host of this inventory")
             names.append(name)
     return tuple(names)
 
 
-def _of_these(value: Value, name: str, hosts: tuple[_Declared, ...], expected: str) -> _Declared | None:
+def _find_host(value: Value, name: str, hosts: tuple[_Declared, ...], expected: str) -> _Declared | None:
     for host in hosts:
         if host.name == name:
             return host
     names = tuple(host.name for host in hosts)
-    value.complain(
+    value.reject(
         expected,
-        _nearest(name, names, "write a name as it stands in etcd.hosts"),
+        _suggest(name, names, "write a name exactly as in etcd.hosts"),
         f"{quoted(name)}, which is not in etcd.hosts",
     )
     return None
 
 
-def _nearest(name: str, known: tuple[str, ...], otherwise: str) -> str:
+def _suggest(name: str, known: tuple[str, ...], otherwise: str) -> str:
     near = difflib.get_close_matches(name, known, n=1)
     return f"did you mean {quoted(near[0])}?" if near else otherwise
 
 
-def _masters(value: Value | None, etcd: Etcd | None, login: Login, folder: Path) -> Masters | None:
-    """A master that is a host of etcd is reached as that: its address and login are said there."""
+def _masters(value: Value | None, etcd: Etcd | None, login: Login, base_dir: Path) -> Masters | None:
+    """Read `masters:`. A master that is also an etcd host takes its address and SSH settings from `etcd.hosts`."""
     fields = value.fields(("hosts",)) if value else None
     if value is None or fields is None:
         return None
-    declared = _hosts(_needed(value, fields, "hosts", _HOSTS_FIX), login, folder, with_lost=False)
+    declared = _hosts(_required(value, fields, "hosts", _HOSTS_FIX), login, base_dir, is_etcd=False)
     if etcd is None:
         return None
     members = {host.name: host for host in etcd.hosts}
-    _distinct(tuple(host for host in declared if host.name not in members), etcd.hosts)
+    _check_distinct(tuple(host for host in declared if host.name not in members), etcd.hosts)
     found = []
     for host in declared:
         member = members.get(host.name)
         if member is None:
             found.append(MasterHost(host.name, host.address, host.ssh, host.line))
             continue
-        said = _said(host)
-        if "address" in said and canonical_address(host.address) != canonical_address(member.address):
-            fix = "correct one of them, or write {}: the address in etcd.hosts counts"
-            host.value.complain(f"{quoted(member.address)}, as in line {member.line}", fix, quoted(host.address))
-        if "ssh" in said:
-            fix = f"say how to log in to this host in line {member.line}, and write {{}} here"
-            host.value.complain("no field 'ssh' for a host that is in etcd.hosts", fix, "a login of its own")
+        given = _given_fields(host)
+        if "address" in given and canonical_address(host.address) != canonical_address(member.address):
+            fix = "correct one of them, or write {} to use the address in etcd.hosts"
+            host.value.reject(f"{quoted(member.address)}, as in line {member.line}", fix, quoted(host.address))
+        if "ssh" in given:
+            fix = f"move the SSH settings to line {member.line}, and write {{}} here"
+            host.value.reject("no field 'ssh' for a host that is in etcd.hosts", fix, "separate SSH settings")
         found.append(MasterHost(host.name, member.address, member.ssh, host.line))
     return Masters(tuple(found))
 
 
-def _said(host: _Declared) -> set[str]:
-    """The fields that the file gives of a host."""
+def _given_fields(host: _Declared) -> set[str]:
+    """Return the names of the fields that the file sets for a host."""
     node = host.value.node
     keys = [key for key, _ in node.value] if isinstance(node, yaml.MappingNode) else []
     return {key.value for key in keys if isinstance(key, yaml.ScalarNode)}
 
 
-def _nodes(value: Value | None, etcd: Etcd | None, masters: Masters | None, login: Login, folder: Path) -> Nodes | None:
-    """The hosts that are looked at for Flannel, and run neither etcd nor a master."""
+def _nodes(
+    value: Value | None, etcd: Etcd | None, masters: Masters | None, login: Login, base_dir: Path
+) -> Nodes | None:
+    """Read `nodes:`, the hosts that run neither etcd nor a master and are inspected only for Flannel."""
     fields = value.fields(("hosts",)) if value else None
     if value is None or fields is None:
         return None
-    declared = _hosts(_needed(value, fields, "hosts", _HOSTS_FIX), login, folder, with_lost=False)
+    declared = _hosts(_required(value, fields, "hosts", _HOSTS_FIX), login, base_dir, is_etcd=False)
     members = {host.name: host for host in (etcd.hosts if etcd else ())}
     known: dict[str, EtcdHost | MasterHost] = {h.name: h for h in (masters.hosts if masters else ())} | members
     for host in declared:
         if host.name in known:
             where = "etcd.hosts" if host.name in members else "masters.hosts"
             found = f"{quoted(host.name)}, which is in {where}, line {known[host.name].line}"
-            fix = "remove it here: Flannel is looked for on every host of the inventory"
-            host.value.complain("a host that runs neither etcd nor a master", fix, found)
-    _distinct(tuple(host for host in declared if host.name not in known), tuple(known.values()))
+            fix = "remove it here: every host in the inventory is checked for Flannel"
+            host.value.reject("a host that runs neither etcd nor a master", fix, found)
+    _check_distinct(tuple(host for host in declared if host.name not in known), tuple(known.values()))
     return Nodes(tuple(NodeHost(host.name, host.address, host.ssh, host.line) for host in declared))
 
 
-def _ansible(value: Value | None, folder: Path) -> Path | None:
+def _ansible(value: Value | None, base_dir: Path) -> Path | None:
     if value is None:
         return None
     fix = (
-        "write the path of the file with the group [etcd]; where it lies on another machine, run there, or copy it here; "
-        "or remove the field, and edit that group by hand afterwards"
+        "write the path of the file with the group [etcd]; if it is on another machine, run Requorum there or copy it here; "
+        "or remove this field and edit that group manually afterwards"
     )
-    return read_path(value, folder, "the file of an Ansible inventory", fix)
+    return read_path(value, base_dir, "an Ansible inventory file", fix)
 
 
 def _backup(value: Value | None) -> Backup:
     fields = value.fields(("directory", "fetch")) if value else None
     if fields is None:
         return Backup()
-    fetch = _truth(fields, "fetch", default=Backup().fetch)
+    fetch = _boolean(fields, "fetch", default=Backup().fetch)
     expected = "an absolute path on the hosts"
     text = fields["directory"].text(expected) if "directory" in fields else None
     if text is None:
         return Backup(fetch=fetch)
     directory = PurePosixPath("/" + text.lstrip("/")) if text.startswith("/") else PurePosixPath(text)
     if not directory.is_absolute() or ".." in directory.parts or len(directory.parts) < 2:
-        fields["directory"].complain(expected + ", without '..', below /", "write a path such as /backup")
-    elif any(map(directory.is_relative_to, _EMPTIED)):
-        fields["directory"].complain("a folder on a disk that keeps it", "choose a folder that a reboot does not empty")
-    elif directory.is_relative_to(_ETCD):
-        fix = "choose a folder such as /backup: what is to be kept must not lie beside its copy"
-        fields["directory"].complain(f"a folder outside of {_ETCD}", fix)
-    elif within := next(filter(directory.is_relative_to, _READ), ""):
-        fix = "choose a folder such as /backup: what lies in that one is read, or even run, or removed again"
-        fields["directory"].complain(f"a folder outside of {within}", fix)
-    elif any(len(name.encode()) > _LONGEST_NAME for name in directory.parts):
-        fix = "choose a folder with a shorter name, such as /backup"
-        fields["directory"].complain(f"names of at most {_LONGEST_NAME} bytes each", fix)
-    elif len(str(directory).encode()) > _LONGEST_PATH:
-        fields["directory"].complain(
-            f"a path of at most {_LONGEST_PATH} bytes", "choose a shorter one, such as /backup"
+        fields["directory"].reject(expected + ", without '..', below /", "write a path such as /backup")
+    elif any(map(directory.is_relative_to, _VOLATILE_DIRS)):
+        fields["directory"].reject(
+            "a directory on persistent storage", "choose a directory that a reboot does not empty"
+        )
+    elif directory.is_relative_to(_CONFIG_DIR):
+        fix = "choose a directory such as /backup: a backup must not be inside the directory that it copies"
+        fields["directory"].reject(f"a directory outside of {_CONFIG_DIR}", fix)
+    elif within := next(filter(directory.is_relative_to, _SYSTEM_DIRS), ""):
+        fix = "choose a directory such as /backup: the system may read, run or remove files in this one"
+        fields["directory"].reject(f"a directory outside of {within}", fix)
+    elif any(len(name.encode()) > _MAX_NAME_BYTES for name in directory.parts):
+        fix = "choose a directory with a shorter name, such as /backup"
+        fields["directory"].reject(f"names of at most {_MAX_NAME_BYTES} bytes each", fix)
+    elif len(str(directory).encode()) > _MAX_PATH_BYTES:
+        fields["directory"].reject(
+            f"a path of at most {_MAX_PATH_BYTES} bytes", "choose a shorter path, such as /backup"
         )
     return Backup(directory, fetch)

@@ -1,4 +1,4 @@
-"""Every file in bad/ says in its first lines which problems it must give, and gives these and no others.
+"""Each file in bad/ lists the problems it must cause in its first lines, and causes no others.
 
 ``# expect: LINE | FIELD | part of what is found | part of the fix``
 """
@@ -26,43 +26,43 @@ class Expected:
 
 
 def expectations(path: Path) -> list[Expected]:
-    said = [
+    rows = [
         line.removeprefix("# expect: ").split(" | ")
         for line in path.read_text().splitlines()
         if line.startswith("# expect: ")
     ]
-    return [Expected(int(line), field, found, fix) for line, field, found, fix in said]
+    return [Expected(int(line), field, found, fix) for line, field, found, fix in rows]
 
 
-def refusal(path: Path) -> InventoryError:
+def load_error(path: Path) -> InventoryError:
     with pytest.raises(InventoryError) as caught:
         load(path)
     return caught.value
 
 
-def test_the_corpus_is_there() -> None:
+def test_the_corpus_exists() -> None:
     assert len(FILES) >= 90
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_each_problem_is_told_with_its_line_field_and_fix(path: Path) -> None:
-    problems = list(refusal(path).problems)
+def test_each_problem_is_reported_with_its_line_field_and_fix(path: Path) -> None:
+    problems = list(load_error(path).problems)
     for expected in expectations(path):
-        fitting = [
+        matching = [
             problem
             for problem in problems
             if (problem.line, problem.field) == (expected.line, expected.field)
             and expected.found in problem.found
             and expected.fix in problem.fix
         ]
-        assert fitting, f"{expected} is not among\n" + "\n".join(map(str, problems))
-        problems.remove(fitting[0])
-    assert not problems, "told beyond what is expected: " + "\n".join(map(str, problems))
+        assert matching, f"{expected} is not among\n" + "\n".join(map(str, problems))
+        problems.remove(matching[0])
+    assert not problems, "unexpected problems: " + "\n".join(map(str, problems))
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_the_message_has_one_line_for_each_problem_in_the_order_of_the_file(path: Path) -> None:
-    error = refusal(path)
+    error = load_error(path)
     lines = str(error).split("\n")
     assert len(lines) == len(error.problems)
     for line in lines:

@@ -1,4 +1,4 @@
-"""Files that are no inventory at all, and files of which nobody knows what they are."""
+"""Files that are not inventories, unusable key files, and random input."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ TOKENS = (
 )
 
 
-def refusal(path: Path) -> InventoryError:
+def load_error(path: Path) -> InventoryError:
     with pytest.raises(InventoryError) as caught:
         load(path)
     return caught.value
@@ -79,46 +79,46 @@ def refusal(path: Path) -> InventoryError:
         (b"cluster: a\n\x7fELF\0\0", 2, "binary data", "right file"),
         ("cluster: prod\n".encode("utf-16"), 1, "UTF-16", "save the file as UTF-8"),
         ("cluster: x\nuser: größe\n".encode("latin-1"), 2, "the byte 0xf6", "save the file as UTF-8"),
-        (b"cluster: a\xed\xa0\x80\n", 1, "half of a character", "remove it"),
+        (b"cluster: a\xed\xa0\x80\n", 1, "a lone surrogate", "remove it"),
         (b"cluster: a\n# \x1b[31m\n", 2, "a control character", "cat -A"),
         (b"[" * 5000, 1, "hundreds of levels", "external.yaml"),
         (b"# " + b"x" * (1 << 18), 1, "262146 bytes", "right file"),
     ],
     ids=["empty", "blank", "binary", "utf-16", "latin-1", "surrogate", "control", "deep", "large"],
 )
-def test_what_is_no_yaml(tmp_path: Path, data: bytes, line: int, found: str, fix: str) -> None:
+def test_a_file_that_is_not_yaml_is_rejected(tmp_path: Path, data: bytes, line: int, found: str, fix: str) -> None:
     path = tmp_path / "prod.yaml"
     path.write_bytes(data)
-    (problem,) = refusal(path).problems
+    (problem,) = load_error(path).problems
     assert (problem.path, problem.line, problem.field) == (path, line, "inventory")
     assert found in problem.found
     assert fix in problem.fix
 
 
-def test_a_file_that_is_not_there_names_the_nearest(tmp_path: Path) -> None:
+def test_a_missing_file_suggests_a_similar_name(tmp_path: Path) -> None:
     (tmp_path / "prod.yaml").write_text("cluster: a\n")
-    assert str(refusal(tmp_path / "prod.yml")) == (
-        f"{tmp_path}/prod.yml:1: inventory: expected a file, found nothing of this name; "
+    assert str(load_error(tmp_path / "prod.yml")) == (
+        f"{tmp_path}/prod.yml:1: inventory: expected a file, found no such file; "
         f"fix: did you mean {tmp_path}/prod.yaml?"
     )
-    assert "external.yaml" in str(refusal(tmp_path / "zzz"))
-    assert "cannot be read either" in str(refusal(tmp_path / "no-folder/prod.yaml"))
+    assert "external.yaml" in str(load_error(tmp_path / "zzz"))
+    assert "cannot be read either" in str(load_error(tmp_path / "no-folder/prod.yaml"))
 
 
-def test_what_is_no_regular_file(tmp_path: Path) -> None:
+def test_anything_but_a_regular_file_is_rejected(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     (tmp_path / "circle").symlink_to("circle")
-    assert "found a directory" in str(refusal(tmp_path))
-    assert "found a pipe or a device" in str(refusal(tmp_path / "pipe"))
-    assert "found a pipe or a device" in str(refusal(Path("/dev/zero")))
-    assert "symbolic links" in str(refusal(tmp_path / "circle"))
-    assert "File name too long" in str(refusal(tmp_path / ("x" * 300)))
-    assert "null" in str(refusal(Path("a\0b")))
+    assert "found a directory" in str(load_error(tmp_path))
+    assert "found a pipe or a device" in str(load_error(tmp_path / "pipe"))
+    assert "found a pipe or a device" in str(load_error(Path("/dev/zero")))
+    assert "symbolic links" in str(load_error(tmp_path / "circle"))
+    assert "File name too long" in str(load_error(tmp_path / ("x" * 300)))
+    assert "null" in str(load_error(Path("a\0b")))
     (tmp_path / "prod.yaml").write_text("cluster: a\n")
-    assert "Not a directory" in str(refusal(tmp_path / "prod.yaml/prod.yaml"))
+    assert "Not a directory" in str(load_error(tmp_path / "prod.yaml/prod.yaml"))
 
 
-def test_a_file_that_may_not_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unreadable_file_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "prod.yaml"
     path.write_text("cluster: a\n")
 
@@ -126,13 +126,13 @@ def test_a_file_that_may_not_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyP
         raise PermissionError(13, "Permission denied")
 
     monkeypatch.setattr(Path, "read_bytes", refuse)  # root may read everything
-    assert "found permission denied; fix: run as a user that may read it" in str(refusal(path))
+    assert "found permission denied; fix: run as a user who can read it" in str(load_error(path))
 
 
-def login(folder: Path, field: str, data: bytes) -> Path:
-    """An inventory whose `field` in `ssh` names a file with this in it."""
-    (folder / "file").write_bytes(data)
-    path = folder / "prod.yaml"
+def login(directory: Path, field: str, data: bytes) -> Path:
+    """Return an inventory whose `ssh.<field>` points to a file that contains `data`."""
+    (directory / "file").write_bytes(data)
+    path = directory / "prod.yaml"
     path.write_text(f"cluster: a\nssh: {{{field}: file}}\netcd: {{hosts: {{a: {{}}}}}}\n")
     return path
 
@@ -151,12 +151,12 @@ PUBLIC = KEY.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
         (b"garbage\n", "no private key", "a key that the hosts accept"),
         (bytes(range(256)), "no private key", "a key that the hosts accept"),
         (OPENSSH[:150], "or a damaged one", "a key that the hosts accept"),
-        (b"PuTTY-User-Key-File-3: ssh-ed25519\n", "a key of PuTTY's kind", "-O private-openssh"),
+        (b"PuTTY-User-Key-File-3: ssh-ed25519\n", "a PuTTY key", "-O private-openssh"),
     ],
-    ids=["public", "empty", "blank", "garbage", "binary", "cut off", "putty"],
+    ids=["public", "empty", "blank", "garbage", "binary", "truncated", "putty"],
 )
 def test_an_identity_file_without_a_private_key(tmp_path: Path, data: bytes, found: str, fix: str) -> None:
-    (problem,) = refusal(login(tmp_path, "identity_file", data)).problems
+    (problem,) = load_error(login(tmp_path, "identity_file", data)).problems
     assert (problem.line, problem.field) == (2, "ssh.identity_file")
     assert found in problem.found
     assert str(tmp_path / "file") in problem.found
@@ -170,17 +170,17 @@ def test_an_identity_file_without_a_private_key(tmp_path: Path, data: bytes, fou
         KEY.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, BestAvailableEncryption(b"secret")),
         KEY.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret")),
     ],
-    ids=["open", "locked", "locked PEM"],
+    ids=["unencrypted", "encrypted", "encrypted PEM"],
 )
-def test_a_private_key_is_one_locked_or_not(tmp_path: Path, data: bytes) -> None:
+def test_a_private_key_is_accepted_with_or_without_a_passphrase(tmp_path: Path, data: bytes) -> None:
     assert load(login(tmp_path, "identity_file", data)).host("a").ssh.identity_file == tmp_path / "file"
 
 
 @pytest.mark.parametrize("data", [b"garbage\n", b"a ssh-ed25519 AAAA!\n", bytes(range(256)), b"a ssh-rsa AAAA\n# no\n"])
-def test_a_known_hosts_file_that_names_no_key(tmp_path: Path, data: bytes) -> None:
-    (problem,) = refusal(login(tmp_path, "known_hosts", data)).problems
+def test_a_known_hosts_file_without_a_key_is_rejected(tmp_path: Path, data: bytes) -> None:
+    (problem,) = load_error(login(tmp_path, "known_hosts", data)).problems
     assert (problem.line, problem.field) == (2, "ssh.known_hosts")
-    assert "no line names the key of a host" in problem.found
+    assert "contains no host key" in problem.found
 
 
 @pytest.mark.parametrize(
@@ -192,66 +192,66 @@ def test_a_known_hosts_file_may_be_empty_or_damaged_in_part(tmp_path: Path, data
     assert load(login(tmp_path, "known_hosts", data)).host("a").ssh.known_hosts == tmp_path / "file"
 
 
-def test_nothing_in_a_message_can_drive_a_terminal(tmp_path: Path) -> None:
+def test_messages_contain_no_control_characters(tmp_path: Path) -> None:
     path = tmp_path / "pr\x1b[31mod.yaml"
     path.write_text('"clu\\e[2Jster": 1\n"x\\ny": "\\u202e"\ncluster: "\\e]0;x\\a"\netcd: {hosts: {"a\\eb": {}}}\n')
-    error = refusal(path)
+    error = load_error(path)
     assert all(line.isprintable() for line in str(error).split("\n"))
     assert len(str(error).split("\n")) == len(error.problems) == 4
 
 
-def test_names_with_characters_that_do_not_show(tmp_path: Path) -> None:
-    """It is said which: the eye finds nothing, and advice about letters and digits would lead nowhere."""
+def test_invisible_characters_in_names_are_listed(tmp_path: Path) -> None:
+    """The name looks valid, so advice about letters and digits would not help."""
     path = tmp_path / "prod.yaml"
     path.write_text(
         'cluster: a\n"back\u200bup": {}\netcd: {hosts: {"a\u202eb": {}, "c\\ud800": {}, "\\a\\b\\u200b\\e": {}}}\n'
     )
-    field, *names = refusal(path).problems
-    assert field.fix.startswith("remove what does not show: U+200B (ZERO WIDTH SPACE);")
-    assert [name.expected for name in names] == ["a host name of characters that show"] * 3
+    field, *names = load_error(path).problems
+    assert field.fix.startswith("remove the invisible characters: U+200B (ZERO WIDTH SPACE);")
+    assert [name.expected for name in names] == ["a host name without invisible characters"] * 3
     assert [name.fix.partition(": ")[2].partition(";")[0] for name in names] == [
         "U+202E (RIGHT-TO-LEFT OVERRIDE)",
-        "U+D800 (half of a character)",
+        "U+D800 (a lone surrogate)",
         "U+0007 (a control character), U+0008 (a control character), U+200B (ZERO WIDTH SPACE), more",
     ]
 
 
 def test_an_error_survives_pickling(tmp_path: Path) -> None:
-    error = refusal(tmp_path / "prod.yaml")
+    error = load_error(tmp_path / "prod.yaml")
     assert str(pickle.loads(pickle.dumps(error))) == str(error)
 
 
-def test_merges_of_merges_end_in_good_time(tmp_path: Path) -> None:
+def test_deeply_nested_merges_are_rejected_quickly(tmp_path: Path) -> None:
     path = tmp_path / "bomb.yaml"
     levels = ["    h0: &h0 {lost: no, address: a0}"]
     levels += [f"    h{n}: &h{n} {{<<: [{', '.join([f'*h{n - 1}'] * 200)}], address: a{n}}}" for n in range(1, 50)]
     path.write_text("cluster: a\netcd:\n  hosts:\n" + "\n".join(levels) + "\n")
-    assert {problem.expected for problem in refusal(path).problems} == {"a merge that ends"}
+    assert {problem.expected for problem in load_error(path).problems} == {"a merge of limited depth"}
 
 
 @pytest.mark.parametrize("seed", range(40))
 def test_random_bytes_give_an_inventory_error_or_an_inventory(tmp_path: Path, seed: int) -> None:
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     path = tmp_path / "x.yaml"
     for _ in range(15):
-        path.write_bytes(some_bytes(chance))
-        told = "fine"
+        path.write_bytes(some_bytes(rng))
+        message = "fine"
         try:
             load(path)
         except InventoryError as error:
-            told = str(error)
-        assert all(line and line.isprintable() for line in told.split("\n"))
+            message = str(error)
+        assert all(line and line.isprintable() for line in message.split("\n"))
 
 
-def some_bytes(chance: random.Random) -> bytes:
-    """Noise, a soup of YAML's tokens, or a good inventory with a few bytes or lines changed."""
-    kind = chance.randrange(3)
+def some_bytes(rng: random.Random) -> bytes:
+    """Return random bytes, random YAML tokens, or a valid inventory with a few mutations."""
+    kind = rng.randrange(3)
     if kind == 0:
-        return chance.randbytes(chance.randrange(200))
+        return rng.randbytes(rng.randrange(200))
     if kind == 1:
-        return "".join(chance.choices(TOKENS, k=chance.randrange(60))).encode()
-    data = bytearray(chance.choice(SEEDS))
-    for _ in range(chance.randrange(1, 6)):
-        at = chance.randrange(len(data))
-        data[at : at + chance.randrange(4)] = chance.choice(TOKENS).encode()
+        return "".join(rng.choices(TOKENS, k=rng.randrange(60))).encode()
+    data = bytearray(rng.choice(SEEDS))
+    for _ in range(rng.randrange(1, 6)):
+        at = rng.randrange(len(data))
+        data[at : at + rng.randrange(4)] = rng.choice(TOKENS).encode()
     return bytes(data)

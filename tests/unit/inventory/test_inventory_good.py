@@ -1,4 +1,4 @@
-"""What a good inventory says is what comes out, with its defaults."""
+"""Valid inventories load with the declared values and the defaults."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_defaults() -> None:
     )
 
 
-def test_certificates_are_made_anew_by_the_operators_word_alone(tmp_path: Path) -> None:
+def test_certificates_are_replaced_only_on_request(tmp_path: Path) -> None:
     path = tmp_path / "inventory.yaml"
     path.write_text(
         "cluster: one\netcd:\n  hosts:\n    a: {certificates: make}\n    b: {certificates: keep}\n    c: {}\n"
@@ -54,7 +54,7 @@ def test_yaml_of_every_kind() -> None:
     assert [host.line for host in inventory.etcd.hosts] == [11, 14, 15, 16]
 
 
-def test_a_master_is_reached_as_the_host_of_etcd_is() -> None:
+def test_a_colocated_master_uses_the_etcd_hosts_settings() -> None:
     inventory = load(GOOD / "masters.yaml")
     one = MasterHost("b.example.com", "2001:db8::2", Ssh("ops"))
     assert inventory.masters == Masters((one, MasterHost("a.example.com", "192.0.2.1", Ssh("ops", 2222))))
@@ -62,13 +62,13 @@ def test_a_master_is_reached_as_the_host_of_etcd_is() -> None:
     assert load(GOOD / "smallest.yaml").master_names == ()
 
 
-def test_masters_and_nodes_may_run_beside_the_cluster() -> None:
+def test_masters_and_nodes_may_be_client_only_hosts() -> None:
     inventory = load(GOOD / "apart.yaml")
-    apart = MasterHost("m.example.com", "192.0.2.20", Ssh("ops", 2222))
+    separate = MasterHost("m.example.com", "192.0.2.20", Ssh("ops", 2222))
     node = NodeHost("node-0.example.com", "node-0.example.com", Ssh("ops"))
-    assert inventory.masters == Masters((apart, MasterHost("b.example.com", "192.0.2.2", Ssh("ops"))))
+    assert inventory.masters == Masters((separate, MasterHost("b.example.com", "192.0.2.2", Ssh("ops"))))
     assert inventory.nodes == Nodes((node,))
-    assert inventory.beside == (apart, node)
+    assert inventory.beside == (separate, node)
     assert inventory.client_host_names == ("m.example.com", "node-0.example.com")
     assert inventory.host_names == ("a.example.com", "b.example.com")
     assert load(GOOD / "masters.yaml").beside == ()
@@ -87,7 +87,7 @@ def test_the_examples_load(path: Path) -> None:
     assert load(path).confirm
 
 
-def test_paths_start_at_home_or_at_the_inventorys_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_paths_start_at_home_or_at_the_inventory_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     key = Ed25519PrivateKey.generate().private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
     for name, data in (("home/.ssh/id", key), ("site/keys/known", b"# nobody yet\n")):

@@ -1,4 +1,4 @@
-"""ssh_config where paramiko's parser alone reads it otherwise than ssh; `ssh -G` is asked what is right."""
+"""Cases in which paramiko's parser alone differs from ssh. `ssh -G` is the reference."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RED_HAT = """\
 # options and could be potentially overwritten by the user configuration
 Match final all
 \t# Follow system-wide Crypto Policy, if defined:
-\tInclude {folder}/openssh.config
+\tInclude {directory}/openssh.config
 
 \tGSSAPIAuthentication yes
 
@@ -40,7 +40,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_the_file_that_rhel_and_fedora_ship(home: Path) -> None:
     (home / "etc/ssh_config").write_text("Include ssh_config.d/*.conf\n")
-    (home / "etc/ssh_config.d/50-redhat.conf").write_text(RED_HAT.format(folder=home))
+    (home / "etc/ssh_config.d/50-redhat.conf").write_text(RED_HAT.format(directory=home))
     (home / "openssh.config").write_text(POLICY)
     (home / ".ssh/config").write_text("Host a\n  ForwardX11Trusted no\n")
     found = ssh_config.read_config().lookup("a")
@@ -50,9 +50,13 @@ def test_the_file_that_rhel_and_fedora_ship(home: Path) -> None:
 
 def assert_read_as_by_ssh(config: Path, host: str) -> None:
     shown = subprocess.run(["ssh", "-F", str(config), "-G", host], check=True, capture_output=True, text=True).stdout
-    says = dict(line.split(" ", 1) for line in shown.splitlines() if " " in line)
+    reference = dict(line.split(" ", 1) for line in shown.splitlines() if " " in line)
     found = ssh_config.read_config().lookup(host)
-    assert (found["hostname"], found.get("port", "22"), found["user"]) == (says["hostname"], says["port"], says["user"])
+    assert (found["hostname"], found.get("port", "22"), found["user"]) == (
+        reference["hostname"],
+        reference["port"],
+        reference["user"],
+    )
 
 
 INCLUDES = {
@@ -65,41 +69,41 @@ INCLUDES = {
 
 @pytest.mark.parametrize("text", INCLUDES.values(), ids=INCLUDES)
 @pytest.mark.parametrize("host", ["a", "b", "c"])
-def test_an_include_counts_as_for_ssh(home: Path, text: str, host: str) -> None:
+def test_include_behaves_as_in_ssh(home: Path, text: str, host: str) -> None:
     (home / "more").write_text("Port 2200\nHost b\n  User included\nHost c\n  Port 2201\n  User carl\n")
     config = home / ".ssh/config"
     config.write_text(text.format(more=home / "more") + "Host *\n  User last\n")
     assert_read_as_by_ssh(config, host)
 
 
-WRITTEN = {
+COMMON_SYNTAX = {
     "comments at line ends": "Host a # don't touch *\n  User anna # she\n  Port 2222 # odd\n",
     "a comment that matches all": "Host b # all * of them\n  Port 2222\n  HostName b # was: a\n",
     "criteria in capitals": "Match Host b\n  Port 2222\nMatch !Host b User nobody\n  Port 2223\n",
-    "a folder among what is included": "Include {home}/etc/*\nPort 2222\n",
+    "an Include that matches a directory": "Include {home}/etc/*\nPort 2222\n",
 }
 
 
-@pytest.mark.parametrize("text", WRITTEN.values(), ids=WRITTEN)
+@pytest.mark.parametrize("text", COMMON_SYNTAX.values(), ids=COMMON_SYNTAX)
 @pytest.mark.parametrize("host", ["a", "b"])
-def test_what_administrators_write_counts_as_for_ssh(home: Path, text: str, host: str) -> None:
+def test_common_syntax_behaves_as_in_ssh(home: Path, text: str, host: str) -> None:
     config = home / ".ssh/config"
     config.write_text(text.format(home=home) + "Host *\n  User last\n")
     assert_read_as_by_ssh(config, host)
 
 
 @pytest.mark.parametrize(
-    ("first", "then", "counts"),
+    ("first", "then", "effective"),
     [
         ("ProxyCommand none", "ProxyJump way", {"proxycommand": None}),
         ("ProxyCommand nc x", "ProxyJump way", {"proxycommand": "nc x"}),
         ("ProxyJump none", "ProxyCommand nc x", {"proxyjump": "none", "proxycommand": "nc x"}),
     ],
 )
-def test_the_way_that_is_named_first(home: Path, first: str, then: str, counts: dict[str, str | None]) -> None:
-    """Without that the jump host itself, which has `ProxyCommand none`, is reached through itself."""
+def test_the_first_proxy_setting_wins(home: Path, first: str, then: str, effective: dict[str, str | None]) -> None:
+    """Otherwise a jump host with `ProxyCommand none` would be reached through itself."""
     (home / ".ssh/config").write_text(f"Host way\n  {first}\nHost *\n  {then}\n")
-    assert ssh_config.read_config().lookup("way") == {"hostname": "way", **counts}
+    assert ssh_config.read_config().lookup("way") == {"hostname": "way", **effective}
 
 
 def test_a_command_keeps_its_hash_sign(home: Path) -> None:
@@ -108,8 +112,8 @@ def test_a_command_keeps_its_hash_sign(home: Path) -> None:
     assert (found["proxycommand"], found["identityfile"]) == ("nc a 22 # x", ["/a#b"])
 
 
-def test_a_file_that_may_not_be_read_is_passed_over(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As by ssh: under `sudo -u` with the HOME of before, it is another one's."""
+def test_an_unreadable_file_is_skipped(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Like ssh. Under `sudo -u`, HOME may still point to the previous user's files."""
     (home / ".ssh/config").write_text("Port 2222\n")
     monkeypatch.setattr(os, "access", lambda path, mode: path != home / ".ssh/config")
     assert "port" not in ssh_config.read_config().lookup("a")
@@ -122,7 +126,7 @@ def test_an_include_that_includes_itself(home: Path) -> None:
 
 
 def test_match_exec_reads_no_stdin(home: Path) -> None:
-    """Under pytest, whose stdin raises when it is read, as in a run."""
+    """Reading stdin raises under pytest, and therefore in every run."""
     (home / ".ssh/config").write_text(
         'Match exec "test %h = a"\n  User anna\nMatch exec "read x"\n  User never\nMatch exec true\n  User bob\n'
     )
@@ -130,15 +134,15 @@ def test_match_exec_reads_no_stdin(home: Path) -> None:
     assert [config.lookup(host)["user"] for host in "ab"] == ["anna", "bob"]
 
 
-def test_match_exec_is_asked_once(home: Path) -> None:
-    """It may be an `nc` that waits for a VPN, and there are many hosts."""
+def test_match_exec_runs_once(home: Path) -> None:
+    """The command may be slow, such as an `nc` that waits for a VPN, and there may be many hosts."""
     (home / ".ssh/config").write_text(f'Match exec "echo >> {home}/asked"\n  User anna\n')
     assert {ssh_config.read_config().lookup(host)["user"] for host in "ab"} == {"anna"}
     assert (home / "asked").read_text() == "\n"
 
 
-def test_a_uid_without_a_name_goes_by_its_number(home: Path) -> None:
-    """As in a container that was started with a uid that its image does not know."""
+def test_a_uid_without_a_name_is_used_as_the_name(home: Path) -> None:
+    """This happens in a container started with a uid that is not in its image."""
     (home / ".ssh/config").write_text("Host b\n  Port 2222\n")
     program = (
         "import os; os.getuid = lambda: 4242424\n"

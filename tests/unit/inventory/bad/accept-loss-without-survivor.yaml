@@ -1,4 +1,4 @@
-# expect: 9 | etcd.accept_loss | no survivor that is named | survivor: auto
+# expect: 9 | etcd.accept_loss | no named survivor | survivor: auto
 cluster: prod
 etcd:
   hosts:

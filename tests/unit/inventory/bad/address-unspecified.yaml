@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts[b.example.com].address | '0.0.0.0' | ssh is to connect to
+# expect: 6 | etcd.hosts[b.example.com].address | '0.0.0.0' | SSH should connect to
 cluster: prod
 etcd:
   hosts:

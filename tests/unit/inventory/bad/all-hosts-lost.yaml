@@ -1,4 +1,4 @@
-# expect: 4 | etcd.hosts | no host that could survive | restore
+# expect: 4 | etcd.hosts | only hosts declared lost | restore
 cluster: prod
 etcd:
   hosts:

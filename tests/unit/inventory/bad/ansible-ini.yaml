@@ -1,4 +1,4 @@
-# expect: 1 | inventory | one of Ansible | copy inventories/static-pod.yaml
+# expect: 1 | inventory | an Ansible inventory | copy inventories/static-pod.yaml
 
 [OSEv3:children]
 masters

@@ -1,4 +1,4 @@
-# expect: 6 | ansible_inventory | /etc, which is a folder | the file with the group [etcd]
+# expect: 6 | ansible_inventory | /etc, which is a directory | the file with the group [etcd]
 cluster: prod
 etcd:
   hosts:

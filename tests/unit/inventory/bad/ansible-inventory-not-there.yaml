@@ -1,4 +1,4 @@
-# expect: 8 | ansible_inventory | nothing at | by hand afterwards
+# expect: 8 | ansible_inventory | nothing at | manually afterwards
 cluster: prod
 etcd:
   hosts:

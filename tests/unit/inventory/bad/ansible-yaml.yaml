@@ -1,4 +1,4 @@
-# expect: 1 | inventory | one of Ansible | ansible_inventory
+# expect: 1 | inventory | an Ansible inventory | ansible_inventory
 all:
   children:
     etcd:

@@ -1,4 +1,4 @@
-# expect: 6 | backup.directory | '/boot' | is read, or even run
+# expect: 6 | backup.directory | '/boot' | may read, run or remove
 cluster: prod
 etcd:
   hosts:

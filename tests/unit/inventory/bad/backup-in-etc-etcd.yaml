@@ -1,4 +1,4 @@
-# expect: 6 | backup.directory | '/etc/etcd/old' | beside its copy
+# expect: 6 | backup.directory | '/etc/etcd/old' | the directory that it copies
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 6 | backup.directory | '/var/lib/requorum' | is read, or even run
+# expect: 6 | backup.directory | '/var/lib/requorum' | may read, run or remove
 cluster: prod
 etcd:
   hosts:

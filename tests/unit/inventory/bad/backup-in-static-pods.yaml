@@ -1,4 +1,4 @@
-# expect: 6 | backup.directory | '/etc/origin/node/pods' | is read, or even run
+# expect: 6 | backup.directory | '/etc/origin/node/pods' | may read, run or remove
 cluster: prod
 etcd:
   hosts:

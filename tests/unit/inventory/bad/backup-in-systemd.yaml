@@ -1,4 +1,4 @@
-# expect: 6 | backup.directory | '/etc/systemd/system' | is read, or even run
+# expect: 6 | backup.directory | '/etc/systemd/system' | may read, run or remove
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 6 | backup.directory | nnn | shorter one
+# expect: 6 | backup.directory | nnn | shorter path
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 6 | inventory | at the end | close the `{` of column 20
+# expect: 6 | inventory | at the end | close the `{` in column 20
 cluster: prod
 etcd:
   hosts:

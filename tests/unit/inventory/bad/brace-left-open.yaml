@@ -1,4 +1,4 @@
-# expect: 3 | inventory | in line 4 | close the `{` of column 6
+# expect: 3 | inventory | in line 4 | close the `{` in column 6
 cluster: prod
 ssh: {user: root, port: 22
 etcd:

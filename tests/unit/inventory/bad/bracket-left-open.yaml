@@ -1,4 +1,4 @@
-# expect: 8 | inventory | expected ',' or ']' | close the `[` of column 11
+# expect: 8 | inventory | expected ',' or ']' | close the `[` in column 11
 cluster: prod
 etcd:
   hosts:

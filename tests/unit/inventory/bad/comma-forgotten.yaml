@@ -1,4 +1,4 @@
-# expect: 5 | inventory | but got ':' | the comma that is missing
+# expect: 5 | inventory | but got ':' | the missing comma
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 7 | etcd.hosts[C.example.com] | also that of 'b.example.com' in line 6 | correct one
+# expect: 7 | etcd.hosts[C.example.com] | also used by 'b.example.com' in line 6 | correct one
 cluster: prod
 etcd:
   hosts:

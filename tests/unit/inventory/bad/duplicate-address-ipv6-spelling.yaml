@@ -1,4 +1,4 @@
-# expect: 7 | etcd.hosts[c] | also that of 'b' | correct one
+# expect: 7 | etcd.hosts[c] | also used by 'b' | correct one
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts[b.example.com] | also that of 'a.example.com' in line 5 | correct one
+# expect: 6 | etcd.hosts[b.example.com] | also used by 'a.example.com' in line 5 | correct one
 cluster: prod
 etcd:
   hosts:

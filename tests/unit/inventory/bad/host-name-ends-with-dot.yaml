@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts[a.example.com.] | 'a.example.com.' | remove the dot
+# expect: 6 | etcd.hosts[a.example.com.] | 'a.example.com.' | remove the trailing dot
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts | the truth value no | "no":
+# expect: 6 | etcd.hosts | the boolean no | "no":
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts | the truth value on | "on":
+# expect: 6 | etcd.hosts | the boolean on | "on":
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts[A.example.com] | 'a.example.com' in line 5: case | its own name
+# expect: 6 | etcd.hosts[A.example.com] | 'a.example.com' in line 5: names are case-insensitive | its own name
 cluster: prod
 etcd:
   hosts:

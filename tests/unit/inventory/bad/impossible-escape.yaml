@@ -1,2 +1,2 @@
-# expect: 2 | inventory | impossible number | remove
+# expect: 2 | inventory | out-of-range number | remove
 cluster: "\UFFFFFFFF"

@@ -1,5 +1,5 @@
-# expect: 11 | masters.hosts[a.example.com] | '192.0.2.9' | in etcd.hosts counts
-# expect: 12 | masters.hosts[b.example.com] | a login of its own | line 7
+# expect: 11 | masters.hosts[a.example.com] | '192.0.2.9' | use the address in etcd.hosts
+# expect: 12 | masters.hosts[b.example.com] | separate SSH settings | line 7
 cluster: prod
 etcd:
   hosts:

@@ -1,6 +1,6 @@
-# expect: 13 | nodes.hosts[b.example.com] | which is in etcd.hosts, line 8 | Flannel is looked for on every host
-# expect: 14 | nodes.hosts[m.example.com] | which is in masters.hosts, line 10 | Flannel is looked for on every host
-# expect: 15 | nodes.hosts[n.example.com] | '192.0.2.9', also that of 'm.example.com' in line 10 | correct one of them
+# expect: 13 | nodes.hosts[b.example.com] | which is in etcd.hosts, line 8 | is checked for Flannel
+# expect: 14 | nodes.hosts[m.example.com] | which is in masters.hosts, line 10 | is checked for Flannel
+# expect: 15 | nodes.hosts[n.example.com] | '192.0.2.9', also used by 'm.example.com' in line 10 | correct one of them
 # expect: 16 | nodes.hosts[o.example.com].lost | 'lost' | remove it
 cluster: prod
 etcd:

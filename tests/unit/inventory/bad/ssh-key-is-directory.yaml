@@ -1,4 +1,4 @@
-# expect: 2 | ssh.identity_file | no regular file | a key that the hosts accept
+# expect: 2 | ssh.identity_file | not a regular file | a key that the hosts accept
 ssh: {identity_file: .}
 cluster: prod
 etcd:

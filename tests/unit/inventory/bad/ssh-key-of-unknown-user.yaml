@@ -1,4 +1,4 @@
-# expect: 2 | ssh.identity_file | '~nobody-of-this-name/key' | whole path
+# expect: 2 | ssh.identity_file | '~nobody-of-this-name/key' | full path
 ssh: {identity_file: ~nobody-of-this-name/key}
 cluster: prod
 etcd:

@@ -1,4 +1,4 @@
-# expect: 2 | ssh.known_hosts | no regular file | ~/.ssh/known_hosts
+# expect: 2 | ssh.known_hosts | not a regular file | ~/.ssh/known_hosts
 ssh: {known_hosts: /dev/null}
 cluster: prod
 etcd:

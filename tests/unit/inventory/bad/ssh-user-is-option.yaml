@@ -1,4 +1,4 @@
-# expect: 2 | ssh.user | '-oProxyCommand=x' | logs in
+# expect: 2 | ssh.user | '-oProxyCommand=x' | login name
 ssh: {user: -oProxyCommand=x}
 cluster: prod
 etcd:

@@ -1,4 +1,4 @@
-# expect: 2 | ssh.user | 'ro ot' | logs in with
+# expect: 2 | ssh.user | 'ro ot' | login name
 ssh: {user: ro ot}
 cluster: prod
 etcd:
