@@ -1,150 +1,193 @@
-"""Whether the survivor will take writes once it is forced, and others have joined: alarms, quotas, disks. Pure.
+"""Check alarms, quotas and disk space, so that the recovered cluster will accept writes.
 
-etcd raises NOSPACE where any member's quota is reached, and all refuse every write from then on, across restarts, until it is
-lifted. Without a quorum nobody can lift it, nor compact; a larger quota needs nobody but etcd.conf. So that comes first,
-and the recovery lifts the alarm itself, once the survivor is a cluster of one.
+When any member reaches its quota, etcd raises the NOSPACE alarm, and all members refuse writes until it is cleared,
+even after a restart. Without a quorum the alarm cannot be cleared and the database cannot be compacted, but the quota
+can be raised in the configuration. So the operator raises the quota first, and the recovery clears the alarm once the
+survivor is a one-member cluster.
 """
 
 from __future__ import annotations
 
 import re
 
-from requorum.etcd.config.env_file import PATH
+from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
+from requorum.problems import Problem
 
 NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
-QUOTA = "ETCD_QUOTA_BACKEND_BYTES"
-ROOM = 64 << 20
-"""So many bytes have to be free below a quota, where the database has reached one before, or the survivor has a larger one."""
+QUOTA = "quota-backend-bytes"
+HEADROOM = 64 << 20
+"""The bytes that must be free below a quota if NOSPACE was raised, or if the survivor's quota is larger."""
 SEGMENT = 64 << 20
-"""What a new member's log takes before anything is written to it, in bytes."""
-_DEFAULT = 2 << 30
-_MOST = 8 << 30
-"""What etcd takes for a quota where none is set, and the most that it advises."""
-_NONE = 1 << 63
-"""More than any database has: a quota below 0 is none."""
-_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?(-?\d+)")
+"""The bytes that a new member preallocates for its WAL."""
+LOAD_BYTES_PER_SECOND = 5_000_000
+"""The lowest rate at which a member is assumed to receive or read a database: about half of 100 Mbit/s."""
+_DEFAULT_QUOTA = 2 << 30
+_LARGEST_ADVISED_QUOTA = 8 << 30
+_UNLIMITED = 1 << 63
+"""A negative quota disables the limit."""
+_QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?(-?\d+)")
 
 NOSPACE_NOTE = (
-    "the database had reached its quota (NOSPACE); that alarm is lifted. Once the cluster is whole, compact it "
-    "(ETCDCTL_API=3 etcdctl compact REVISION), and defragment each member (ETCDCTL_API=3 etcdctl defrag)"
+    "The database had reached its quota, and the NOSPACE alarm is now cleared. "
+    "Once the cluster is at full membership, compact it and defragment each member:\n"
+    "  ETCDCTL_API=3 etcdctl compact REVISION\n"
+    "  ETCDCTL_API=3 etcdctl defrag"
 )
 
 
+def nospace_remedy(conf: EtcdConfig) -> str:
+    """Return how to clear the NOSPACE alarm of a cluster that has a quorum."""
+    return (
+        "Compact the database on one member, then defragment each member in turn:\n"
+        "  ETCDCTL_API=3 etcdctl compact REVISION\n"
+        "  ETCDCTL_API=3 etcdctl defrag\n"
+        f"If the quota is too small, raise {conf.locate(QUOTA)}. "
+        "Restart the members one at a time, each after the previous one responds.\n"
+        "Then clear the alarm:\n"
+        "  ETCDCTL_API=3 etcdctl alarm disarm"
+    )
+
+
 def has_alarm(facts: HostFacts, kind: str) -> bool:
-    """An alarm is raised, as the member says, or its database, which is read where no quorum answers.
+    """Return whether the member's status or its database, which is read when there is no quorum, has this alarm.
 
-    A status alone proves none: that of etcd 3.2 and 3.3 has no alarms.
+    The status alone is not enough, because etcd 3.2 and 3.3 do not list alarms in it.
     """
-    told = facts.api.status.errors if facts.api.status is not None else ()
+    errors = facts.api.status.errors if facts.api.status is not None else ()
     db = facts.data.db if facts.data is not None else None
-    return any(kind in error for error in told) or (db is not None and any(alarm.kind == kind for alarm in db.alarms))
+    return any(kind in error for error in errors) or (db is not None and any(alarm.kind == kind for alarm in db.alarms))
 
 
-def check_quota(facts: HostFacts, survivor: HostFacts) -> list[str]:
-    """Why a cluster that the survivor founds would take no writes, with this host as a member; empty where it would."""
-    found = []
-    if facts.name == survivor.name and has_alarm(survivor, CORRUPT):
-        found.append(
-            "etcd found that members hold different data (CORRUPT is raised in the database here): it would take no write once "
-            "it is forced, and whose data is right is not known. Restore the cluster from a snapshot that you trust, or ask "
-            "for help"
+def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
+    """Return why the cluster forced from the survivor would refuse writes with this host as a member."""
+    problems, is_survivor = [], facts.name == survivor.name
+    if is_survivor and has_alarm(survivor, CORRUPT):
+        problems.append(
+            Problem(
+                "survivor-corrupt",
+                facts.name,
+                "The CORRUPT alarm is raised in this database: etcd found that members have different data. "
+                "Which data is correct is unknown, and a cluster forced from this member would refuse writes.",
+                "Restore the cluster from a snapshot that you trust, or ask for help.",
+            )
         )
     quota, size, raised = _quota(facts), database_bytes(survivor), has_alarm(survivor, NOSPACE)
-    serves = facts.name == survivor.name and facts.api.is_healthy and not facts.forced  # it is not started again
-    room = ROOM if raised or quota < _quota(survivor) else 0
-    if size + room < quota or (serves and not raised):
-        return found
-    enough = max(_MOST, 2 * size)
-    cure = f"sed -i --follow-symlinks -e '$a {QUOTA}={enough}' -e '/^{QUOTA}=/d' {PATH}"
-    if facts.flagged("quota-backend-bytes") or _flag(facts):
-        cure = f"--quota-backend-bytes={enough} on etcd's command line, then systemctl daemon-reload"
-    whose = "its database" if facts.name == survivor.name else f"the database of {survivor.name}"
-    sizes = f"{whose} has {size} bytes, and the quota here is {quota}"
-    cure = f"Raise the quota here, without starting etcd again: {cure}"
-    found.append(
-        f"etcd's space is used up (NOSPACE): {sizes}, so no write would be taken after the forced start. {cure}; the recovery "
-        "then lifts the alarm"
-        if raised
-        else f"{sizes}: once etcd runs with that, it stops all writes of the cluster (NOSPACE), at once or soon. {cure}"
-    )
-    return found
+    keeps_running = is_survivor and facts.api.is_healthy and not facts.forced
+    headroom = HEADROOM if raised or quota < _quota(survivor) else 0
+    if size + headroom < quota or (keeps_running and not raised):
+        return problems
+    database = "The database" if is_survivor else f"The database of {survivor.name}"
+    summary = f"{database} has {size} bytes, and the quota on this host is {quota}. "
+    remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
+    if raised:
+        summary += "The NOSPACE alarm is raised, so the recovered cluster would refuse writes."
+        remedy += "\nThe recovery then clears the alarm."
+    else:
+        summary += "With that quota, etcd would soon raise NOSPACE, and the whole cluster would refuse writes."
+    return [*problems, Problem("quota-too-small", facts.name, summary, remedy)]
 
 
-def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[str]:
-    """Why a host could not take the survivor's data in the place of its own, which stays there, set aside; empty where it could.
-
-    It gets the survivor's database whole, free pages and all.
-    """
-    need, free, data_dir = database_bytes(survivor) + SEGMENT, joiner.machine.data_free, joiner.conf.data_dir
-    found = [_other_file_system(joiner, at) for at in reversed(joiner.machine.mounted_within)]  # the inner one first
-    if free < need:
-        found.append(
-            f"the data directory {data_dir} has {free} bytes free; the data of {survivor.name}, and a new log, want {need}: make "
-            "room there (df), or enlarge its file system"
-        )
-    return found
-
-
-def _other_file_system(facts: HostFacts, at: str) -> str:
-    """What to do about one that is mounted at `at`.
-
-    Etcd makes its log in a directory beside the one that is named, and then puts that in its place (wal.Create).
-    """
-    own = facts.conf.own_wal_dir
-    if own and f"{at}/".startswith(f"{own}/"):
+def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
+    if facts.flagged(QUOTA) or _configured_flag(facts):
         return (
-            f"a file system is mounted at {at}, and etcd can make no new log there: name a folder in it, ETCD_WAL_DIR={at}/wal "
-            f"in {PATH}, and have etcd's user own {at}, too, where etcd makes that folder anew; if a log lies there, move it "
-            "into that folder first, with etcd stopped"
+            f"Set --{QUOTA}={quota} on etcd's command line. Do not restart etcd. Then run:\n  systemctl daemon-reload"
         )
-    if _is_foreign(facts, at):
-        return (
-            f"a file system is mounted at {at}, among the data of etcd, and is none of it: it cannot be set aside with that. "
-            f"`umount {at}`, and mount it elsewhere, or there again once this host has joined"
-        )
-    stays = f"; or, if that disk is to stay, mount it at {facts.conf.data_dir}, with all it holds in a folder `member`"
+    key = facts.conf.spell(QUOTA)
     return (
-        f"a file system is mounted at {at}, within the data of etcd: it cannot be set aside with that, and at the next boot it "
-        "would hide the new data. With etcd stopped here, put what it holds in its place: "
-        f"`cp -aT {at} {at}.copy && umount {at} && mv -T {at} {at}.below && mv -T {at}.copy {at}`"
-        f"{stays if at.endswith('/member') else ''}. Then take its line out of /etc/fstab, and `systemctl daemon-reload`"
+        "Raise the quota on this host. Do not restart etcd.\n"
+        f"  sed -i --follow-symlinks -e '$a {key}={quota}' -e '/^{key}=/d' {facts.conf.path}"
     )
 
 
-def _is_foreign(facts: HostFacts, at: str) -> bool:
-    """A mount point in the data directory where etcd keeps nothing: for snapshots, as a pod can write nowhere else."""
-    data_dir, log = facts.conf.data_dir, f"{facts.conf.wal_dir}/"
-    of_etcd = f"{at}/".startswith((f"{data_dir}/member/", log)) or log.startswith(f"{at}/")
-    return at.startswith(f"{data_dir}/") and not of_etcd
+def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
+    """Return why a host cannot move its own data aside and store the survivor's next to it.
+
+    A joining member receives the survivor's whole database file, including its free pages.
+    """
+    needed, free = database_bytes(survivor) + SEGMENT, joiner.machine.data_free
+    problems = [_nested_mount(joiner, path) for path in reversed(joiner.machine.mounted_within)]  # innermost first
+    if free < needed:
+        problems.append(
+            Problem(
+                "data-no-space",
+                joiner.name,
+                f"The data directory {joiner.conf.data_dir} has {free} bytes free. "
+                f"The data of {survivor.name} and a new WAL need {needed}.",
+                "Free space on that file system, or enlarge it.",
+            )
+        )
+    return problems
+
+
+def _nested_mount(facts: HostFacts, path: str) -> Problem:
+    """Return the problem of a file system that is mounted at `path`, inside the data or WAL directory."""
+    conf = facts.conf
+    if conf.own_wal_dir and f"{path}/".startswith(f"{conf.own_wal_dir}/"):
+        # etcd creates a WAL in a sibling directory and renames that into place (wal.Create).
+        return Problem(
+            "wal-mount-point",
+            facts.name,
+            f"A file system is mounted at {path}, so etcd cannot create a new WAL there.",
+            f"Use a subdirectory: set {conf.spell('wal-dir')}={path}/wal in {conf.path}. "
+            f"Make etcd's user the owner of {path}, because etcd recreates that subdirectory. "
+            "If there is a WAL already, stop etcd and move the WAL into the subdirectory first.",
+        )
+    if _is_unrelated_mount(facts, path):
+        return Problem(
+            "data-nested-mount",
+            facts.name,
+            f"A file system without etcd data is mounted at {path}, inside the data directory. It cannot be moved aside.",
+            f"Unmount it. You can mount it elsewhere, or in the same place after this host has joined.\n  umount {path}",
+        )
+    alternative = (
+        f"To keep using that disk instead, mount it at {conf.data_dir} with its contents in a directory `member`.\n"
+    )
+    return Problem(
+        "data-nested-mount",
+        facts.name,
+        f"A file system is mounted at {path}, inside etcd's data. "
+        "It cannot be moved aside, and it would hide the new data after the next boot.",
+        "Stop etcd on this host. Replace the mount with a copy of its contents:\n"
+        f"  cp -aT {path} {path}.copy && umount {path} && mv -T {path} {path}.below && mv -T {path}.copy {path}\n"
+        f"{alternative if path.endswith('/member') else ''}"
+        "Then remove its line from /etc/fstab and run:\n"
+        "  systemctl daemon-reload",
+    )
+
+
+def _is_unrelated_mount(facts: HostFacts, path: str) -> bool:
+    """Return whether a mount point is in the data directory but has none of etcd's files.
+
+    Such mounts are used for snapshots, because a pod can write nowhere else.
+    """
+    data_dir, wal_dir = facts.conf.data_dir, f"{facts.conf.wal_dir}/"
+    has_etcd_files = f"{path}/".startswith((f"{data_dir}/member/", wal_dir)) or wal_dir.startswith(f"{path}/")
+    return path.startswith(f"{data_dir}/") and not has_etcd_files
 
 
 def database_bytes(facts: HostFacts) -> int:
-    """What a member sends to one that joins."""
+    """Return the size of the database that this member sends to a joining member."""
     if facts.api.status is not None:
         return facts.api.status.db_bytes
     return facts.data.db.size if facts.data is not None and facts.data.db is not None else 0
 
 
-LOADED_A_SECOND = 5_000_000
-"""So many bytes of a database a member gets, or reads from its disk, in a second, at the least: half of what 100 Mbit/s carry."""
-
-
 def seconds_to_load(through: HostFacts) -> int:
-    """How long it may take this member to load its database, which it reads whole, or a joiner to get it and load it."""
-    return database_bytes(through) // LOADED_A_SECOND
+    """Return how long this member may take to read its whole database, or a joining member to receive and load it."""
+    return database_bytes(through) // LOAD_BYTES_PER_SECOND
 
 
-def _flag(facts: HostFacts) -> str:
-    """The quota that a flag sets on the unit's line, or in a variable of etcd.conf that stands there; empty where none does."""
+def _configured_flag(facts: HostFacts) -> str:
+    """Return the value of a quota flag in ExecStart, or in a configuration variable that ExecStart expands; else empty."""
     lines = (line for line in facts.conf.text.splitlines() if not line.lstrip().startswith("#"))
-    found = _FLAG.search("\n".join((facts.unit.exec_start, *lines)))
-    return found[1] if found else ""
+    match = _QUOTA_FLAG.search("\n".join((facts.unit.exec_start, *lines)))
+    return match[1] if match else ""
 
 
 def _quota(facts: HostFacts) -> int:
-    """In bytes, as the next start of etcd reads it; where a flag comes from elsewhere, as the living etcd has it."""
-    living = _FLAG.search(" ".join(word for one in facts.processes for word in one.argv))
-    text = _flag(facts) or facts.conf.get(QUOTA) or (living[1] if living else "")
-    found = int(text) if re.fullmatch(r"-?\d+", text) else 0
-    return _NONE if found < 0 else found or _DEFAULT
+    """Return the quota in bytes at etcd's next start. If no file sets it, a flag of the running process counts."""
+    running = _QUOTA_FLAG.search(" ".join(word for process in facts.processes for word in process.argv))
+    text = _configured_flag(facts) or facts.conf.get(QUOTA) or (running[1] if running else "")
+    quota = int(text) if re.fullmatch(r"-?\d+", text) else 0
+    return _UNLIMITED if quota < 0 else quota or _DEFAULT_QUOTA

@@ -1,365 +1,482 @@
-"""What keeps a host from being changed safely, or from joining. Pure; each problem says what to do."""
+"""Check that a host can be changed safely, and that it can join the cluster."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 from pathlib import PurePosixPath
 
 from requorum.diagnosis.hazards.deleted_data import deleted_data_warning, has_wal_elsewhere
 from requorum.diagnosis.runtime import runtime_obstacles
-from requorum.diagnosis.start_failures import masked_unit_advice, port_conflicts, start_obstacles, stray_processes
-from requorum.etcd.config import env_file
+from requorum.diagnosis.start_failures import (
+    check_not_masked,
+    port_conflicts,
+    start_obstacles,
+    stray_processes,
+)
 from requorum.etcd.config.model import ConfigError
 from requorum.facts.api import Member
 from requorum.facts.certificates import trust_mismatch
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import numbers_of, release_of
+from requorum.facts.machine import BACKUP_STEM, numbers_of, release_of
 from requorum.facts.process import FORCE_FLAG, Process
+from requorum.problems import Problem
 
 LEARNERS_FORCED = (3, 4, 14)
-"""The first etcd that can be forced where its log tells of a learner."""
+"""The first etcd version that survives `--force-new-cluster` when its WAL adds a learner."""
 
 CLOCK_SECONDS = 5.0
-"""How far a joiner's clock may be from the survivor's. Raft does not need clocks; certificates and leases do."""
+"""The largest clock difference between a joining host and the survivor. Certificates and leases need it; Raft does not."""
 
 SCRATCH_ROOM = 128 << 20
-"""What an etcd makes room for beside its data, in bytes: a new segment of its log, and the next one."""
+"""The bytes that a sandbox etcd preallocates in addition to its data: a new WAL segment and the next one."""
 
-NOT_ROOT = "the commands do not run as root: log in as root, or set `sudo: true` under ssh"
+NOT_ROOT = "Commands do not run as root. Log in as root, or set `sudo: true` under `ssh` in the inventory."
 
-LEAVE_OUT = "or leave it out for now: list the others under `rejoin:` in the inventory"
-"""What to do about a host that cannot join, and keeps out all that come after it."""
+LEAVE_OUT = "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
+"""The alternative for a host that cannot join and so blocks the hosts after it."""
 
-_NAMED = 3
-"""How many of the things are named that are not etcd's."""
-_OF_DATA = re.compile(r"(member|snap|wal|proxy|etcd|backup|openshift-backup|lost\+found).*|.*\.(db|bak|old|tar|gz|tgz)")
-_OF_LOG = re.compile(r".*\.(wal|tmp|broken|bak|old)|(openshift-backup|lost\+found).*")
-"""Names in an emptied directory that etcd, Requorum, or somebody who put etcd's files aside would give."""
-
-_TAKE_AWAY = (
-    "At its next start it would throw every other member out; take it away, systemctl daemon-reload, restart etcd"
+_REQUIRED_SETTINGS = ("name", "data-dir", "initial-advertise-peer-urls", "advertise-client-urls")
+_MAX_LISTED = 3
+"""How many file names a message lists before it abbreviates."""
+_DATA_ENTRY = re.compile(
+    rf"(member|snap|wal|proxy|etcd|backup|{BACKUP_STEM}|lost\+found).*|.*\.(db|bak|old|tar|gz|tgz)"
 )
+"""Names to expect in an emptied data directory, from etcd, Requorum or an operator who moved etcd's files aside."""
+_WAL_ENTRY = re.compile(rf".*\.(wal|tmp|broken|bak|old)|({BACKUP_STEM}|lost\+found).*")
+"""The same for a separate WAL directory."""
 
 
-def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "") -> list[str]:
-    """Why nothing may be changed on this host; empty where it may. `backup` is the directory for backups.
+def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "") -> list[Problem]:
+    """Return why nothing may be changed on this host.
 
-    On the `survivor`, unless it answers and does not force, etcd is to be started again with the data that it has.
+    Args:
+        facts: The host to check.
+        backup: The backup directory.
+        survivor: The survivor's name. Unless it is healthy and not forced, its etcd will be restarted with its present
+            data, so that must be possible too.
     """
-    starts = facts.name == survivor and (facts.forced or not facts.api.is_healthy)
-    found = _of_the_system(facts)
-    plainly = (one for one in (facts.conf.data_dir, facts.conf.wal_dir) if one and backup.is_relative_to(one))
-    if not found and (inside := facts.machine.backup_inside or next(plainly, "")):
-        found.append(f"the backup directory {backup} lies in {inside}, which it is to keep: choose another one")
+    will_start = facts.name == survivor and (facts.forced or not facts.api.is_healthy)
+    problems = _check_not_system_directory(facts) or _check_backup_location(facts, backup)
     if facts.machine.uid != 0:
-        found.append(NOT_ROOT)
-    found += [] if facts.version_unconfirmed else programs(facts)
-    found += [*runtime_obstacles(facts), *_strays(facts, starts=starts)]
-    found += start_obstacles(facts) if starts else [] if facts.unit.is_running else port_conflicts(facts)
-    yaml = _yaml_files(facts)
-    if yaml:
-        found.append(f"etcd is started from a YAML file ({yaml}): it would ignore the force, and this is refused")
-    danger, cure = deleted_data_warning(facts)
-    if starts and danger:
-        found.append(f"{danger}: {cure}")
-    by_hand = manual_force_flags(facts)
-    if by_hand:
-        found.append(f"somebody has forced a new cluster here already: {', '.join(by_hand)}. {_TAKE_AWAY}")
-    elif starts and facts.flagged(FORCE_FLAG):
-        found.append(_flag_in_the_way(facts))
-    if "-wal-dir" in facts.unit.exec_start or any(has_wal_elsewhere(facts, process) for process in facts.processes):
-        found.append(
-            f"etcd writes its log elsewhere than {env_file.PATH} says: set it there (ETCD_WAL_DIR), and no flag"
-        )
-    for key in ("ETCD_NAME", "ETCD_DATA_DIR", "ETCD_INITIAL_ADVERTISE_PEER_URLS", "ETCD_ADVERTISE_CLIENT_URLS"):
-        if not facts.conf.get(key):
-            found.append(f"{env_file.PATH} does not set {key}")
-    found += _unwritable_name(facts) if facts.name == survivor else []
-    if facts.machine.uid == 0 and facts.machine.unwritable:
-        places = ", ".join(facts.machine.unwritable)
-        found.append(
-            f"nothing can be written to {places}: mount it read-write, or make it a directory that root owns; where lsattr -d "
-            "shows an i, it is immutable: chattr -i"
-        )
-    if facts.machine.out_of_reach:
-        found.append(facts.machine.out_of_reach)
-    return found + _no_room(facts)
+        problems.append(not_root(facts.name))
+    if not facts.version_unconfirmed:
+        problems += check_binaries(facts)
+    problems += [*runtime_obstacles(facts), *_check_no_strays(facts, will_start=will_start)]
+    if will_start:
+        problems += start_obstacles(facts)
+    elif not facts.unit.is_running:
+        problems += port_conflicts(facts)
+    problems += _check_no_yaml_config(facts)
+    if will_start:
+        problems += [one for one in deleted_data_warning(facts) if one]
+    problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
+    if facts.name == survivor:
+        problems += _check_member_name(facts)
+    return [*problems, *_check_access(facts), *_check_backup_space(facts)]
 
 
-def _unwritable_name(facts: HostFacts) -> list[str]:
-    """That a member's name would need quotes where every member is to be named; empty where it does not."""
-    try:
-        facts.conf.edited({"ETCD_NAME": facts.conf.name})
-    except ConfigError as error:
+def not_root(host: str) -> Problem:
+    """Return the problem that commands on a host do not run as root."""
+    remedy = "Log in as root, or set `sudo: true` under `ssh` in the inventory."
+    return Problem("not-root", host, "Commands do not run as root.", remedy)
+
+
+def _check_not_system_directory(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the data or WAL directory is, or contains, a directory that the system needs.
+
+    Its whole content is backed up, and is moved aside when the host joins. With `/var/lib`, that would destroy the host.
+    Other files in a directory that is dedicated to etcd are harmless: they are moved aside with the data.
+    """
+    directories = (
+        ("data directory", "data-dir", facts.conf.data_dir, facts.machine.data_needed),
+        ("WAL directory", "wal-dir", facts.conf.own_wal_dir, facts.machine.wal_needed),
+    )
+    return [
+        Problem(
+            "data-dir-not-dedicated",
+            facts.name,
+            f"The {label} {path} is or contains {_abbreviate(needed)}, which must not be moved.",
+            f"Correct {facts.conf.locate(setting)}. If etcd's data is there, move it into a dedicated directory.",
+        )
+        for label, setting, path, needed in directories
+        if needed
+    ]
+
+
+def _check_backup_location(facts: HostFacts, backup: PurePosixPath) -> list[Problem]:
+    parents = (path for path in (facts.conf.data_dir, facts.conf.wal_dir) if path and backup.is_relative_to(path))
+    parent = facts.machine.backup_inside or next(parents, "")
+    if not parent:
+        return []
+    summary = f"The backup directory {backup} is inside {parent}, which it is meant to back up."
+    return [Problem("backup-inside-data", facts.name, summary, "Set another `backup.directory` in the inventory.")]
+
+
+def _check_no_strays(facts: HostFacts, *, will_start: bool) -> list[Problem]:
+    runtime, remedy = facts.unit.runtime, "Stop that process by hand."
+    if will_start or facts.api.is_healthy:
+        remedy += f" Then check that the unit can start etcd:\n  systemctl start --no-block {runtime.short}"
+    if facts.api.is_healthy:
+        remedy += "\nWait until it is back before you stop etcd on the next host. The others may need its vote."
+    return [
+        Problem(
+            "etcd-outside-unit",
+            facts.name,
+            f"etcd process {process.pid} runs in {process.unit or process.group}, not in {runtime.unit}. "
+            "Stopping the unit would not stop it.",
+            remedy,
+        )
+        for process in stray_processes(facts)
+    ]
+
+
+def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
+    places = [f"{p.config_file}, read by process {p.pid}" for p in facts.processes if p.config_file]
+    places += [f"set in {path}" for path in facts.unit.config_file]
+    if not places:
+        return []
+    return [
+        Problem(
+            "config-yaml-unsupported",
+            facts.name,
+            f"etcd is started with a YAML configuration file ({', '.join(places)}). "
+            "It would ignore the variable with which Requorum forces a new cluster.",
+            f"Requorum does not support this. To use it, move the settings into {facts.conf.path}.",
+        )
+    ]
+
+
+def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
+    if places := manual_force_flags(facts):
         return [
-            f"{env_file.PATH}: {error}; ETCD_INITIAL_CLUSTER is to hold it, too: write another name there, of letters, "
-            "digits, dots and dashes (and restart etcd, if it serves in a quorum)"
+            Problem(
+                "forced-by-hand",
+                facts.name,
+                f"A new cluster is already forced here, and not by Requorum: {', '.join(places)}. "
+                "At its next start, etcd would remove every other member.",
+                "Remove the setting, run `systemctl daemon-reload`, and restart etcd.",
+            )
+        ]
+    if will_start and facts.flagged(FORCE_FLAG):
+        return [
+            Problem(
+                "force-flag-disabled",
+                facts.name,
+                f"--{FORCE_FLAG} is on etcd's command line, set to false. "
+                "etcd would ignore the variable with which Requorum forces a new cluster, or refuse to start.",
+                facts.unit.advisor.flag_removal_advice(facts, FORCE_FLAG),
+            )
         ]
     return []
 
 
-def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], backup: PurePosixPath) -> list[str]:
-    """That other hosts have the same directory for backups: the copies of one would be taken for another's."""
-    at = facts.machine.backup_remote
-    others = [
-        other.name for other in backed_up if other.name != facts.name and at and other.machine.backup_remote == at
+def _check_settings(facts: HostFacts) -> list[Problem]:
+    conf, problems = facts.conf, []
+    if "-wal-dir" in facts.unit.exec_start or any(has_wal_elsewhere(facts, process) for process in facts.processes):
+        summary = f"etcd writes its WAL to another directory than {conf.path} specifies."
+        remedy = f"Set {conf.locate('wal-dir')}, and do not use the --wal-dir flag."
+        problems.append(Problem("wal-dir-mismatch", facts.name, summary, remedy))
+    return problems + [
+        Problem(
+            "config-setting-missing",
+            facts.name,
+            f"{conf.path} does not set {conf.spell(setting)}.",
+            "Add it with the value that this member uses.",
+        )
+        for setting in _REQUIRED_SETTINGS
+        if not conf.get(setting)
     ]
+
+
+def _check_member_name(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the member's name cannot be written into `initial-cluster` without quotes."""
+    conf = facts.conf
+    try:
+        conf.edited({"name": conf.name})
+    except ConfigError as error:
+        return [
+            Problem(
+                "member-name-invalid",
+                facts.name,
+                f"{conf.path}: {str(error).removesuffix('.')}. The name must also go into {conf.spell('initial-cluster')}.",
+                "Choose a name of letters, digits, dots and dashes. Restart etcd if it is serving in a quorum.",
+            )
+        ]
+    return []
+
+
+def _check_access(facts: HostFacts) -> list[Problem]:
+    machine, problems = facts.machine, []
+    if machine.uid == 0 and machine.unwritable:
+        problems.append(
+            Problem(
+                "path-not-writable",
+                facts.name,
+                f"Cannot write to {', '.join(machine.unwritable)}.",
+                "Mount it read-write, or make it a directory that root owns. "
+                "If `lsattr -d` shows an i, it is immutable: clear that with `chattr -i`.",
+            )
+        )
+    if cause := machine.inaccessible:
+        problems.append(Problem("data-inaccessible", facts.name, cause.summary, cause.remedy))
+    return problems
+
+
+def _check_backup_space(facts: HostFacts) -> list[Problem]:
+    """Return what prevents a backup, and the sandbox etcd that v2 data or uncommitted WAL entries require."""
+    machine, problems = facts.machine, []
+    needed = 2 * machine.data_used
+    purpose = f"A backup needs twice the size of the data: {needed} bytes."
+    if machine.data_free < needed:
+        summary = f"The data directory has {machine.data_free} bytes free. {purpose}"
+        problems.append(
+            Problem("data-no-space", facts.name, summary, "Free space there without touching etcd's files.")
+        )
+    if facts.has_data and facts.enables_v2:
+        needed += machine.data_used + SCRATCH_ROOM
+        purpose = f"A backup, a backup of the v2 data, and a sandbox etcd to read them need {needed} bytes."
+        problems += _check_sandbox_tools(facts, "reads the backup of the v2 data")
+    elif facts.data is not None and facts.data.has_tail:
+        needed += SCRATCH_ROOM
+        purpose = f"A backup and a sandbox etcd that runs on a second copy need {needed} bytes."
+        problems += _check_sandbox_tools(facts, "verifies the uncommitted WAL entries")
+    if machine.backup_free < needed:
+        summary = f"The backup directory has {machine.backup_free} bytes free. {purpose}"
+        remedy = "Free space there, or set another `backup.directory` in the inventory."
+        problems.append(Problem("backup-no-space", facts.name, summary, remedy))
+    return problems
+
+
+def _check_sandbox_tools(facts: HostFacts, purpose: str) -> list[Problem]:
+    if not facts.machine.missing:
+        return []
+    summary = (
+        f"These commands are not installed: {', '.join(facts.machine.missing)}. "
+        f"They isolate the sandbox etcd that {purpose}."
+    )
+    return [Problem("sandbox-tools-missing", facts.name, summary, "Install util-linux and iproute2.")]
+
+
+def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], backup: PurePosixPath) -> list[Problem]:
+    """Return a problem if hosts share the backup directory, so that their backups could be confused."""
+    share = facts.machine.backup_remote
+    others = [f.name for f in backed_up if f.name != facts.name and share and f.machine.backup_remote == share]
     if not others:
         return []
     return [
-        f"the backup directory {backup} is one for {', '.join((facts.name, *others))} ({at}): name one under "
-        "`backup: {directory: …}` that is a folder of its own for each, or leads there through a link on each"
+        Problem(
+            "backup-directory-shared",
+            facts.name,
+            f"The backup directory {backup} is shared by {', '.join((facts.name, *others))} ({share}).",
+            "Set `backup.directory` to a path that is separate on each host. A different symlink on each host also works.",
+        )
     ]
 
 
-def check_forceable(facts: HostFacts) -> list[str]:
-    """That a survivor's etcd dies at a forced start, since its log tells of a learner (etcd issue 12285), with the cure."""
+def check_forceable(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the survivor's etcd would crash under `--force-new-cluster` (etcd issue 12285)."""
     version, log = facts.machine.etcd_version, facts.data.log if facts.data else None
     if log is None or not (3, 4) <= numbers_of(version) < LEARNERS_FORCED:
         return []
     if not any(change.kind == "add-learner" and change.index > log.snapshot_index for change in log.conf_changes):
         return []
     return [
-        f"etcd {version} dies at a forced start where its log tells of a learner (etcd issue 12285): install 3.4.14 or a later "
-        "3.4, and do not start it by hand"
+        Problem(
+            "force-crashes-with-learner",
+            facts.name,
+            f"etcd {version} crashes under --force-new-cluster if its WAL adds a learner, as this one does (etcd issue 12285).",
+            "Install etcd 3.4.14 or a later 3.4 release. Do not start it by hand.",
+        )
     ]
 
 
 def consistent_index_notes(facts: HostFacts) -> list[str]:
-    """What a reader has to know of an etcd that notes what it has applied too early."""
+    """Return a warning for etcd 3.5.0 to 3.5.2, which save the consistent index before the write that it covers."""
     if not (3, 5) <= numbers_of(facts.machine.etcd_version) < (3, 5, 3):
         return []
     return [
-        f"etcd {facts.machine.etcd_version} may have noted a write as applied, and been killed before it was (mended in 3.5.3): "
-        "no start brings such a write back, and nobody can tell which. Install 3.5.3 or later when the cluster is whole"
+        f"etcd {facts.machine.etcd_version} can record a write as applied before it is (fixed in 3.5.3). "
+        "If it was killed at that moment, the write is lost and cannot be identified. "
+        "Install 3.5.3 or later once the cluster is at full membership."
     ]
 
 
-def programs(facts: HostFacts) -> list[str]:
-    """What is wrong with the etcd and the etcdctl here: not there, or of a release that nobody has tried; empty where nothing is.
+def check_binaries(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd or etcdctl is missing or is an untested release.
 
-    Of a pod or a container they are in its image: nobody is told to install any.
+    A pod or a container takes both from its image, so the remedy is then never to install a package.
     """
-    machine, service, found = facts.machine, facts.unit.runtime.kind == "service", list[str]()
+    machine, name, in_image, problems = facts.machine, facts.name, facts.unit.runtime.uses_image, []
+    own_etcdctl = "The host's etcdctl takes precedence over the image's."
     if not machine.etcdctl_version:
-        cure = "install etcd-client" if service else "the host's own is taken before the image's: mend it, or remove it"
-        found.append(f"etcdctl is not installed, or does not run: {cure}")
+        remedy = f"{own_etcdctl} Fix it or remove it." if in_image else "Install etcd-client."
+        problems.append(Problem("etcdctl-missing", name, "etcdctl is not installed, or does not run.", remedy))
     if not machine.etcd_version:
-        cure = "install etcd-server" if service else f"see that docker runs the image {facts.image}"
-        found.append(f"etcd is not installed, or does not run: {cure}")
+        remedy = f"Make sure that Docker can run the image {facts.image}." if in_image else "Install etcd-server."
+        problems.append(Problem("etcd-missing", name, "etcd is not installed, or does not run.", remedy))
     elif not (3, 2) <= release_of(machine.etcd_version) <= (3, 5):
-        return [f"etcd is {machine.etcd_version}; this version of Requorum knows 3.2 to 3.5"]
+        summary = f"etcd is {machine.etcd_version}. This version of Requorum supports etcd 3.2 to 3.5."
+        return [Problem("etcd-version-unsupported", name, summary, "Follow etcd's own disaster recovery guide.")]
     elif facts.enables_v2 and facts.v2.there and not facts.v2.speaks:
-        cure = "install the one of this etcd" if service else "remove the host's own, and the image's is taken"
-        found.append(f"etcd serves the v2 API, and the etcdctl here does not speak it: {cure}")
-    return found
+        remedy = f"{own_etcdctl} Remove it." if in_image else "Install the etcdctl of this etcd release."
+        summary = "etcd serves the v2 API, but the etcdctl on this host does not support it."
+        problems.append(Problem("etcdctl-lacks-v2", name, summary, remedy))
+    return problems
 
 
 def unknown_version_notes(facts: HostFacts) -> list[str]:
-    """What a reader has to know where nobody can tell yet which etcd the image has; empty where it is known."""
+    """Return a note if the version of etcd in the host's image is not known yet."""
     if not facts.version_unconfirmed:
         return []
-    found = f"; the host's own is {facts.machine.etcd_version}" if facts.machine.etcd_of_host else ""
+    fallback = f"The host's own etcd is {facts.machine.etcd_version}. " if facts.machine.etcd_of_host else ""
     return [
-        f"which etcd the image {facts.image} has is not known yet: on {facts.name} neither its binary nor its log told (a "
-        f"minute after a pod's end the node service removes both){found}. That is no fault: a recovery takes etcd out of the "
-        "image in step 20, before anything is stopped, and goes on only with a version that will do"
+        f"The etcd version in the image {facts.image} is not known yet. Neither its binary nor its log is available on "
+        f"{facts.name}: the node service removes both a minute after a pod exits. {fallback}This is not a fault. "
+        "A recovery extracts etcd from the image before it stops anything, and continues only with a suitable version."
     ]
 
 
 def host_binary_note(read: HostFacts) -> str:
-    """That the version is not the image's, in words; empty where it is."""
+    """Return a note if the version is that of the host's etcd instead of the image's; otherwise empty."""
     if not read.machine.etcd_of_host:
         return ""
     return (
-        f"that is the host's own etcd {read.machine.etcd_version}: the one of the image {read.image} could not be had, or does "
-        f"not run here. If its version is another one, see that docker runs the image, and run the same command again"
+        f"Version {read.machine.etcd_version} is the host's own etcd. The one in the image {read.image} could not be "
+        "extracted, or does not run here. If the image has another version, make sure that Docker can run the image, "
+        "and run the same command again."
     )
 
 
-def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) -> list[str]:
-    """Why a recovery must not go on with the etcd that was `read` where the survey could not; empty where it may.
+def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) -> list[Problem]:
+    """Return why a recovery must not continue with an etcd version that the survey could not determine.
 
-    Of the survivor, what was to be done was chosen without it (a backup of v2 data, learners): that is chosen anew.
+    The plan depends on the survivor's version (v2 backup, learners), so it must be made again once that is known.
+
+    Args:
+        read: The host's facts, with the version of the binary extracted from its image.
+        survivor: The survivor's facts as surveyed.
+        joins: Whether this host will join the survivor.
     """
-    found = programs(read)
-    if not found and read.name == survivor.name and read.machine.etcd_version != survivor.machine.etcd_version:
-        found.append(
-            f"etcd is {read.machine.etcd_version}, which the survey could not know, and the survey chose what is to be done. "
-            "No etcd has been stopped: run the same command again, and it is chosen anew"
+    problems, version = check_binaries(read), read.machine.etcd_version
+    if not problems and read.name == survivor.name and version != survivor.machine.etcd_version:
+        summary = (
+            f"etcd is {version}. The recovery was planned before this version was known. No etcd has been stopped."
         )
-    found += _other_release(read, survivor) if joins and not found else []
-    return found + [host_binary_note(read)] * bool(found and host_binary_note(read))
-
-
-def _strays(facts: HostFacts, *, starts: bool) -> list[str]:
-    """The etcds that the unit of a service did not start, and does not stop; empty where there is none."""
-    runtime = facts.unit.runtime
-    again = f", see that `systemctl start --no-block {runtime.short}` brings it back" * (starts or facts.api.is_healthy)
-    again += " before the next host's ends" * facts.api.is_healthy  # the others may need its vote
-    return [
-        f"expected etcd below {runtime.unit}, found its process {process.pid} below {process.unit or process.group}, "
-        f"which stopping the unit does not end: end it by hand{again}, and run the same command again"
-        for process in stray_processes(facts)
-    ]
-
-
-def _of_the_system(facts: HostFacts) -> list[str]:
-    """Why a data directory cannot be etcd's own, whatever lies in it: folders that the host needs are it, or in it.
-
-    All that it holds is backed up, and moved aside where the host joins: with ``/var/lib`` that is the end of the host.
-    Whatever else lies beside etcd's data in a directory of etcd's own is no reason: it is moved aside with it, and kept.
-    """
-    directories = (
-        ("data directory", "ETCD_DATA_DIR", facts.conf.data_dir, facts.machine.data_needed),
-        ("directory of the log", "ETCD_WAL_DIR", facts.conf.own_wal_dir, facts.machine.wal_needed),
-    )
-    return [
-        f"the {what} {path} is to be etcd's own, and is, or holds, {_some(needed)}, which must stay where it is: "
-        f"correct {key} in {env_file.PATH}; if etcd's data lies there, move it into a directory of its own"
-        for what, key, path, needed in directories
-        if needed
-    ]
-
-
-def _of_others(facts: HostFacts) -> list[str]:
-    """Why an emptied data directory is perhaps not etcd's, though no folder of the system: what it holds looks otherwise.
-
-    Asked of a joiner, where all of it would be moved aside. What a user of etcd's own owns is etcd's; where etcd is root,
-    as in a container, that says nothing.
-    """
-    machine, found = facts.machine, []
-    owned = facts.unit.user not in ("", "root") and machine.data_foreign != facts.conf.data_dir
-    others = [name for name in machine.data_entries if not _OF_DATA.fullmatch(name)]
-    if others and not owned and "member" not in machine.data_entries and not machine.data_needed:
-        found.append(_not_etcds(f"the data directory {facts.conf.data_dir}", "ETCD_DATA_DIR", others))
-    others = [name for name in machine.wal_entries if not _OF_LOG.fullmatch(name)]
-    if others and not machine.data_has_wal and not machine.wal_needed:
-        found.append(_not_etcds(f"the directory of the log {facts.conf.wal_dir}", "ETCD_WAL_DIR", others))
-    return found
-
-
-def _not_etcds(where: str, key: str, others: Sequence[str]) -> str:
-    return (
-        f"{where} holds no data of etcd, and things that are not etcd's: {_some(others)}: is it etcd's own? Correct {key} "
-        f"in {env_file.PATH}, or move them away"
-    )
-
-
-def _some(found: Sequence[str]) -> str:
-    names = list(dict.fromkeys(found))
-    more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
-    return ", ".join(names[:_NAMED]) + more
-
-
-def _no_room(facts: HostFacts) -> list[str]:
-    """What keeps a backup from being made here, and, where there is a tail to keep, a scratch etcd from being tried."""
-    found = []
-    need = 2 * facts.machine.data_used
-    if facts.machine.data_free < need:
-        found.append(
-            f"the data directory has {facts.machine.data_free} bytes free; a backup wants twice the data, {need}"
-        )
-    wants = f"a backup wants twice the data, {need}"
-    if facts.has_data and facts.enables_v2:
-        need += facts.machine.data_used + SCRATCH_ROOM
-        wants = f"a backup, one of the v2 data, and a scratch etcd that reads them, want {need}"
-        found += _no_tools(facts, "the v2 data is read from its backup")
-    elif facts.data is not None and facts.data.has_tail:
-        need += SCRATCH_ROOM
-        wants = f"a copy of the data, and a scratch etcd that is tried on another, want {need}"
-        found += _no_tools(facts, "the tail of the log is proven")
-    if facts.machine.backup_free < need:
-        found.append(f"the backup directory has {facts.machine.backup_free} bytes free; {wants}")
-    return found
-
-
-def _no_tools(facts: HostFacts, what: str) -> list[str]:
-    """Which commands are missing that keep a scratch etcd from everybody's reach; empty where none is."""
-    tools = ", ".join(facts.machine.missing)
-    return [f"not installed: {tools}; {what} in a scratch etcd that reaches nobody"] if tools else []
+        problems = [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
+    if joins and not problems:
+        problems = _check_same_release(read, survivor)
+    if problems and (note := host_binary_note(read)):
+        problems[-1] = replace(problems[-1], remedy=f"{problems[-1].remedy}\n{note}")
+    return problems
 
 
 def manual_force_flags(facts: HostFacts) -> list[str]:
-    """Where somebody else than Requorum forces a new cluster, in files and in living processes; empty where nobody did.
+    """Return the files and running processes in which someone other than Requorum forces a new cluster.
 
-    Requorum forces by a variable of its own file, and only on a host that bears its mark.
+    Requorum only ever uses a variable in a file of its own, and only on a host that has its recovery marker.
     """
-    return _forces(facts, (p for p in facts.processes if p.forced_by_flag or not facts.marker))
+    return _force_places(facts, (p for p in facts.processes if p.forced_by_flag or not facts.marker))
 
 
 def force_flags(facts: HostFacts) -> list[str]:
-    """Where a new cluster is forced, by whomever: on the start path, and in living processes; empty where it is not."""
-    ours = ["by Requorum's own force on the start path"] * facts.unit.forced
-    return [*ours, *_forces(facts, facts.processes)]
+    """Return the files and running processes in which anyone, including Requorum, forces a new cluster."""
+    own = ["in Requorum's own setting for the next start"] if facts.unit.forced else []
+    return [*own, *_force_places(facts, facts.processes)]
 
 
-def _forces(facts: HostFacts, processes: Iterable[Process]) -> list[str]:
-    """Where it is forced by what is not Requorum's on the start path, and in these of the living processes."""
-    return [f"in {where}" for where in facts.unit.forces] + [
-        f"{'--force-new-cluster' if one.forced_by_flag else 'ETCD_FORCE_NEW_CLUSTER'} in the living process {one.pid}"
-        for one in processes
-        if one.forced
+def check_not_forced(facts: HostFacts) -> list[Problem]:
+    """Return a problem if a file or a running process still has `--force-new-cluster` enabled."""
+    if not (places := force_flags(facts)):
+        return []
+    summary = f"A new cluster is still being forced: {', '.join(places)}."
+    remedy = "Remove any such setting that is not Requorum's. Then run the same command again."
+    return [Problem("force-still-enabled", facts.name, summary, remedy)]
+
+
+def _force_places(facts: HostFacts, processes: Iterable[Process]) -> list[str]:
+    """Return the start-up files, other than Requorum's, and those of `processes` that force a new cluster."""
+    return [f"in {path}" for path in facts.unit.forces] + [
+        f"{process.force_setting} in the running process {process.pid}" for process in processes if process.forced
     ]
 
 
-def _flag_in_the_way(facts: HostFacts) -> str:
-    """That the command line says not to force, and Requorum's variable would come to nothing beside it; with the cure."""
-    runtime = facts.unit.runtime
-    where, again = (
-        f"systemctl cat {runtime.short}",
-        f"systemctl daemon-reload && systemctl restart --no-block {runtime.short}",
-    )
-    if runtime.kind == "static-pod":
-        where, again = runtime.manifest, "the node service then starts the pod again"
-    return (
-        f"--{FORCE_FLAG} is on etcd's command line, with a value that says not to force ({where}): beside it etcd does not "
-        f"heed the variable by which Requorum forces, or does not start. Remove the flag, whatever its value; then {again}"
-    )
-
-
-def _yaml_files(facts: HostFacts) -> str:
-    found = [f"{p.config_file}, read by process {p.pid}" for p in facts.processes if p.config_file]
-    return ", ".join([*found, *(f"set in {path}" for path in facts.unit.config_file)])
-
-
 def check_joinable(
-    joiner: HostFacts, survivor: HostFacts, certificate_problems: tuple[str, ...], *, made: Collection[str] = ()
-) -> list[str]:
-    """Why a host could not become a member beside this survivor; empty where it could.
+    joiner: HostFacts, survivor: HostFacts, certificate_problems: Sequence[Problem], *, made: Collection[str] = ()
+) -> list[Problem]:
+    """Return why a host cannot join the survivor's cluster.
 
-    `made`: the kinds of certificates that are made for it before it joins.
+    Args:
+        joiner: The host that is to join.
+        survivor: The member that it joins.
+        certificate_problems: The problems already found in its certificates; they are included in the result.
+        made: The kinds of certificate that will be issued for it before it joins.
     """
-    found = [*certificate_problems, *_unwritable_name(joiner)]
+    name, conf = joiner.name, joiner.conf
+    problems = [*certificate_problems, *_check_member_name(joiner)]
     if "peer" not in made:
-        found += trust_mismatch(joiner.certificates, joiner.name, survivor.certificates, survivor.name)
-    found += masked_unit_advice(joiner)
-    found += [] if joiner.version_unconfirmed or survivor.version_unconfirmed else _other_release(joiner, survivor)
-    if joiner.conf.name == survivor.conf.name:
-        found.append(f"ETCD_NAME is {joiner.conf.name}, as on {survivor.name}")
-    if abs(joiner.machine.clock - survivor.machine.clock) > CLOCK_SECONDS:
-        found.append(
-            f"its clock is {joiner.machine.clock - survivor.machine.clock:+.0f} s from that of {survivor.name}"
-        )
+        problems += trust_mismatch(joiner.certificates, name, survivor.certificates, survivor.name)
+    problems += check_not_masked(joiner)
+    if not joiner.version_unconfirmed and not survivor.version_unconfirmed:
+        problems += _check_same_release(joiner, survivor)
+    if conf.name == survivor.conf.name:
+        summary = f"{conf.spell('name')} is {conf.name}, the same as on {survivor.name}."
+        problems.append(Problem("member-name-duplicate", name, summary, f"Set a unique {conf.locate('name')}."))
+    if abs(skew := joiner.machine.clock - survivor.machine.clock) > CLOCK_SECONDS:
+        summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."
+        problems.append(Problem("clock-skew", name, summary, "Synchronize the clocks of both hosts."))
     if not joiner.machine.data_there:
-        found.append(f"the data directory {joiner.conf.data_dir} is not there: make it, owned by etcd's user")
-    return found + _of_others(joiner)
+        summary = f"The data directory {conf.data_dir} does not exist."
+        problems.append(Problem("data-dir-missing", name, summary, "Create it, owned by etcd's user."))
+    return problems + _check_no_unrelated_files(joiner)
 
 
-def _other_release(joiner: HostFacts, survivor: HostFacts) -> list[str]:
-    """That a joiner's etcd is not of the survivor's release; nothing while one of them is not known (see `unread_notes`)."""
-    here, there = joiner.machine.etcd_version, survivor.machine.etcd_version
-    if joiner.version_unknown or survivor.version_unknown or release_of(here) == release_of(there):
+def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
+    """Return a problem if both etcd versions are known and differ in their major or minor number."""
+    own, wanted = joiner.machine.etcd_version, survivor.machine.etcd_version
+    if joiner.version_unknown or survivor.version_unknown or release_of(own) == release_of(wanted):
         return []
-    return [f"etcd {here} here, {there} on {survivor.name}"]
+    summary = f"etcd is {own} here and {wanted} on {survivor.name}."
+    return [Problem("etcd-version-mismatch", joiner.name, summary, "Use the same minor release on both hosts.")]
+
+
+def _check_no_unrelated_files(facts: HostFacts) -> list[Problem]:
+    """Return a problem if a joining host's emptied directory seems not to be etcd's, since its content is moved aside.
+
+    A directory owned by a dedicated etcd user is etcd's. If etcd runs as root, as in a container, the owner proves nothing.
+    """
+    machine, problems = facts.machine, []
+    owned = facts.unit.user not in ("", "root") and machine.data_foreign != facts.conf.data_dir
+    unrelated = [name for name in machine.data_entries if not _DATA_ENTRY.fullmatch(name)]
+    if unrelated and not owned and "member" not in machine.data_entries and not machine.data_needed:
+        problems.append(_unrelated_files(facts, f"data directory {facts.conf.data_dir}", "data-dir", unrelated))
+    unrelated = [name for name in machine.wal_entries if not _WAL_ENTRY.fullmatch(name)]
+    if unrelated and not machine.data_has_wal and not machine.wal_needed:
+        problems.append(_unrelated_files(facts, f"WAL directory {facts.conf.wal_dir}", "wal-dir", unrelated))
+    return problems
+
+
+def _unrelated_files(facts: HostFacts, directory: str, setting: str, names: Sequence[str]) -> Problem:
+    return Problem(
+        "data-dir-not-dedicated",
+        facts.name,
+        f"The {directory} contains no etcd data, but it has other files: {_abbreviate(names)}.",
+        f"If it is not etcd's directory, correct {facts.conf.locate(setting)}. Otherwise move those files away.",
+    )
+
+
+def _abbreviate(names: Sequence[str]) -> str:
+    unique = list(dict.fromkeys(names))
+    more = f" and {len(unique) - _MAX_LISTED} more" if len(unique) > _MAX_LISTED else ""
+    return ", ".join(unique[:_MAX_LISTED]) + more
 
 
 def is_added(joiner: HostFacts, survivor: HostFacts, removals: Collection[Member]) -> bool:
-    """A joiner is in the survivor's member list already, and stays there: it has to join before any other.
+    """Return whether a host is already in the survivor's member list and stays there, so that it must join first.
 
-    Beside a learner that is no voter yet, or (before 3.4) a voter that has not started, etcd adds nobody.
+    etcd adds no further member while there is an unpromoted learner or, before 3.4, a voter that has not started.
     """
     listed = survivor.api.members.members if survivor.api.members else survivor.data.members if survivor.data else ()
-    stays = {url for m in listed if m.id not in {r.id for r in removals} for url in m.peer_urls}
-    return bool(stays & set(joiner.conf.peer_urls))
+    remaining = {url for m in listed if m.id not in {r.id for r in removals} for url in m.peer_urls}
+    return bool(remaining & set(joiner.conf.peer_urls))

@@ -1,4 +1,4 @@
-"""Why members that have their data do not run, or take no writes, as far as the facts say; how to start them. Pure."""
+"""Explain why a member that has its data is not running or accepts no writes, and how to start it."""
 
 from __future__ import annotations
 
@@ -9,80 +9,87 @@ from urllib.parse import urlsplit
 
 from requorum.diagnosis.capacity import has_alarm
 from requorum.diagnosis.hazards.misplaced_data import describe_other_data, set_aside_command
-from requorum.diagnosis.runtime import probe_needs_all_members, quoted_values
-from requorum.etcd.config.env_file import PATH, UNFORCE
 from requorum.etcd.storage.backend import DbMember
+from requorum.facts.advisor import ManualStep
 from requorum.facts.api import Member
 from requorum.facts.certificates import is_address
 from requorum.facts.host import HostFacts
-from requorum.facts.manifest import PROBE
 from requorum.facts.process import Process
-from requorum.facts.runtime import MANIFEST
-from requorum.facts.service import FORCE, FORCE_ENVIRONMENT
 from requorum.inventory import Inventory
+from requorum.problems import Problem
 
 GONE = "its data is gone"
-FULL = 1 << 20
-"""With fewer bytes free than this etcd cannot be expected to write."""
+MIN_FREE_BYTES = 1 << 20
+"""With less free space than this, etcd cannot be expected to write."""
 NOSPACE_REMEDY = (
-    "on one member: compact (etcdctl compact REVISION), on every member, one after the other: etcdctl defrag; raise "
-    "ETCD_QUOTA_BACKEND_BYTES if it is too small, and restart one member after the other, each once the last one answers; "
-    "then etcdctl alarm disarm (all with ETCDCTL_API=3; on OpenShift `etcdctl3` is that)"
+    "Compact the database on one member, then defragment each member in turn:\n"
+    "  ETCDCTL_API=3 etcdctl compact REVISION\n"
+    "  ETCDCTL_API=3 etcdctl defrag\n"
+    "If quota-backend-bytes is too small, raise it. Restart the members one at a time, each after the previous one responds.\n"
+    "Then clear the alarm:\n"
+    "  ETCDCTL_API=3 etcdctl alarm disarm"
 )
 
 
 def start_advice(intact: Sequence[HostFacts], owners: Mapping[str, str], quorum: int) -> tuple[str, ...]:
-    """What is to be started: whose log ends highest first, then the easiest. What runs is named only where it should be enough.
+    """Return which members to start and how: the most up-to-date WAL first, then the easiest to start.
 
-    A member that starts is led by nobody whose log ends below its own; an emptied host that nobody sees votes for whoever asks.
+    The order matters. A member never votes for one whose WAL is behind its own, but an emptied host that the survey
+    cannot see votes for any candidate. Running members are mentioned only if they should already form a quorum.
 
-    `owners`: on which host the member belongs whose data each host has, as its peer URL says.
+    Args:
+        intact: The hosts that have usable data.
+        owners: For each host, the host to which the data on it belongs, judging by the member's peer URL.
+        quorum: The number of voters that form a quorum.
     """
-    able = [f for f in intact if not f.ran_committed]  # which comes back as a new member, once the others answer
+    able = [f for f in intact if not f.ran_committed]  # the others rejoin as new members once there is a quorum
     intact = able if len(able) >= quorum else intact
     down = sorted((f for f in intact if not f.unit.is_running), key=lambda f: (f.unit.fenced, f.unit.masked))
     down.sort(key=lambda f: (f.data.last if f.data is not None else None) or (0, 0), reverse=True)
     running = [f for f in intact if f.unit.is_running]
-    named = [*down, *(running if len(running) >= quorum or not down else [])]
-    lines = [line for f in named for line in _start(f, owners.get(f.name, ""))]
-    dying = [f for f in intact if f.unit.active == "failed" or f.unit.sub == "auto-restart"]
-    return (*lines, "then run the same command again: it says whether the cluster is whole", *map(_if_it_panics, dying))
+    listed = [*down, *(running if len(running) >= quorum or not down else [])]
+    lines = [line for f in listed for line in _host_start_advice(f, owners.get(f.name, ""))]
+    crashing = [f for f in intact if f.unit.active == "failed" or f.unit.sub == "auto-restart"]
+    rerun = "Then run the same command again. It reports whether the cluster is at full membership."
+    return (*lines, rerun, *map(_crash_loop_advice, crashing))
 
 
-def _if_it_panics(facts: HostFacts) -> str:
-    """The survey reads but a part of a database, and takes such data for whole."""
+def _crash_loop_advice(facts: HostFacts) -> str:
+    """Return what to do about damage that the survey missed, since it reads only part of each database."""
     return (
-        f"if etcd on {facts.name} ends at each start, and its log blames the data (a page, a checksum, an index; not a right, "
-        f"memory or space), that is damaged where nobody has looked: keep it (`{set_aside_command(f'{facts.conf.data_dir}/member')}`), "
-        f"and give the member up: `{facts.name}: {{…, lost: true}}`; the same command then goes by the others"
+        f"If etcd on {facts.name} exits at every start, read its log. Errors about a page, a checksum or an index mean "
+        "that its data is damaged. Errors about permissions, memory or space do not. Move damaged data aside:\n"
+        f"  {set_aside_command(f'{facts.conf.data_dir}/member')}\n"
+        f"Then set `lost: true` for {facts.name} in the inventory. The next run uses the other members."
     )
 
 
-def _start(facts: HostFacts, owner: str) -> list[str]:
+def _host_start_advice(facts: HostFacts, owner: str) -> list[str]:
     if owner in ("", facts.name):
-        return [*down_reasons(facts), f"{facts.name}: {start_command(facts)}"]
+        return [*map(str, down_reasons(facts)), f"{facts.name}: {start_command(facts)}"]
     return [
-        f"{facts.name} has the data of {owner}'s member in {facts.conf.data_dir}: with etcd stopped on both, keep what "
-        f"{owner} has now, move it there (owner, modes and SELinux labels kept), and start etcd on {owner} then"
+        f"{facts.name}: {facts.conf.data_dir} contains the data of {owner}'s member. Stop etcd on both hosts and back up "
+        f"what {owner} has now. Move the data to {owner}, preserving owner, modes and SELinux labels. "
+        f"Then start etcd on {owner}."
     ]
 
 
 def stray_processes(facts: HostFacts) -> list[Process]:
-    """The etcds that the unit of a service did not start, and does not stop; empty where there is none.
+    """Return the etcd processes that run outside the service's unit, so that stopping the unit does not stop them.
 
-    While the unit has a process of its own, another one may have been put elsewhere by a wrapper (su, runuser). One that
-    shows no arguments begins or ends: as a rule it is the survey's own `etcd --version`.
+    None count while the unit has a main process, because a wrapper (su, runuser) may put etcd in another cgroup. A
+    process without arguments is starting or exiting, and is usually the survey's own `etcd --version`.
     """
     runtime = facts.unit.runtime
-    if runtime.kind != "service" or runtime.astray or facts.unit.main_pid:
+    if runtime.uses_image or runtime.astray or facts.unit.main_pid:
         return []
     return [process for process in facts.processes if process.told and not process.belongs_to(runtime.unit)]
 
 
 def stop_advice(stray: Process) -> str:
-    """What ends such an etcd for good, and waits until it has.
+    """Return the command that stops a stray etcd permanently and waits until it has exited.
 
-    Started by hand, it may be within sshd.service: that is to go on. A transient unit cannot be disabled.
+    An etcd started by hand may be inside sshd.service, which must keep running. A transient unit cannot be disabled.
     """
     if stray.unit.endswith(".service") and "etcd" in stray.unit:
         return f"{{ systemctl disable --now {stray.unit} || systemctl stop {stray.unit}; }}"
@@ -90,182 +97,171 @@ def stop_advice(stray: Process) -> str:
 
 
 def start_command(facts: HostFacts) -> str:
-    """What to type on a host whose etcd could simply be started."""
-    unit, first, why = facts.unit, list[str](), list[str]()
-    for stray in stray_processes(facts):  # it has the ports, and the data
-        first.append(stop_advice(stray))
-        why.append(f"{stray}, which is not {unit.runtime.unit}: it ends first")
+    """Return how to start etcd by hand on a host that has usable data. The last line is the command."""
+    unit = facts.unit
+    first = [  # a stray process holds the ports and the data
+        ManualStep(stop_advice(stray), f"{stray} outside {unit.runtime.unit} and must stop first.")
+        for stray in stray_processes(facts)
+    ]
     if facts.machine.kept_log and not unit.is_running:
-        kept, log = facts.machine.kept_log, facts.conf.wal_dir
-        segment, new = PurePosixPath(kept).name.rpartition(".")[0], f"{log}/requorum.tmp"
-        originals = f"{PurePosixPath(kept).parent}/{segment}.*"  # a longer one would pass for what etcd has run on
-        # The log may have a disk of its own: see PutLogBack.
-        first.append(f"cp -a {kept} {new} && sync && mv -f {new} {log}/{segment} && sync && rm {originals}")
-        why.append("a recovery had committed its log, for a cluster of one; beside its peers it starts as it was")
-    runtime = unit.runtime
-    if runtime.force_in_conf and facts.conf.forced:
-        first.append(UNFORCE)
-        why.append("a recovery would have forced it")
-    if runtime.kind == "static-pod":
-        return _how_to_start_pod(facts, first, why)
-    force = (
-        [path for path in unit.drop_ins if path == runtime.guard]
-        if runtime.force_in_conf
-        else [FORCE, FORCE_ENVIRONMENT]
+        first.append(_restore_wal_step(facts))
+    return unit.advisor.start_advice(facts, first)
+
+
+def _restore_wal_step(facts: HostFacts) -> ManualStep:
+    """Return the step that restores the WAL segment that a recovery saved before it appended a commit record."""
+    saved, wal_dir = PurePosixPath(facts.machine.kept_log), facts.conf.wal_dir
+    segment, temporary = saved.name.rpartition(".")[0], f"{wal_dir}/requorum.tmp"
+    # Copy and rename, as the WAL may be on another file system. Delete every saved version: a longer one that remained
+    # would look like a segment on which etcd has run.
+    return ManualStep(
+        f"cp -a {saved} {temporary} && sync && mv -f {temporary} {wal_dir}/{segment} && sync && "
+        f"rm {saved.parent}/{segment}.*",
+        "A recovery marked its WAL as committed, to form a one-member cluster. "
+        "It must start with the original WAL to meet its peers.",
     )
-    away = [runtime.fence] * unit.fenced + force * unit.forced
-    if away:
-        first.append(f"rm -f {' '.join(away)} && systemctl daemon-reload")
-        why.append("it is fenced by a recovery" if unit.fenced else "a recovery would have forced it")
-    if unit.masked:
-        first.append(f"systemctl unmask {runtime.short}")
-        why.append("it is masked")
-    if unit.file_state == "disabled" and not unit.is_running:
-        first.append(f"systemctl enable {runtime.short}")
-        why.append("it is disabled: no reboot would start it")
-    if first:
-        return f"{' && '.join(first)} && systemctl start {runtime.short} ({'; '.join(why)})"
-    if unit.is_running:
-        return f"{runtime.log_command} (it is {unit.state} and finds no leader; its log says why)"
-    return f"systemctl start {runtime.short} (it is {unit.state}; {runtime.log_command} says why)"
-
-
-def _how_to_start_pod(facts: HostFacts, first: list[str], why: list[str]) -> str:
-    unit, runtime, probe = facts.unit, facts.unit.runtime, ""
-    if unit.probed:
-        probe = "; without a quorum its liveness probe kills it about every minute, then it waits for up to 5 minutes"
-    if probe_needs_all_members(facts):
-        probe += (
-            ", and so it does while any member is away, where the image has etcdctl 3.3 or later: then run the same command "
-            f"again while enough of them run, or take {PROBE} out by hand (move the file out of its folder, edit, move it back)"
-        )
-    if runtime.manifest != MANIFEST:
-        first.append(f"mv {runtime.manifest} {MANIFEST}")
-        why.append("it is fenced by a recovery" if unit.fenced else "its manifest was moved out")
-    if runtime.node != "active":
-        first.append(f"systemctl start {runtime.short}")
-        why.append(f"{runtime.unit} is {runtime.node}, and it alone runs static pods")
-    if first and facts.master is not None and facts.master.moved:
-        first += facts.master.moved
-        why.append("the master's own manifests were moved out, too")
-    if first:
-        return f"{' && '.join(first)} ({'; '.join(why)})"
-    return f"{runtime.log_command} (it is {unit.state}{probe}; its log says why)"
 
 
 def lacks_usable_data(facts: HostFacts) -> bool:
-    """Nothing that a member has acknowledged can be read here: the data is gone, damaged, or an emptied host's own."""
+    """Return whether no acknowledged write can be read here: the data is gone, damaged, or new from an empty start."""
     data = facts.data
     return data is None or data.empty or data.unwritten or bool(data.error)
 
 
 def describe_unusable_data(facts: HostFacts) -> str:
-    """Why what lies in a reached host's data directory is no member's data that counts."""
+    """Return why a reachable host's data directory has no usable member data, as a clause without a final full stop."""
     if facts.data is None or facts.data.empty:
-        logless, instead = "member" in facts.machine.data_entries, describe_other_data(facts)
-        worth = f"its data is without a log ({facts.conf.wal_dir})" if logless else GONE
-        return worth + (instead or ", and so worth nothing" * logless)
+        if "member" not in facts.machine.data_entries:
+            return _with_other_data(GONE, facts)
+        no_wal = f"its data has no WAL ({facts.conf.wal_dir})"
+        return _with_other_data(no_wal, facts) if describe_other_data(facts) else f"{no_wal} and is unusable"
     if facts.data.unwritten:
-        fresh = "nothing was ever written to the log there: an emptied host makes such a log when it starts"
-        return fresh + describe_other_data(facts)
-    return facts.data.error or "it holds another member's data"
+        return _with_other_data("its WAL contains no writes, as when etcd starts with an empty data directory", facts)
+    return facts.data.error.removesuffix(".") or "it has another member's data"
+
+
+def _with_other_data(clause: str, facts: HostFacts) -> str:
+    other = describe_other_data(facts).removesuffix(".")
+    return f"{clause}. {other}" if other else clause
 
 
 def damaged_data_advice(facts: HostFacts, inventory: Inventory) -> str:
-    """What to do about data that is damaged, or cannot be seen: it may hold what nobody else has; empty where it is none.
+    """Return what to do about damaged or inaccessible data, which may be the only copy of some writes.
 
-    Also where the operator has given the member up: then it counts as gone.
+    Empty if the data is readable, or if the member is declared lost, in which case its data counts as gone.
     """
     if facts.data is None or not facts.data.error or inventory.host(facts.name).lost:
         return ""
     return (
-        f"{facts.name}: {facts.data.error}: do not start etcd on this data; mend it, or put back an undamaged disk of it; if "
-        f"it is damaged for good, give the member up: `{facts.name}: {{…, lost: true}}`; it is then moved aside, and kept"
+        f"{facts.name}: {facts.data.error}\n"
+        "Do not start etcd on this data. Repair it, or restore an undamaged copy of its disk. "
+        f"If it is beyond repair, set `lost: true` for {facts.name} in the inventory. "
+        "The data is then moved aside, not deleted."
     )
 
 
-def masked_unit_advice(facts: HostFacts) -> list[str]:
-    """That systemd does not start etcd's unit, and the cure; empty where it does. Requorum's own fence is no mask."""
+def check_not_masked(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd's unit is masked. Requorum's own fence is never a mask."""
     runtime = facts.unit.runtime
-    if runtime.astray:  # masked for good, by OpenShift's upgrade: the pod is to run, and `unworkable` says so
+    # If a pod's manifest is missing, the unit must stay masked; `runtime_obstacles` reports that case.
+    if runtime.astray or not facts.unit.masked:
         return []
-    return [f"{runtime.unit} is masked, and not by Requorum: systemctl unmask {runtime.short}"] * facts.unit.masked
+    summary = f"{runtime.unit} is masked. Requorum did not mask it."
+    return [Problem("unit-masked", facts.name, summary, f"Run:\n  systemctl unmask {runtime.short}")]
 
 
-def port_conflicts(facts: HostFacts) -> list[str]:
-    """That somebody listens on etcd's ports while no etcd lives, and the cure; empty where nobody does."""
-    taken = (
-        sorted((facts.conf.client_ports | facts.conf.peer_ports) & facts.machine.ports) if not facts.processes else []
-    )
-    ports = " and ".join(map(str, taken))
-    return [f"another process listens on port {ports}: find it (ss -ltnp) and stop it"] if taken else []
+def port_conflicts(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd is not running and another process listens on one of its ports."""
+    taken = sorted((facts.conf.client_ports | facts.conf.peer_ports) & facts.machine.ports)
+    if facts.processes or not taken:
+        return []
+    summary = f"Another process listens on port {' and '.join(map(str, taken))}."
+    return [Problem("port-in-use", facts.name, summary, "Find that process and stop it:\n  ss -ltnp")]
 
 
-def start_obstacles(facts: HostFacts) -> list[str]:
-    """What would keep etcd's unit from starting with the data and certificates that are here, each with its cure.
+def start_obstacles(facts: HostFacts) -> list[Problem]:
+    """Return what would prevent etcd from starting with the data and certificates on this host.
 
-    Beside what keeps any host from being changed (`requorum.fitness.unfit`). Whether etcd runs now does not matter: it
-    may have started before that, and is to be started again.
+    This applies even while etcd is running: it may have started before the problem arose, and it will be restarted.
     """
-    return [*masked_unit_advice(facts), *_foreign(facts), *port_conflicts(facts), *_untrusted(facts)]
+    return [*check_not_masked(facts), *_check_ownership(facts), *port_conflicts(facts), *_check_certificates(facts)]
 
 
-def _foreign(facts: HostFacts) -> list[str]:
+def _check_ownership(facts: HostFacts) -> list[Problem]:
     loaded, path = facts.unit.load == "loaded", facts.machine.data_foreign
-    as_root = facts.unit.runtime.astray or (loaded and facts.unit.user in ("", "root"))
-    if not path or as_root:  # root may read whatever there is
+    runs_as_root = facts.unit.runtime.astray or (loaded and facts.unit.user in ("", "root"))
+    if not path or runs_as_root:
         return []
-    user = facts.unit.user if loaded else "its owner"
-    return [f"{path} is not {user}'s to read and write: give it back (chown, chmod)"]
+    user = facts.unit.user
+    summary = (
+        f"{path} is not owned, readable and writable by {user}."
+        if loaded
+        else f"The owner of {path} cannot read and write it."
+    )
+    return [Problem("data-permissions", facts.name, summary, "Restore its owner and mode with chown and chmod.")]
 
 
-def _untrusted(facts: HostFacts) -> list[str]:
+def _check_certificates(facts: HostFacts) -> list[Problem]:
     now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
-    return list(facts.certificates.problems(facts.conf, now))
+    return facts.certificates.problems(facts.conf, now, host=facts.name)
 
 
-def down_reasons(facts: HostFacts) -> list[str]:
-    """What keeps etcd from running well here, each with its cure; empty where the facts do not say."""
-    machine, conf, name = facts.machine, facts.conf, facts.name
-    found = []
+def down_reasons(facts: HostFacts) -> list[Problem]:
+    """Return what keeps etcd from running properly on this host, as far as the facts show."""
+    machine, problems = facts.machine, []
     if not machine.etcd_version and not facts.version_unknown:
-        found.append(f"{name}: etcd is not installed, or does not run (etcd --version): install it as it was")
-    if machine.data_free < FULL:
-        found.append(
-            f"{name}: the file system of {conf.data_dir} has {machine.data_free} bytes free: make room, without touching "
-            "what etcd wrote there"
+        summary = "etcd is not installed, or `etcd --version` fails."
+        problems.append(Problem("etcd-missing", facts.name, summary, "Reinstall the version that this host had."))
+    if machine.data_free < MIN_FREE_BYTES:
+        summary = f"The file system of {facts.conf.data_dir} has {machine.data_free} bytes free."
+        problems.append(
+            Problem("data-no-space", facts.name, summary, "Free space there without touching etcd's files.")
         )
-    here = (*_foreign(facts), *quoted_values(facts), *port_conflicts(facts), *_untrusted(facts))
-    found += [f"{name}: {problem}" for problem in here]
-    return found + _peer_url_problems(facts)
+    return [
+        *problems,
+        *_check_ownership(facts),
+        *facts.unit.advisor.config_problems(facts),
+        *port_conflicts(facts),
+        *_check_certificates(facts),
+        *_check_peer_urls(facts),
+    ]
 
 
 def peer_url_mismatch(facts: HostFacts, own: Member | DbMember) -> str:
-    """That the others know the member here at another URL than its etcd.conf says, with the cure, if that is wrong."""
-    return (
-        f"{PATH} advertises {', '.join(facts.conf.peer_urls) or 'no peer URL'}, and the other members know this one at "
-        f"{', '.join(own.peer_urls)}: correct ETCD_INITIAL_ADVERTISE_PEER_URLS"
+    """Return the summary and remedy of `advertised_url_problem` as one text."""
+    problem = advertised_url_problem(facts, own)
+    return f"{problem.summary} {problem.remedy}"
+
+
+def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
+    """Return the problem that a member advertises another peer URL than the one in its membership entry, `own`."""
+    conf = facts.conf
+    return Problem(
+        "peer-url-mismatch",
+        facts.name,
+        f"{conf.path} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, but the other members know this one at "
+        f"{', '.join(own.peer_urls)}.",
+        f"Correct {conf.locate('initial-advertise-peer-urls')}.",
     )
 
 
-def _peer_url_problems(facts: HostFacts) -> list[str]:
-    data, conf, found = facts.data, facts.conf, []
+def _check_peer_urls(facts: HostFacts) -> list[Problem]:
+    data, conf, problems = facts.data, facts.conf, []
     own = next((m for m in data.members if m.id == data.node_id), None) if data is not None else None
     if own is not None and own.peer_urls and not set(own.peer_urls) & set(conf.peer_urls):
-        found.append(f"{facts.name}: {peer_url_mismatch(facts, own)}")
-    listening = conf.get("ETCD_LISTEN_PEER_URLS")
-    at = {urlsplit(url).hostname for url in listening.split(",")} if listening else set()
-    wanted = own.peer_urls if own is not None and own.peer_urls else conf.peer_urls
-    known = {urlsplit(url).hostname or "" for url in wanted}
-    # Etcd listens at addresses only: where the others know it by a name, that leads to one of them.
-    if at and all(map(is_address, known)) and not at & (known | {"0.0.0.0", "::"}):
-        found.append(
-            f"{facts.name}: ETCD_LISTEN_PEER_URLS in {PATH} is {listening}, and the other members know this one at "
-            f"{', '.join(wanted)}: correct it"
-        )
-    return found
+        problems.append(advertised_url_problem(facts, own))
+    listen_urls = conf.get("listen-peer-urls")
+    listening = {urlsplit(url).hostname for url in listen_urls.split(",")} if listen_urls else set()
+    expected_urls = own.peer_urls if own is not None and own.peer_urls else conf.peer_urls
+    expected = {urlsplit(url).hostname or "" for url in expected_urls}
+    # etcd listens only on IP addresses. If its peers use a host name, assume that it resolves to one of them.
+    if listening and all(map(is_address, expected)) and not listening & (expected | {"0.0.0.0", "::"}):
+        setting = conf.locate("listen-peer-urls")
+        summary = f"{setting} is {listen_urls}, but the other members know this one at {', '.join(expected_urls)}."
+        problems.append(Problem("peer-url-mismatch", facts.name, summary, f"Correct {setting}."))
+    return problems
 
 
 def hosts_with_alarm(answering: Sequence[HostFacts], kind: str) -> list[str]:
-    """The hosts whose member reports an alarm of this kind."""
+    """Return the hosts whose member reports an alarm of this kind."""
     return [f.name for f in answering if f.api.status and has_alarm(f, kind)]

@@ -1,4 +1,4 @@
-"""When a member lost its leader, as etcd told the journal. Only what lost members held beyond that time is in doubt."""
+"""Read from etcd's service log when a member lost its leader. Only writes after that time are in doubt."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from datetime import datetime
 from requorum.facts.runtime import FIND
 
 LINES = 50_000
-"""So many lines are looked through, the newest first: a member without a leader writes some of them each second."""
+"""How many of the newest lines are searched. A member without a leader logs several lines per second."""
 
-_SAYS = "raft.node: [0-9a-f]+ (lost|elected|changed) leader"
+_LEADER_EVENT = "raft.node: [0-9a-f]+ (lost|elected|changed) leader"
 COMMAND = f"""{FIND}
 find_runtime
 if [ $kind = static-pod ]; then
-  timeout 5 master-logs etcd etcd --tail {LINES} --timestamps 2>&1 | grep -E '{_SAYS}' | tail -n 1
+  timeout 5 master-logs etcd etcd --tail {LINES} --timestamps 2>&1 | grep -E '{_LEADER_EVENT}' | tail -n 1
 else
-  timeout 5 journalctl -u "$unit" -o short-iso --no-pager -r -n {LINES} 2>/dev/null | grep -m 1 -E '{_SAYS}'
+  timeout 5 journalctl -u "$unit" -o short-iso --no-pager -r -n {LINES} 2>/dev/null | grep -m 1 -E '{_LEADER_EVENT}'
 fi
 true
 """
@@ -25,7 +25,7 @@ _LINE = re.compile(r"([^\s.]+)(?:\.\d+)?(\S*) .*raft.node: [0-9a-f]+ (lost|elect
 
 
 def parse(output: str) -> float | None:
-    """Seconds since 1970; None where the journal does not say it, or says that the member had a leader to the end."""
+    """Return the Unix time at which the leader was lost; None if the log does not show it or ends with a leader."""
     found = _LINE.match(output.strip())
     if not found or found[3] != "lost":
         return None

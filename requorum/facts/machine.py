@@ -1,4 +1,4 @@
-"""The machine under a member: who we are there, its clock, room, ports and tools."""
+"""Read the machine under a member: user, clock, disk space, directories, ports and tool versions."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from dataclasses import dataclass, replace
 
 from requorum.facts.nearby_data import NEARBY
 from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import ETCD, LOG, NO_TOOLS, TOOL
+from requorum.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
 from requorum.facts.shell import CONF, NEEDED
-from requorum.platforms.openshift import config
 
-BACKUP_PREFIX = "openshift-backup-"
+BACKUP_STEM = "openshift-backup"
+BACKUP_PREFIX = f"{BACKUP_STEM}-"
 """Names in the data directory that start with this are backups, not a member's data. It is a stored format."""
 
 ASIDE_PREFIX = f"{BACKUP_PREFIX}requorum-"
 """Followed by a recovery ID, the directory inside the data directory to which that recovery moves old data."""
 
 COMMITTED = "committed"
-"""Beside a segment that was kept before its log was committed: inode and time of the one that took its place."""
+"""A file next to a WAL segment that was saved before a commit record was appended: inode and mtime of its replacement."""
 
 RAN = "-ran-"
-"""Behind the name of a folder of such segments, before a number: etcd has run since, and another record was appended."""
+"""Added, with a number, to a directory of saved segments once etcd has run and another record is appended."""
 
 PORTS_COMMAND = r"""
 cat /proc/net/tcp /proc/net/tcp6 2>/dev/null |
@@ -31,7 +31,7 @@ cat /proc/net/tcp /proc/net/tcp6 2>/dev/null |
 
 
 def parse_ports(output: str) -> frozenset[int]:
-    """The ports that somebody listens on, from hexadecimal. Raises ValueError for anything else."""
+    """Parse hexadecimal port numbers. Raises ValueError for anything else."""
     return frozenset(int(port, 16) for port in output.split())
 
 
@@ -39,10 +39,10 @@ _VERSIONS = (
     r"""
 etcd= client= from= etcdctl=$(tool etcdctl)
 binary=$(etcd_binary "$shown") && etcd=$(etcd_version "$binary")
-if [ -z "$etcd" ] && of_image "$shown"; then  # no container runs at this moment: its log tells
+if [ -z "$etcd" ] && of_image "$shown"; then  # no container is running, so read the version from the log
   etcd=$(etcd_log 20000 | sed -nE 's/.*("etcd-version":"|etcd Version: )([0-9][0-9A-Za-z.+~-]*).*/\2/p' | tail -n 1)
 """
-    # The host's own may be another one: it tells only where it has to do.
+    # The host's own etcd may be another version, so it counts only if the recovery has to use it.
     + f"""  [ -n "$etcd" ] || [ ! -e {NO_TOOLS} ] || {{ etcd=$(etcd_version "$(type -P etcd)"); from=${{etcd:+host}}; }}
 """
     + r"""fi
@@ -50,41 +50,43 @@ if [ -z "$etcd" ] && of_image "$shown"; then  # no container runs at this moment
 [[ $client == *'etcdctl version: '* ]] || client=
 client=${client#*'etcdctl version: '}; client=${client%%$'\n'*}
 if [ -z "$client$from" ] && [ ! -e "$etcdctl" ] && [ ! -e "$binary" ] && of_image "$shown"; then
-  client=$etcd  # one image has both, and a container that starts again and again is gone when its etcdctl is asked
+  client=$etcd  # both come from one image, and a crash-looping container may be gone before etcdctl is asked
 fi
 printf '%s\n' "etcd=$etcd" "etcd_from=$from" "etcdctl=$client"
 """
 )
 
 VERSIONS_COMMAND = (
-    "#: the versions of etcd and etcdctl\n"
+    "#: read the versions of etcd and etcdctl\n"
     + LOG
     + TOOL
     + ETCD
     + "find_runtime\nshown=$'\\n'$(systemctl show \"$unit\" -p ExecStart)\n"
     + _VERSIONS
 )
-"""What `parse_versions` reads."""
+"""The command whose output `parse_versions` reads."""
 
 
 def numbers_of(version: str) -> tuple[int, ...]:
-    """The numbers of a version, such as 3, 4, 23; empty where it is not known."""
+    """Return the numbers of a version, such as (3, 4, 23); empty if it is unknown."""
     found = re.match(r"\d+(\.\d+){1,2}", version)
     return tuple(map(int, found[0].split("."))) if found else ()
 
 
 def release_of(version: str) -> tuple[int, ...]:
-    """Major and minor number of a version; empty where it is not known."""
+    """Return the major and minor number of a version; empty if it is unknown."""
     return numbers_of(version)[:2]
 
 
 def command(backup_directory: str, *, versions: bool = True) -> str:
-    """The command that `parse` reads; `backup_directory` is looked at for room, or its nearest parent that is there.
+    """Return the command whose output `parse` reads.
 
-    `versions`: ask the binaries too, which costs most and does not change while a recovery runs.
+    Args:
+        backup_directory: Where to measure free space for backups. If it does not exist, its nearest parent is used.
+        versions: Also ask the binaries for their versions. That is the slowest part, and they do not change in a recovery.
     """
     return (
-        "#: the machine: room, folders, ports, clock, tools\n"
+        "#: inspect the machine: disk space, directories, ports, clock, tools\n"
         + CONF
         + NEEDED
         + LOG
@@ -97,26 +99,26 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
             + r"""
 data=$(conf ETCD_DATA_DIR); root=${data:+/}; data=${data%/}
 wal=$(conf ETCD_WAL_DIR); wal=${wal%/}; wal=${wal:-$data/member/wal}
-# What can be done without another process is done without: a busy host has little to spare for a look.
-nearest() {  # the folder itself, or its nearest parent that is there
+# Builtins are used wherever possible, as starting a process is slow on a busy host.
+nearest() {  # sets `near` to directory $1, or to its nearest existing parent
   near=$1
   while [ ! -d "$near" ]; do
     case $near in */*) near=${near%/*}; near=${near:-/};; *) near=.;; esac
   done
 }
 writable() { nearest "$1"; [ -w "$near" ] && { [ -d "$1" ] || ! { [ -e "$1" ] || [ -L "$1" ]; }; }; }
-unmounted() {  # the mount points at or above folders that systemd knows (fstab, .mount units) and that are not mounted
+unmounted() {  # prints configured (fstab, .mount) but unmounted mount points at or above the given paths
   local at places=() units; local -A seen=()
-  while read -r at; do  # each once: systemd looks for the files of every unit that it is asked for
+  while read -r at; do  # each only once, as systemd searches for the files of every unit it is asked about
     while [ "${#at}" -gt 1 ] && [ -z "${seen[$at]-}" ]; do places+=("$at"); seen[$at]=yes; at=${at%/*}; done
   done < <(readlink -m -- "$@")
   [ "${#places[@]}" -gt 0 ] && units=$(systemd-escape -p --suffix=mount "${places[@]}") || return 0
   systemctl show $units -p Where -p LoadState -p ActiveState | awk -F= '
-    function tell() {
-      if (load=="loaded" && active!="active" && active!="reloading" && !told[where]++) printf "%s//", where
+    function report() {
+      if (load=="loaded" && active!="active" && active!="reloading" && !seen[where]++) printf "%s//", where
       load=""
     }
-    $1=="Where" {where=$2}  $1=="LoadState" {load=$2}  $1=="ActiveState" {active=$2}  NF==0 {tell()}  END {tell()}'
+    $1=="Where" {where=$2}  $1=="LoadState" {load=$2}  $1=="ActiveState" {active=$2}  NF==0 {report()}  END {report()}'
 }
 free() {
   local bytes=
@@ -136,12 +138,12 @@ shown=$'\n'$(systemctl show "$unit" -p ExecStart -p User -p LoadState)
 user=
 [[ $shown != *$'\n'User=* ]] || { user=${shown#*$'\n'User=}; user=${user%%$'\n'*}; }
 """
-            # An etcd that comes and goes has its ports for itself: whoever listens is another one where none lives before
-            # and after.
+            # A crash-looping etcd briefly holds its own ports. Report listeners only if no etcd is running before or
+            # after the check.
             + f"ports=\netcd_lives || ports=$({PORTS_COMMAND.strip()})\netcd_lives && ports=\n"
             + 'echo "ports=$ports"\n'
             + (_VERSIONS if versions else "")
-            + f"[ ! -e {config.PATH} ] || echo master=yes\n"
+            + f"[ ! -e {MASTER_CONFIG} ] || echo master=yes\n"
             + r"""
 free data_free "${data:-/var/lib/etcd}"
 needed= wal_needed= used=0
@@ -165,16 +167,16 @@ echo "data_entries=$entries"
 echo "wal_entries=$wal_entries"
 echo "data_aside=$aside"
 echo "data_wal=${#segments[@]}"
-# A unit that is masked, or not there, says nothing of its user: whose the data should be is not known.
-# What a cut-off change of ours left beside the log (requorum.tmp) is no file of etcd's.
-# Whose a link is does not matter, only where it leads.
+# A masked or missing unit does not report its user, so the expected owner is unknown.
+# requorum.tmp is left by an interrupted change and is not etcd's file.
+# The owner of a symlink does not matter, only that of its target.
 foreign() { find -H "$@" ! -name requorum.tmp ! -type l \( $whose ! -perm -u=rw \) -print -quit 2>/dev/null; }
 whose="! -user ${user:-root} -o"; [[ $shown == *$'\n'LoadState=loaded* ]] || whose=
 at=$(foreign "$data" -maxdepth 0)
 echo "data_foreign=${at:-$(foreign "$data/member" "$data/member/snap" "$wal")}"
 free backup_free "$backup"
 case $source in
-  localhost:*|127.*) ;;  # each host's own
+  localhost:*|127.*) ;;  # local to each host
   //*|[!/]*:/*) at=$(readlink -m -- "$backup"); echo "backup_remote=$source${at#"${mounted%/}"}";;
 esac
 at= inside=
@@ -191,11 +193,11 @@ while read -r line; do
   [[ -z $line || $line == *'No such file or directory'* ]] || { error=$line; break; }
 done < <(ls -A "$data/" "$wal/" 2>&1 > /dev/null)
 echo "data_error=$error"
-echo "unmounted=$(unmounted "$data" "$data/member/snap" "$wal")"  # `member`, and what is in it, may be links to elsewhere
+echo "unmounted=$(unmounted "$data" "$data/member/snap" "$wal")"  # `member` and its entries may be symlinks
 [ -z "$data" ] || echo "mounted_within=$(mounted_within "$data" "$wal")"
 led_away= near_by=
 [ -z "$data" ] || [ "${#segments[@]}" -gt 0 ] || led_away=$(led_away "$data" "$wal")
-# An emptied host makes a log when its etcd starts; one that has gone on to a second segment was written to.
+# etcd creates one segment when it starts empty. A second segment means that it was written to.
 [ -z "$data" ] || [ "${#segments[@]}" -gt 1 ] || near_by=$(near_by "$data" "$wal" "$backup")
 echo "led_away=$led_away"
 echo "near_by=$near_by"
@@ -203,12 +205,12 @@ echo "near_by=$near_by"
 unwritable= of_pods=
 [ $kind = static-pod ] && of_pods=/etc/origin/node
 for place in /etc/etcd $of_pods /etc/systemd/system /run /var/lib "${data:-/var/lib/etcd}" "$wal" "$backup"; do
-  # A link in `member` that leads to nothing is moved aside with it, before anything is written there.
+  # A dangling link in `member` is moved aside with it before anything is written there.
   [[ $place != "$data/member/wal" || $led_away != "$place -> "* ]] || continue
-  # A folder of the data is not named beside the data; it has to be looked at, since `member` may be a link to elsewhere.
+  # Check subdirectories too, as `member` may be a symlink, but do not list them if the data directory is listed.
   writable "$place" || [[ -n $data && $place == "$data"/* && //$unwritable == *"//$data//"* ]] || unwritable+=$place//
 done
-# An immutable file cannot be replaced, by root neither: a joiner's would be found out once its member is added.
+# Not even root can replace an immutable file. On a joining host, that would only show after its member was added.
 [[ $unwritable == */etc/etcd//* ]] || [ ! -e /etc/etcd/etcd.conf ] || [ -w /etc/etcd/etcd.conf ] ||
   unwritable+=/etc/etcd/etcd.conf//
 echo "unwritable=$unwritable"
@@ -217,10 +219,10 @@ for kept in "$data"/openshift-backup-requorum-*/wal{,-ran-*}/*.wal.*[0-9]; do
   [ -f "$kept" ] || continue
   segment=$wal/${kept##*/}; segment=${segment%.*}; recovery=${kept#"$data"/openshift-backup-requorum-}
   now=$(stat -c '%i %y' "$segment" 2>/dev/null) was=$(cat "${kept%/*}/committed" 2>/dev/null)
-  # Another file that holds the same: it was put back on a disk of the log's own, and the original did not go yet.
+  # A different file with the same content: the segment was restored onto a separate WAL disk, and the copy remains.
   if [[ -n $now && ${kept##*/wal} == /* ]] && { [[ $'\n'$was$'\n' == *$'\n'"$now"$'\n'* ]] || {
     [ "${now%% *}" != "${was%% *}" ] && ! [ "$kept" -ef "$segment" ] && cmp -s "$kept" "$segment"; }; }; then
-    # Where two records were appended, the shorter original is the one without either.
+    # If two records were appended, the shorter saved segment is the one without either.
     [ "${first:-${kept##*.}}" -lt "${kept##*.}" ] || { kept_log=$kept; first=${kept##*.}; }
   elif ! [ "$kept" -ef "$segment" ]; then ran_logs+="${recovery%%/*} "
   fi
@@ -235,95 +237,126 @@ echo "missing=$missing"
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
-    """One host; sizes in bytes, `clock` in seconds since 1970, `ports` those somebody listens on while no etcd lives.
+class Inaccessible:
+    """Why a data directory cannot be accessed, and what to do."""
 
-    `unwritable` is what a recovery writes to and cannot: read-only, no directory, immutable. `unmounted` are mount
-    points at or above the data directory where nothing is mounted now: what lies there is not the member's data.
-    `mounted_within`: mount points in the data directory, or at or in that of a log elsewhere: they cannot be moved, or replaced.
-    `bound`: a directory that etcd alone has at the place of the data directory, and that place. `led_away`: where no log is, a
-    link on the way to it that leads to nothing, and its target. `near_by`: where there is none, or one of a single segment,
-    folders with data of etcd around that place; `near_cut`: there may be more, the time was up.
-    `has_database`: a database lies there, with or without a log.
-    `data_error`: why the data directory cannot be listed, though it may be there. `missing` are commands of util-linux
-    and iproute2 that are not there. `kept_log` is a segment as it was before a recovery first committed the log, where
-    etcd has not run since; `ran_logs`: the recoveries after whose record it has.
-    `data_foreign`: a path in the data directory that etcd's user does not own, or may not read and write; else empty.
-    `backup_inside`: the folder of etcd's, links followed, in which the directory for backups lies; else empty.
-    `backup_remote`: where it lies on another machine (`nas:/export/folder`); else empty.
-    `half_copies`: what was cut off while it was copied there, or tried.
-    `data_needed`: folders of the system that the data directory is, or holds, links followed; `data_used` is 0 then.
-    `data_aside`: the recoveries that have moved what was in it aside, where that lies there still; `…/log`: in a directory of
-    the log's own.
-    `etcd_of_host`: its version is that of the host's own etcd, since the one of the image could not be had.
-    `is_master`: a master-config.yaml is there, whether the inventory names a master or not.
-    `wal_needed`, `wal_entries`: the same, and the names in it, of a directory of the log outside of the data directory.
-    """
+    summary: str
+    advice: str
+    command: str = ""
+
+    @property
+    def remedy(self) -> str:
+        """The advice, with the command on a line of its own."""
+        return f"{self.advice}:\n  {self.command}" if self.command else f"{self.advice}."
+
+    def __str__(self) -> str:
+        return f"{self.summary} {self.advice}: `{self.command}`" if self.command else f"{self.summary} {self.advice}"
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """The state of one host, apart from etcd itself. Sizes are in bytes."""
 
     uid: int
     hostname: str
     machine_id: str
     boot_id: str
     clock: float
+    """Unix time."""
     ports: frozenset[int]
+    """The listening ports; empty while etcd is running."""
     etcd_version: str
     etcdctl_version: str
     data_free: int
     data_used: int
     data_there: bool
+    """The data directory exists."""
     data_entries: tuple[str, ...]
+    """The names in the data directory."""
     data_has_wal: bool
     backup_free: int
     unwritable: tuple[str, ...] = ()
+    """The paths that a recovery must write to but cannot: read-only, not a directory, or immutable."""
     missing: tuple[str, ...] = ()
+    """The required commands of util-linux and iproute2 that are not installed."""
     kept_log: str = ""
+    """The WAL segment that a recovery saved before its first commit record, if etcd has not run since."""
     ran_logs: tuple[str, ...] = ()
+    """The recoveries after whose commit record etcd has run."""
     unmounted: tuple[str, ...] = ()
+    """Configured mount points at or above the data directory with nothing mounted. What is there is not the member's data."""
     data_error: str = ""
+    """Why the data directory cannot be listed, although it may exist."""
     data_foreign: str = ""
+    """A path in the data directory that etcd's user does not own, or cannot read and write; else empty."""
     backup_inside: str = ""
+    """The etcd directory that contains the backup directory, after resolving links; else empty."""
     backup_remote: str = ""
+    """The remote location of the backup directory, such as `nas:/export/dir`; empty if it is local."""
     partial_copies: tuple[str, ...] = ()
+    """What interrupted copies and sandbox runs have left in the backup directory."""
     data_needed: tuple[str, ...] = ()
+    """The system directories that the data directory is or contains. If there are any, `data_used` is 0."""
     wal_needed: tuple[str, ...] = ()
+    """The same for a WAL directory outside the data directory."""
     wal_entries: tuple[str, ...] = ()
+    """The names in a WAL directory outside the data directory."""
     data_aside: frozenset[str] = frozenset()
+    """The recoveries whose moved-aside data is still in the data directory. `ID/log` stands for a separate WAL directory."""
     etcd_of_host: bool = False
+    """`etcd_version` is that of the host's own etcd, because the image's could not be extracted."""
     bound: str = ""
+    """A host directory that only etcd sees as its data directory, a space, and etcd's path for it."""
     led_away: str = ""
+    """If there is no WAL: a dangling symlink on the path to it, and its target."""
     near_by: tuple[str, ...] = ()
+    """If the WAL has at most one segment: nearby directories that contain etcd data."""
     near_cut: bool = False
+    """The search for `near_by` timed out, so there may be more."""
     has_database: bool = False
+    """There is a database file, with or without a WAL."""
     mounted_within: tuple[str, ...] = ()
+    """Mount points inside the data directory, or at or inside a separate WAL directory. They cannot be moved."""
     is_master: bool = False
+    """The host has a master-config.yaml, whether or not the inventory lists it as a master."""
 
     @property
     def data_hidden(self) -> str:
-        """Why the member's data may be there and cannot be seen; empty where it can, or is gone."""
+        """Why the member's data may exist but cannot be seen; empty if it is visible or gone."""
         if self.out_of_reach or not self.led_away:
             return self.out_of_reach
         return (
-            f"a link leads to a place where nothing of the member's is ({self.led_away}): is a disk not mounted there?"
+            f"A symlink points to a path without the member's data ({self.led_away}). A disk may not be mounted there"
         )
 
     @property
     def out_of_reach(self) -> str:
-        """Why the place of the data cannot be seen, so that no other data may be put there either; empty where it can."""
+        """`inaccessible` as one line of text; empty if the data directory is accessible."""
+        return self.data_error if not (self.unmounted or self.bound) else str(self.inaccessible)
+
+    @property
+    def inaccessible(self) -> Inaccessible | None:
+        """Why the data directory cannot be accessed, so that no other data may be written there either."""
         if self.unmounted:
-            return f"no file system is mounted at {', '.join(self.unmounted)}, and one should be: `mount {self.unmounted[0]}`"
+            summary = f"No file system is mounted at {', '.join(self.unmounted)}, although one is configured."
+            return Inaccessible(summary, "Mount it", f"mount {self.unmounted[0]}")
+        if "$" in self.bound:
+            summary = f"The host directory that etcd uses as its data directory is unknown ({self.bound})."
+            return Inaccessible(summary, "Replace the variable in etcd's unit with the path")
         if self.bound:
-            if "$" in self.bound:
-                return f"which folder etcd has at the place of its data is not known ({self.bound}): write it out in its unit"
-            return (
-                "only etcd sees its data (a volume of its container or pod, or BindPaths= of its unit); so that others do: "
-                f"`mount --bind {self.bound}` (if the first is not there: is its disk mounted? "
-                "If the second is not: `mkdir -p` it)"
+            return Inaccessible(
+                "Only etcd can see its data, through a volume of its container or pod, or BindPaths= in its unit.",
+                "Bind-mount it on the host. If the first path is missing, check that its disk is mounted. "
+                "If the second is missing, create it",
+                f"mount --bind {self.bound}",
             )
-        return self.data_error
+        if self.data_error:
+            return Inaccessible(self.data_error, "Check the directory and its disk")
+        return None
 
     @property
     def identity(self) -> tuple[str, str]:
-        """Which machine it is: a clone may have the machine-id, and containers of one kernel the boot ID, but not both."""
+        """Identifies the machine. Clones may share the machine ID, and containers the boot ID, but never both."""
         return self.machine_id, self.boot_id
 
 
@@ -332,9 +365,9 @@ def _split(text: str, by: str) -> tuple[str, ...]:
 
 
 def parse(output: str, known: Machine | None = None) -> Machine:
-    """The machine from the output of `command`; versions that were not asked for are those that are known.
+    """Parse the output of `command`. Versions that were not requested are taken from `known`.
 
-    Raises ValueError where a value is missing or no number.
+    Raises ValueError if a value is missing or is not a number.
     """
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     if known is not None:
@@ -380,11 +413,11 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             is_master=values.get("master") == "yes",
         )
     except (KeyError, ValueError) as error:
-        raise ValueError(f"expected the facts of a machine, found {output[:300]!r} ({error!r})") from None
+        raise ValueError(f"expected machine facts, found {output[:300]!r} ({error!r})") from None
 
 
 def parse_versions(output: str, known: Machine) -> Machine:
-    """The machine as known, with the versions from the output of VERSIONS_COMMAND. Raises ValueError for anything else."""
+    """Return `known` with the versions in the output of `VERSIONS_COMMAND`. Raises ValueError for other output."""
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     try:
         of_host = values.get("etcd_from") == "host"

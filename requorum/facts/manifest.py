@@ -1,7 +1,7 @@
-"""The manifest of etcd's static pod, and as it is without its liveness probe.
+"""Parse the manifest of etcd's static pod, and remove or restore its liveness probe.
 
-Edited by the positions of YAML's nodes: the order of keys and the layout are whatever the installer's tools left.
-Source: OpenShift 3.11, roles/etcd/files/etcd.yaml.
+Edits use the positions of the YAML nodes, so the key order and layout that the installer produced are preserved.
+The reference manifest is roles/etcd/files/etcd.yaml in openshift-ansible 3.11.
 """
 
 from __future__ import annotations
@@ -18,78 +18,77 @@ from requorum.parsing.tabs import without_tabs
 from requorum.parsing.yaml_errors import NO_YAML, locate_error
 
 KEPT = "/var/lib/requorum/etcd.yaml"
-"""The manifest as a recovery found it, until its liveness probe is back."""
+"""Where a recovery saves the original manifest until the liveness probe is restored."""
 PROBE = "livenessProbe"
 
 
 class ManifestError(ValueError):
-    """The manifest holds something that Requorum cannot read or edit safely."""
+    """The manifest contains something that Requorum cannot read or edit safely."""
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """The text of a manifest. `command`: what its container runs; `probed`: it has a liveness probe; `image`: its own.
-
-    `of_cluster`: the probe asks for the health of the whole cluster, and not of its own member alone.
-    """
+    """A parsed manifest."""
 
     text: str
     command: str
+    """The container's command and arguments, on one line."""
     probed: bool
+    """The container has a liveness probe."""
     image: str
     of_cluster: bool = False
+    """The probe checks the health of the whole cluster, not only of this member."""
     volumes: Volumes = ()
 
     @property
     def sha256(self) -> str:
-        """That of the file."""
+        """The checksum of the file."""
         return hashlib.sha256(self.text.encode()).hexdigest()
 
     @property
     def without_probe(self) -> str:
-        """The text without the liveness probe, all else as it is. Raises ManifestError where it cannot be taken out."""
+        """The text with only the liveness probe removed. Raises ManifestError if that is not possible."""
         if not self.probed:
             return self.text
         text, container = self.text, _container(_root(self.text), "")
-        key, end = _probe_in(text, container)
+        key, end = _probe_span(text, container)
         line, start = key.start_mark.line + 1, key.start_mark.index
         if container.flow_style or len(container.value) == 1:
-            raise ManifestError(f"line {line}: expected {PROBE} on lines of its own, beside other keys")
+            raise ManifestError(f"line {line}: {PROBE} must be in block style, in a container that has other keys")
         if key is container.value[-1][0]:
             start = text.rfind("\n", 0, start) + 1
         edited = text[:start] + text[end:]
-        if not _same_but_for_probe(text, edited):
-            raise ManifestError(f"line {line}: expected {PROBE} alone to go, and more would: take it out by hand")
+        if not _differ_only_by_probe(text, edited):
+            raise ManifestError(f"line {line}: removing {PROBE} would change other values, so remove it by hand")
         return edited
 
-    def with_probe_of(self, found: Manifest) -> str:
-        """The text with the liveness probe of the manifest that it was made from, before the key that it stood before.
+    def with_probe_of(self, original: Manifest) -> str:
+        """Return the text with the original manifest's liveness probe, inserted before the key that followed it there.
 
-        By the places of YAML's nodes: whatever others have written since may stand where the probe's lines were.
-        Raises ManifestError where it cannot be put in.
+        Line numbers cannot be used, as the file may have been edited since. Raises ManifestError if there is no place for it.
         """
-        if self.text == found.without_probe:
-            return found.text
-        was, container = _container(_root(found.text), ""), _container(_root(self.text), "")
-        probe, end = _probe_in(found.text, was)
-        lines = " " * probe.start_mark.column + found.text[probe.start_mark.index : end].rstrip() + "\n"
-        names = [key.value for key, _ in was.value]
-        behind = names[names.index(PROBE) + 1 :][:1]
-        # Never the first: that one may stand behind the dash of its container.
-        at = next((key.start_mark.index for key, _ in container.value[1:] if key.value in behind), None)
+        if self.text == original.without_probe:
+            return original.text
+        old_container, container = _container(_root(original.text), ""), _container(_root(self.text), "")
+        probe, end = _probe_span(original.text, old_container)
+        lines = " " * probe.start_mark.column + original.text[probe.start_mark.index : end].rstrip() + "\n"
+        names = [key.value for key, _ in old_container.value]
+        next_key = names[names.index(PROBE) + 1 :][:1]
+        # Never insert before the first key, which may share its line with the list item's dash.
+        at = next((key.start_mark.index for key, _ in container.value[1:] if key.value in next_key), None)
         text = self.text if self.text.endswith("\n") else f"{self.text}\n"
         at = _end_of_lines(text, container.value[-1][1]) if at is None else text.rfind("\n", 0, at) + 1
         edited = text[:at] + lines + text[at:]
-        if not _same_but_for_probe(edited, text):
-            raise ManifestError(f"expected a place for {PROBE} in its container, found none")
+        if not _differ_only_by_probe(edited, text):
+            raise ManifestError(f"there is no place for {PROBE} in the container")
         return edited
 
 
 @lru_cache(maxsize=16)
 def parse(text: str, path: str) -> Manifest:
-    """The manifest in `text`, which lies at `path`. Raises ManifestError, with file and line.
+    """Parse a manifest that was read from `path`. Raises ManifestError, with file and line.
 
-    Kept: each look at a host reads it, and it seldom changes.
+    The result is cached, because every survey reads the manifest and it seldom changes.
     """
     root = _root(text, path)
     container = _container(root, path)
@@ -102,36 +101,39 @@ def parse(text: str, path: str) -> Manifest:
     keys = [str(key.value) for key, _ in container.value]
     for key, _ in container.value:
         if keys.count(key.value) > 1:
-            raise _wrong(path, key, f"{key.value} once", "it a second time")
+            raise _error(path, key, f"{key.value} once", "it a second time")
     image = next((str(value.value) for key, value in container.value if key.value == "image"), "")
-    asked = " ".join(word for key, value in container.value if key.value == PROBE for word in _scalars(value))
+    probe_command = " ".join(word for key, value in container.value if key.value == PROBE for word in _scalars(value))
     command = " ".join(" ".join(map(str, words)).split())
     return Manifest(
         text,
         command,
         PROBE in keys,
         image,
-        of_cluster="cluster-health" in asked,
+        of_cluster="cluster-health" in probe_command,
         volumes=_volumes(root, container, path),
     )
 
 
 def _volumes(root: yaml.Node, container: yaml.Node, path: str) -> Volumes:
-    """The folders of the host that the container has."""
+    """Return the host directories that are mounted in the container."""
     try:
         spec = SafeConstructor().construct_document(root)["spec"]
-        folders = {one["name"]: one["hostPath"]["path"] for one in spec.get("volumes") or () if one.get("hostPath")}
+        host_paths = {one["name"]: one["hostPath"]["path"] for one in spec.get("volumes") or () if one.get("hostPath")}
         return tuple(
-            (f"{folders[one['name']]}/{one.get('subPath') or ''}", one["mountPath"])
+            (f"{host_paths[one['name']]}/{one.get('subPath') or ''}", one["mountPath"])
             for one in spec["containers"][0].get("volumeMounts") or ()
-            if one["name"] in folders
+            if one["name"] in host_paths
         )
     except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as error:
-        raise _wrong(path, container, "volumes as Kubernetes knows them in this pod", f"others ({error!r})") from None
+        raise _error(path, container, "valid Kubernetes volumes in this pod", f"an invalid one ({error!r})") from None
 
 
 def is_of_etcd(text: str) -> bool:
-    """The pod in `text` is etcd's, by its own name or label. What cannot be read may be: the node service reads more."""
+    """Return whether a manifest defines etcd's pod, by its name or label.
+
+    A manifest that cannot be parsed counts as etcd's, because the node service accepts more than this parser does.
+    """
     try:
         found = next(iter(yaml.safe_load_all(without_tabs(text))), None)
     except (yaml.YAMLError, ValueError):
@@ -145,7 +147,7 @@ def is_of_etcd(text: str) -> bool:
 
 
 def _scalars(node: yaml.Node) -> list[str]:
-    """Every word below a node, keys apart."""
+    """Return every scalar value below a node, without the keys."""
     if isinstance(node, yaml.MappingNode):
         return [word for _, value in node.value for word in _scalars(value)]
     if isinstance(node, yaml.SequenceNode):
@@ -153,8 +155,8 @@ def _scalars(node: yaml.Node) -> list[str]:
     return [str(node.value)]
 
 
-def _probe_in(text: str, container: yaml.MappingNode) -> tuple[yaml.Node, int]:
-    """The key of the liveness probe, and where what follows it begins: the next key, or the line after it."""
+def _probe_span(text: str, container: yaml.MappingNode) -> tuple[yaml.Node, int]:
+    """Return the probe's key and the offset of what follows the probe: the next key, or the next line."""
     names = [key.value for key, _ in container.value]
     at = names.index(PROBE)
     key, value = container.value[at]
@@ -162,7 +164,7 @@ def _probe_in(text: str, container: yaml.MappingNode) -> tuple[yaml.Node, int]:
 
 
 def _end_of_lines(text: str, value: yaml.Node) -> int:
-    """Where the line after a value begins: one on lines of its own ends there, one in braces before the line does."""
+    """Return the offset of the line after a value. A block value ends there; a flow value ends before its line does."""
     end = value.end_mark.index
     start = text.rfind("\n", 0, end) + 1
     if not text[start:end].strip():
@@ -170,7 +172,7 @@ def _end_of_lines(text: str, value: yaml.Node) -> int:
     return text.find("\n", end) + 1 or len(text)
 
 
-def _same_but_for_probe(text: str, edited: str) -> bool:
+def _differ_only_by_probe(text: str, edited: str) -> bool:
     try:
         before, after = (yaml.safe_load(without_tabs(one)) for one in (text, edited))
     except yaml.YAMLError:
@@ -192,20 +194,20 @@ def _root(text: str, path: str = "") -> yaml.Node:
 
 
 def _container(root: yaml.Node, path: str) -> yaml.MappingNode:
-    """The one container of the pod."""
+    """Return the pod's only container."""
     found: yaml.Node = root
     for name in ("spec", "containers"):
         values = [v for k, v in found.value if k.value == name] if isinstance(found, yaml.MappingNode) else []
         if len(values) != 1:
-            raise _wrong(path, found, f"the field {name}", f"{len(values)} of it")
+            raise _error(path, found, f"the field {name}", f"it {len(values)} times")
         found = values[0]
     if not isinstance(found, yaml.SequenceNode) or len(found.value) != 1:
-        raise _wrong(path, found, "one container, etcd", "another number of them")
+        raise _error(path, found, "one container, etcd", "none or several")
     container = found.value[0]
     if not isinstance(container, yaml.MappingNode):
-        raise _wrong(path, container, "a container with keys", "something else")
+        raise _error(path, container, "a container with keys", "something else")
     return container
 
 
-def _wrong(path: str, node: yaml.Node, expected: str, found: str) -> ManifestError:
+def _error(path: str, node: yaml.Node, expected: str, found: str) -> ManifestError:
     return ManifestError(f"{path}, line {node.start_mark.line + 1}: expected {expected}, found {found}")

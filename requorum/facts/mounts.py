@@ -1,4 +1,4 @@
-"""Folders of a host that etcd has at another place: volumes of its container or pod, BindPaths= of its unit. Pure."""
+"""Find host directories that etcd sees under another path: container and pod volumes, and a unit's BindPaths=."""
 
 from __future__ import annotations
 
@@ -10,29 +10,29 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.runtime import docker_options
 
 Volumes = tuple[tuple[str, str], ...]
-"""Pairs: a folder of the host, and where etcd has it."""
+"""Pairs of a host directory and the path at which etcd sees it."""
 
-_NAMED = {"docker": "/var/lib/docker/volumes", "podman": "/var/lib/containers/storage/volumes"}
-"""Where a volume lies that has a name in place of a path."""
+_VOLUME_ROOTS = {"docker": "/var/lib/docker/volumes", "podman": "/var/lib/containers/storage/volumes"}
+"""Where each container engine stores named volumes."""
 
 
 def of_unit(bind_paths: str) -> Volumes:
-    """From BindPaths=, as `systemctl show` prints it."""
+    """Return the volumes in BindPaths=, as `systemctl show` prints it."""
     return tuple(_pair(one.removeprefix("-")) for one in bind_paths.split())
 
 
 def of_container(exec_start: str) -> Volumes:
-    """From a line with ``docker run``, or ``podman run``."""
-    named = _NAMED["podman" if "podman" in exec_start else "docker"]
-    # Quotes are those of a shell in ExecStart: systemd shows none of its own.
+    """Return the volumes in a `docker run` or `podman run` line."""
+    volume_root = _VOLUME_ROOTS["podman" if "podman" in exec_start else "docker"]
+    # Any quotes belong to a shell in ExecStart; systemd does not print its own.
     unquoted = exec_start.replace('"', "").replace("'", "")
     found = [
-        _mounted(value) if option == "--mount" else _pair(value)
+        _mount_option(value) if option == "--mount" else _pair(value)
         for option, value in docker_options(unquoted)[0]
         if option in ("-v", "--volume", "--mount")
     ]
     return tuple(
-        (source if source[0] in "/$" else f"{named}/{source}/_data", target)
+        (source if source[0] in "/$" else f"{volume_root}/{source}/_data", target)
         for source, target in found
         if source and target
     )
@@ -43,23 +43,23 @@ def _pair(text: str) -> tuple[str, str]:
     return source, rest.partition(":")[0]
 
 
-def _mounted(value: str) -> tuple[str, str]:
-    """As ``type=bind,source=/a,target=/b``; each key has other names."""
+def _mount_option(value: str) -> tuple[str, str]:
+    """Parse a value such as `type=bind,source=/a,target=/b`, accepting each key's aliases."""
     fields = dict(part.partition("=")[::2] for part in value.split(","))
     source, target = ("source", "src"), ("target", "destination", "dst")
     return "".join(fields.get(key, "") for key in source), "".join(fields.get(key, "") for key in target)
 
 
 def remapped_directories(conf: EtcdConfig, volumes: Volumes) -> Iterator[tuple[str, str]]:
-    """Of the data directory, and that of a log elsewhere: what it is on the host, and its place, where these are two."""
-    # systemd puts in what etcd.conf says; `systemctl show` does not.
+    """Yield (host path, etcd's path) for each data or WAL directory whose two paths differ."""
+    # systemd expands the variables of etcd.conf at start, but `systemctl show` does not.
     known = [[Template(one).safe_substitute(conf.environment).rstrip("/") for one in pair] for pair in volumes]
-    # Within the data directory, a volume may hold all of `member`, the log or the database.
+    # A volume inside the data directory may contain all of `member`, the WAL or the database.
     parts = f"{conf.snap_dir}/", f"{conf.wal_dir}/"
     inner = [to for _, to in known if to.startswith(f"{conf.data_dir}/") and any(p.startswith(f"{to}/") for p in parts)]
     for place in filter(None, (conf.data_dir, conf.own_wal_dir, *inner)):
-        over = [(target, source) for source, target in known if f"{place}/".startswith(f"{target}/")]
-        target, source = max(over, key=lambda one: len(one[0]), default=("", ""))  # the innermost counts
-        there = normpath(source + place[len(target) :])
-        if there != normpath(place):
-            yield there, place
+        covering = [(target, source) for source, target in known if f"{place}/".startswith(f"{target}/")]
+        target, source = max(covering, key=lambda one: len(one[0]), default=("", ""))  # the innermost mount wins
+        on_host = normpath(source + place[len(target) :])
+        if on_host != normpath(place):
+            yield on_host, place

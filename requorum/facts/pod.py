@@ -1,4 +1,4 @@
-"""The static pod that runs etcd: its manifest, and what the node service makes of it."""
+"""Read the state of etcd's static pod: its manifest, its process and the node service."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from requorum.facts import manifest
 from requorum.facts.manifest import KEPT, Manifest
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 
-_OF_ETCD = r"""
-perhaps_of_etcd() {  # YAML or JSON: keys and values may be in quotes, in braces, and on lines of their own
+_MAYBE_ETCD = r"""
+maybe_etcd_pod() {  # YAML or JSON: keys and values may be quoted, in braces, or on separate lines
   local before="(^|[[:space:]{,\"'])" is="[\"']?[[:space:]]*:[[:space:]]*[\"']?"
   sed '/^[[:space:]]*#/d' "$1" | tr '\n' ' ' | grep -qE "${before}(openshift\.io/component${is}etcd|name${is}master-etcd)"
 }
 """
-"""Shell: `perhaps_of_etcd FILE` says whether a manifest has what is the label or the name of etcd's pod, wherever it has it.
+"""Shell: `maybe_etcd_pod FILE` succeeds if the name or label of etcd's pod appears anywhere in a manifest.
 
-A volume, a container, a selector of others may be called so: `strays` judges.
+A volume, container or selector of another pod may match too, so `strays` makes the final decision.
 """
 
-_PROBING = r"""
-probing_etcdctl() {  # the version of the one that a probe finds first in a living container; none where none lives
+_PROBE_ETCDCTL = r"""
+probe_etcdctl_version() {  # prints the version of the first etcdctl in a running container, or nothing
   local comm name folder
   for comm in /proc/[0-9]*/comm; do
     { read -r name < "$comm"; } 2>/dev/null && [ "$name" = etcd ] || continue
@@ -35,21 +35,21 @@ probing_etcdctl() {  # the version of the one that a probe finds first in a livi
   done
 }
 """
-"""Shell: `probing_etcdctl`. The host's, and the one kept of an image, are not what a probe runs."""
+"""Shell: `probe_etcdctl_version`. The probe runs the container's etcdctl, not the host's or the extracted one."""
 
-FUNCTION = f"""{_OF_ETCD}{_PROBING}
-static_pod() {{  # in the words of a unit: active, activating (to be started, or waiting in back-off), inactive
-  local at node active=inactive sub='its manifest is moved out' boot=disabled node_boot=disabled file
+FUNCTION = f"""{_MAYBE_ETCD}{_PROBE_ETCDCTL}
+static_pod() {{  # uses unit states: active, activating (starting or in back-off), inactive
+  local at node active=inactive sub='manifest moved out' boot=disabled node_boot=disabled file
   for at in {MANIFEST} {PARKED} {ASIDE}; do [ ! -f $at ] || break; done
   node=$(systemctl show "$unit" -p ActiveState -p UnitFileState)
-  [[ ! $node =~ UnitFileState=(enabled|static|indirect|alias|generated|transient) ]] || node_boot=enabled  # as `is-enabled` says
+  [[ ! $node =~ UnitFileState=(enabled|static|indirect|alias|generated|transient) ]] || node_boot=enabled  # like `is-enabled`
   node=${{node#*ActiveState=}}; node=${{node%%$'\\n'*}}
   if [ $at = {MANIFEST} ]; then
-    boot=$node_boot sub='the node service does not run'
-    [ "$node" != active ] || {{ active=activating sub='no process: the node service starts it, or waits in back-off'; }}
+    boot=$node_boot sub='node service not running'
+    [ "$node" != active ] || {{ active=activating sub='no process yet: starting, or in back-off'; }}
     ! etcd_lives || {{ active=active sub=running; }}
   elif etcd_lives; then
-    active=deactivating sub='its manifest is moved out'
+    active=deactivating sub='manifest moved out'
   fi
   printf '%s\\n' LoadState=loaded "ActiveState=$active" "SubState=$sub" "UnitFileState=$boot" "FragmentPath=$at" \\
     DropInPaths= 'EnvironmentFiles={PATH} (ignore_errors=no)' "Manifest=$at" "Node=$node" "NodeBoot=$node_boot"
@@ -59,38 +59,37 @@ static_pod() {{  # in the words of a unit: active, activating (to be started, or
     [ "$file" = $at ] || [ ! -f "$file" ] || echo "Further=$file"
   done
   for file in {PODS}/*; do
-    [ -f "$file" ] && [ "$file" != {MANIFEST} ] && perhaps_of_etcd "$file" && echo "Perhaps=$(base64 -w0 < "$file") $file"
+    [ -f "$file" ] && [ "$file" != {MANIFEST} ] && maybe_etcd_pod "$file" && echo "Perhaps=$(base64 -w0 < "$file") $file"
   done
-  told $at {PATH}
-  [ $at != {MANIFEST} ] || ! grep -q cluster-health $at || probing_etcdctl
+  inspect_files $at {PATH}
+  [ $at != {MANIFEST} ] || ! grep -q cluster-health $at || probe_etcdctl_version
 }}
 """
-"""Shell: `static_pod` tells of it, as `systemctl show` does of a unit. Needs `told`, `etcd_lives` and `unit`."""
+"""Shell: `static_pod` prints the pod's state like `systemctl show`. Needs `inspect_files`, `etcd_lives` and `$unit`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """What is known of a static pod. `kept`: the manifest as a recovery found it, while that has taken its probe out.
-
-    `probing`: the version of the etcdctl that a probe of the cluster's health runs; empty where no container lives.
-    """
+    """The details of a static pod."""
 
     manifest: Manifest
     kept: Manifest | None = None
+    """The original manifest, saved while a recovery has removed the liveness probe."""
     probing: str = ""
+    """The version of the etcdctl that a `cluster-health` probe runs; empty if no container is running."""
 
 
 def parse(output: str) -> Pod:
-    """The pod from the output of the facts' command. Raises ValueError, with file and line, for what cannot be read."""
+    """Parse the output of `FUNCTION`. Raises ValueError, with file and line, if a manifest cannot be read."""
     values = dict(line.partition("=")[::2] for line in output.splitlines())
-    kept = manifest.parse(_text(values["Kept"], KEPT), KEPT) if "Kept" in values else None
+    kept = manifest.parse(_decode(values["Kept"], KEPT), KEPT) if "Kept" in values else None
     path = values.get("Manifest", "")
-    found = manifest.parse(_text(values.get("Text", ""), path), path)
+    found = manifest.parse(_decode(values.get("Text", ""), path), path)
     return Pod(found, kept, values.get("Probing", ""))
 
 
 def strays(output: str) -> tuple[str, ...]:
-    """The other files in the folder of manifests that are pods of etcd. Raises ValueError for an output that is none."""
+    """Return the other files in the manifest directory that define an etcd pod. Raises ValueError for invalid output."""
     lines = (line.partition("=") for line in output.splitlines())
     found = (value.partition(" ") for key, _, value in lines if key == "Perhaps")
     return tuple(
@@ -98,13 +97,13 @@ def strays(output: str) -> tuple[str, ...]:
     )
 
 
-def _text(encoded: str, path: str) -> str:
+def _decode(encoded: str, path: str) -> str:
     try:
         content = base64.b64decode(encoded, validate=True)
     except binascii.Error as error:
-        raise ValueError(f"expected the manifest {path} in base64, found none ({error})") from None
+        raise ValueError(f"The manifest {path} was not received as valid base64 ({error})") from None
     try:
         return content.decode()
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"{path}, line {line}: expected text in UTF-8, found another byte") from None
+        raise ValueError(f"{path}, line {line}: the text is not valid UTF-8") from None

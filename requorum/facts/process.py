@@ -1,4 +1,4 @@
-"""The etcd processes that live on a host: what is really running, whatever the files say."""
+"""Read the etcd processes on a host: what is really running, whatever the configuration says."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from requorum.facts.open_files import ONLY_OPEN, OpenFile
 from requorum.facts.runtime import ASKED, PROXIES
 
 COMMAND = (
-    f"""#: the living etcd processes{ONLY_OPEN}"""
+    f"""#: list the running etcd processes{ONLY_OPEN}"""
     + """
 for folder in /proc/[0-9]*; do
   read -r name 2>/dev/null < "$folder/comm" || continue
@@ -21,7 +21,7 @@ for folder in /proc/[0-9]*; do
   [ "$1" = Z ] && continue
   argv=$(base64 -w0 < "$folder/cmdline") && environ=$(base64 -w0 < "$folder/environ") || continue
   group=
-  while IFS=: read -r _ controller path; do  # that of systemd, in whichever of the two hierarchies it has one
+  while IFS=: read -r _ controller path; do  # systemd's cgroup, under cgroup v1 or v2
     case $controller in ''|name=systemd) [ "$path" = / ] || group=$path;; esac
   done 2>/dev/null < "$folder/cgroup"
   only_open "$folder"
@@ -29,93 +29,98 @@ for folder in /proc/[0-9]*; do
 done
 """
 )
-_ASKED = frozenset({"--version", "-version", "--help", "-help", "-h"})
+_INFO_FLAGS = frozenset({"--version", "-version", "--help", "-help", "-h"})
 FORCE_FLAG = "force-new-cluster"
-_VARIABLE = "ETCD_FORCE_NEW_CLUSTER"
+_FORCE_VARIABLE = "ETCD_FORCE_NEW_CLUSTER"
 TRUE = ("1", "t", "T", "TRUE", "true", "True")
-"""What says yes to etcd: as Go's strconv.ParseBool reads it."""
+"""The values that etcd reads as true, following Go's strconv.ParseBool."""
 
 
 IS_RUNNING = (
     ASKED
     + f"""
-etcd_lives() {{  # with `$1`: since so many seconds
+etcd_lives() {{  # with $1: for at least that many seconds
   local comm name asked stat up
   for comm in /proc/[0-9]*/comm; do
     {{ read -r name < "$comm"; }} 2>/dev/null && [ "$name" = etcd ] || continue
-    # A survey asks etcd for its version meanwhile, and that one serves nobody; a proxy is no member.
+    # Ignore proxies, and the `etcd --version` of a concurrent survey.
     asked_for "$comm"
     case $asked in --version|{PROXIES}) continue;; esac
     [ -n "$1" ] || {{ [ -e "$comm" ] && return 0; continue; }}
     {{ read -r stat < "${{comm%comm}}stat" && read -r up _ < /proc/uptime; }} 2>/dev/null || continue
-    read -ra stat <<< "${{stat##*) }}"  # the 20th from here: when it began, in hundredths of a second since boot
+    read -ra stat <<< "${{stat##*) }}"  # field 20 from here is the start time, in 1/100 s since boot
     [ $((${{up%.*}} - stat[19] / 100)) -lt "$1" ] || return 0
   done
   return 1
 }}
 """
 )
-"""Shell: `etcd_lives` says whether any etcd process is left that may be a member."""
+"""Shell: `etcd_lives [SECONDS]` succeeds if an etcd process that may be a member is running."""
 
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """One living etcd: process id, start time (clock ticks since boot), arguments and its ETCD_ variables.
-
-    `group`: its control group, as a path whose parts name what systemd runs it for; empty where the kernel did not tell.
-    `only_open`: its database and log files where the directories of etcd.conf do not show them (any more).
-    """
+    """One running etcd process."""
 
     pid: int
     started: int
+    """The start time in clock ticks since boot."""
     argv: tuple[str, ...]
     environ: Mapping[str, str]
+    """Its ETCD_* variables."""
     group: str = ""
+    """The path of its systemd cgroup; empty if the kernel did not report one."""
     only_open: tuple[OpenFile, ...] = ()
+    """The database and WAL files that it has open but that are not in the configured directories."""
 
     def __str__(self) -> str:
-        return f"etcd runs: process {self.pid}{f' of {self.unit}' if self.unit else ''}"
+        return f"etcd is running as process {self.pid}{f' of {self.unit}' if self.unit else ''}"
 
     @property
     def told(self) -> bool:
-        """Its arguments could be read; while a process begins or ends, the kernel shows neither them nor variables."""
+        """Whether its arguments could be read. The kernel shows neither them nor the environment during start and exit."""
         return bool(self.argv)
 
     @property
     def forced(self) -> bool:
-        """It was started to force a new cluster, by flag or by variable."""
-        return self.forced_by_flag or (not self._flags() and self.environ.get(_VARIABLE, "") in TRUE)
+        """Whether it was started with `--force-new-cluster`, as a flag or a variable."""
+        return self.forced_by_flag or (not self._force_flags() and self.environ.get(_FORCE_VARIABLE, "") in TRUE)
 
     @property
     def forced_by_flag(self) -> bool:
-        """It was started to force a new cluster by a flag, which Requorum never uses."""
-        return self._flags()[-1:] == [True]
+        """Whether it was forced by a flag, which Requorum never uses."""
+        return self._force_flags()[-1:] == [True]
 
-    def _flags(self) -> list[bool]:
+    @property
+    def force_setting(self) -> str:
+        """The name of the flag or variable that forced it, if `forced` is true."""
+        return f"--{FORCE_FLAG}" if self.forced_by_flag else _FORCE_VARIABLE
+
+    def _force_flags(self) -> list[bool]:
         words = [word.lstrip("-").partition("=") for word in self.argv if word.startswith("-")]
         return [not equals or value in TRUE for name, equals, value in words if name == FORCE_FLAG]
 
     def belongs_to(self, unit: str) -> bool:
-        """A unit of systemd runs it; so may one of which the kernel did not tell."""
+        """Return whether it runs in this systemd unit. True if its cgroup is unknown."""
         return not self.group or unit in self.group.split("/")
 
     def has(self, flag: str) -> bool:
-        """A flag, without its dashes, is among its arguments, with whatever value."""
+        """Return whether it has a flag, given without dashes, with any value."""
         return any(word.startswith("-") and word.lstrip("-").partition("=")[0] == flag for word in self.argv)
 
     @property
     def unit(self) -> str:
-        """What systemd runs it for, a service or a scope; empty where that is not known."""
+        """The systemd service or scope in which it runs; empty if unknown."""
         return next((part for part in reversed(self.group.split("/")) if part.endswith((".service", ".scope"))), "")
 
     @property
     def data_dir(self) -> str:
-        """The data directory that it was started with, without a trailing slash; empty where it says none."""
+        """The data directory that it was started with, without a trailing slash; empty if none was given."""
         return (self._flag("data-dir") or self.environ.get("ETCD_DATA_DIR", "")).rstrip("/")
 
     @property
     def config_file(self) -> str:
-        """The YAML file that makes etcd ignore flags and variables; empty where there is none."""
+        """The YAML file that makes it ignore flags and variables; empty if there is none."""
         return self._flag("config-file") or self.environ.get("ETCD_CONFIG_FILE", "")
 
     def _flag(self, flag: str) -> str:
@@ -127,10 +132,9 @@ class Process:
 
 
 def parse(output: str) -> tuple[Process, ...]:
-    """The processes from the output of COMMAND that may be members.
+    """Return the processes in the output of `COMMAND` that may be members. Raises ValueError for a malformed line.
 
-    Left out are those that say their version and end, as the survey itself asks, and proxies.
-    Raises ValueError for a line of another shape.
+    Proxies are left out, as are processes that only print their version or help, such as those that the survey starts.
     """
     found = []
     for line in output.splitlines():
@@ -144,9 +148,9 @@ def parse(output: str) -> tuple[Process, ...]:
         except ValueError as error:
             raise ValueError(f"expected arguments and environment in base64, found {line!r} ({error})") from None
         argv = argv[:-1] if argv[-1] == "" else argv  # each argument ends with a NUL
-        if not _ASKED.isdisjoint(argv[1:]) or "".join(argv[1:2]) in PROXIES.split("|"):
+        if not _INFO_FLAGS.isdisjoint(argv[1:]) or "".join(argv[1:2]) in PROXIES.split("|"):
             continue
         environ = dict(pair.partition("=")[::2] for pair in pairs if pair.startswith("ETCD_"))
-        held = open_files.parse("".join(words[5:]))
-        found.append(Process(int(words[0]), int(words[1]), tuple(argv), environ, "".join(words[4:5]), held))
+        open_only = open_files.parse("".join(words[5:]))
+        found.append(Process(int(words[0]), int(words[1]), tuple(argv), environ, "".join(words[4:5]), open_only))
     return tuple(found)

@@ -1,6 +1,6 @@
-"""How etcd runs on a host: as a systemd service, in a container that a unit runs, or as a static pod; and why we say so.
+"""Detect whether etcd runs as a systemd service, in a container started by a unit, or as a static pod.
 
-Source: OpenShift 3.11, roles/etcd (service and static pod) and its template etcd.docker.service (container).
+The paths and unit names come from openshift-ansible 3.11: roles/etcd and its template etcd.docker.service.
 """
 
 from __future__ import annotations
@@ -17,119 +17,125 @@ CONTAINER = "etcd_container.service"
 NODE_UNITS = ("atomic-openshift-node.service", "origin-node.service")
 
 PODS = "/etc/origin/node/pods"
-"""The node service runs every file here whose name has no leading dot."""
+"""The manifest directory. The node service runs every file in it whose name does not start with a dot."""
 MANIFEST = f"{PODS}/etcd.yaml"
 PARKED = "/etc/origin/node/pods-stopped-requorum/etcd.yaml"
-"""Where Requorum moves the manifest to: outside of the folder that is run, on the same file system."""
+"""Where Requorum moves the manifest to stop etcd: outside `PODS`, but on the same file system."""
 ASIDE = "/etc/origin/node/pods-stopped/etcd.yaml"
-"""Where OpenShift's documents have an operator move it by hand."""
+"""Where OpenShift's documentation tells an operator to move the manifest."""
+ASIDE_DIRECTORY = ASIDE.rpartition("/")[0]
+MASTER_CONFIG = "/etc/origin/master/master-config.yaml"
+"""A host with this file and the manifest directory is an OpenShift master that runs etcd as a static pod."""
 TOOLS = "/var/lib/requorum/tools"
-"""What a recovery keeps of an image's etcd and etcdctl while no container runs."""
+"""Where a recovery extracts an image's etcd and etcdctl, for use while no container is running."""
 OF_IMAGE = f"{TOOLS}/image"
-"""Out of which image they are."""
+"""Contains the name of the image that the tools were extracted from."""
 NO_TOOLS = f"{TOOLS}/none"
-"""The image's could not be had by the process whose number this holds, and the host's own do instead."""
+"""Exists if extraction failed and the host's own binaries are used. Contains the ID of the process that tried."""
 
-FOLDERS = "usr/bin usr/local/bin bin"
-"""Where an image has its programs."""
+BIN_DIRECTORIES = "usr/bin usr/local/bin bin"
+"""Where to look for binaries in an image."""
 
-_FOLDERS = "/etc /run /usr/lib /lib"
+_UNIT_ROOTS = "/etc /run /usr/lib /lib"
 SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
-"""As systemd gives it to a service that says nothing of its own (systemd.exec(5))."""
+"""The default PATH of a service; see systemd.exec(5)."""
 
 FIND = f"""
-find_runtime() {{  # sets kind and unit; looks at files alone, and starts no process
+find_runtime() {{  # sets kind and unit from files alone, without starting a process
   local folder
   kind=service unit={SERVICE}
   if [ -f {MANIFEST} ] || [ -f {PARKED} ] || [ -f {ASIDE} ]; then
     kind=static-pod unit={NODE_UNITS[1]}
-    for folder in {_FOLDERS}; do [ ! -f $folder/systemd/system/{NODE_UNITS[0]} ] || unit={NODE_UNITS[0]}; done
+    for folder in {_UNIT_ROOTS}; do [ ! -f $folder/systemd/system/{NODE_UNITS[0]} ] || unit={NODE_UNITS[0]}; done
     return
   fi
-  for folder in {_FOLDERS}; do  # one that is masked is a link to /dev/null, and no file
+  for folder in {_UNIT_ROOTS}; do  # a masked unit is a link to /dev/null, so -f fails
     [ ! -f $folder/systemd/system/{CONTAINER} ] || {{ kind=container unit={CONTAINER}; }}
   done
 }}
 """
-"""Shell: `find_runtime` sets `kind`, and `unit`: the one that runs etcd, of a static pod the node service."""
+"""Shell: `find_runtime` sets `kind` and `unit`. For a static pod, the unit is the node service."""
 
 PROXIES = "gateway|grpc-proxy"
-"""As etcd's first argument: what it is then hands connections on, holds no data, and may live beside any member."""
+"""Subcommands with which etcd only forwards connections. Such a process has no data and may run next to a member."""
 ASKED = """
-asked_for() {  # sets `asked` to the first argument of the process whose `comm` is $1
+asked_for() {  # sets `asked` to the first argument of the process whose `comm` file is $1
   asked=
   { IFS= read -rd '' asked && IFS= read -rd '' asked; } 2>/dev/null < "${1%comm}cmdline"
 }
 """
+"""Shell: `asked_for /proc/PID/comm` sets `asked` to the first argument of that process."""
 
 TOOL = f"""{ASKED}
-beside_etcd() {{  # the path of a program beside a living etcd; with `$2`, only where that has a root of its own: of an image
+beside_etcd() {{  # prints the path of program $1 in the root of a running etcd; with $2, only in a container
   local comm name asked folder
   for comm in /proc/[0-9]*/comm; do
     {{ read -r name < "$comm"; }} 2>/dev/null && [ "$name" = etcd ] || continue
     [ -z "$2" ] || ! [ "${{comm%comm}}root" -ef / ] || continue
     asked_for "$comm"
-    case ${{2:+$asked}} in {PROXIES}) continue;; esac  # its image may be another one
-    for folder in {FOLDERS}; do
+    case ${{2:+$asked}} in {PROXIES}) continue;; esac  # a proxy may use another image
+    for folder in {BIN_DIRECTORIES}; do
       [ -x "${{comm%comm}}root/$folder/$1" ] && echo "${{comm%comm}}root/$folder/$1" && return
     done
   done
   return 1
 }}
-tool() {{  # the path of etcd or etcdctl: the host's, else what was kept of the image, else the one beside the living etcd
+tool() {{  # prints the path of etcd or etcdctl: the host's, else the extracted one, else that of a running etcd
   type -P "$1" && return
   [ ! -x {TOOLS}/"$1" ] || {{ echo {TOOLS}/"$1"; return; }}
   beside_etcd "$1"
 }}
 """
-"""Shell: `tool NAME` prints where a program of etcd is; without a container's help, whose exit codes prove nothing.
+"""Shell: `tool NAME` prints the path of etcd or etcdctl.
 
-Any etcdctl will do. Which etcd is a member's is another question: `etcd_binary`.
+It does not ask the container engine, whose exit codes are unreliable. Any etcdctl will do, but use `etcd_binary` to find
+the etcd that the member runs.
 """
 
 ETCD = f"""
-of_image() {{ [ $kind != service ] || [[ $1 =~ (docker|podman)' 'run' ' ]]; }}  # after find_runtime; $1: ExecStart, as shown
-kept_of_it() {{  # what is kept is of the image that runs next, whose manifest may have been mended since; `$1`: ExecStart
-  local of at text=$1 between=$'["\\',{{}}[:space:]]'
+of_image() {{ [ $kind != service ] || [[ $1 =~ (docker|podman)' 'run' ' ]]; }}  # after find_runtime; $1: ExecStart
+extracted_is_current() {{  # succeeds if the extracted etcd is from the currently configured image; $1: ExecStart
+  local of at text=$1 separators=$'["\\',{{}}[:space:]]'
   [ -x {TOOLS}/etcd ] && {{ read -r of < {OF_IMAGE}; }} 2>/dev/null || return 1
-  [ -n "$of" ] || return 0  # nobody could tell which, and nobody can now
+  [ -n "$of" ] || return 0  # the image was unknown at extraction, so there is nothing to compare
   for at in {MANIFEST} {PARKED} {ASIDE}; do
     [ $kind != static-pod ] || [ ! -f $at ] || {{ text=$(sed -E 's/(^|[[:space:]])#.*//' $at); break; }}
   done
-  text=${{text//$between/ }}
+  text=${{text//$separators/ }}
   [[ " $text " == *" $of "* ]]
 }}
-etcd_binary() {{  # the path of the etcd that the start path runs, and of no other; `$1`: its unit's ExecStart, where it is known
+etcd_binary() {{  # prints the path of the etcd that the next start runs; optional $1: the unit's ExecStart
   local kind unit path shown=$1
   find_runtime
   [ $# -gt 0 ] || shown=$(systemctl show "$unit" -p ExecStart 2>/dev/null)
-  if of_image "$shown"; then  # the host may have another one, for its etcdctl
-    if kept_of_it "$shown"; then echo {TOOLS}/etcd; else beside_etcd etcd apart; fi
+  if of_image "$shown"; then  # the host may have installed another etcd just for its etcdctl
+    if extracted_is_current "$shown"; then echo {TOOLS}/etcd; else beside_etcd etcd apart; fi
     return
   fi
   while read -r path; do
     [ -f "$path" ] && [ -x "$path" ] && echo "$path" && return
   done < <(grep '^ExecStart=' <<< "$shown" | grep -oE '/[^][ ;"]*/etcd(-?v?[0-9][0-9.]*)?\\b')
-  # A shell in ExecStart looks for it where systemd says; where there is no unit, whatever is there is the best guess.
+  # A shell in ExecStart searches systemd's PATH. Without a unit, any etcd is the best guess.
   if [[ $shown == *'argv[]='* ]] && (PATH={SYSTEMD_PATH}; type -P etcd); then return; fi
   tool etcd
 }}
-etcd_version() {{  # of this binary, as it says itself; nothing where it does not
-  local said
-  said=$("$1" --version 2>/dev/null)
-  [[ $said == *'etcd Version: '* ]] || return 0
-  said=${{said#*'etcd Version: '}}
-  printf %s "${{said%%$'\\n'*}}"
+etcd_version() {{  # prints the version that binary $1 reports, or nothing
+  local output
+  output=$("$1" --version 2>/dev/null)
+  [[ $output == *'etcd Version: '* ]] || return 0
+  output=${{output#*'etcd Version: '}}
+  printf %s "${{output%%$'\\n'*}}"
 }}
 """
-"""Shell: `etcd_binary` prints which etcd the next start runs; exit 1 where that is in an image, and not at hand. After `FIND`
-and `TOOL`.
+"""Shell: `etcd_binary` prints the path of the etcd that the next start runs. Needs `FIND` and `TOOL`.
+
+It returns 1 if that binary is in an image and is not available on the host.
 """
 
 LOG = (
     FIND
     + """
-etcd_log() {  # the newest lines of etcd's log, `$1` of them; what comes in time, for docker may hang, or read a large journal
+etcd_log() {  # prints the last $1 lines; time-limited, as Docker may hang or read a large journal
   find_runtime
   case $kind in
     static-pod) timeout -k 1 5 master-logs etcd etcd --tail "$1" 2>&1;;
@@ -138,31 +144,34 @@ etcd_log() {  # the newest lines of etcd's log, `$1` of them; what comes in time
 }
 """
 )
-"""Shell: `etcd_log LINES`."""
+"""Shell: `etcd_log LINES` prints the end of etcd's service log."""
 
 
 @dataclass(frozen=True, slots=True)
 class RuntimeFacts:
-    """What runs etcd on a host.
-
-    `unit` is the systemd unit: etcd's own, or, of a static pod, that of the node service. `beside`: other ways to run
-    etcd that are switched on there, too. `manifest`: where that of a static pod lies; `further`: where a manifest of it
-    lies besides that. `node`: the node service's state, and `node_at_boot`: it is enabled. `strays`: other files in the
-    folder of manifests that run etcd. `container`, `image`: their names, as docker knows them. `astray`: a master runs static
-    pods, no unit runs etcd, and a manifest of it is at none of the places: somebody has moved it to one of his own.
-    """
+    """What runs etcd on a host."""
 
     kind: Kind = "service"
     unit: str = SERVICE
+    """The systemd unit that runs etcd. For a static pod, the node service."""
     beside: tuple[str, ...] = ()
+    """Other units that would run etcd and are active or enabled."""
     manifest: str = ""
+    """The current path of the static pod's manifest."""
     further: tuple[str, ...] = ()
+    """Which others of `MANIFEST`, `PARKED` and `ASIDE` also exist."""
     node: str = ""
+    """The ActiveState of the node service."""
     node_at_boot: bool = True
+    """The node service is enabled."""
     strays: tuple[str, ...] = ()
+    """Other files in the manifest directory that define an etcd pod."""
     container: str = ""
+    """The container's name in `docker run`."""
     image: str = ""
+    """The image in `docker run`."""
     astray: bool = False
+    """This master should run etcd as a static pod, but the manifest is in none of the known places."""
 
     @property
     def uses_image(self) -> bool:
@@ -171,7 +180,7 @@ class RuntimeFacts:
 
     @property
     def why(self) -> str:
-        """Why it is said to be this kind, in words."""
+        """The evidence for `kind`, as a clause."""
         if self.kind == "static-pod":
             return f"its manifest is {self.manifest}"
         if self.kind == "container":
@@ -180,78 +189,78 @@ class RuntimeFacts:
 
     @property
     def over_fence(self) -> bool:
-        """Somebody has written the manifest anew while a recovery has it elsewhere: two, of which no move can be made."""
+        """Whether the manifest was recreated while a recovery had it parked, so that neither copy can be moved."""
         return self.manifest == MANIFEST and PARKED in self.further
 
     @property
     def short(self) -> str:
-        """The unit as one types it."""
+        """The unit's name without `.service`."""
         return self.unit.removesuffix(".service")
 
     @property
     def fence(self) -> str:
-        """Requorum's fence: a drop-in that no reboot takes away, or the manifest where nobody runs it."""
+        """The path of Requorum's fence: a persistent drop-in, or the parked manifest."""
         return PARKED if self.kind == "static-pod" else f"/etc/systemd/system/{self.unit}.d/requorum-fence.conf"
 
     @property
     def guard(self) -> str:
-        """A drop-in without whose condition, a file under /run, a container does not start with the force in etcd.conf."""
+        """The path of the drop-in that stops a reboot from starting a container with `--force-new-cluster`."""
         return f"/etc/systemd/system/{self.unit}.d/requorum-force.conf"
 
     @property
     def force_in_conf(self) -> bool:
-        """The force goes into etcd.conf: a drop-in does not reach an etcd in a container."""
+        """Whether `--force-new-cluster` is set in the configuration file, as a drop-in does not reach a container."""
         return self.kind != "service"
 
     @property
     def log_command(self) -> str:
-        """What shows etcd's log."""
+        """The command that shows etcd's service log."""
         return "master-logs etcd etcd" if self.kind == "static-pod" else f"journalctl -u {self.short}"
 
     @property
     def runs_at_boot(self) -> bool:
-        """Of a static pod: its manifest lies where the node service runs it."""
+        """Whether a static pod's manifest is in the manifest directory. Always true for other runtimes."""
         return self.manifest in ("", MANIFEST)
 
     def arguments(self, exec_start: str) -> str:
-        """The part of ExecStart that etcd gets: what stands before the image is docker's."""
+        """Return the part of ExecStart that reaches etcd. Options before the image are Docker's."""
         return docker_run(exec_start)[2] if self.image else exec_start
 
 
 def docker_run(exec_start: str) -> tuple[str, str, str]:
-    """Name, image and the container's own arguments in a line with ``docker run``; empty where there is none."""
+    """Return the container name, the image and the container's arguments of a `docker run` line; else empty strings."""
     options, rest = docker_options(exec_start)
     return dict(options).get("--name", ""), " ".join(rest[:1]), " ".join(rest[1:])
 
 
 def docker_options(exec_start: str) -> tuple[list[tuple[str, str]], list[str]]:
-    """The options of docker's in such a line, each with its value, and the words from the image on."""
+    """Return the options of a `docker run` line with their values, and the words from the image onwards."""
     words, options = exec_start.split(), list[tuple[str, str]]()
-    rest = next((words[i + 2 :] for i, word in enumerate(words[:-1]) if _runs(word, words[i + 1])), [])
+    rest = next((words[i + 2 :] for i, word in enumerate(words[:-1]) if _is_run_command(word, words[i + 1])), [])
     while rest and rest[0].startswith("-"):
         option, equals, value = rest.pop(0).partition("=")
-        takes = option not in _SWITCHES
-        if not option.startswith("--"):  # letters: the first one that takes a value has what follows
-            letters = f"{option}{equals}{value}"[1:].lstrip(_LETTERS)
+        takes_value = option not in _SWITCHES
+        if not option.startswith("--"):  # short options: the first that takes a value consumes the rest
+            letters = f"{option}{equals}{value}"[1:].lstrip(_SHORT_SWITCHES)
             option, value = f"-{letters[:1]}", letters[1:].removeprefix("=")
-            takes, equals = bool(letters), value
-        if takes and not equals:
+            takes_value, equals = bool(letters), value
+        if takes_value and not equals:
             value = rest.pop(0) if rest else ""
         options.append((option, value))
     return options, rest
 
 
-_LETTERS = "ditqP"
+_SHORT_SWITCHES = "ditqP"
 _SWITCHES = (
     "--detach", "--disable-content-trust", "--env-host", "--http-proxy", "--init", "--interactive", "--no-healthcheck",
     "--no-hostname", "--no-hosts", "--oom-kill-disable", "--passwd", "--privileged", "--publish-all", "--quiet", "--read-only",
     "--read-only-tmpfs", "--replace", "--rm", "--rmi", "--rootfs", "--sig-proxy", "--tls-verify", "--tty", "--unsetenv-all",
     "--use-api-socket",
 )  # fmt: skip
-"""The options of docker and podman that take no value, but behind an equals sign."""
+"""The options of Docker and Podman that take a value only after an equals sign."""
 
 
-def _runs(word: str, following: str) -> bool:
+def _is_run_command(word: str, following: str) -> bool:
     return word.rpartition("/")[2] in ("docker", "podman") and following == "run"
 
 
@@ -259,4 +268,4 @@ FORCE_SHELL = f"""
 force_lines() {{ printf '%s\\n' '{FORCE_MARK}' ETCD_FORCE_NEW_CLUSTER=true; }}
 forced_by_us() {{ cmp -s -n {len(FORCE_LINES)} <(force_lines) {PATH}; }}
 """
-"""Shell: `forced_by_us` says whether etcd.conf begins with our force."""
+"""Shell: `forced_by_us` succeeds if etcd.conf starts with Requorum's `--force-new-cluster` lines."""

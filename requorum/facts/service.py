@@ -1,52 +1,66 @@
-"""What runs etcd, and whether it does: a systemd unit as systemd sees it, or a static pod."""
+"""Read the state of what runs etcd: a systemd unit, or a static pod described in the terms of a unit."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.facts import marker, mounts
 from requorum.facts import pod as pod_facts
+from requorum.facts.advisor import RuntimeAdvisor
+from requorum.facts.manifest import KEPT
 from requorum.facts.mounts import Volumes
 from requorum.facts.pod import Pod
 from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import CONTAINER, FIND, FORCE_SHELL, PODS, SERVICE, RuntimeFacts, docker_run
-from requorum.platforms.openshift.config import PATH as MASTER_CONFIG
+from requorum.facts.runtime import (
+    CONTAINER,
+    FIND,
+    FORCE_SHELL,
+    MASTER_CONFIG,
+    PODS,
+    SERVICE,
+    Kind,
+    RuntimeFacts,
+    docker_run,
+)
 
 NAME = SERVICE
 _SERVICE = RuntimeFacts()
 FENCE = _SERVICE.fence
-"""The fence of a service: a drop-in that no reboot takes away."""
+"""The fence of a service: a drop-in that survives a reboot."""
 FORCE = f"/run/systemd/system/{NAME}.d/requorum-force.conf"
-"""The force of a service: a drop-in under /run, so that a reboot takes it away by itself."""
+"""The drop-in that enables `--force-new-cluster` for a service. It is under /run, so a reboot removes it."""
 FORCE_ENVIRONMENT = "/run/requorum-force.env"
 MANAGER = "systemd's own environment (systemctl unset-environment ETCD_FORCE_NEW_CLUSTER)"
-"""What forces every etcd that systemd starts, and how to take that away."""
+"""Listed in `Unit.forces` if systemd's own environment forces every etcd that it starts."""
+NOT_AT_BOOT = ("disabled", "masked", "masked-runtime")
+"""The values of UnitFileState with which systemd does not start a unit at boot."""
 
-_PLACES = "NAME|DATA_DIR|WAL_DIR|INITIAL_[A-Z_]*|[A-Z_]*URLS|[A-Z_]*FILE"
+_IDENTITY_VARIABLES = "NAME|DATA_DIR|WAL_DIR|INITIAL_[A-Z_]*|[A-Z_]*URLS|[A-Z_]*FILE"
 _FLAG = re.compile(r"--?(name|data-dir|wal-dir|initial-[a-z-]+|[a-z-]*urls|[a-z-]*file)(?:=| +)(\S*)")
 _PROPERTIES = (
     "LoadState,ActiveState,SubState,UnitFileState,MainPID,Result,"
     "FragmentPath,DropInPaths,ExecStart,EnvironmentFiles,User,BindPaths"
 )
 COMMAND = (
-    "#: what runs etcd here, and how it starts\n"
+    "#: detect what runs etcd and how it is started\n"
     + FIND
     + FORCE_SHELL
     + IS_RUNNING
     + f"""
 find_runtime
 ours='{FORCE} {FORCE_ENVIRONMENT}'
-in_conf=  # Requorum's force in etcd.conf, which is the way of a container
+in_conf=  # set if Requorum forces through etcd.conf, as it does for containers and pods
 [ $kind = service ] || ! forced_by_us || in_conf=yes
 text() {{ if [ -n "$in_conf" ] && [ "$1" = {PATH} ]; then tail -c +{len(FORCE_LINES) + 1} "$1"; else cat "$1"; fi; }}
 echo "Runtime=$kind $unit"
 """
     + r"""
-told() {  # of each file: does it say to force, or to read a YAML file
+inspect_files() {  # prints which files force a new cluster or select a YAML configuration
   local file words
-  for file in $(grep -lsiE 'force[-_]new[-_]cluster|config[-_]file' "$@" < /dev/null); do  # others need no closer look
+  for file in $(grep -lsiE 'force[-_]new[-_]cluster|config[-_]file' "$@" < /dev/null); do  # skip the rest cheaply
     [[ -f $file && " $ours " != *" $file "* ]] || continue
     words=$(text "$file" | grep -vE '^[[:space:]]*([#;]|$)' | sed -E "s/force[-_]new[-_]cluster=[\"']?(0|f|false)\b//Ig")
     grep -qiE "force[-_]new[-_]cluster[\"']?(=[\"']?[^\"']|[^=]|\$)" <<< "$words" && echo "Forces=$file"
@@ -55,7 +69,7 @@ told() {  # of each file: does it say to force, or to read a YAML file
 }
 """
     + f"""
-beside() {{  # other ways to run etcd that are switched on; all in one question, for each costs its time
+other_units() {{  # prints other etcd units that are active or enabled; one systemctl call, as each is slow
   local line one=0 units=({SERVICE} {CONTAINER})
   [ $kind != container ] || units=({SERVICE})
   while IFS= read -r line; do
@@ -77,23 +91,23 @@ while IFS= read -r line; do
     EnvironmentFile=*' ('*|EnvironmentFiles=*' ('*) line=${line#*=}; environment+=" ${line% (*}";;
   esac
 done <<< "$shown"
-# The next daemon-reload reads them.
+# Include files that systemd has not loaded yet: the next daemon-reload will.
 printf -v folders '%s ' {/etc,/run,/usr/lib}/systemd/{system/"$unit"{,.d/*.conf},system.conf{,.d/*.conf}}
-told $(readlink -e $files $environment $folders | sort -u)
+inspect_files $(readlink -e $files $environment $folders | sort -u)
 after=
 for file in $environment; do  # in this order; the last one wins
 """
     + f"""  [ "$file" != {PATH} ] || {{ after=yes; continue; }}
   [[ -n $after && -f $file && " $ours " != *" $file "* ]] || continue
-  sed -nE "s!^[[:space:]]*ETCD_({_PLACES})=.*!Overrides=ETCD_\\1 in $file!p" "$file"
+  sed -nE "s!^[[:space:]]*ETCD_({_IDENTITY_VARIABLES})=.*!Overrides=ETCD_\\1 in $file!p" "$file"
 done
 systemctl show-environment |
   sed -nE "/^ETCD_FORCE_NEW_CLUSTER=(0|f|F|false|FALSE|False)?\\$/d; s/^ETCD_FORCE_NEW_CLUSTER=.*/Forces={MANAGER}/p"
 [[ -e ${{ours%% *}} ]] && echo OurForce=yes
 [[ -e {FENCE.replace(NAME, "$unit")} ]] && echo OurFence=yes
-# A master with this folder runs etcd as a static pod (3.10 and later), and nothing else runs it there. A package may have put
-# a unit there, for its etcdctl. One that a recovery has stopped is etcd's, and so is one beside an API that is a unit, too: an
-# upgrade from 3.9 that was cut off has made the folder, and so may have whoever runs pods of his own.
+# A master with the manifest directory (3.10 and later) runs etcd as a static pod, so its manifest must be missing.
+# An unused etcd unit may exist, installed with etcdctl. The unit is the real etcd if a recovery stopped it, or if the
+# API server is a unit too: an interrupted upgrade from 3.9, or an operator's own pods, also create that directory.
 [[ $kind = service && -d {PODS} && -f {MASTER_CONFIG} ]] && {{ [[ $shown =~ LoadState=(masked|not-found) ]] ||
   {{ [[ $shown =~ UnitFileState=disabled && $shown =~ ActiveState=(inactive|failed) &&
       ! -e {FENCE.replace(NAME, "$unit")} && ! -e {marker.PATH} ]] &&
@@ -103,107 +117,131 @@ systemctl show-environment |
     + pod_facts.FUNCTION
     + """
 if [ $kind = static-pod ]; then static_pod; else units; fi
-[ $kind = service ] || beside
+[ $kind = service ] || other_units
 [ -z "$in_conf" ] || echo OurForce=yes
 true
 """
 )
-"""What runs etcd, what is known of it, and which files on the start path, ours apart, say to force or to read a YAML file.
+"""Print the runtime and its state.
 
-And which variables that say where a member's data, names and certificates are have another value from a later file.
+Also print which start-up files, other than Requorum's, force a new cluster or select a YAML configuration file, and which
+later environment files override the member's name, directories, URLs or certificates.
 """
+
+
+def _advisors() -> Mapping[Kind, RuntimeAdvisor]:
+    from requorum.runtimes.registry import RUNTIMES  # temporary, until every caller passes the advisor
+
+    return RUNTIMES
 
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """What `systemctl show` says of etcd's unit; of a static pod, the same in terms of its manifest and process."""
+    """The properties that `systemctl show` reports for etcd's unit. For a static pod they are derived from its manifest."""
 
     load: str
+    """LoadState."""
     active: str
+    """ActiveState."""
     sub: str
+    """SubState."""
     file_state: str
+    """UnitFileState."""
     main_pid: int
     result: str
     fragment: str
+    """The path of the unit file."""
     drop_ins: tuple[str, ...]
     exec_start: str
     environment_files: tuple[str, ...]
     user: str
+    advisor: RuntimeAdvisor = field(default_factory=lambda: _advisors()["service"])
+    """The runtime that was detected, which answers the diagnosis's runtime-specific questions."""
     forces: tuple[str, ...] = ()
-    """What forces a new cluster at every start, files or MANAGER: somebody else's, our own is `forced`."""
+    """The files, or `MANAGER`, that force a new cluster at every start. For Requorum's own, see `forced`."""
     config_file: tuple[str, ...] = ()
-    """Files that have etcd read a YAML file, and ignore flags and variables."""
+    """The files that make etcd read a YAML file, and so ignore flags and variables."""
     overrides: tuple[str, ...] = ()
-    """What overrides a value of etcd.conf: a variable in a later file."""
+    """The variables of etcd.conf that a later environment file overrides, each as `VARIABLE in FILE`."""
     force_file: bool = False
-    """Requorum's force is there; systemd may not have read it yet, and will with whatever it reads next."""
+    """Requorum's `--force-new-cluster` is on disk. If systemd has not loaded it yet, the next reload will."""
     fence_file: bool = False
-    """The same of a unit's fence."""
+    """The same for the fence drop-in."""
     runtime: RuntimeFacts = _SERVICE
     pod: Pod | None = None
-    """Of a static pod, what more is known."""
+    """The details of a static pod; None for other runtimes."""
     volumes: Volumes = ()
 
     @property
     def is_running(self) -> bool:
-        """A process of the unit lives, or is about to (a start that hangs, a restart that waits)."""
+        """Whether the unit has a process or is about to, as during a hanging start or a restart delay."""
         return self.active in ("active", "activating", "reloading", "deactivating")
 
     @property
     def masked(self) -> bool:
-        """Masked by somebody; Requorum's own fence is a drop-in and no mask."""
+        """Whether the unit is masked. Requorum's fence is a drop-in, never a mask."""
         return self.load == "masked"
 
     @property
     def fenced(self) -> bool:
-        """Requorum's fence is there, whether it keeps etcd down by now or at the next boot only."""
+        """Whether Requorum's fence exists, even if it takes effect only at the next boot."""
         return self.fence_file or self.runtime.fence in (*self.drop_ins, self.runtime.manifest)
 
     @property
     def fence_active(self) -> bool:
-        """Requorum's fence is in force: systemd has read it, and no drop-in of a force, which voids it."""
+        """Whether the fence is in effect: systemd has loaded it, and no force drop-in overrides it."""
         voided = not {FORCE, self.runtime.guard}.isdisjoint(self.drop_ins)
         return self.runtime.fence == self.runtime.manifest or (self.runtime.fence in self.drop_ins and not voided)
 
     @property
     def forced(self) -> bool:
-        """Requorum's force is on the start path."""
+        """Whether Requorum has enabled `--force-new-cluster` for the next start."""
         return self.force_file or FORCE in self.drop_ins or self.runtime.guard in self.drop_ins
 
     @property
     def probed(self) -> bool:
-        """A static pod whose manifest has a liveness probe."""
+        """Whether this is a static pod with a liveness probe."""
         return self.pod is not None and self.pod.manifest.probed
 
     @property
     def probe_removed(self) -> bool:
-        """A recovery has taken the liveness probe out of the manifest, and has not put it back."""
+        """Whether a recovery has removed the liveness probe and not yet restored it."""
         return self.pod is not None and self.pod.kept is not None
 
     @property
     def overriding_flags(self) -> tuple[str, ...]:
-        """The flags of ExecStart that override a variable of etcd.conf: those that do not repeat one."""
+        """The flags in ExecStart that override a variable of etcd.conf instead of expanding one."""
         flags = _FLAG.findall(self.runtime.arguments(self.exec_start))
         return tuple(f"--{name} {value}" for name, value in flags if "$" not in value and name != "config-file")
 
     @property
     def state(self) -> str:
-        """The state in a reader's words, such as ``activating (start)``."""
-        words = f"{self.active} ({self.sub})"
+        """The state for a message, such as `activating (start)`."""
+        text = f"{self.active} ({self.sub})"
         if self.masked:
-            words += ", masked"
+            text += ", masked"
         elif self.file_state == "disabled":
-            words += ", disabled"
-        return words + (", fenced" if self.fenced else "")
+            text += ", disabled"
+        return text + (", fenced" if self.fenced else "")
+
+    def without_file(self, path: str) -> Unit:
+        """Return the facts as they are after `path` is deleted. Only Requorum's own files make a difference."""
+        if path == FORCE:
+            return replace(self, force_file=False)
+        if path == self.runtime.fence:
+            return replace(self, fence_file=False)
+        if path == KEPT and self.pod is not None:
+            return replace(self, pod=replace(self.pod, kept=None))
+        return self
 
 
-def parse(output: str) -> Unit:
-    """The unit from the output of COMMAND. Raises ValueError where a property is missing."""
+def parse(output: str, advisors: Mapping[Kind, RuntimeAdvisor] | None = None) -> Unit:
+    """Parse the output of `COMMAND` and attach the advisor for its runtime. Raises ValueError if a property is missing."""
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     runtime = _runtime(output)
-    found = pod_facts.parse(output) if runtime.kind == "static-pod" else None
-    exec_start = found.manifest.command if found else _argv(values.get("ExecStart", ""))
-    of_service = mounts.of_container(exec_start) if runtime.image else mounts.of_unit(values.get("BindPaths", ""))
+    pod = pod_facts.parse(output) if runtime.kind == "static-pod" else None
+    exec_start = pod.manifest.command if pod else _argv(values.get("ExecStart", ""))
+    unit_volumes = mounts.of_container(exec_start) if runtime.image else mounts.of_unit(values.get("BindPaths", ""))
     try:
         return Unit(
             load=values["LoadState"],
@@ -217,32 +255,33 @@ def parse(output: str) -> Unit:
             exec_start=exec_start,
             environment_files=tuple(line.rpartition(" (")[0] or line for line in _environment_files(output)),
             user=values.get("User", ""),
-            forces=_all(output, "Forces"),
-            config_file=_all(output, "ConfigFile"),
-            overrides=_all(output, "Overrides"),
+            advisor=(advisors or _advisors())[runtime.kind],
+            forces=_values_of(output, "Forces"),
+            config_file=_values_of(output, "ConfigFile"),
+            overrides=_values_of(output, "Overrides"),
             force_file=values.get("OurForce") == "yes",
             fence_file=values.get("OurFence") == "yes",
             runtime=runtime,
-            pod=found,
-            volumes=found.manifest.volumes if found else of_service,
+            pod=pod,
+            volumes=pod.manifest.volumes if pod else unit_volumes,
         )
     except KeyError as missing:
         raise ValueError(
-            f"expected the property {missing} from systemctl show {runtime.unit}, found {output[:200]!r}"
+            f"`systemctl show {runtime.unit}` did not print the property {missing}: {output[:200]!r}"
         ) from None
 
 
 def _runtime(output: str) -> RuntimeFacts:
-    kind, _, unit = (_all(output, "Runtime") or (f"service {SERVICE}",))[0].partition(" ")
-    container, image, _ = docker_run(_argv((_all(output, "ExecStart") or ("",))[0]))
+    kind, _, unit = (_values_of(output, "Runtime") or (f"service {SERVICE}",))[0].partition(" ")
+    container, image, _ = docker_run(_argv((_values_of(output, "ExecStart") or ("",))[0]))
     return RuntimeFacts(
         kind="static-pod" if kind == "static-pod" else "container" if kind == "container" or image else "service",
         unit=unit,
-        beside=tuple(dict.fromkeys(_all(output, "Beside"))),  # told once if active, once if enabled
-        manifest=(_all(output, "Manifest") or ("",))[0],
-        node=(_all(output, "Node") or ("",))[0],
-        further=_all(output, "Further"),
-        node_at_boot="disabled" not in _all(output, "NodeBoot"),
+        beside=tuple(dict.fromkeys(_values_of(output, "Beside"))),  # printed once if active and once if enabled
+        manifest=(_values_of(output, "Manifest") or ("",))[0],
+        node=(_values_of(output, "Node") or ("",))[0],
+        further=_values_of(output, "Further"),
+        node_at_boot="disabled" not in _values_of(output, "NodeBoot"),
         strays=pod_facts.strays(output),
         container=container,
         image=image,
@@ -256,11 +295,11 @@ def _argv(value: str) -> str:
 
 
 def _environment_files(output: str) -> tuple[str, ...]:
-    """Old systemd (219, of RHEL 7) prints the property EnvironmentFiles as ``EnvironmentFile=``."""
-    return _all(output, "EnvironmentFiles") or _all(output, "EnvironmentFile")
+    """Return the EnvironmentFiles property, which systemd 219 (RHEL 7) prints as `EnvironmentFile=`."""
+    return _values_of(output, "EnvironmentFiles") or _values_of(output, "EnvironmentFile")
 
 
-def _all(output: str, key: str) -> tuple[str, ...]:
-    """Every value of a key that has a line for each, as ``EnvironmentFiles=/etc/etcd/etcd.conf (ignore_errors=yes)``."""
+def _values_of(output: str, key: str) -> tuple[str, ...]:
+    """Return the non-empty values of all `key=value` lines with this key."""
     lines = (line.partition("=") for line in output.splitlines())
     return tuple(value for name, _, value in lines if name == key and value)

@@ -1,4 +1,4 @@
-"""Shell words that the commands of several nouns share. They run on the host, under bash."""
+"""Bash snippets that several commands share. They run on the host."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from requorum.etcd.config.env_file import PATH
 from requorum.facts.runtime import TOOL
 
 PROBE = "requorum/probe"
-"""Below it keys are written, read and deleted, to prove that writes work."""
+"""The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""
 
 CONF = rf"""
-conf_value() {{  # sets `value` to that of a variable of etcd.conf, or of the file $2; quotes removed, the last counts
+conf_value() {{  # sets `value` to the last assignment of $1 in etcd.conf or in file $2, without quotes
   local line lines=()
   value=
   mapfile -t lines 2>/dev/null < "${{2:-{PATH}}}"
@@ -30,24 +30,26 @@ conf() {{
   printf %s "$value"
 }}
 """
-"""`conf VARIABLE [FILE]` prints a value of etcd.conf, or of another file of variables; `conf_value` sets `value` to it, which
-costs no process."""
+"""Shell: `conf VARIABLE [FILE]` prints a value from etcd.conf or another environment file.
+
+`conf_value` stores it in `value` instead, which avoids a subshell.
+"""
 
 CTL = (
     CONF
     + TOOL
     + r"""
-own_access() {  # sets url, ca, cert and key: how this host's own member is asked
+own_access() {  # sets url, ca, cert and key for connecting to this host's own member
   local value at port
   conf_value ETCD_ADVERTISE_CLIENT_URLS; url=${value%%,*}
-  # Where one of several URLs does not answer, etcdctl fails: the first that can be reached is asked, and no other.
+  # etcdctl fails if any of several URLs is down, so use only the first that is reachable.
   [[ $value != *,* ]] || for value in ${value//,/ }; do
     at=${value#*://}; at=${at%%/*}; port=${at##*:}; at=${at%:*}; at=${at#[}; at=${at%]}
-    # Open, and this machine's own: behind a balancer another host's member would answer.
+    # The address must also be local: behind a load balancer, another host's member might respond.
     if timeout 1 bash -c ': < "/dev/tcp/$0/$1" && read -r at _ < <(getent ahosts "$0") &&
       [[ $(ip route get "$at") == local* ]]' "$at" "$port" 2>/dev/null; then url=$value; break; fi
   done
-  # Without a CA for clients, the member's own certificate is the one to trust.
+  # Without a CA for clients, trust the member's own certificate.
   conf_value ETCD_TRUSTED_CA_FILE; [ -n "$value" ] || conf_value ETCD_CERT_FILE
   ca=$value
   conf_value ETCD_PEER_CERT_FILE; cert=$value
@@ -61,15 +63,15 @@ ctl() {  # etcdctl against this host's own member, with the member's own certifi
   [ -n "$ca" ] && words+=(--cacert="$ca")
   [ -n "$cert" ] && words+=(--cert="$cert" --key="$key")
   type -P etcdctl > /dev/null || etcdctl=$(tool etcdctl) || {
-    echo "expected etcdctl on the host, or in the image of an etcd that lives; found neither" >&2; return 127; }
+    echo "etcdctl was found neither on the host nor in the image of a running etcd." >&2; return 127; }
   ETCDCTL_API=3 "$etcdctl" "${words[@]}" "$@"
 }
 """
 )
-"""`ctl ARGUMENTS…` runs etcdctl (v3 API). PATIENCE, where set, replaces the timeout."""
+"""Shell: `ctl ARGUMENTS...` runs etcdctl with the v3 API. Set PATIENCE to override the timeout."""
 
 NEEDED = r"""
-needed_in() {  # which folders of the system, and of $2…, a folder is, or leads to by links, or holds; one a line
+needed_in() {  # prints each system directory, and each of $2..., that $1 is or contains after resolving links
   local at place
   { read -r at; at=${at%/}; while read -r place; do [[ $place/ != "$at"/* ]] || echo "$place"; done; } < <(
     readlink -m -- "$@" /etc /etc/etcd /etc/origin /etc/systemd /usr /usr/bin /usr/lib /usr/local /usr/sbin /usr/share \
@@ -78,9 +80,15 @@ needed_in() {  # which folders of the system, and of $2…, a folder is, or lead
       /sbin /srv /sys /tmp)
 }
 """
-"""`needed_in FOLDER [MORE…]`: what is to stay where it is when the contents of the folder are moved aside; empty is safe."""
+"""Shell: `needed_in DIRECTORY [MORE...]` prints the system directories that moving DIRECTORY's content would affect.
+
+No output means that the move is safe.
+"""
 
 
 def is_begun(note: str) -> str:
-    """Shell: this note of a restart is executable, by its mode: where /var is mounted noexec, `-x` says no of every file."""
+    """Return a shell test for whether a pending-restart file has its execute bit set, which means that the restart began.
+
+    It reads the mode because `test -x` always fails on a file system mounted noexec.
+    """
     return f"[[ -e {note} && $(stat -c %A {note}) = ???x* ]]"

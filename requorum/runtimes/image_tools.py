@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from requorum.changes.base import Change, quote
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import FOLDERS, MANIFEST, NO_TOOLS, OF_IMAGE, TOOL, TOOLS
+from requorum.facts.runtime import BIN_DIRECTORIES, MANIFEST, NO_TOOLS, OF_IMAGE, TOOL, TOOLS
 
 _NAMES = ("etcd", "etcdctl")
 _CONTAINER = "requorum-tools"
@@ -42,7 +42,7 @@ class ExtractTools(Change):
 docker rm -fv {_CONTAINER} > /dev/null 2>&1  # of one that was cut off
 docker create --name {_CONTAINER} {quote(self.image)} etcd > /dev/null || exit 1
 for name in {names}; do
-  for folder in {FOLDERS}; do
+  for folder in {BIN_DIRECTORIES}; do
     docker cp -L {_CONTAINER}:/$folder/$name {TOOLS}/$name.part > /dev/null 2>&1 && continue 2
   done
   exit 1

@@ -1,51 +1,37 @@
-"""The ways to run etcd: one module for each, all with the functions of `Way`."""
+"""Look up the runtime that runs etcd on a host."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Protocol
+from dataclasses import replace
 
-from requorum.changes import Change
+from requorum.facts import service
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import Kind
-from requorum.runtimes import container, systemd
-from requorum.runtimes.static_pod import runtime as pod_runtime
+from requorum.facts.service import Unit
+from requorum.runtimes.base import Runtime
+from requorum.runtimes.container import Container
+from requorum.runtimes.static_pod.runtime import StaticPod
+from requorum.runtimes.systemd import Systemd
+
+RUNTIMES: Mapping[Kind, Runtime] = {"service": Systemd(), "container": Container(), "static-pod": StaticPod()}
 
 
-class Runtime(Protocol):
-    """What each way can do. Of etcd's log and of etcdctl there are shell words: `requorum.facts.runtime`, `.shell`."""
-
-    def stop(self, facts: HostFacts) -> list[Change]:
-        """Stop etcd, cleanly, and wait until no process is left."""
-
-    def start(self, facts: HostFacts, loading: int) -> list[Change]:
-        """Start etcd, and wait until it serves; so many seconds longer, for it loads its data first."""
-
-    def start_at_boot(self, facts: HostFacts) -> list[Change]:
-        """Have it start when the host does."""
-
-    def run(self, facts: HostFacts) -> list[Change]:
-        """Start etcd, and wait until a process lives: without a quorum it does not serve."""
-
-    def force(self, facts: HostFacts) -> list[Change]:
-        """Put the force on the start path."""
-
-    def unforce(self, facts: HostFacts) -> list[Change]:
-        """Take it away from there."""
-
-    def fence(self, facts: HostFacts) -> list[Change]:
-        """Stop etcd so that no reboot starts it."""
-
-    def unfence(self, facts: HostFacts) -> list[Change]:
-        """Let `start` start it again."""
-
-    def unfence_only(self, facts: HostFacts) -> list[Change]:
-        """Undo the fence of a host that is not to be started."""
-
-
-_WAYS: Mapping[Kind, Runtime] = {"service": systemd, "container": container, "static-pod": pod_runtime}
+def runtime_for(unit: Unit) -> Runtime:
+    """Return the runtime that was detected in a unit's facts."""
+    return RUNTIMES[unit.runtime.kind]
 
 
 def runtime_of(facts: HostFacts) -> Runtime:
-    """The way that etcd runs on a host."""
-    return _WAYS[facts.unit.runtime.kind]
+    """Return the runtime of a host."""
+    return runtime_for(facts.unit)
+
+
+def with_advisor(unit: Unit) -> Unit:
+    """Return a unit's facts with their runtime attached, so that the diagnosis can ask it for advice."""
+    return replace(unit, advisor=runtime_for(unit))
+
+
+def parse_unit(output: str) -> Unit:
+    """Parse the output of `requorum.facts.service.COMMAND` and attach the runtime. Raises ValueError."""
+    return service.parse(output, RUNTIMES)

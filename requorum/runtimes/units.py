@@ -1,48 +1,131 @@
-"""What a service and a container have in common: a systemd unit, and a fence that is a drop-in of it.
+"""What the runtimes that use a systemd unit have in common: the service and the container.
 
-A drop-in whose condition never holds, not a mask: systemd cannot mask a unit whose file lies in /etc, and a mask of
-ours could not be told from one of the operator's (docs/adr/0004-fence-by-drop-in.md).
+Their fence is a drop-in with an assertion that always fails. It is not a mask, because systemd cannot mask a unit
+whose file is in /etc, and because Requorum could not tell its own mask from an operator's.
 """
+
+# The methods are documented in `Runtime` and `RuntimeAdvisor`.
+# ruff: noqa: D102
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+
 from requorum.changes import Change, EnableEtcd, ReloadUnits, RemoveFile, RunEtcd, StopEtcd, WriteFile
+from requorum.diagnosis.start_failures import start_command, stop_advice, stray_processes
+from requorum.etcd.config import env_file
+from requorum.etcd.config.model import EtcdConfig
+from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
+from requorum.facts.service import NOT_AT_BOOT
+from requorum.problems import Problem
+from requorum.runtimes.base import FENCED, FORCE_LEFT, format_steps
+
+_CANNOT_BE_DISABLED = ("static", "generated")
+"""Unit file states without an [Install] section. `systemctl disable` has no effect, and another unit may start etcd."""
 
 
-def stop(facts: HostFacts) -> list[Change]:
-    """Stop etcd, cleanly, and wait until no process is left."""
-    runtime = facts.unit.runtime
-    return [StopEtcd(facts.name, unit=runtime.unit, container=runtime.container)]
+class UnitRuntime(ABC):
+    """The shared part of a `Runtime` in which a systemd unit starts and stops etcd."""
 
+    @abstractmethod
+    def force_files(self, facts: HostFacts) -> list[str]:
+        """Return the files that an operator must delete to undo `force`."""
 
-def start_at_boot(facts: HostFacts) -> list[Change]:
-    """Have it start when the host does."""
-    return [EnableEtcd(facts.name, facts.unit.runtime.unit)]
+    def parse_config(self, text: str) -> EtcdConfig:
+        return env_file.parse(text)
 
+    def stop(self, facts: HostFacts) -> list[Change]:
+        runtime = facts.unit.runtime
+        return [StopEtcd(facts.name, unit=runtime.unit, container=runtime.container)]
 
-def run(facts: HostFacts) -> list[Change]:
-    """Start etcd, and wait until a process lives."""
-    return [RunEtcd(facts.name, facts.unit.runtime.unit)]
+    def start_at_boot(self, facts: HostFacts) -> list[Change]:
+        return [EnableEtcd(facts.name, facts.unit.runtime.unit)]
 
+    def run(self, facts: HostFacts) -> list[Change]:
+        return [RunEtcd(facts.name, facts.unit.runtime.unit)]
 
-def fence(facts: HostFacts) -> list[Change]:
-    """The fence first, so that nothing starts etcd again after the stop."""
-    path = facts.unit.runtime.fence
-    since = f"recovery {facts.marker.recovery} by {facts.marker.operator}" if facts.marker else "a recovery"
-    text = (
-        f"# Requorum keeps etcd down on this host: {since}.\n"
-        "# It lifts this fence when the host joins the cluster again. Etcd must not start here with its old data.\n"
-        "[Unit]\n"
-        "AssertPathExists=/this-host-is-fenced-by-requorum\n"
-    )
-    return [WriteFile(facts.name, path, text), ReloadUnits(facts.name, path, present=True), *stop(facts)]
+    def fence(self, facts: HostFacts) -> list[Change]:
+        """Write the drop-in before stopping etcd, so that nothing can restart it in between."""
+        path = facts.unit.runtime.fence
+        since = f"recovery {facts.marker.recovery} by {facts.marker.operator}" if facts.marker else "a recovery"
+        # This text is compared with the file on the host, which an earlier release may have written: do not reword it.
+        text = (
+            f"# Requorum keeps etcd down on this host: {since}.\n"
+            "# It lifts this fence when the host joins the cluster again. Etcd must not start here with its old data.\n"
+            "[Unit]\n"
+            "AssertPathExists=/this-host-is-fenced-by-requorum\n"
+        )
+        return [WriteFile(facts.name, path, text), ReloadUnits(facts.name, path, present=True), *self.stop(facts)]
 
+    def unfence(self, facts: HostFacts) -> list[Change]:
+        path = facts.unit.runtime.fence
+        return [RemoveFile(facts.name, path), ReloadUnits(facts.name, path, present=False)]
 
-def unfence(facts: HostFacts) -> list[Change]:
-    """Let it be started again."""
-    path = facts.unit.runtime.fence
-    return [RemoveFile(facts.name, path), ReloadUnits(facts.name, path, present=False)]
+    def unfence_only(self, facts: HostFacts) -> list[Change]:
+        return self.unfence(facts)
 
+    def duplicates(self, facts: HostFacts) -> list[Problem]:
+        return []
 
-unfence_only = unfence
+    def abort_obstacles(self, facts: HostFacts) -> list[Problem]:
+        return []
+
+    def boot_problems(self, facts: HostFacts) -> list[Problem]:
+        unit, short = facts.unit, facts.unit.runtime.short
+        if unit.file_state not in NOT_AT_BOOT or unit.runtime.astray:  # the verdict reports a missing manifest
+            return []
+        unmask = f"systemctl unmask {short} && " if unit.file_state.startswith("masked") else ""
+        remedy = f"Run:\n  {unmask}systemctl enable {short}"
+        if unit.fenced:
+            remedy = f"Continue only if this host should be a member. {start_command(facts)}"
+        summary = f"etcd does not start at boot: {unit.runtime.unit} is {unit.file_state}."
+        return [Problem("not-started-at-boot", facts.name, summary, remedy)]
+
+    def is_disabled(self, facts: HostFacts) -> bool:
+        return facts.unit.file_state == "disabled"
+
+    def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
+        unit, short, steps = facts.unit, facts.unit.runtime.short, list(first)
+        leftovers = [unit.runtime.fence] if unit.fenced else []
+        leftovers += self.force_files(facts) if unit.forced else []
+        if leftovers:
+            remove = f"rm -f {' '.join(leftovers)} && systemctl daemon-reload"
+            steps.append(ManualStep(remove, FENCED if unit.fenced else FORCE_LEFT))
+        if unit.masked:
+            steps.append(ManualStep(f"systemctl unmask {short}", "The unit is masked."))
+        if unit.file_state == "disabled" and not unit.is_running:
+            steps.append(ManualStep(f"systemctl enable {short}", "The unit is disabled and would not start at boot."))
+        if steps:
+            return format_steps([*steps, ManualStep(f"systemctl start {short}")])
+        log = self.log_command(facts)
+        if unit.is_running:
+            return format_steps([ManualStep(log, f"etcd is {unit.state} but has no leader. Its log shows why.")])
+        return f"etcd is {unit.state}. Its log shows why:\n  {log}\nTo start it, run:\n  systemctl start {short}"
+
+    def keep_stopped_command(self, facts: HostFacts) -> str:
+        unit, short = facts.unit, facts.unit.runtime.short
+        if unit.load == "not-found":  # the unit file is gone, and an etcd started by hand belongs to no unit
+            pids = " ".join(str(process.pid) for process in facts.processes)
+            return f"systemctl stop {short}" if unit.is_running else f"kill {pids}"
+        command = f"systemctl mask --now {short}"
+        if unit.masked:
+            command = f"systemctl stop {short}"
+        elif unit.file_state not in _CANNOT_BE_DISABLED:
+            command = f"systemctl disable --now {short}"
+        elif unit.fragment.startswith("/etc/systemd/system/"):  # masking a unit there fails with "File exists"
+            command = f"systemctl stop {short} && mv {unit.fragment} /root/ && systemctl daemon-reload"
+        return " && ".join((command, *map(stop_advice, stray_processes(facts))))
+
+    def log_command(self, facts: HostFacts) -> str:
+        return f"journalctl -u {facts.unit.runtime.short}"
+
+    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
+        short = facts.unit.runtime.short
+        return (
+            f"Remove --{flag} from the unit, whatever its value. This shows the unit's files:\n"
+            f"  systemctl cat {short}\n"
+            "Then run:\n"
+            f"  systemctl daemon-reload && systemctl restart --no-block {short}"
+        )

@@ -10,6 +10,8 @@ from requorum.facts import manifest
 from requorum.facts.pod import Pod
 from requorum.facts.runtime import MANIFEST, RuntimeFacts
 from requorum.facts.service import Unit
+from requorum.runtimes.container import Container
+from requorum.runtimes.static_pod.runtime import StaticPod
 from tests.unit.builders import unit
 
 HOST = Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0")
@@ -27,7 +29,7 @@ def pod_unit(
     runtime = RuntimeFacts("static-pod", "origin-node.service", manifest=at, node=node, **more)  # type: ignore[arg-type]
     return replace(
         found, runtime=runtime, pod=pod, exec_start=pod.manifest.command, file_state="enabled" if runs else "disabled",
-        user="", force_file=forced,
+        user="", force_file=forced, advisor=StaticPod(),
     )  # fmt: skip
 
 
@@ -36,4 +38,12 @@ def container_unit(state: str = "active/running", *, forced: bool = False, fence
     runtime = RuntimeFacts("container", "etcd_container.service", container="etcd_container", image="IMAGE")
     line = "/usr/bin/docker run --name etcd_container --env-file=/etc/etcd/etcd.conf IMAGE"
     drop_ins = (runtime.fence,) if fenced else ()
-    return replace(unit(state), runtime=runtime, exec_start=line, user="", force_file=forced, drop_ins=drop_ins)
+    return replace(
+        unit(state),
+        runtime=runtime,
+        exec_start=line,
+        user="",
+        force_file=forced,
+        drop_ins=drop_ins,
+        advisor=Container(),
+    )

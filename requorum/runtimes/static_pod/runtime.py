@@ -1,67 +1,163 @@
-"""etcd as a static pod, which the node service runs from a manifest in its folder (38.2).
+"""etcd as a static pod, which OpenShift's node service runs from a manifest.
 
-Whatever is not in the folder is not run, by no reboot either: to stop etcd and to fence it are the same.
+A manifest outside the manifest directory is not run, even after a reboot. Stopping etcd therefore also fences it.
 """
+
+# The methods are documented in `Runtime` and `RuntimeAdvisor`.
+# ruff: noqa: D102
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import dataclass
+
 from requorum.changes import Change, EnableEtcd, SetForce
+from requorum.diagnosis.runtime import probe_needs_all_members
+from requorum.diagnosis.start_failures import start_command
+from requorum.etcd.config import env_file
+from requorum.etcd.config.model import EtcdConfig
+from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import ASIDE
+from requorum.facts.manifest import PROBE
+from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST, PARKED
+from requorum.facts.service import NOT_AT_BOOT
+from requorum.problems import Problem
+from requorum.runtimes.base import (
+    FENCED,
+    check_force_not_set,
+    check_unit_loaded,
+    config_not_read,
+    format_steps,
+    unforce_steps,
+)
 from requorum.runtimes.static_pod.changes import ParkManifest, StartPod
+from requorum.runtimes.static_pod.problems import check_node_service, check_probe_removable, check_single_manifest
 
-__all__ = [
-    "fence",
-    "force",
-    "run",
-    "start",
-    "start_at_boot",
-    "stop",
-    "unfence",
-    "unfence_only",
-    "unforce",
-]
+_END_POD = "sleep 30 && pkill -x etcd"
+"""Normally the node service has stopped the pod by then. It stops none if it is down or has not reached an API server
+since it started, but in that case it does not restart the killed pod either."""
 
 
-def stop(facts: HostFacts) -> list[Change]:
-    """Move the manifest out, and wait until no process is left."""
-    return [ParkManifest(facts.name, facts.unit.runtime.unit)]
+@dataclass(frozen=True)
+class StaticPod:
+    """The `Runtime` for the etcd static pod of OpenShift 3.10 and 3.11."""
+
+    def parse_config(self, text: str) -> EtcdConfig:
+        """Parse the file as the pod's script does, which sources it in a shell."""
+        return env_file.parse_sourced(text)
+
+    def stop(self, facts: HostFacts) -> list[Change]:
+        return [ParkManifest(facts.name, facts.unit.runtime.unit)]
+
+    def fence(self, facts: HostFacts) -> list[Change]:
+        return self.stop(facts)
+
+    def start(self, facts: HostFacts, loading: int) -> list[Change]:
+        return [StartPod(facts.name, facts.unit.runtime.unit, patience=StartPod.patience + loading)]
+
+    def run(self, facts: HostFacts) -> list[Change]:
+        return [StartPod(facts.name, facts.unit.runtime.unit, serves=False)]
+
+    def start_at_boot(self, facts: HostFacts) -> list[Change]:
+        """Enable the node service, which runs every manifest in its directory."""
+        runtime = facts.unit.runtime
+        return [] if runtime.node_at_boot else [EnableEtcd(facts.name, runtime.unit)]
+
+    def force(self, facts: HostFacts) -> list[Change]:
+        """Set the variable in the configuration file. The manifest is parked at this point, so a reboot is harmless."""
+        return [SetForce(facts.name, present=True)]
+
+    def unforce(self, facts: HostFacts) -> list[Change]:
+        return [SetForce(facts.name, present=False)]
+
+    def unfence(self, facts: HostFacts) -> list[Change]:
+        """Do nothing. Moving the manifest back starts etcd at once, so that is left to `start`."""
+        return []
+
+    def unfence_only(self, facts: HostFacts) -> list[Change]:
+        """Move the manifest to where OpenShift's documentation puts a stopped pod, which does not count as a fence."""
+        return [ParkManifest(facts.name, facts.unit.runtime.unit, ASIDE)] if facts.unit.fenced else []
+
+    def obstacles(self, facts: HostFacts) -> list[Problem]:
+        problems = [*check_unit_loaded(facts), *check_node_service(facts), *check_probe_removable(facts)]
+        if facts.conf.path not in facts.unit.exec_start:
+            problems.append(config_not_read(facts, "`source`"))
+        return problems + check_force_not_set(facts)
+
+    def config_problems(self, facts: HostFacts) -> list[Problem]:
+        return []
+
+    def duplicates(self, facts: HostFacts) -> list[Problem]:
+        return check_single_manifest(facts)
+
+    def abort_obstacles(self, facts: HostFacts) -> list[Problem]:
+        if ASIDE not in facts.unit.runtime.further:
+            return []
+        return [
+            Problem(
+                "manifest-destination-exists",
+                facts.name,
+                f"The pod is to stay stopped, so its manifest would be moved to {ASIDE}. That file already exists.",
+                f"Compare it with {PARKED}. Then move it away and abort again:\n  mv {ASIDE} /root/",
+            )
+        ]
+
+    def boot_problems(self, facts: HostFacts) -> list[Problem]:
+        runtime = facts.unit.runtime
+        if facts.unit.file_state not in NOT_AT_BOOT:
+            return []
+        cause, remedy = f"{runtime.unit} is not enabled", f"Run:\n  systemctl enable {runtime.short}"
+        if facts.unit.fenced or not runtime.runs_at_boot:
+            cause = f"its manifest is at {runtime.manifest}. {runtime.unit} must also be enabled"
+            remedy = f"Continue only if this host should be a member. {start_command(facts)}"
+        return [Problem("not-started-at-boot", facts.name, f"etcd does not start at boot: {cause}.", remedy)]
+
+    def is_disabled(self, facts: HostFacts) -> bool:
+        return not facts.unit.runtime.runs_at_boot
+
+    def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
+        unit, runtime, steps = facts.unit, facts.unit.runtime, [*first, *unforce_steps(facts)]
+        if runtime.manifest != MANIFEST:
+            reason = FENCED if unit.fenced else "etcd's manifest was moved out of the manifest directory."
+            steps.append(ManualStep(f"mv {runtime.manifest} {MANIFEST}", reason))
+        if runtime.node != "active":
+            reason = f"{runtime.unit} is {runtime.node}, and only this service runs static pods."
+            steps.append(ManualStep(f"systemctl start {runtime.short}", reason))
+        if not steps:
+            state = f"etcd is {unit.state}.{_describe_probe(facts)} etcd's log shows why it is not serving."
+            return format_steps([ManualStep(self.log_command(facts), state)])
+        moved = facts.master.moved if facts.master is not None else ()
+        steps += [ManualStep(command, "The master's own manifests were also moved out.") for command in moved]
+        return format_steps(steps)
+
+    def keep_stopped_command(self, facts: HostFacts) -> str:
+        runtime = facts.unit.runtime
+        if not runtime.runs_at_boot:  # the manifest is already moved out, but the pod was not stopped
+            return _END_POD
+        return f"mkdir -p {ASIDE_DIRECTORY} && mv --backup=numbered -T {runtime.manifest} {ASIDE} && {_END_POD}"
+
+    def log_command(self, facts: HostFacts) -> str:
+        return "master-logs etcd etcd"
+
+    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
+        manifest = facts.unit.runtime.manifest
+        return f"Remove --{flag} from {manifest}, whatever its value. The node service then restarts the pod."
+
+    def force_path(self, facts: HostFacts) -> str:
+        return facts.conf.path
 
 
-fence = stop
-
-
-def start(facts: HostFacts, loading: int) -> list[Change]:
-    """Move the manifest back, and wait until etcd serves."""
-    return [StartPod(facts.name, facts.unit.runtime.unit, patience=StartPod.patience + loading)]
-
-
-def run(facts: HostFacts) -> list[Change]:
-    """Move the manifest back, and wait until a process lives."""
-    return [StartPod(facts.name, facts.unit.runtime.unit, serves=False)]
-
-
-def start_at_boot(facts: HostFacts) -> list[Change]:
-    """The node service runs whatever lies in its folder, where it runs itself."""
-    runtime = facts.unit.runtime
-    return [] if runtime.node_at_boot else [EnableEtcd(facts.name, runtime.unit)]
-
-
-def force(facts: HostFacts) -> list[Change]:
-    """In etcd.conf, which the pod's script reads; the manifest is moved out meanwhile, and no reboot runs it (38.2)."""
-    return [SetForce(facts.name, present=True)]
-
-
-def unforce(facts: HostFacts) -> list[Change]:
-    """The next start of etcd does not force."""
-    return [SetForce(facts.name, present=False)]
-
-
-def unfence(facts: HostFacts) -> list[Change]:
-    """A manifest that is moved back is run at once, so `start` does it."""
-    return []
-
-
-def unfence_only(facts: HostFacts) -> list[Change]:
-    """To where OpenShift's documents have an operator put it: no fence of ours, and nobody runs it."""
-    return [ParkManifest(facts.name, facts.unit.runtime.unit, ASIDE)] if facts.unit.fenced else []
+def _describe_probe(facts: HostFacts) -> str:
+    """Return sentences, each with a leading space, on how the liveness probe kills etcd; empty without a probe."""
+    text = ""
+    if facts.unit.probed:
+        text += (
+            " Without a quorum, its liveness probe kills it about every minute. A restart then takes up to 5 minutes."
+        )
+    if probe_needs_all_members(facts):
+        text += (
+            " With etcdctl 3.3 or later in the image, the probe also fails while any member is down."
+            f" In that case, rerun Requorum while enough members are running, or remove {PROBE} by hand:"
+            " move the manifest out of its directory, edit it, and move it back."
+        )
+    return text

@@ -1,0 +1,108 @@
+"""The extension point for how etcd is run, and helpers that its implementations share."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from requorum.changes import Change
+from requorum.etcd.config.env_file import UNFORCE
+from requorum.etcd.config.model import EtcdConfig
+from requorum.facts.advisor import ManualStep, RuntimeAdvisor
+from requorum.facts.host import HostFacts
+from requorum.facts.runtime import CONTAINER, MANIFEST
+from requorum.problems import Problem
+
+FENCED = "A recovery has fenced etcd."
+FORCE_LEFT = "A recovery left --force-new-cluster enabled."
+
+
+class Runtime(RuntimeAdvisor, Protocol):
+    """One way of running etcd.
+
+    The methods here return the changes for an action. The problems and advice are in `RuntimeAdvisor`. An
+    implementation is a stateless value, because it becomes part of the facts.
+    """
+
+    def parse_config(self, text: str) -> EtcdConfig:
+        """Return the settings in the configuration file, as this runtime reads them. Raises ConfigError."""
+
+    def stop(self, facts: HostFacts) -> list[Change]:
+        """Stop etcd cleanly and wait until no etcd process is left."""
+
+    def start(self, facts: HostFacts, loading: int) -> list[Change]:
+        """Start etcd and wait until it serves, allowing `loading` extra seconds for it to load its data."""
+
+    def run(self, facts: HostFacts) -> list[Change]:
+        """Start etcd and wait only until its process runs. Without a quorum it never serves."""
+
+    def start_at_boot(self, facts: HostFacts) -> list[Change]:
+        """Make etcd start at boot."""
+
+    def force(self, facts: HostFacts) -> list[Change]:
+        """Enable `--force-new-cluster` for the next start."""
+
+    def unforce(self, facts: HostFacts) -> list[Change]:
+        """Undo `force`."""
+
+    def fence(self, facts: HostFacts) -> list[Change]:
+        """Stop etcd and keep it stopped across reboots."""
+
+    def unfence(self, facts: HostFacts) -> list[Change]:
+        """Allow `start` to start etcd again."""
+
+    def unfence_only(self, facts: HostFacts) -> list[Change]:
+        """Remove the fence from a host whose etcd is to remain stopped."""
+
+
+def format_steps(steps: Sequence[ManualStep]) -> str:
+    """Return the reasons, then the commands on one line, joined by `&&` so that a failure stops the rest."""
+    reasons = " ".join(dict.fromkeys(step.reason for step in steps if step.reason))
+    return f"{reasons} Run:\n  {' && '.join(step.command for step in steps)}".lstrip()
+
+
+def unforce_steps(facts: HostFacts) -> list[ManualStep]:
+    """Return the step that removes Requorum's `--force-new-cluster` from the configuration file, if it is there."""
+    return [ManualStep(UNFORCE, FORCE_LEFT)] if facts.conf.forced else []
+
+
+def check_unit_loaded(facts: HostFacts) -> list[Problem]:
+    """Return a problem if systemd cannot load the unit that runs etcd."""
+    unit = facts.unit
+    if unit.load in ("loaded", "masked"):
+        return []
+    return [
+        Problem(
+            "unit-not-loaded",
+            facts.name,
+            f"{unit.runtime.unit} is {unit.load}.",
+            "Restore whatever runs etcd on this host. Requorum looks for a systemd service, a container run by "
+            f"{CONTAINER}, and a static pod ({MANIFEST}).",
+        )
+    ]
+
+
+def config_not_read(facts: HostFacts, mechanism: str) -> Problem:
+    """Return the problem that etcd is started without its configuration file, which `mechanism` should load."""
+    runtime = facts.unit.runtime
+    return Problem(
+        "config-not-read",
+        facts.name,
+        f"{runtime.manifest or runtime.unit} does not read {facts.conf.path}.",
+        f"Make it read that file with {mechanism}.",
+    )
+
+
+def check_force_not_set(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the configuration file sets `force-new-cluster`, which would override Requorum's line."""
+    conf = facts.conf
+    if not conf.get("force-new-cluster"):
+        return []
+    return [
+        Problem(
+            "config-sets-force",
+            facts.name,
+            f"{conf.path} sets {conf.spell('force-new-cluster')}.",
+            "Remove that line, whatever its value. Requorum uses the same setting to force a new cluster.",
+        )
+    ]

@@ -1,0 +1,98 @@
+"""Problems with the manifest of etcd's static pod, and with the node service that runs it."""
+
+from __future__ import annotations
+
+from requorum.facts.host import HostFacts
+from requorum.facts.manifest import ManifestError
+from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST, PARKED, PODS
+from requorum.problems import Problem
+
+
+def manifest_missing(facts: HostFacts) -> Problem:
+    """Return the problem that a master's etcd manifest is in none of the known places.
+
+    While its etcd is still running, the manifest must go back to the directory that the node service runs.
+    """
+    if facts.processes:
+        move = f"Move it back under its usual name:\n  mv FILE {MANIFEST}"
+    else:
+        move = (
+            f"Move it to where Requorum finds it and nothing runs it:\n  mkdir -p {ASIDE_DIRECTORY} && mv FILE {ASIDE}"
+        )
+    return Problem(
+        "manifest-missing",
+        facts.name,
+        f"etcd is a static pod on this master, but its manifest is neither at {MANIFEST} nor at {ASIDE}. "
+        "It was moved elsewhere, or this host never had one.",
+        "Find the manifest:\n"
+        "  grep -rl 'name: master-etcd' /etc/origin /root /home\n"
+        f"{move}\n"
+        "If there is none, copy it from another master and change the address after --endpoints to this host's. "
+        "Otherwise the liveness probe kills this etcd whenever that master is down.\n"
+        "Do not unmask or start etcd.service. That would be a second etcd.",
+    )
+
+
+def check_single_manifest(facts: HostFacts) -> list[Problem]:
+    """Return a problem for each extra manifest, with which the pod could be neither stopped nor started.
+
+    A copy at `ASIDE` is harmless: nothing runs it, and no move touches it while another manifest exists.
+    """
+    runtime = facts.unit.runtime
+    problems = [
+        Problem(
+            "manifest-duplicate",
+            facts.name,
+            f"{path} is a second etcd manifest. The node service runs every file in that directory.",
+            f"If {path} is a copy of {MANIFEST}, move it out of {PODS}.",
+        )
+        for path in runtime.strays
+    ]
+    if runtime.over_fence:
+        summary = (
+            f"There are two etcd manifests. A recovery moved one to {PARKED}, and the node service runs {MANIFEST}."
+        )
+        problems.append(Problem("manifest-over-fence", facts.name, summary, _choose_manifest(facts)))
+    return problems
+
+
+def _choose_manifest(facts: HostFacts) -> str:
+    """Return which of two manifests to remove. During a recovery, it is the one that the recovery did not move."""
+    remove_new = (
+        f"playbook has probably recreated {MANIFEST} despite the fence, and etcd is running with its old data. "
+        "Move that manifest away, and the node service stops etcd:\n"
+        f"  mv {MANIFEST} /root/"
+    )
+    if facts.marker is not None:
+        return f"A {remove_new}"
+    return (
+        "Run `etcdctl member list` on another member. If this host is listed, remove the recovery's copy:\n"
+        f"  mv {PARKED} /root/\n"
+        f"If it is not listed, a {remove_new}"
+    )
+
+
+def check_node_service(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the node service is not running."""
+    runtime = facts.unit.runtime
+    if runtime.node == "active":
+        return []
+    summary = f"{runtime.unit} is {runtime.node}. Only this service starts and stops static pods."
+    return [Problem("node-service-inactive", facts.name, summary, f"Run:\n  systemctl start {runtime.unit}")]
+
+
+def check_probe_removable(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the liveness probe cannot be removed, which a recovery does once it has stopped etcd."""
+    try:
+        _ = facts.unit.pod and facts.unit.pod.manifest.without_probe
+    except ManifestError as error:
+        return [
+            Problem(
+                "probe-not-removable",
+                facts.name,
+                f"The liveness probe cannot be removed from {facts.unit.runtime.manifest}, {error}.",
+                "Correct this in a copy outside the manifest directory, then move the copy over the manifest. "
+                "That restarts the pod, so do not do it while an etcd that has lost its data runs on another host.",
+            )
+        ]
+    return []
