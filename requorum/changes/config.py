@@ -1,4 +1,4 @@
-"""The force in etcd.conf: how an etcd in a container is forced."""
+"""Enable `--force-new-cluster` through etcd.conf, which is how a container or a static pod is forced."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from requorum.facts.runtime import FORCE_SHELL
 
 
 def force_only_once(host: str) -> str:
-    """Shell, for the end of a start: what serves now may have been forced, and no later start is to be.
+    """Return the shell snippet that ends a start by removing Requorum's `--force-new-cluster` from etcd.conf.
 
-    By the same command, even where the connection is lost meanwhile: another forced start would throw out whoever has
-    joined, and cut off what was written since.
+    It runs in the same command as the start, so a lost connection cannot leave the flag behind. A second forced start would
+    remove the members that have joined and discard uncommitted writes.
     """
     return f"""
 {FORCE_SHELL}
@@ -26,10 +26,10 @@ fi"""
 
 @dataclass(frozen=True)
 class SetForce(Change):
-    """Put Requorum's force at the beginning of etcd.conf, or take it away from there; nothing else there changes.
+    """Add Requorum's `--force-new-cluster` lines at the top of etcd.conf, or remove them. Nothing else changes.
 
-    The file is replaced whole: a cut leaves the one or the other. Unlike the force of a service it outlives a reboot;
-    every survey sees it, says that it is ours, and owes that it goes.
+    The file is replaced atomically. Unlike a service's drop-in, the lines survive a reboot, so every survey reports them as
+    Requorum's and treats their removal as pending.
     """
 
     present: bool

@@ -1,4 +1,4 @@
-"""Changes of the unit that runs etcd: a service, or a container."""
+"""Changes to the systemd unit that runs etcd, directly or in a container."""
 
 from __future__ import annotations
 
@@ -13,45 +13,45 @@ from requorum.facts.process import IS_RUNNING, Process
 from requorum.facts.runtime import SERVICE, RuntimeFacts
 from requorum.facts.service import FORCE, FORCE_ENVIRONMENT
 
-_GONE_SECONDS = 40
-"""What a killed process is given to be gone: its disk may be slow."""
+_KILL_SECONDS = 40
+"""How long a killed process may take to exit; its disk may be slow."""
 _SYSTEMD_SECONDS = 90
-"""What systemd gives a unit that says nothing of its own (DefaultTimeoutStartSec)."""
+"""systemd's DefaultTimeoutStartSec."""
 _JOB_SECONDS = 10
-"""How long the job of a start is waited for, before the unit is looked at again and again: two elections."""
+"""How long to wait on the start job before polling the unit: enough for two elections."""
 DROP_INS = "/run/systemd/system"
-"""A reboot takes away what lies there."""
+"""The directory for drop-ins that a reboot removes."""
 
-CUT_STALLED = r"""
-cut_stalled() {  # end each connection of etcd in which something was sent again and is still not acknowledged
+CLOSE_STALLED = r"""
+close_stalled() {  # closes each etcd connection with a retransmission that is still unacknowledged
   local state received sent from to rest
   ss -tnpo 2>/dev/null | while read -r state received sent from to rest; do
     case $rest in
       *'"etcd"'*'timer:(on,'*',0)'*) ;;
       *'"etcd"'*'timer:(on,'*)
-        # It lists what it has ended; a dial that is not answered (SYN-SENT) comes again and again.
-        ss -Ktn src "$from" dst "$to" 2>/dev/null | grep -qF "$to" && [ "$state" = ESTAB ] && echo "cut: $from $to";;
+        # ss lists what it closed. Do not report unanswered dials (SYN-SENT), which keep recurring.
+        ss -Ktn src "$from" dst "$to" 2>/dev/null | grep -qF "$to" && [ "$state" = ESTAB ] && echo "closed stalled connection: $from $to";;
     esac
   done
 }
 """
-"""Shell. Needs ss, and a Linux from 4.5 with INET_DIAG_DESTROY; without them it ends nothing, and a kill does."""
+"""Shell: needs ss and Linux 4.5 or later with INET_DIAG_DESTROY. Otherwise it does nothing, and etcd gets killed."""
 
 
 SERVES = """
-serves() {  # this host's own member answers, and knows a leader
+serves() {  # succeeds if this host's member responds and knows a leader
   case $(PATIENCE=3s ctl endpoint status -w json 2>/dev/null) in *'"leader":'[1-9]*) return 0;; esac
   return 1
 }
 """
-"""Shell: `serves`, for an etcd that cannot tell systemd. Needs `ctl`."""
+"""Shell: `serves` replaces systemd's readiness notification for an etcd that cannot send it. Needs `ctl`."""
 
 
-def _longer_start(unit: str, seconds: int) -> str:
-    """Shell: while this script runs, systemd gives the unit's start so long; then it would kill etcd, and begin anew."""
+def _extend_start_timeout(unit: str, seconds: int) -> str:
+    """Return shell that raises the unit's start timeout while the script runs, so systemd does not restart etcd."""
     path = f"{DROP_INS}/{unit}.d/zz-requorum-start.conf"
-    return f"""as_before() {{ rm -f {path}; rmdir "$(dirname {path})" 2>/dev/null; systemctl daemon-reload; }}
-trap as_before EXIT
+    return f"""restore_timeout() {{ rm -f {path}; rmdir "$(dirname {path})" 2>/dev/null; systemctl daemon-reload; }}
+trap restore_timeout EXIT
 trap 'exit 1' HUP INT TERM
 mkdir -p "$(dirname {path})" && printf '[Service]\\nTimeoutStartSec={seconds}\\n' > {path} && systemctl daemon-reload || return 1
 """
@@ -59,9 +59,9 @@ mkdir -p "$(dirname {path})" && printf '[Service]\\nTimeoutStartSec={seconds}\\n
 
 @dataclass(frozen=True)
 class ReloadUnits(Change):
-    """Have systemd read its files again, until it knows of a drop-in, or knows no more of it.
+    """Reload systemd until it lists a drop-in, or no longer lists it.
 
-    NeedDaemonReload alone does not tell: of a drop-in whose folder is new, systemd 252 says that no reload is needed.
+    NeedDaemonReload is not enough: systemd 252 reports `no` for a drop-in in a newly created directory.
     """
 
     drop_in: str
@@ -89,19 +89,19 @@ shown=" ${{shown//[=$'\\n']/ }} "
 class StopEtcd(Change):
     """Stop etcd's unit and wait until no etcd process is left.
 
-    A member that led when its peers lost power does not end by itself: etcd before 3.6 waits for a peer's answer without
-    a timeout (GET /version), until TCP gives up after a quarter of an hour. So connections whose other end acknowledges
-    nothing are cut while it stops, and what lives after `patience` is killed, which costs less than a power loss, and
-    the runbook begins after one: docs/adr/0010-etcd-is-helped-to-stop.md. `container`: what docker is to kill then.
+    A member that was leader when its peers lost power does not exit by itself. Before 3.6, etcd waits without a timeout for
+    a peer's reply to GET /version, until TCP gives up after 15 minutes. So stalled connections are closed during the stop,
+    and etcd is killed after `patience` seconds. A kill is less harmful than the power loss that a recovery handles anyway.
     """
 
     patience: float = 20
-    """With OpenShift's timers etcd gives its clients at most 10 s, and the handing over of its lead 10 s."""
+    """With OpenShift's timers, etcd waits up to 10 s for its clients and 10 s to transfer leadership."""
     unit: str = SERVICE
     container: str = ""
+    """The container to kill, if etcd runs in one."""
 
     def describe(self) -> str:
-        return f"systemctl stop {self.unit} (SIGKILL if it has not ended after {self.patience:g} s)"
+        return f"systemctl stop {self.unit} (SIGKILL if it has not exited after {self.patience:g} s)"
 
     def test(self) -> str:
         return f"""{IS_RUNNING}
@@ -114,7 +114,7 @@ esac
     def act(self) -> str:
         patience, seconds = int(self.patience), int(self.seconds)
         kill = f"docker kill {quote(self.container)}" if self.container else f"systemctl kill -s KILL {self.unit}"
-        return f"""{CUT_STALLED}
+        return f"""{CLOSE_STALLED}
 found() {{
   systemctl show {self.unit} -p ActiveState -p SubState
   for comm in $(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null); do
@@ -125,22 +125,22 @@ systemctl stop --no-block {self.unit} || return 1
 begun=$SECONDS killed=
 until holds; do
   if [ -z "$killed" ] && [ $((SECONDS - begun)) -gt {patience} ]; then
-    echo "etcd has not ended {patience} s after SIGTERM: SIGKILL"
+    echo "etcd is still running {patience} s after SIGTERM. Sending SIGKILL."
     {kill}
     killed=yes
   elif [ $((SECONDS - begun)) -gt {seconds} ]; then
-    echo "expected {self.unit} stopped and no etcd process {seconds} s after SIGTERM, found:" $(found) >&2
-    echo "next: state D is a disk that does not answer; an etcd outside of the unit is to be ended by hand" >&2
+    echo "{self.unit} or an etcd process is still running {seconds} s after SIGTERM:" $(found) >&2
+    echo "State D means that a disk is not responding. Stop an etcd outside the unit by hand." >&2
     return 1
   fi
-  cut_stalled
+  close_stalled
   sleep 0.05
 done"""
 
     @property
     def seconds(self) -> float:
-        """Whatever the unit's own TimeoutStopSec is: nobody but this script ends the wait."""
-        return self.patience + _GONE_SECONDS
+        """The script's own deadline, independent of the unit's TimeoutStopSec."""
+        return self.patience + _KILL_SECONDS
 
     def after(self, facts: HostFacts) -> HostFacts:
         stopped = replace(facts.unit, active="inactive", sub="dead", main_pid=0)
@@ -149,15 +149,16 @@ done"""
 
 @dataclass(frozen=True)
 class StartEtcd(Change):
-    """Start etcd's unit and wait until etcd says that it is ready (Type=notify: it has a leader).
+    """Start etcd's unit and wait until etcd is ready. With Type=notify, that means that it has a leader.
 
-    `asked`: what runs in a container cannot tell systemd, and is asked instead. A forced start has a fence beneath it, which
-    holds where a reboot comes before the election; both go by this command (`force_only_once`).
+    A forced start keeps the fence in place, in case the host reboots before the election. Once etcd is ready, the same
+    command removes both the fence and `--force-new-cluster`.
     """
 
     patience: float = 60
     unit: str = SERVICE
     asked: bool = False
+    """Poll etcd for readiness, because it runs in a container and cannot notify systemd."""
 
     def describe(self) -> str:
         return f"systemctl start {self.unit}"
@@ -166,23 +167,18 @@ class StartEtcd(Change):
         active = f'state=$(systemctl show {self.unit} -p ActiveState); [ "$state" = ActiveState=active ]'
         return f"{SERVES}{active} && serves" if self.asked else active
 
-    def meanwhile(self) -> str:
-        """Shell: what is done once the start is begun, before it is waited for."""
-        return ""
-
     def act(self) -> str:
         seconds = int(self.patience)
-        longer = _longer_start(self.unit, seconds) if seconds > _SYSTEMD_SECONDS else ""
+        extend_timeout = _extend_start_timeout(self.unit, seconds) if seconds > _SYSTEMD_SECONDS else ""
         runtime = RuntimeFacts(unit=self.unit)
-        return f"""{longer}systemctl reset-failed {self.unit} 2>/dev/null
+        return f"""{extend_timeout}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
 end=$((SECONDS + {seconds}))
-{self.meanwhile()}
-# This joins the job: systemd tells its end at once, and costs nothing until then. Whether it went well is looked at below.
+# Join the start job, so that systemd reports its end without polling. The result is checked below.
 timeout --foreground {min(seconds, _JOB_SECONDS)} systemctl start {self.unit} 2>/dev/null
 until holds; do
   if [ $SECONDS -ge $end ] || [ "$state" = ActiveState=failed ]; then
-    # A panic writes some hundred lines, the reason first.
+    # A panic logs hundreds of lines, with the reason first.
     journalctl -u {self.unit} -n 400 --no-pager -o cat | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
     journalctl -u {self.unit} -n 8 --no-pager -o cat >&2
     return 1
@@ -190,14 +186,14 @@ until holds; do
   sleep 0.1
 done{force_only_once(self.host) if self.asked else ""}
 left=$(ls -d {FORCE_ENVIRONMENT} {FORCE} {runtime.guard} {runtime.fence} 2>/dev/null)
-[ -z "$left" ] || {{  # on disk, too: no power loss is to bring the fence back
+[ -z "$left" ] || {{  # sync, so that a power loss cannot bring the fence back
   rm -f $left && sync $(dirname $left)
-  rmdir $(dirname $left) 2>/dev/null  # where it was the last one there
+  rmdir $(dirname $left) 2>/dev/null  # only if it is now empty
   systemctl daemon-reload; }}"""
 
     @property
     def seconds(self) -> float:
-        """The patience; what comes afterwards is a look."""
+        """The same as `patience`."""
         return self.patience
 
     def after(self, facts: HostFacts) -> HostFacts:
@@ -206,7 +202,7 @@ left=$(ls -d {FORCE_ENVIRONMENT} {FORCE} {runtime.guard} {runtime.fence} 2>/dev/
 
 @dataclass(frozen=True)
 class RunEtcd(Change):
-    """Start etcd's unit and wait until etcd lives: without a quorum it is never ready."""
+    """Start etcd's unit and wait only until its process runs. Without a quorum it never becomes ready."""
 
     unit: str = SERVICE
 
@@ -227,7 +223,7 @@ etcd_lives"""
 
 @dataclass(frozen=True)
 class EnableEtcd(Change):
-    """Have the unit that runs etcd start at boot: etcd's own, or, of a static pod, the node service."""
+    """Enable the unit that runs etcd at boot. For a static pod, that is the node service."""
 
     unit: str = SERVICE
 
@@ -241,12 +237,12 @@ class EnableEtcd(Change):
         return f"systemctl enable {self.unit}"
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return _enabled(facts, "enabled")
+        return _with_boot_state(facts, "enabled")
 
 
 @dataclass(frozen=True)
 class DisableEtcd(Change):
-    """Undo that: no boot starts the unit, as it was found."""
+    """Undo `EnableEtcd`."""
 
     unit: str = SERVICE
 
@@ -260,16 +256,16 @@ class DisableEtcd(Change):
         return f"systemctl disable {self.unit}"
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return _enabled(facts, "disabled")
+        return _with_boot_state(facts, "disabled")
 
 
-def _enabled(facts: HostFacts, state: str) -> HostFacts:
+def _with_boot_state(facts: HostFacts, state: str) -> HostFacts:
     runtime = replace(facts.unit.runtime, node_at_boot=state == "enabled")
     return replace(facts, unit=replace(facts.unit, file_state=state, runtime=runtime))
 
 
 def started(facts: HostFacts) -> HostFacts:
-    """What is known of a host once its etcd serves."""
+    """Return a host's simulated facts once its etcd is serving."""
     if facts.unit.active == "active" and facts.processes:
         return facts
     environ = {"ETCD_FORCE_NEW_CLUSTER": "true"} if facts.unit.forced else {}
@@ -283,19 +279,21 @@ def started(facts: HostFacts) -> HostFacts:
         force_file=False,
         fence_file=False,
     )
-    return replace(facts, unit=running, processes=(process,), api=_alone(facts) if _starts_alone(facts) else facts.api)
+    return replace(
+        facts, unit=running, processes=(process,), api=_single_member_api(facts) if _starts_alone(facts) else facts.api
+    )
 
 
 def _starts_alone(facts: HostFacts) -> bool:
-    """It is forced, or was forced before: its data lists no other voter."""
+    """Return whether etcd starts as a one-member cluster: it is forced, or its data lists no other voter."""
     voters = [m.id for m in facts.data.members if not m.is_learner] if facts.data is not None else []
     return facts.unit.forced or (
         facts.api.members is None and facts.data is not None and voters == [facts.data.node_id]
     )
 
 
-def _alone(facts: HostFacts) -> Api:
-    """What the API answers where there is one member, this one."""
+def _single_member_api(facts: HostFacts) -> Api:
+    """Return what the API reports when this is the only member."""
     data = facts.data
     if data is None or data.log is None:
         return facts.api

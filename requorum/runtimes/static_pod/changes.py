@@ -1,4 +1,4 @@
-"""Changes of the static pod that runs etcd: its manifest, where it lies, and what the node service makes of that."""
+"""Changes to etcd's static pod: move or edit its manifest, and wait for the node service to react."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import ClassVar
 from requorum.changes.base import Change, atomic_copy, quote
 from requorum.changes.config import force_only_once
 from requorum.changes.files import EditFile
-from requorum.changes.service import CUT_STALLED, SERVES, started
+from requorum.changes.service import CLOSE_STALLED, SERVES, started
 from requorum.facts import manifest
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
@@ -16,63 +16,68 @@ from requorum.facts.manifest import KEPT
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import ASIDE, FORCE_SHELL, LOG, MANIFEST, PARKED
 
-GONE_SECONDS = 120
-"""The node service looks at its folder every 20 s at the latest, and gives a container 30 s to end."""
+EXIT_SECONDS = 120
+"""The deadline for a pod to exit. The node service scans its directory every 20 s and gives a container 30 s."""
 
-STAYS_SECONDS = 60
-"""The same 20 s and 30 s, and some more."""
+RESTART_SECONDS = 60
+"""A pod that has not restarted this long after an edit is not going to: the same 20 s and 30 s, plus a margin."""
 
-_HELP = """
-help_end() {  # the processes of $@, SECONDS after $begun
-  [ "$helped" != KILL ] && [ $((SECONDS - begun)) -ge $([ -z "$helped" ] && echo 25 || echo 60) ] || return 0
-  helped=$([ -z "$helped" ] && echo TERM || echo KILL)
-  echo "etcd lives $((SECONDS - begun)) s after its manifest was changed: SIG$helped"
-  kill -s "$helped" "$@" 2>/dev/null
+_SIGNAL_LATE = """
+signal_late() {  # signals the processes $@, depending on the time since $begun
+  [ "$last_signal" != KILL ] && [ $((SECONDS - begun)) -ge $([ -z "$last_signal" ] && echo 25 || echo 60) ] || return 0
+  last_signal=$([ -z "$last_signal" ] && echo TERM || echo KILL)
+  echo "etcd is still running $((SECONDS - begun)) s after its manifest changed. Sending SIG$last_signal."
+  kill -s "$last_signal" "$@" 2>/dev/null
 }
-begun=$SECONDS helped=
+begun=$SECONDS last_signal=
 """
-"""Shell. A node service that has heard from no API since its own start ends no pod (kubelet: "skipping delete because sources
-aren't ready yet", Kubernetes issue 59275), and without a quorum no API starts. What it does not end, it does not miss either."""
+"""Shell: `signal_late PID...` sends SIGTERM after 25 s and SIGKILL after 60 s.
 
-AWAY_SECONDS = 5
-"""A container that is known to the node service is back within two; one that was helped to end is to stay away so long."""
+A node service that has not reached an API server since it started stops no pod ("skipping delete because sources aren't
+ready yet", Kubernetes issue 59275), and without a quorum no API server starts. It does not restart such a pod either.
+"""
+
+SETTLE_SECONDS = 5
+"""How long a signalled etcd must stay gone. A container that the node service still manages is back within 2 s."""
 
 _MOVE = f"""
-move_manifest() {{  # to $1, by one rename, from wherever it lies; never over another one
+move_manifest() {{  # renames the manifest to $1 from wherever it is, and never overwrites another
   local from
   for from in {MANIFEST} {PARKED} {ASIDE}; do
     [ "$from" != "$1" ] && [ -f "$from" ] || continue
-    [ "$from" != {ASIDE} ] || [ ! -f "$1" ] || continue  # an old copy that an operator has left there
+    [ "$from" != {ASIDE} ] || [ ! -f "$1" ] || continue  # an old copy left by an operator
     [ ! -e "$1" ] || {{
-      echo "expected one manifest of etcd, found two: $from and $1; next: compare them, and take one away" >&2; return 1; }}
+      echo "There are two etcd manifests: $from and $1. Compare them and remove one." >&2; return 1; }}
     mkdir -p "$(dirname "$1")" && [ "$(stat -c %d "$from")" = "$(stat -c %d "$(dirname "$1")")" ] || {{
-      echo "expected $(dirname "$1") on the file system of $from, so that a move is one step" >&2; return 1; }}
+      echo "Cannot move $from atomically: $(dirname "$1") must be on the same file system." >&2; return 1; }}
     mv -T "$from" "$1" && sync "$(dirname "$1")" "$(dirname "$from")" || return 1
     [ "$from" = {MANIFEST} ] || rmdir "$(dirname "$from")" 2>/dev/null
     return 0
   done
-  [ -f "$1" ] || {{ echo "expected a manifest of etcd at {MANIFEST} or $1, found none" >&2; return 1; }}
+  [ -f "$1" ] || {{ echo "There is no etcd manifest at {MANIFEST} or $1." >&2; return 1; }}
 }}
 """
 
 
-def _node_runs(node: str) -> str:
+def _require_node_service(node: str) -> str:
     return f"""systemctl is-active -q {node} || {{
-  echo "expected {node} running, for it alone starts and ends static pods; found: $(systemctl is-active {node})" >&2
-  echo "next: systemctl start {node}; journalctl -u {node}" >&2
+  echo "{node} is $(systemctl is-active {node}). Only this service starts and stops static pods. Run:" >&2
+  printf '  %s\\n' "systemctl start {node}" "journalctl -u {node}" >&2
   return 1
 }}"""
 
 
 @dataclass(frozen=True)
 class ParkManifest(Change):
-    """Stop etcd: move its manifest out of the folder that the node service runs, and wait until no process is left.
+    """Stop etcd by moving its manifest out of the manifest directory, and wait until no process is left.
 
-    No reboot brings it back, for nothing runs it there. `to` is a file outside of that folder: whatever lies in it is run.
+    A reboot does not bring etcd back.
     """
 
     node: str
+    """The node service's unit."""
     to: str = PARKED
+    """The destination. It must be outside the manifest directory, where every file is run."""
 
     def describe(self) -> str:
         return f"mv {MANIFEST} {quote(self.to)}"
@@ -81,54 +86,55 @@ class ParkManifest(Change):
         return f"{IS_RUNNING}\n[ ! -e {MANIFEST} ] && [ -f {self.to} ] && ! etcd_lives"
 
     def act(self) -> str:
-        return f"""{_MOVE}{CUT_STALLED}
+        return f"""{_MOVE}{CLOSE_STALLED}
 if etcd_lives; then
-{_node_runs(self.node)}
+{_require_node_service(self.node)}
 fi
 move_manifest {quote(self.to)} || return 1
-{_HELP}
+{_SIGNAL_LATE}
 seen=$SECONDS
-until holds && {{ [ -z "$helped" ] || [ $((SECONDS - seen)) -ge {AWAY_SECONDS} ]; }}; do
+until holds && {{ [ -z "$last_signal" ] || [ $((SECONDS - seen)) -ge {SETTLE_SECONDS} ]; }}; do
   if etcd_lives; then
     seen=$SECONDS
-    # Those of pods alone: `etcd gateway`, or whatever else has that name, is not ours to end.
+    # Signal only processes in pods. Others named etcd, such as `etcd gateway`, are not Requorum's to stop.
     pods=$(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null | sed 's/comm$/cgroup/' |
       xargs -r grep -l kubepods 2>/dev/null | tr -dc '0-9\\n')
-    [ -z "$pods" ] || help_end $pods
+    [ -z "$pods" ] || signal_late $pods
   fi
-  if [ $((SECONDS - begun)) -gt {GONE_SECONDS} ]; then
-    echo "expected no etcd process {GONE_SECONDS} s after its manifest was moved to {self.to}; found:" \\
+  if [ $((SECONDS - begun)) -gt {EXIT_SECONDS} ]; then
+    echo "etcd is still running {EXIT_SECONDS} s after its manifest was moved to {self.to}:" \\
       "$(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null | tr '\\n' ' ')" >&2
-    echo "next: journalctl -u {self.node} says what it does;" \\
-      "an etcd that somebody has started outside of the pods is yours to end: kill PID" >&2
+    echo "If it was started outside the pods, kill it by hand. Otherwise read the node service's log:" >&2
+    echo "  journalctl -u {self.node}" >&2
     return 1
   fi
-  cut_stalled
+  close_stalled
   sleep 0.1
 done"""
 
     @property
     def seconds(self) -> float:
-        return GONE_SECONDS
+        return EXIT_SECONDS
 
     def after(self, facts: HostFacts) -> HostFacts:
         runtime = replace(facts.unit.runtime, manifest=self.to)
-        sub = "its manifest is moved out"
+        sub = "manifest moved out"
         parked = replace(facts.unit, active="inactive", sub=sub, file_state="disabled", runtime=runtime)
         return replace(facts, unit=parked, processes=())
 
 
 @dataclass(frozen=True)
 class StartPod(Change):
-    """Start etcd: move its manifest back, and wait until etcd serves (`serves`), or lives.
+    """Start etcd by moving its manifest back, and wait until etcd serves.
 
-    A container that failed before may be in back-off, for up to five minutes; a restart of the node service ends that,
-    and leaves what runs alone. Without one it may take a minute, too: the node service first tells the API of the pod, which
-    waits for etcd.
+    A container that failed earlier may be in back-off for up to five minutes. Restarting the node service ends the back-off
+    and leaves running pods alone. A start can take a minute even without a back-off, because the node service first reports
+    the pod to the API server, which is waiting for etcd.
     """
 
     node: str
     serves: bool = True
+    """If false, wait only until the process runs."""
     patience: float = 120
 
     def describe(self) -> str:
@@ -139,22 +145,22 @@ class StartPod(Change):
 
     def act(self) -> str:
         return f"""{_MOVE}{LOG}
-trap '' PIPE  # what is said here may have no reader any more: the force is taken away all the same
-{_node_runs(self.node)}
+trap '' PIPE  # the connection may be lost, and --force-new-cluster must still be removed
+{_require_node_service(self.node)}
 move_manifest {MANIFEST} || return 1
-begun=$SECONDS cleared=
+begun=$SECONDS restarted=
 until holds; do
-  if [ -z "$cleared" ] && [ $((SECONDS - begun)) -ge 15 ] && ! etcd_lives; then
-    cleared=yes
-    echo "no etcd process 15 s after its manifest was moved back: {self.node} is restarted, which ends a back-off," \\
-      "if it is one; it may also wait for an API that has no etcd yet, some 30 s for each request"
+  if [ -z "$restarted" ] && [ $((SECONDS - begun)) -ge 15 ] && ! etcd_lives; then
+    restarted=yes
+    echo "etcd has not started 15 s after its manifest was moved back. Restarting {self.node} to end any back-off." \\
+      "It may also be waiting for an API server that has no etcd yet, about 30 s per request."
     systemctl restart {self.node}
   fi
   if [ $((SECONDS - begun)) -ge {int(self.patience)} ]; then
     etcd_log 400 2>&1 | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
     etcd_log 8 >&2
     {FORCE_SHELL}
-    ! forced_by_us || move_manifest {PARKED}  # nobody else would keep the node service from forcing again and again
+    ! forced_by_us || move_manifest {PARKED}  # otherwise the node service would force at every restart
     return 1
   fi
   sleep 0.2
@@ -167,16 +173,16 @@ done{force_only_once(self.host) if self.serves else ""}"""
     def after(self, facts: HostFacts) -> HostFacts:
         runtime = replace(facts.unit.runtime, manifest=MANIFEST)
         state = "enabled" if runtime.node_at_boot else "disabled"
-        there = replace(facts, unit=replace(facts.unit, file_state=state, runtime=runtime))
-        return started(there) if self.serves else there
+        moved = replace(facts, unit=replace(facts.unit, file_state=state, runtime=runtime))
+        return started(moved) if self.serves else moved
 
 
 @dataclass(frozen=True)
 class SaveManifest(Change):
-    """Keep the manifest as it was found, owner and mode too, until its liveness probe is back.
+    """Save the original manifest, with owner and mode, until its liveness probe is restored.
 
-    `sha256` is that of the manifest as it was read, and no other is kept: one that an earlier recovery has left there is
-    not what was found, and one without its probe is not to take its place.
+    Only a manifest with the surveyed checksum is saved. That replaces a stale copy from an earlier recovery, and prevents an
+    already edited manifest from overwriting the original.
     """
 
     at: str
@@ -190,7 +196,7 @@ class SaveManifest(Change):
 
     def act(self) -> str:
         return f"""[ "$(sha256sum < {quote(self.at)})" = {quote(self.sha256 + "  -")} ] || {{
-  echo {quote(self.at)}" is not what it was when it was read: somebody else edits it" >&2; return 1; }}
+  echo {quote(self.at)}" has changed since it was read. Something else is editing it." >&2; return 1; }}
 {atomic_copy(quote(self.at), KEPT)}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
@@ -202,7 +208,7 @@ class SaveManifest(Change):
 
 @dataclass(frozen=True)
 class EditManifest(EditFile):
-    """Write the manifest anew. What is not yet whole has a name with a dot: the node service runs every other file."""
+    """Rewrite the manifest. The temporary file's name starts with a dot, because the node service runs every other file."""
 
     _BESIDE: ClassVar[str] = '"$(dirname "$path")/.etcd"'
 
@@ -215,43 +221,44 @@ class EditManifest(EditFile):
 
 @dataclass(frozen=True)
 class AwaitPod(Change):
-    """Wait until a process (its number, and its start in clock ticks) is gone, and another lives, after an edit.
-
-    The node service restarts the container of a manifest that changes. With `may_stay` the edit may have brought back what
-    that last saw, or be long ago. So a process is right, too, that began after the edit, or is the same STAYS_SECONDS after it.
-    """
+    """Wait until the node service has restarted the pod after an edit: the old process is gone and another is running."""
 
     pid: int
     started: int
+    """The old process's start time in clock ticks, as process IDs are reused."""
     may_stay: bool = False
+    """Also accept this process if it started after the edit, or is still running `RESTART_SECONDS` after it.
+
+    The edit may be old, or may have restored the manifest that the node service last saw.
+    """
 
     def describe(self) -> str:
-        return f"wait until process {self.pid} has given way to one of the new manifest"
+        return f"wait until the edited manifest has replaced process {self.pid}"
 
     def test(self) -> str:
         return f"""{IS_RUNNING}
 old() {{ read -r stat 2>/dev/null < /proc/{self.pid}/stat && set -- ${{stat##*) }} && [ "${{20}}" = {self.started} ]; }}
-right() {{  # the old process, by its age and the manifest's, in milliseconds
+is_current() {{  # compares the old process's age with the manifest's, in milliseconds
   local up now edited
   read -r up _ < /proc/uptime && now=$(date +%s%3N) && edited=$(stat -c %.3Y {MANIFEST}) || return 1
   edited=$((now - ${{edited/[.,]/}}))
-  [ $((10#${{up/./}} * 10 - {self.started} * 1000 / $(getconf CLK_TCK))) -lt $edited ] || [ $edited -ge {STAYS_SECONDS}000 ]
+  [ $((10#${{up/./}} * 10 - {self.started} * 1000 / $(getconf CLK_TCK))) -lt $edited ] || [ $edited -ge {RESTART_SECONDS}000 ]
 }}
-if old; then {"right" if self.may_stay else "false"}; else etcd_lives; fi"""
+if old; then {"is_current" if self.may_stay else "false"}; else etcd_lives; fi"""
 
     def act(self) -> str:
         if self.may_stay:
             return "true"
-        return f"""{_HELP}
+        return f"""{_SIGNAL_LATE}
 until holds; do
-  [ $((SECONDS - begun)) -lt {GONE_SECONDS} ] || return 1
-  ! old || help_end {self.pid}
+  [ $((SECONDS - begun)) -lt {EXIT_SECONDS} ] || return 1
+  ! old || signal_late {self.pid}
   sleep 0.1
 done"""
 
     @property
     def seconds(self) -> float:
-        return GONE_SECONDS
+        return EXIT_SECONDS
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts

@@ -1,7 +1,7 @@
-"""Operations on the liveness probe of etcd's static pod.
+"""Remove and restore the liveness probe of etcd's static pod.
 
-It asks for the cluster's health: without a quorum the node service kills etcd, again and again, in the middle of whatever
-a recovery does with it.
+The probe checks the health of the cluster. Without a quorum it fails, and the node service kills etcd repeatedly in the
+middle of the recovery.
 """
 
 from __future__ import annotations
@@ -16,73 +16,74 @@ from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, SaveMan
 
 
 def remove_probe(facts: HostFacts) -> list[Change]:
-    """Take the probe out of the manifest of a pod that was just stopped; how it was is kept. Nothing where there is none.
+    """Save the manifest of a pod that was just stopped, and remove its probe, if it has one.
 
-    Never while a pod runs that has lost its quorum: a node service that has heard from no API since its own start does not
-    end one whose manifest changes, and does not miss what it did not end.
-    Raises MissingFact where it cannot be taken out, which stage 1 tells before anything is changed.
+    Never use this on a running pod without a quorum. A node service that has not reached an API server since it started
+    does not stop a pod whose manifest changes, and loses track of it.
+
+    Raises MissingFactError if the probe cannot be removed; the preflight check reports that before anything is changed.
     """
-    return _without(facts, PARKED)
+    return _remove_probe_at(facts, PARKED)
 
 
 def remove_probe_while_running(facts: HostFacts) -> list[Change]:
-    """The same of a pod that runs, which restarts it: only where a quorum answers, and every emptied peer is fenced.
+    """Remove the probe of a running pod, which restarts it. Requires a quorum, and that every emptied peer is fenced.
 
-    Nothing where the probe is content with one healthy member. Raises MissingFact as `take_out` does.
-    Where it is out already, a run may have been killed behind the edit: its restart is awaited, for the next pod has to wait.
+    A probe that needs only one healthy member is left alone. If the probe is already removed, an earlier run may have been
+    killed right after the edit, so this waits for that restart before the next pod is edited. Raises like `remove_probe`.
     """
     if facts.unit.probe_removed and not facts.unit.probed:
-        return _awaited(facts, may_stay=True)
-    made = _without(facts, MANIFEST) if probe_needs_all_members(facts) else []
-    return [*made, *(_awaited(facts) if made else [])]
+        return _await_restart(facts, may_stay=True)
+    changes = _remove_probe_at(facts, MANIFEST) if probe_needs_all_members(facts) else []
+    return [*changes, *(_await_restart(facts) if changes else [])]
 
 
-def _without(facts: HostFacts, at: str) -> list[Change]:
+def _remove_probe_at(facts: HostFacts, at: str) -> list[Change]:
     pod = facts.unit.pod
     if pod is None or not pod.manifest.probed:
         return []
     try:
         text = pod.manifest.without_probe
     except ManifestError as error:
-        raise MissingFactError(facts.name, f"a liveness probe that can be taken out of {at}", str(error)) from None
+        raise MissingFactError(facts.name, f"a liveness probe that can be removed from {at}", str(error)) from None
     return [SaveManifest(facts.name, at, pod.manifest.sha256), EditManifest(facts.name, at, text, pod.manifest.text)]
 
 
 def restore_probe(facts: HostFacts) -> list[Change]:
-    """Undo `take_out`: the manifest as it was found, byte for byte, with what others have written into it since.
+    """Restore the original manifest byte for byte, keeping any edits that others have made since.
 
-    Raises MissingFact where others have edited it so that the probe cannot be put in.
+    Raises MissingFactError if those edits leave no place for the probe.
     """
     pod, at = facts.unit.pod, facts.unit.runtime.manifest
     if pod is None or pod.kept is None:
         return []
-    forget = RemoveFile(facts.name, KEPT)
+    remove_copy = RemoveFile(facts.name, KEPT)
     text = with_probe(facts)
     if text is None:
-        edited = f"a file that others edited; next: copy {PROBE} from {KEPT} into it, and run the same command again"
-        raise MissingFactError(facts.name, f"{at} as it was found, without its probe", edited)
-    # A run that was killed behind this edit has not seen its restart. The edit before it may have come to nothing, if one was
-    # killed behind that: then the node service restarts nothing.
+        edited = f"a file with other edits. Copy {PROBE} from {KEPT} into it, and run the same command again"
+        raise MissingFactError(facts.name, f"{at} to be the original without its probe", edited)
+    # Wait even without an edit: a killed run may have made it and not seen the restart. There may also be no restart, if
+    # the node service never acted on the earlier removal.
     edit = [EditManifest(facts.name, at, text, pod.manifest.text)] if text != pod.manifest.text else []
-    return [*edit, *_awaited(facts, may_stay=True), forget]
+    return [*edit, *_await_restart(facts, may_stay=True), remove_copy]
 
 
 def stop_to_restore_probe(facts: HostFacts) -> list[Change]:
-    """Stop a pod that runs without its probe, and without a quorum: `take_out` says why it is not edited meanwhile."""
+    """Stop a pod that runs without its probe and without a quorum. `remove_probe` explains why it must stop first."""
     return runtime_of(facts).stop(facts) if needs_restart_on_abort(facts) else []
 
 
 def restore_probe_while_parked(facts: HostFacts) -> list[Change]:
-    """The same where nobody runs the manifest: one that is run restarts its pod, and not all of them may at once."""
+    """Restore the probe only if the manifest is not being run, so that the pods do not all restart at once."""
     return restore_probe(facts) if facts.unit.runtime.manifest != MANIFEST else []
 
 
 def with_probe(facts: HostFacts) -> str | None:
-    """The manifest with its probe again; None where others have edited it so that there is no place for it."""
+    """Return the manifest with its probe restored; None if none was saved or other edits leave no place for it."""
     pod = facts.unit.pod
     if pod is None or pod.kept is None:
         return None
-    if pod.manifest.probed or not pod.kept.probed:  # of an installer's run meanwhile, or never taken out
+    if pod.manifest.probed or not pod.kept.probed:  # an installer has added one since, or there was none to remove
         return pod.manifest.text
     try:
         return pod.manifest.with_probe_of(pod.kept)
@@ -90,8 +91,8 @@ def with_probe(facts: HostFacts) -> str | None:
         return None
 
 
-def _awaited(facts: HostFacts, *, may_stay: bool = False) -> list[Change]:
-    """Of a pod that runs on data: an emptied one comes and goes, and is fenced soon."""
+def _await_restart(facts: HostFacts, *, may_stay: bool = False) -> list[Change]:
+    """Wait for the restart of a running pod that has data. An emptied pod crash-loops and is about to be fenced."""
     if facts.unit.runtime.manifest != MANIFEST or not facts.has_data:
         return []
     return [AwaitPod(facts.name, one.pid, one.started, may_stay) for one in facts.processes[:1]]
