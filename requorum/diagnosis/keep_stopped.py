@@ -1,26 +1,25 @@
-"""Etcd that is to stay down while others start: on hosts whose member has lost what it had acknowledged. Pure."""
+"""Hosts on which etcd must stay stopped while the operator starts other members, and the commands for that."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from requorum.diagnosis.start_failures import describe_unusable_data, lacks_usable_data, stop_advice, stray_processes
+from requorum.diagnosis.start_failures import lacks_usable_data, stop_advice, stray_processes
+from requorum.diagnosis.wording import command, lines
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import ASIDE
+from requorum.problems import Problem
 
-ONLY_THEN = "only then start all of the following, in this order: whose log ends highest comes first"
+_CANNOT_BE_DISABLED = ("static", "generated")
+"""States of a unit without an [Install] section. `systemctl disable` has no effect, and another unit may start it."""
 
-_NEVER_DISABLED = ("static", "generated")
-"""Without an [Install] section; something else may start such a unit, and `systemctl disable` says that it has no effect."""
-
-
-_END_POD = "sleep 30 && pkill -x etcd"
-"""By then the node service has ended the pod whose manifest is gone; it ends none while it has heard from no API since its own
-start, or does not run, and starts none again."""
+_STOP_POD = "sleep 30 && pkill -x etcd"
+"""The kubelet normally stops a pod within 30 s after its manifest is removed. It does not if it is stopped itself, or
+has not reached an API server since it started. It then does not restart the pod either, so killing etcd is enough."""
 
 
 def stays_stopped(facts: HostFacts) -> bool:
-    """No etcd lives here, and no reboot starts one: by Requorum's fence, or by whatever an operator has typed."""
+    """Return whether etcd is stopped and will not start at boot, be it fenced by Requorum or disabled by hand."""
     unit = facts.unit
     if facts.processes or unit.is_running:
         return False
@@ -30,48 +29,57 @@ def stays_stopped(facts: HostFacts) -> bool:
 
 
 def keep_stopped_command(facts: HostFacts) -> str:
-    """What to type on a host so that its etcd stops, and no reboot starts it."""
+    """Return the shell command that stops etcd on a host and keeps it from starting at boot."""
     runtime = facts.unit.runtime
     if runtime.kind != "static-pod":
-        return _keep_unit_down(facts)
-    if not runtime.runs_at_boot:  # moved out, and nobody has ended it
-        return _END_POD
-    return f"mkdir -p {ASIDE.rpartition('/')[0]} && mv --backup=numbered -T {runtime.manifest} {ASIDE} && {_END_POD}"
+        return _keep_unit_stopped_command(facts)
+    if not runtime.runs_at_boot:  # the manifest was already moved away, but the pod is still running
+        return _STOP_POD
+    return f"mkdir -p {ASIDE.rpartition('/')[0]} && mv --backup=numbered -T {runtime.manifest} {ASIDE} && {_STOP_POD}"
 
 
-def _keep_unit_down(facts: HostFacts) -> str:
+def _keep_unit_stopped_command(facts: HostFacts) -> str:
     unit, short = facts.unit, facts.unit.runtime.short
-    if unit.load == "not-found":  # its file is gone; whoever was started by hand is of no unit
+    if unit.load == "not-found":  # the unit file is gone, and a process started by hand belongs to no unit
         return f"systemctl stop {short}" if unit.is_running else f"kill {' '.join(str(p.pid) for p in facts.processes)}"
-    command = f"systemctl mask --now {short}"
+    stop = f"systemctl mask --now {short}"
     if unit.masked:
-        command = f"systemctl stop {short}"
-    elif unit.file_state not in _NEVER_DISABLED:
-        command = f"systemctl disable --now {short}"
-    elif unit.fragment.startswith("/etc/systemd/system/"):  # there systemd masks nothing: "File exists"
-        command = f"systemctl stop {short} && mv {unit.fragment} /root/ && systemctl daemon-reload"
-    return " && ".join((command, *map(stop_advice, stray_processes(facts))))  # which the unit does not end
+        stop = f"systemctl stop {short}"
+    elif unit.file_state not in _CANNOT_BE_DISABLED:
+        stop = f"systemctl disable --now {short}"
+    elif unit.fragment.startswith("/etc/systemd/system/"):  # masking a unit in this directory fails: "File exists"
+        stop = f"systemctl stop {short} && mv {unit.fragment} /root/ && systemctl daemon-reload"
+    return " && ".join((stop, *map(stop_advice, stray_processes(facts))))  # the unit does not stop these processes
 
 
-def emptied_voters_advice(voters: Iterable[HostFacts]) -> tuple[str, ...]:
-    """Which hosts of voters are to be kept down before any other is started or brought up: the data there is gone.
+def emptied_voter_problems(voters: Iterable[HostFacts]) -> list[Problem]:
+    """Return the voters that have lost their data and could run when other members are started.
 
-    Such a voter does not know what it has acknowledged. It votes for whoever starts first, also for one that lacks what
-    it once held together with another; their quorum then overwrites that.
+    Such a voter has forgotten what it acknowledged. It votes for the first member that starts, even one that lacks a
+    committed write, and the resulting quorum overwrites that write.
     """
-    return tuple(
-        f"{facts.name}: {keep_stopped_command(facts)} ({describe_unusable_data(facts)}: its member votes for whoever starts first, and what only the "
-        "others hold is overwritten then)"
+    return [
+        Problem(
+            "emptied-voter-not-stopped",
+            facts.name,
+            "It has no usable data, and etcd is running or can start. "
+            "It could elect a member that is behind, which would discard committed writes.",
+            lines("Before you start any other member, keep etcd stopped here:", command(keep_stopped_command(facts))),
+        )
         for facts in voters
         if lacks_usable_data(facts) and not stays_stopped(facts)
-    )
+    ]
 
 
-def stale_members_advice(old: Iterable[HostFacts]) -> tuple[str, ...]:
-    """What to type on the hosts of removed members, where no run may fence them yet."""
-    return tuple(
-        f"{facts.name}: {keep_stopped_command(facts)} (before anything else: its member was removed, and with others of its kind it "
-        "makes the old quorum)"
-        for facts in old
+def stale_member_problems(stale: Iterable[HostFacts]) -> list[Problem]:
+    """Return the hosts of removed members on which etcd is running or can start."""
+    return [
+        Problem(
+            "stale-member-not-stopped",
+            facts.name,
+            "etcd is running or can start. With other removed members it could form the old quorum again.",
+            lines("Before anything else, keep etcd stopped here:", command(keep_stopped_command(facts))),
+        )
+        for facts in stale
         if not stays_stopped(facts)
-    )
+    ]

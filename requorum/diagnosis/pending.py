@@ -1,29 +1,31 @@
-"""What an earlier recovery, or the loss itself, left undone on the hosts while a quorum answers. Pure."""
+"""Work that is still pending on the etcd hosts of a cluster that has quorum."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from requorum.diagnosis.preflight import manual_force_flags
+from requorum.diagnosis.wording import member_name
 from requorum.facts.api import MemberList
 from requorum.facts.host import HostFacts
 
 
 def pending_on_hosts(
-    reached: Sequence[HostFacts], joining: set[str], in_list: set[str], listed: MemberList
+    reached: Sequence[HostFacts], joiners: Collection[str], member_hosts: Collection[str], listed: MemberList
 ) -> list[str]:
-    """In words, a line each; empty where nothing is owed."""
-    owed = [f"{name} is to rejoin" for name in sorted(joining)]
-    owed += [f"the member {m.name or m.hex_id} is a learner, to be promoted" for m in listed.members if m.is_learner]
+    """Return one line for each thing that an earlier recovery, or the outage itself, has left to do."""
+    pending = [f"{name}: It has to rejoin the cluster." for name in sorted(joiners)]
+    pending += [f"Member {member_name(m)} is a learner and has to be promoted." for m in listed.members if m.is_learner]
     for facts in reached:
-        if facts.unit.fenced and facts.name in joining | in_list:  # any other host stays fenced
-            owed.append(f"{facts.name} is fenced")
-        if facts.unit.forced or (facts.forced and facts.marker):
-            owed.append(f"{facts.name} forces a new cluster when it starts")
-        owed += [
-            f"{facts.name} forces a new cluster, and Requorum did not say so: {how}"
-            for how in manual_force_flags(facts)
+        name, marker = facts.name, facts.marker
+        if facts.unit.fenced and (name in joiners or name in member_hosts):  # any other host is meant to stay fenced
+            pending.append(f"{name}: It is still fenced.")
+        if facts.unit.forced or (facts.forced and marker):
+            pending.append(f"{name}: --force-new-cluster is still enabled.")
+        pending += [
+            f"{name}: --force-new-cluster is enabled, but not by Requorum: {where}"
+            for where in manual_force_flags(facts)
         ]
-        if facts.marker:
-            owed.append(f"{facts.name} bears the mark of recovery {facts.marker.recovery} by {facts.marker.operator}")
-    return owed
+        if marker:
+            pending.append(f"{name}: Recovery {marker.recovery}, started by {marker.operator}, is unfinished.")
+    return pending

@@ -1,149 +1,191 @@
-"""What is known of the hosts that SSH does not reach: whether their members may live, and what to do. Pure."""
+"""Hosts that are unreachable over SSH: whether their members may still be running, and what to do about them."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from urllib.parse import urlsplit
 
+from requorum.diagnosis.wording import as_sentence, lines, member_name, set_lost
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import urls_of
 from requorum.inventory import Inventory, owner_of
 from requorum.parsing.urls import THIS_MACHINE
+from requorum.problems import Problem
 
 Survey = Mapping[str, "HostFacts | UnreachableHost"]
+"""What was read from each etcd host of the inventory, by host name."""
 
 
-def unreachable_advice(survey: Survey) -> tuple[str, ...]:
-    """Why each silent host is silent, and what to do."""
-    return tuple(f"{s.name}: {s.reason}; {s.advice}" for s in survey.values() if isinstance(s, UnreachableHost))
+def reached_hosts(survey: Survey) -> list[HostFacts]:
+    """Return the facts of the hosts that were reached."""
+    return [facts for facts in survey.values() if isinstance(facts, HostFacts)]
 
 
-def unread_data(reached: Sequence[HostFacts]) -> tuple[list[str], list[str]]:
-    """Whose data did not come from the host, and what to do about it; empty where there is none.
+def connection_problems(survey: Survey) -> list[Problem]:
+    """Return why the connection to each unreachable host failed."""
+    return [
+        Problem("host-unreachable", facts.name, _describe_failure(facts), as_sentence(facts.advice))
+        for facts in survey.values()
+        if isinstance(facts, UnreachableHost)
+    ]
 
-    It may hold the most, whatever is declared: nobody may be forced, removed or moved aside without knowing.
+
+def find_unread_data(reached: Sequence[HostFacts]) -> list[Problem]:
+    """Return the hosts that were reached but did not deliver their data.
+
+    That data may be the newest, even if the host is declared lost. No member may be forced, removed or moved aside
+    before it has been read.
     """
-    late = [(facts.name, facts.data.error) for facts in reached if facts.data is not None and facts.data.unread]
-    return [f"the data of {name} was not read: {why}" for name, why in late], [
-        f"run the same command again, where the line is slow from a machine nearer to {name}; if it is the host's disk "
-        f"that hangs or fails, take the host's power, and declare it lost: `{name}: {{…, lost: true}}`"
-        for name, _ in late
+    return [
+        Problem(
+            "data-not-read",
+            facts.name,
+            f"Its data could not be read from the host. {as_sentence(facts.data.error)}",
+            lines(
+                "Rerun. If the connection is slow, run from a machine closer to the host.",
+                f"If its disk hangs or fails, power the host off and {set_lost(facts.name)}.",
+            ),
+        )
+        for facts in reached
+        if facts.data is not None and facts.data.unread
     ]
 
 
 def describe_deferred_edit(name: str, *, is_master: bool) -> str:
-    """What becomes of a silent master, or of a silent node with Flannel, in words."""
+    """Return that the configuration of an unreachable etcd client will be edited later."""
     kind, file = ("master", "its master-config.yaml") if is_master else ("node", "Flannel's configuration there")
     return f"the {kind} {name} is silent: {file} is edited when the host is back, by this command"
 
 
-def listening_urls(places: Collection[str], survey: Survey) -> str:
-    """At which URLs of these hosts (names and addresses) a member listens, and who saw it; empty where none does."""
-    seen = [
-        f"{url} listens, as seen from {f.name}"
-        for f in survey.values()
-        if isinstance(f, HostFacts)
-        for url in f.heard
-        if urlsplit(url).hostname in places
-    ]
-    return ", ".join(seen)
+def describe_listeners(addresses: Collection[str], survey: Survey) -> str:
+    """Return which etcd URLs at these addresses accept connections, and from where; empty if none does."""
+    return " ".join(
+        f"{url} accepts connections from {facts.name}."
+        for facts in reached_hosts(survey)
+        for url in facts.heard
+        if urlsplit(url).hostname in addresses
+    )
+
+
+def is_listening(addresses: Collection[str], survey: Survey) -> bool:
+    """Return whether a reached host could connect to an etcd URL at one of these addresses."""
+    return any(urlsplit(url).hostname in addresses for facts in reached_hosts(survey) for url in facts.heard)
 
 
 def addresses_of_member(member: Member | DbMember) -> set[str]:
-    """Names and addresses at which a member's peers and clients look for it."""
+    """Return the host names and addresses in a member's peer and client URLs."""
     return {urlsplit(url).hostname or "" for url in (*member.peer_urls, *member.client_urls)}
 
 
 def expected_host(member: Member | DbMember, inventory: Inventory) -> str:
-    """The host where the others look for a member; empty where its URLs name none of the inventory."""
+    """Return the inventory host that a member's URLs point to; empty if there is none."""
     return next(
         (host.name for host in inventory.etcd.hosts if addresses_of_member(member) & {host.name, host.address}), ""
     )
 
 
 def addresses_of_host(name: str, inventory: Inventory, survey: Survey) -> set[str]:
-    """Names and addresses of a host: the inventory's, and those at which the data of others knows its member."""
+    """Return a host's names and addresses, from the inventory and from the member lists on the hosts' disks."""
     found = {name, inventory.host(name).address}
-    for facts in survey.values():
-        for member in facts.data.members if isinstance(facts, HostFacts) and facts.data else ():
+    for facts in reached_hosts(survey):
+        for member in facts.data.members if facts.data else ():
             if owner_of(member.name, inventory.host_names) == name or addresses_of_member(member) & found:
                 found |= addresses_of_member(member)
     return found
 
 
 def likely_urls(survivor: HostFacts, inventory: Inventory, survey: Survey) -> dict[str, str]:
-    """Where the etcd of a silent host would listen, on the survivor's ports; and that host, empty where that is not known.
+    """Return the URLs at which etcd on an unreachable host would listen, each with its host (empty if unknown).
 
-    At its address, which may be one for SSH alone, and where the members were before the force. An address that a reached
-    host has too (the loopback, where SSH is forwarded) tells nothing.
+    They combine the survivor's ports with the inventory's addresses, which may serve SSH only, and with the members'
+    addresses from before the forced start. An address that a reached host also has is left out, because a response
+    there proves nothing. The loopback address of a forwarded SSH port is an example.
     """
-    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    reached = reached_hosts(survey)
     taken = {inventory.host(facts.name).address for facts in reached} | {"", *THIS_MACHINE}
     taken |= {urlsplit(url).hostname or "" for f in reached for url in (*f.conf.peer_urls, *f.conf.client_urls)}
     before = [url for line in (survivor.forced_by.members if survivor.forced_by else ()) for url in urls_of(line)]
-    places = {urlsplit(url).hostname or "": "" for url in before}
+    hosts = {urlsplit(url).hostname or "": "" for url in before}
     for name in (name for name, facts in survey.items() if isinstance(facts, UnreachableHost)):
-        places |= dict.fromkeys(
+        hosts |= dict.fromkeys(
             addresses_of_host(name, inventory, survey) - {name} | {inventory.host(name).address}, name
         )
-    own = map(urlsplit, (*survivor.conf.client_urls, *survivor.conf.peer_urls))
-    ports = [url for url in own if url.scheme.startswith("http")]
+    own_urls = map(urlsplit, (*survivor.conf.client_urls, *survivor.conf.peer_urls))
+    tcp_urls = [url for url in own_urls if url.scheme.startswith("http")]
     return {
-        f"{url.scheme}://{f'[{at}]' if ':' in at else at}:{url.port}": places[at]
-        for at in sorted(places.keys() - taken)
-        for url in ports
+        f"{url.scheme}://{f'[{address}]' if ':' in address else address}:{url.port}": hosts[address]
+        for address in sorted(hosts.keys() - taken)
+        for url in tcp_urls
     }
 
 
 def is_declared_lost(name: str, inventory: Inventory, survey: Survey, member: Member | DbMember | None = None) -> bool:
-    """Declared lost, and nothing at the places of the host (and of its member) contradicts that."""
+    """Return whether a host is declared lost, and nothing responds at its addresses or at those of `member`."""
     facts = survey[name]
     if not inventory.host(name).lost or not isinstance(facts, UnreachableHost) or facts.alive:
         return False
-    places = addresses_of_host(name, inventory, survey) | (addresses_of_member(member) if member else set())
-    return not listening_urls(places, survey)
+    addresses = addresses_of_host(name, inventory, survey) | (addresses_of_member(member) if member else set())
+    return not is_listening(addresses, survey)
 
 
 def shows_signs_of_life(name: str, member: Member | DbMember, survey: Survey) -> bool:
-    """SSH does not reach the host of a member, and something there answers all the same."""
+    """Return whether a member's host could not be surveyed although its SSH server or its etcd responds."""
     facts = survey.get(name)
     if isinstance(facts, HostFacts):
         return False
-    return (facts is not None and facts.alive) or bool(listening_urls(addresses_of_member(member), survey))
+    return (facts is not None and facts.alive) or is_listening(addresses_of_member(member), survey)
 
 
 def login_advice(facts: UnreachableHost) -> str:
-    """What to do about a host that answers SSH and lets nobody in: nobody gives it up while it does, whatever is declared."""
+    """Return what to do about a host whose SSH server refuses the login. While it responds, `lost: true` is ignored."""
     if facts.jump:
-        return facts.advice
-    return f"{facts.advice}; or, if it is broken for good, take its power: then `lost: true` gives it up"
+        return as_sentence(facts.advice)
+    return lines(as_sentence(facts.advice), f"If the host is broken for good, power it off and {set_lost(facts.name)}.")
 
 
-def declare_member_advice(member: Member | DbMember, name: str, survey: Survey) -> str:
-    """What to do about a member of a silent host, or of one that the inventory does not have (its `name` is empty)."""
+def unreachable_member_problem(member: Member | DbMember, name: str, survey: Survey) -> Problem:
+    """Return the problem of a member whose host `name` is unreachable, or is not in the inventory."""
     facts = survey.get(name)
-    listens = listening_urls(addresses_of_member(member), survey)
-    if not isinstance(facts, UnreachableHost):
-        called = name or f"{member.name or f'{member.id:x}'} ({', '.join(member.peer_urls)})"
-        at = " or ".join(sorted(addresses_of_member(member)))
-        return (
-            f"add {called} to etcd.hosts in the inventory, by a name of its own, with `address: {at}`, and with `lost: true` if "
-            "it will not come back; or, if that machine is there by another name, give that name this address"
-        )
-    return declare_host_advice(facts, listens)
-
-
-def declare_host_advice(facts: UnreachableHost, listens: str) -> str:
-    """What to do about a silent host that nobody has given up; `listens`: where its etcd does, and who saw it."""
-    name = facts.name
-    if listens:
-        cure = login_advice(facts) if facts.alive else f"mend SSH ({facts.advice}), or take the host's power"
-        return f"the etcd of {name} lives ({listens}), and SSH does not reach it ({facts.reason}): {cure}"
-    if facts.alive:
-        return f"{name} {facts.answers} and lets nobody in ({facts.reason}): {login_advice(facts)}"
-    return (
-        f"{name} is silent ({facts.reason}): bring it up, or, if it will not come back by itself, "
-        f"write under etcd.hosts in the inventory: `{name}: {{…, lost: true}}`"
+    if isinstance(facts, UnreachableHost):
+        return unreachable_host_problem(facts, addresses_of_member(member), survey)
+    addresses = " or ".join(f"`address: {address}`" for address in sorted(addresses_of_member(member)))
+    return Problem(
+        "member-not-in-inventory",
+        "",
+        f"The host of member {name or member_name(member)} ({', '.join(member.peer_urls)}) is not in the inventory.",
+        lines(
+            f"Add the host of {name or member_name(member)} to etcd.hosts in the inventory, with {addresses}.",
+            "Add `lost: true` if it will not come back.",
+            "If the inventory already lists that machine under another name, give that entry this address instead.",
+        ),
     )
+
+
+def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str], survey: Survey) -> Problem:
+    """Return the problem of an unreachable host that does not count as lost. Its etcd would be at `addresses`."""
+    failure = _describe_failure(facts)
+    if is_listening(addresses, survey):
+        fix_ssh = lines(f"Fix SSH. {as_sentence(facts.advice)}", "Or power the host off.")
+        return Problem(
+            "host-still-running",
+            facts.name,
+            f"{failure} Its etcd is still running: {describe_listeners(addresses, survey)}",
+            login_advice(facts) if facts.alive else fix_ssh,
+        )
+    if facts.alive:
+        return Problem("host-login-failed", facts.name, failure, login_advice(facts))
+    return Problem(
+        "host-not-declared-lost",
+        facts.name,
+        failure,
+        lines("Bring the host up.", f"If it will not come back by itself, {set_lost(facts.name)}."),
+    )
+
+
+def _describe_failure(facts: UnreachableHost) -> str:
+    if not facts.alive:
+        return f"It is unreachable over SSH ({facts.reason})."
+    responder = "Its jump host" if facts.jump else "Its SSH server"
+    return f"{responder} responds, but the login fails ({facts.reason})."

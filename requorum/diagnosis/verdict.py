@@ -1,462 +1,299 @@
-"""From facts to a verdict with its proof in words, the survivor, and who plays which role. Pure.
+"""Turn a survey into a verdict, a survivor and a role for each host.
 
-Source: the chapter's introduction; PROCEDURE.md, stage 1.
+Invariant: a new cluster is forced only if no quorum responds, too few voters have their data to form one, and every
+host that might have newer data was either read or declared lost. Whatever cannot be established is refused.
+
+The diagnosis does no I/O and runs in one direction:
+
+1. `members` classifies each host and each member once.
+2. `rules` applies ordered lists of rules, each of which may refuse.
+3. `survivor` chooses the member to force, if it comes to that.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from requorum.audit.records import NEVER_WRITTEN
-from requorum.diagnosis.data_loss import SINCE_FORCED, UNKNOWN, loss_with_quorum, lost_after_force, undeclared_losses
+from requorum.diagnosis import evidence, rules
+from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, loss_with_quorum
 from requorum.diagnosis.endpoints import pending_client_work
-from requorum.diagnosis.hazards.blockers import (
-    find_blockers,
-    other_recovery,
-    quorum_dependency_advice,
-    quorum_seen_by_v2,
-    removed_elsewhere,
-    undeclared_hosts_advice,
-)
-from requorum.diagnosis.hazards.cloned_member import find_cloned_members
-from requorum.diagnosis.hazards.deleted_data import (
-    advice_before_join,
-    deleted_data_warning,
-    find_active_writers,
-    find_deleted_data,
-)
-from requorum.diagnosis.hazards.foreign_cluster import foreign_cluster_on_disk, foreign_cluster_with_quorum
-from requorum.diagnosis.hazards.misplaced_data import describe_uninspected, misplaced_data_advice
-from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
-from requorum.diagnosis.keep_stopped import ONLY_THEN, emptied_voters_advice, stale_members_advice, stays_stopped
-from requorum.diagnosis.lineage import (
-    ONE_OF_TWO,
-    can_follow,
-    describe_stale_member,
-    find_stale_members,
-    forced_here,
-    host_of,
-    left_fenced,
-    uncommitted_voter_advice,
-    unfinished_join_rollback,
+from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
+from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
+from requorum.diagnosis.members import (
+    Hosts,
+    HostState,
+    MemberState,
+    Outage,
+    Quorum,
+    classify,
+    classify_outage,
+    classify_quorum,
+    may_join,
 )
 from requorum.diagnosis.pending import pending_on_hosts
-from requorum.diagnosis.runtime import pending_probes, runtime_conflicts
-from requorum.diagnosis.start_failures import (
-    GONE,
-    NOSPACE_REMEDY,
-    damaged_data_advice,
-    describe_unusable_data,
-    down_reasons,
-    hosts_with_alarm,
-    start_advice,
-    start_command,
-)
-from requorum.diagnosis.survivor import (
-    Candidate,
-    best,
-    candidates,
-    describe_loss,
-    describe_shortfall,
-    describe_uncommitted,
-    describe_unkeepable,
-    no_candidate_advice,
-    survivor_options,
-)
-from requorum.diagnosis.unreachable import (
-    Survey,
-    addresses_of_member,
-    declare_member_advice,
-    expected_host,
-    is_declared_lost,
-    listening_urls,
-    shows_signs_of_life,
-    unreachable_advice,
-    unread_data,
-)
+from requorum.diagnosis.rules import all_objections, first_objection
+from requorum.diagnosis.runtime import pending_probes
+from requorum.diagnosis.survivor import choose_survivor
+from requorum.diagnosis.unreachable import Survey, reached_hosts
+from requorum.diagnosis.wording import lines, member_name
 from requorum.facts.api import Member
-from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.v2_api import V3_DOWN_ADVICE
+from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
 
 class Verdict(str, Enum):
-    """What a survey proves about the cluster."""
+    """The state of the cluster, as far as the survey establishes it."""
 
     HEALTHY = "healthy"
+    """The cluster has quorum, and nothing is pending."""
     DEGRADED = "degraded"
+    """The cluster has quorum, but a voting member has failed."""
     RESTARTABLE = "restartable"
+    """The cluster accepts no writes, but needs no recovery: members must be started, or space must be freed."""
     UNFINISHED = "unfinished"
+    """An earlier recovery has left steps pending, or a host has yet to join."""
     LOST = "lost"
+    """The quorum cannot come back. A new cluster must be forced on the survivor."""
     UNPROVEN = "unproven"
+    """The facts are incomplete or contradict each other."""
 
 
 @dataclass(frozen=True)
 class Diagnosis:
-    """The verdict and everything that follows from it.
-
-    `path` is False where the runbook refuses to go on; `advice` then says what to do. `settling`: enough members run to
-    elect a leader by themselves, and may be about to. `down`: nobody answers, not even the `members`. `removals` are members
-    that a living quorum is to remove. The other tuples name hosts, in the inventory's order: `members` those in the cluster,
-    `others` those to keep stopped meanwhile, `old_peers` those of them whose member was removed and whose data is still there,
-    `unfenced` the old peers whose etcd runs or can start, `joiners` those to take in, `missing` those that cannot be had now.
-    `strangers` are members by name, whose hosts the inventory does not have.
-    """
+    """The verdict and everything that follows from it. Hosts are listed in the order of the inventory."""
 
     verdict: Verdict
     proof: tuple[str, ...]
+    """The evidence for the verdict, including the headline of each problem. An entry may have several lines."""
     advice: tuple[str, ...] = ()
+    """The remedy of each problem, in the order in which to follow them. An entry may have several lines."""
     survivor: str = ""
+    """The host whose data becomes the cluster or, with quorum, the host through which the cluster is managed."""
     loss: str = ""
+    """What a recovery may lose, in short sentences on one or more lines."""
     members: tuple[str, ...] = ()
+    """The hosts that are in the cluster: the healthy ones or, without quorum, the survivor."""
     others: tuple[str, ...] = ()
+    """The hosts on which etcd must stay stopped until they join."""
     stale_members: tuple[str, ...] = ()
+    """The hosts whose member was removed and whose old data is still there."""
     unfenced: tuple[str, ...] = ()
+    """Those of `stale_members` on which etcd is running or can start."""
     joiners: tuple[str, ...] = ()
+    """The hosts that are to join the cluster."""
     missing: tuple[str, ...] = ()
+    """The hosts that are not members and cannot join in this run."""
     strangers: tuple[str, ...] = ()
+    """The names of failed members whose hosts are not in the inventory."""
     removals: tuple[Member, ...] = ()
+    """The members that the running cluster is to remove."""
     path: bool = True
+    """Whether the runbook may continue. If not, `problems` says why."""
     settling: bool = False
+    """Enough members are running to elect a leader by themselves, so a later survey may find a quorum."""
     down: bool = False
+    """No member responds, not even those in `members`."""
     problems: tuple[Problem, ...] = ()
+    """Why the runbook refuses to continue."""
     never_written: bool = False
+    """The running cluster was never written to through the v3 API, so its members may have been emptied."""
 
     @property
     def acts(self) -> bool:
-        """There is something to do, and it may be done."""
+        """Whether there is something to do, and it may be done."""
         return self.path and self.verdict in (Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED)
+
+    def refused(self, problems: Iterable[Problem], *, first: bool = False) -> Diagnosis:
+        """Return this diagnosis as a refusal, with more problems. `proof` and `advice` get each new text once.
+
+        Args:
+            problems: The problems to add. If there are none, the diagnosis is returned as it is.
+            first: Their remedies must be followed before the existing ones.
+        """
+        new = tuple(problem for problem in dict.fromkeys(problems) if problem not in self.problems)
+        if not new:
+            return self
+        remedies = tuple(f"{p.host}: {p.remedy}" if p.host else p.remedy for p in new if p.remedy)
+        return replace(
+            self,
+            path=False,
+            problems=new + self.problems if first else self.problems + new,
+            proof=tuple(dict.fromkeys((*self.proof, *(problem.headline for problem in new)))),
+            advice=tuple(dict.fromkeys(remedies + self.advice if first else self.advice + remedies)),
+        )
 
 
 def diagnose(inventory: Inventory, survey: Survey) -> Diagnosis:
-    """The verdict on a cluster, from what was read on each host of the inventory."""
-    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
-    if not reached:
-        return _unproven(("no host of the inventory could be reached",), unreachable_advice(survey))
-    old = find_stale_members(reached)
-    current = [facts for facts in reached if facts.name not in old]
-    # What only a living process holds comes first: what the others say to do about a host, would end it.
-    standing = (
-        runtime_conflicts(reached, inventory.etcd.runtime),
-        find_blockers(reached, inventory),
-        find_deleted_data(survey),
-    )
-    fenced = removed_elsewhere(inventory, survey, left_fenced(current))
-    gone = lost_after_force(inventory, survey, current)
-    for proof, advice in (
-        *standing,
-        find_cloned_members(current),
-        unread_data(reached),
-        fenced,
-        undeclared_losses(gone, inventory, survey),
-    ):
-        if proof:
-            return _unproven(tuple(proof), tuple(advice))
-    answering = [facts for facts in current if facts.api.is_healthy]
-    found = (
-        _with_quorum(inventory, survey, reached, answering, old)
-        if answering
-        else _without_quorum(inventory, survey, current)
-    )
-    peers = [f for f in reached if f.name in old]
-    told = [f"{f.name} {describe_stale_member(f, old[f.name])}" for f in peers]
-    return replace(
-        found,
-        stale_members=_ordered(inventory, set(old)),
-        unfenced=tuple(f.name for f in peers if not stays_stopped(f)),
-        proof=(*found.proof, *told, *(f"given up: {lost}" for lost in gone.values())),
-        loss="; beyond that ".join((*gone.values(), *filter(None, [found.loss]))),
-        # A run that may act fences them in step 11; this one stops before.
-        advice=found.advice if found.path else (*stale_members_advice(peers), *found.advice),
-    )
+    """Return the diagnosis of a cluster, given what was read from each etcd host of the inventory."""
+    hosts = classify(inventory, survey)
+    if problems := first_objection(rules.EVERY_CLUSTER, hosts):
+        return _unproven((), problems)
+    found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)
+    return _add_earlier_recoveries(found, hosts)
 
 
-def _unproven(proof: tuple[str, ...], advice: tuple[str, ...]) -> Diagnosis:
-    return Diagnosis(Verdict.UNPROVEN, proof, advice, path=False)
+def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
+    if problems := first_objection(rules.ONE_QUORUM, hosts):
+        return _unproven((), problems)
+    quorum = classify_quorum(hosts)
+    proof = evidence.describe_quorum(quorum)
+    if problems := first_objection(rules.WITH_QUORUM, quorum):
+        return _unproven(proof, problems)
+    roles = _roles_with_quorum(quorum, proof)
+    if problems := rules.nospace_alarm(quorum):
+        return replace(roles, verdict=Verdict.RESTARTABLE).refused(problems)
+    problems = all_objections(rules.BEFORE_MEMBERSHIP_CHANGE, quorum)
+    failed_voters = [one for one in quorum.failed if not one.member.is_learner and one.member.client_urls]
+    is_resuming = quorum.has_marker and not roles.removals and not problems
+    if failed_voters and not is_resuming:
+        failures = (f"Member {v.member.name} on {v.host or 'an unknown host'} does not respond." for v in failed_voters)
+        return replace(roles, verdict=Verdict.DEGRADED, proof=(*proof, *failures)).refused(problems)
+    if pending := _pending_work(quorum, is_complete=not roles.missing):
+        return replace(roles, verdict=Verdict.UNFINISHED, proof=(*proof, *pending)).refused(problems)
+    return roles.refused(problems)
 
 
-def _ordered(inventory: Inventory, names: set[str]) -> tuple[str, ...]:
-    return tuple(host.name for host in inventory.etcd.hosts if host.name in names)
+def _diagnose_without_quorum(hosts: Hosts) -> Diagnosis:
+    rollback, proof = hosts.join_rollback, tuple[str, ...]()
+    if rollback is not None:
+        proof = (f"{rollback.survivor} had begun to roll back the join of {member_name(rollback.dropped)}.",)
+    if problems := first_objection(rules.WITHOUT_QUORUM, hosts):
+        return replace(_unproven(proof, problems), settling=any(facts.v2.has_quorum for facts in hosts.current))
+    if rollback is not None:
+        return _roles_alone(hosts, Verdict.LOST, rollback.survivor, JOIN_ROLLBACK_LOSS, (evidence.NO_QUORUM, *proof))
+    outage = classify_outage(hosts)
+    return _diagnose_restart(outage) if len(outage.intact) >= outage.quorum else _diagnose_force(outage)
 
 
-def _may_join(inventory: Inventory, name: str) -> bool:
-    return inventory.etcd.rejoin is None or name in inventory.etcd.rejoin
+def _diagnose_restart(outage: Outage) -> Diagnosis:
+    """Return the diagnosis when enough voters have their data to form a quorum."""
+    proof = evidence.describe_outage(outage)
+    intact = [facts for facts in outage.hosts.current if facts.name in outage.intact]
+    if len(intact) == 1 and (recovery := _forcing_recovery(intact[0], outage.hosts)):
+        proof += (f"{intact[0].name} was forced by recovery {recovery} and has to be started again.",)
+        return _roles_alone(outage.hosts, Verdict.UNFINISHED, intact[0].name, SINCE_FORCED, proof)
+    settling = len([facts for facts in intact if facts.processes and not facts.forced]) >= outage.quorum
+    problems = all_objections(rules.BEFORE_RESTART, outage)
+    return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 
 
-def _with_quorum(
-    inventory: Inventory, survey: Survey, reached: list[HostFacts], answering: list[HostFacts], old: Mapping[str, str]
-) -> Diagnosis:
-    views = {f.name: f.api.members for f in answering if f.api.members is not None}
-    lists = {(v.cluster_id, frozenset(m.id for m in v.members)) for v in views.values()}
-    if len(lists) > 1:
-        said = [f"{name} says cluster {v.cluster_id:x}: {_names(v.members)}" for name, v in views.items()]
-        said += [f"{f.name} is at revision {f.api.status.revision}" for f in answering if f.api.status is not None]
-        return _unproven(
-            ("the members that answer do not agree on who is in the cluster", *said),
-            ("do not go on by hand either: find out which of them your clients write to, and stop the others",),
-        )
-    survivors = [f for f in answering if f.own_marker] or [f for f in answering if f.forced_by]
-    anchor = next(iter(survivors), None) or _leader(answering)
-    listed = views[anchor.name]
-    places = {m.id: host_of(m, inventory, survey) for m in listed.members}
-    failed = [m for m in listed.members if places[m.id] not in {f.name for f in answering}]
-    count = f"{len(answering)} of {len(listed.voters)} voting members"
-    proof: tuple[str, ...] = (f"{count} answer a linearizable read: {', '.join(f.name for f in answering)}",)
-    named = inventory.etcd.survivor
-    if named and named not in places.values():
-        return _unproven(
-            (*proof, f"the inventory names {named} as the survivor, and it is no member of the cluster that answers"),
-            (
-                f"if the cluster that answers is yours, write `survivor: auto`; if {named} holds your data, stop the others",
-            ),
-        )
-    elsewhere = other_recovery(inventory, survey, members={name for name in places.values() if name})
-    for doubted, cure in (foreign_cluster_with_quorum(anchor, listed, reached, old), elsewhere):
-        if doubted:
-            return _unproven((*proof, *doubted), tuple(cure))
-    proof += tuple(f"{f.name}: {words}" for f in answering for words in f.v2.differences(f.api.members))
-    proof += tuple(f"{danger}: {cure}" for danger, cure in map(deleted_data_warning, answering) if danger)
-    written = anchor.api.status is None or anchor.api.status.revision > 1
-    if not written:
-        proof += (NEVER_WRITTEN,)
-
-    marked = any(f.marker for f in reached)
-    removals: list[Member] = []
-    joining: set[str] = set()
-    advice: list[str] = []
-    for member in failed:
-        name = places[member.id]
-        facts = survey.get(name)
-        if isinstance(facts, HostFacts):
-            intact = can_follow(facts, member, listed, written=written)
-            if not member.client_urls or (intact and (marked or member.is_learner or facts.unit.fenced)):
-                joining.add(name)
-            elif intact:
-                advice += [*down_reasons(facts), f"{name} has its data: {start_command(facts)}"]
-            elif (words := damaged_data_advice(facts, inventory)) and not member.is_learner:
-                advice.append(words)
-            else:
-                removals.append(member)
-        elif name and is_declared_lost(name, inventory, survey, member):
-            removals.append(member)
+def _diagnose_force(outage: Outage) -> Diagnosis:
+    """Return the diagnosis when too few voters are known to have their data."""
+    hosts, proof, intact = outage.hosts, evidence.describe_outage(outage), len(outage.intact)
+    if problems := all_objections(rules.BEFORE_FORCE, outage):
+        unknown = len(outage.having(MemberState.UNKNOWN))
+        if intact + unknown >= outage.quorum:
+            reason = f"{intact} intact and {unknown} possibly running members could still form a quorum."
         else:
-            advice.append(declare_member_advice(member, name, survey))
-    in_list = {name for name in places.values() if name}
-    absent = {f.name for f in reached if f.name not in in_list or f.name in {places[m.id] for m in removals}} | {*old}
-    joining |= {name for name in absent if _may_join(inventory, name)}
-    advice += advice_before_join(anchor, _leader(answering), answering) if failed or joining else ()
-    advice += quorum_dependency_advice(listed, len(answering), removals)
-    healthy = {f.name for f in answering}
-    missing = {h.name for h in inventory.etcd.hosts} - healthy - joining
-    owed = pending_on_hosts(reached, joining, in_list, listed)
-    owed += pending_client_work(inventory, survey, listed, whole=not missing)
-    owed += [f"{f.name} is to be fenced" for f in reached if f.name in old and not f.fenced and f.name not in joining]
-    owed += [f"{f.name} remembers that it was forced" for f in reached if f.has_removable_force_marker and not missing]
-    owed += [] if missing else pending_probes(reached)
-    begun = marked or any(f.forced_by for f in reached) or not all(m.is_learner for m in removals)
-    strange = [places[m.id] for m in removals if m.name and not m.client_urls]
-    roles = Diagnosis(
-        verdict=Verdict.UNFINISHED if owed else Verdict.HEALTHY,
-        proof=proof + tuple(owed),
-        advice=tuple(advice),
-        survivor=anchor.name,
-        loss=loss_with_quorum(anchor, listed, reached, unwritten=not written and begun, strange=strange),
-        members=_ordered(inventory, healthy),
-        others=_ordered(inventory, absent),
-        joiners=_ordered(inventory, joining),
-        missing=_ordered(inventory, missing),
-        strangers=tuple(m.name or m.hex_id for m in failed if not places[m.id]),
-        removals=tuple(removals),
-        path=not advice,
-    )
-    lifted = anchor.forced or anchor.needs_verification  # by step 44, of the run that carries the recovery on
-    if (full := hosts_with_alarm(answering, "NOSPACE")) and not lifted:
-        quota = f"etcd refuses every write: NOSPACE is raised (seen by {', '.join(full)})"
-        return replace(roles, verdict=Verdict.RESTARTABLE, proof=(*proof, quota), advice=(NOSPACE_REMEDY,), path=False)
-    if corrupt := hosts_with_alarm(answering, "CORRUPT"):
-        differ = f"etcd says that members hold different data: CORRUPT is raised (seen by {', '.join(corrupt)})"
-        return _unproven((*proof, differ), ("find out which members hold your data before anything is started again",))
-    voters_failed = [m for m in failed if not m.is_learner and m.client_urls]
-    if voters_failed and not (marked and not removals and not advice):
-        quiet = (f"the member {m.name} on {places[m.id] or 'an unknown host'} does not answer" for m in voters_failed)
-        return replace(roles, verdict=Verdict.DEGRADED, proof=(*proof, *quiet))
-    return roles
-
-
-def _leader(answering: list[HostFacts]) -> HostFacts:
-    return next((f for f in answering if f.api.status and f.api.status.leader == f.api.status.member_id), answering[0])
-
-
-def _without_quorum(inventory: Inventory, survey: Survey, reached: list[HostFacts]) -> Diagnosis:
-    if said := quorum_seen_by_v2(reached):
-        return replace(_unproven((said,), (V3_DOWN_ADVICE,)), settling=True)
-    for proof, advice in (
-        find_active_writers(reached),
-        other_recovery(inventory, survey),
-        foreign_cluster_on_disk(reached),
-    ):
-        if proof:
-            return _unproven(tuple(proof), tuple(advice))
-    begun = unfinished_join_rollback(reached)
-    if begun is not None:
-        dropped, name = begun.dropped, host_of(begun.dropped, inventory, survey)
-        words = f"no host answers a linearizable read; {begun.survivor} began to take the way back, and drops {dropped.name}"
-        if shows_signs_of_life(name, dropped, survey):
-            return _unproven((words,), (declare_member_advice(dropped, name or dropped.name, survey),))
-        return _roles(inventory, survey, Verdict.LOST, begun.survivor, f"{ONE_OF_TWO}; {UNKNOWN}", [words])
-    unwritten = {f.name for f in reached if f.data is not None and f.data.unwritten}
-    ranked = [c for c in candidates(reached, keep_tail=inventory.etcd.keep_tail) if c.name not in unwritten]
-    if not ranked:
-        unread = tuple(f"{f.name}: {worth}" for f in reached if (worth := describe_unusable_data(f)) != GONE)
-        restore = "bring up a host that has data, or restore the cluster from a snapshot"
-        new = "if this cluster is new and never held anything, start etcd on its hosts by hand"
-        return _unproven(
-            ("no reached host holds readable data of a member", *unread),
-            (
-                *misplaced_data_advice(reached, inventory, 0),
-                restore,
-                *([new] if unwritten else []),
-                *unreachable_advice(survey),
-            ),
-        )
-    begun_force = {c.name for c in ranked if c.half_forced}
-    newest = max([c for c in ranked if c.name not in begun_force] or ranked, key=lambda c: c.last)
-    survey, copies = (survey, []) if newest.refusal else drop_stale_copies(survey, newest)
-    voters = tuple(m for m in newest.members if not m.is_learner)
-    quorum = len(voters) // 2 + 1
-    by_id = {c.node_id: c for c in ranked}
-    intact = {by_id[m.id].name for m in voters if m.id in by_id}
-    half = intact & begun_force
-    proof = [f"no host answers a linearizable read; the member list in the newest log ({newest.name}) has "
-             f"{len(voters)} voting members: {_names(voters)}; a quorum is {quorum}"]  # fmt: skip
-    open_: list[str] = []
-    emptied: list[HostFacts] = []
-    for member in voters:
-        called = member.name or member.hex_id  # one that was added, and never started, has no name
-        name = host_of(member, inventory, survey)
-        facts = survey.get(name)
-        if name in half:
-            proof.append(f"{called}: a forced start was begun on {name} and did not elect: it can only be forced again")
-        elif name in intact:
-            proof.append(f"{called}: its data is intact on {name} (etcd is {_unit(facts)})")
-        elif isinstance(facts, HostFacts):
-            if not damaged_data_advice(facts, inventory) or facts.unit.is_running:
-                emptied.append(facts)
-            proof.append(f"{called}: {describe_unusable_data(facts)} on {name} (etcd is {_unit(facts)})")
-        elif name and is_declared_lost(name, inventory, survey, member):
-            proof.append(f"{called}: {name} is silent, and declared lost")
-        else:
-            open_.append(declare_member_advice(member, name, survey))
-            where = name or "a host that the inventory does not have"
-            listens = listening_urls(addresses_of_member(member), survey)
-            alive = f"alive, whatever is declared ({listens})" if listens else "possibly alive"
-            proof.append(f"{called}: {where} is silent: {alive}")
-    proof += copies
-    mend = tuple(words for f in reached if (words := damaged_data_advice(f, inventory)))
-    sound = intact - half
-    if len(sound) >= quorum:
-        enough = _enough_data(inventory, survey, newest, sound, quorum, proof)
-        first = (*emptied_voters_advice(emptied), *mend)
-        return replace(enough, advice=(*first, *[ONLY_THEN] * bool(first), *enough.advice)) if enough.advice else enough
-    at = {host_of(member, inventory, survey) for member in voters}  # elsewhere a member may live that joined later
-    bare = [*emptied, *(f for f in survey.values() if isinstance(f, HostFacts) and f.name not in at)]
-    mend += misplaced_data_advice(bare, inventory, max(c.revision for c in ranked), max(c.most for c in ranked))
-    late = uncommitted_voter_advice(survey[newest.name], voters, inventory, survey)
-    quiet = [*undeclared_hosts_advice(at | late.keys(), inventory, survey), *late.values()]
-    if len(sound) + len(open_) >= quorum:
-        proof.append(f"{len(sound)} intact and {len(open_)} possibly alive could still be a quorum of {quorum}")
-    elif mend or open_ or quiet:
-        proof.append(
-            "what data that cannot be read, lies elsewhere, or is on a silent host, holds may be nowhere else: nothing is forced "
-            "beside it without the operator's word"
-        )
-    if mend or open_ or quiet:
-        # Whoever is brought up, or mended, must not meet them.
-        return _unproven(tuple(proof), (*emptied_voters_advice(emptied), *mend, *open_, *quiet))
-    if half and len(voters) == 1:  # its database lists it alone; where others have come back with data, theirs counts
-        proof.append(f"the forced start of {newest.name} did not come to its election: it is to be forced again")
+            reason = (
+                "Data that is unreadable, misplaced or on an unreachable host may hold the only copy of recent writes."
+            )
+        # A member that the operator now brings up or repairs must not meet an emptied voter.
+        problems = [*rules.emptied_voter_not_stopped(outage), *problems]
+        return _unproven((*proof, f"Refusing to force a new cluster. {reason}"), problems)
+    if outage.half_forced and len(outage.voters) == 1:  # the forced start had already removed the others
+        proof += (f"The forced start of {outage.newest.name} elected no leader, so it has to be repeated.",)
     else:
-        proof.append(f"at most {len(sound)} of the {quorum} members that a quorum needs can ever answer")
-    return _lost(inventory, survey, ranked, intact, proof)
+        proof += (f"At most {intact} of the {outage.quorum} members needed for a quorum can come back.",)
+    choice = choose_survivor(hosts.inventory, hosts.candidates, outage.intact | outage.half_forced)
+    proof += choice.evidence
+    if choice.survivor is None:
+        return _unproven(proof, choice.problems)
+    uninspected = describe_uninspected(reached_hosts(outage.survey), hosts.inventory, choice.survivor.revision)
+    return _roles_alone(hosts, Verdict.LOST, choice.survivor.name, lines(choice.loss, uninspected), proof)
 
 
-def _enough_data(
-    inventory: Inventory, survey: Survey, newest: Candidate, intact: set[str], quorum: int, proof: list[str]
-) -> Diagnosis:
-    only = next(iter(intact))  # a learner may have the newest log, too
-    facts = survey[only]
-    if isinstance(facts, HostFacts) and len(intact) == 1 and (forced := forced_here(facts, survey)):
-        proof.append(f"{only} was forced by recovery {forced} and is to be started again")
-        return _roles(inventory, survey, Verdict.UNFINISHED, only, SINCE_FORCED, proof)
-    have = "1 member has its" if len(intact) == 1 else f"{len(intact)} members have their"
-    proof.append(f"{have} data, enough for a quorum once they run; never force")
-    found = [f for name in _ordered(inventory, intact) if isinstance(f := survey[name], HostFacts)]
-    settling = len([f for f in found if f.processes and not f.forced]) >= quorum
-    members = {m.id: m for m in newest.members}
-    owners = {f.name: expected_host(members[f.data.node_id], inventory) for f in found if f.data and f.data.node_id}
-    advice = start_advice(found, owners, quorum)
-    return Diagnosis(Verdict.RESTARTABLE, tuple(proof), advice, path=False, settling=settling)
+def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
+    """Add the members that were removed earlier, and the writes that are lost with an earlier survivor."""
+    stale = hosts.having(HostState.STALE)
+    losses = [survivor.loss for survivor in hosts.lost_survivors.values()]
+    found = replace(
+        found,
+        stale_members=_in_order(hosts.inventory, hosts.removed_by),
+        unfenced=tuple(facts.name for facts in stale if not stays_stopped(facts)),
+        proof=(*found.proof, *evidence.describe_stale_members(hosts), *losses),
+        loss=lines(*losses, f"Further loss: {found.loss}" if losses and found.loss else found.loss),
+    )
+    # A run that continues fences the stale members itself.
+    return found if found.path else found.refused(stale_member_problems(stale), first=True)
 
 
-def _lost(
-    inventory: Inventory, survey: Survey, ranked: list[Candidate], intact: set[str], proof: list[str]
-) -> Diagnosis:
-    able = [c for c in ranked if c.name in intact and not c.refusal]
-    refused = [f"{c.name} cannot be the survivor: {c.refusal}" for c in ranked if c.refusal]
-    if not able:
-        return _unproven((*proof, *refused), (no_candidate_advice(best(ranked)),))
-    chosen, most = best(able), best(ranked)
-    named = inventory.etcd.survivor
-    if named is not None:
-        found = [c for c in able if c.name == named]
-        if not found:
-            why = f"etcd.survivor names {named}, which is no candidate"
-            names = ", ".join(c.name for c in able)
-            return _unproven((*proof, *refused), (f"{why}; write `survivor: auto` or one of: {names}",))
-        chosen = found[0]
-    loss, why = describe_loss(chosen), "no candidate holds more"
-    if beyond := describe_unkeepable(chosen, ranked):
-        loss, why = f"{beyond}; {loss}", "no candidate can keep more"
-    if chosen.end < most.end:
-        less = describe_shortfall(chosen, most)
-        if not inventory.etcd.accept_loss:
-            who = f"etcd.survivor names {chosen.name}" if named else f"{chosen.name} is the best that can be forced"
-            more = f"{who}, but {most.name} holds more: {less}; {most.description}; {chosen.description}"
-            lost = inventory.host(chosen.name).lost
-            ways = survivor_options(chosen, able, ranked, named=named is not None, given_up=lost)
-            return _unproven((*proof, *refused, more), ways)
-        loss, why = f"{less} (accepted: accept_loss); {loss}", f"the inventory names it and accepts that {less}"
-    proof += [f"candidate {c.description}" for c in able] + refused
-    proof.append(f"the survivor is {chosen.name}: {why}")
-    proof += describe_uncommitted(chosen)
-    loss += describe_uninspected([f for f in survey.values() if isinstance(f, HostFacts)], inventory, chosen.revision)
-    return _roles(inventory, survey, Verdict.LOST, chosen.name, loss, proof)
+def _pending_work(quorum: Quorum, *, is_complete: bool) -> list[str]:
+    """Return what is left to do in a cluster with quorum. `is_complete`: every host is a member or about to join."""
+    hosts, joiners = quorum.hosts, quorum.joiners
+    pending = pending_on_hosts(hosts.reached, joiners, quorum.member_hosts, quorum.listed)
+    pending += pending_client_work(hosts.inventory, hosts.survey, quorum.listed, whole=is_complete)
+    stale = hosts.having(HostState.STALE)
+    pending += [f"{f.name}: It has to be fenced." for f in stale if not f.fenced and f.name not in joiners]
+    if is_complete:
+        forced = [facts for facts in hosts.reached if facts.has_removable_force_marker]
+        pending += [f"{facts.name}: The record of its forced start has to be removed." for facts in forced]
+        pending += pending_probes(hosts.reached)
+    return pending
 
 
-def _roles(
-    inventory: Inventory, survey: Survey, verdict: Verdict, survivor: str, loss: str, proof: list[str]
-) -> Diagnosis:
-    reached = {name for name, facts in survey.items() if isinstance(facts, HostFacts)}
-    joiners = {name for name in reached - {survivor} if _may_join(inventory, name)}
+def _forcing_recovery(facts: HostFacts, hosts: Hosts) -> str:
+    """Return the recovery that forced this host into a cluster of one and still has to start it; empty if none.
+
+    A finished recovery counts only while members that it removed are present. Otherwise this is an ordinary cluster.
+    """
+    if facts.own_marker is not None and facts.own_marker.forces:
+        return facts.own_marker.recovery
+    return facts.forced_by.recovery if facts.forced_by is not None and facts.name in hosts.removed_by.values() else ""
+
+
+def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
+    """Return the roles and the loss for a cluster with quorum, under the provisional verdict HEALTHY."""
+    inventory, reached = quorum.hosts.inventory, quorum.hosts.reached
+    healthy, joiners = {facts.name for facts in quorum.hosts.healthy}, quorum.joiners
+    removals = tuple(one.member for one in quorum.to_remove)
+    is_recovery = quorum.has_marker or any(f.forced_by for f in reached) or not all(m.is_learner for m in removals)
+    loss = loss_with_quorum(
+        quorum.anchor,
+        quorum.listed,
+        reached,
+        unwritten=not quorum.is_written and is_recovery,
+        never_joined=[one.host for one in quorum.to_remove if one.member.name and not one.member.client_urls],
+    )
+    return Diagnosis(
+        verdict=Verdict.HEALTHY,
+        proof=proof,
+        survivor=quorum.anchor.name,
+        loss=loss,
+        members=_in_order(inventory, healthy),
+        others=_in_order(inventory, quorum.outsiders),
+        joiners=_in_order(inventory, joiners),
+        missing=_in_order(inventory, set(inventory.host_names) - healthy - joiners),
+        strangers=tuple(member_name(one.member) for one in quorum.failed if not one.host),
+        removals=removals,
+        never_written=not quorum.is_written,
+    )
+
+
+def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: str, proof: tuple[str, ...]) -> Diagnosis:
+    """Return a diagnosis in which the survivor starts as a cluster of one and the other hosts join it."""
+    inventory = hosts.inventory
+    others = {facts.name for facts in hosts.reached} - {survivor}
+    joiners = {name for name in others if may_join(inventory, name)}
     return Diagnosis(
         verdict=verdict,
-        proof=tuple(proof),
+        proof=proof,
         survivor=survivor,
         loss=loss,
         members=(survivor,),
-        others=_ordered(inventory, reached - {survivor}),
-        joiners=_ordered(inventory, joiners),
-        missing=_ordered(inventory, {h.name for h in inventory.etcd.hosts} - joiners - {survivor}),
+        others=_in_order(inventory, others),
+        joiners=_in_order(inventory, joiners),
+        missing=_in_order(inventory, set(inventory.host_names) - joiners - {survivor}),
         down=True,
     )
 
 
-def _unit(facts: HostFacts | UnreachableHost | None) -> str:
-    return facts.unit.state if isinstance(facts, HostFacts) else "unknown"
+def _unproven(proof: tuple[str, ...], problems: Sequence[Problem]) -> Diagnosis:
+    return Diagnosis(Verdict.UNPROVEN, proof, path=False).refused(problems)
 
 
-def _names(members: tuple[Member, ...]) -> str:
-    return ", ".join(m.name or m.hex_id for m in members)
+def _in_order(inventory: Inventory, names: Collection[str]) -> tuple[str, ...]:
+    return tuple(host.name for host in inventory.etcd.hosts if host.name in names)

@@ -1,112 +1,151 @@
-"""Data on a host whose member has none where it is looked for: it may be the member's, and hold the most. Pure."""
+"""Data on a host whose data directory is empty. It may be the member's own, and the newest of the cluster."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
 
-from requorum.etcd.config.env_file import PATH
+from requorum.diagnosis.wording import RERUN, RESTORE_COMMAND, command, lines, set_lost
+from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
 from requorum.facts.nearby_data import SECONDS
 from requorum.inventory import Inventory
+from requorum.problems import Problem
 
 SET_ASIDE = "openshift-backup-"
-"""How names begin of what nobody looks for any more: the chapter's own, Requorum's, and what an operator sets aside."""
+"""The survey ignores directories whose names begin like this, whether Requorum or an operator made them."""
 
-_CUT = f"the folders around its data directory were not looked through within {SECONDS} s"
+_SEARCH_TIMED_OUT = f"The search around its data directory did not finish within {SECONDS} s."
 
 
 def set_aside_command(path: str) -> str:
-    """What moves a folder out of the way for good: it is renamed where it is, and never taken for a member's data again.
+    """Return the command that renames a directory in place, so that it is never taken for member data again.
 
-    What was set aside there before gets a number behind its name: mv would not replace it, nor is it to be lost.
+    A directory that was set aside there earlier gets a numbered suffix. `mv` would otherwise fail, and it must be kept.
     """
-    at = PurePosixPath(path)
-    return f"mv --backup=numbered -T {at} {at.with_name(SET_ASIDE + at.name)}"
+    directory = PurePosixPath(path)
+    return f"mv --backup=numbered -T {directory} {directory.with_name(SET_ASIDE + directory.name)}"
+
+
+def move_aside_steps(hosts: Sequence[HostFacts]) -> str:
+    """Return how to move the member data of these hosts aside by hand. Hosts with the same paths share a command."""
+    return "\n".join(
+        f"On {names}, move the data aside and keep it:\n{steps}" for names, steps in move_aside_by_host(hosts)
+    )
+
+
+def move_aside_by_host(hosts: Sequence[HostFacts]) -> list[tuple[str, str]]:
+    """Return pairs of host names and the lines that move their member data aside."""
+    names: dict[str, list[str]] = {}
+    for facts in hosts:
+        names.setdefault(_move_aside_lines(facts.conf), []).append(facts.name)
+    return [(", ".join(group), steps) for steps, group in names.items()]
+
+
+def _move_aside_lines(conf: EtcdConfig) -> str:
+    """Return the lines for one host. A WAL outside `member` must be moved too, or it would be read again."""
+    data_dir = conf.data_dir.rstrip("/")
+    move = command(set_aside_command(f"{data_dir}/member"))
+    if conf.wal_dir.startswith(f"{data_dir}/member/"):
+        return move
+    return lines(move, f"Also move the contents of {conf.wal_dir} into {data_dir}/{SET_ASIDE}log.")
 
 
 def is_empty_host(facts: HostFacts) -> bool:
-    """No member answers, and none has left a log: there is none, or an emptied host's etcd has made one when it started."""
+    """Return whether no member responds, and there is no WAL other than one that etcd created on an emptied host."""
     return not facts.api.is_healthy and (not facts.has_data or (facts.data is not None and facts.data.unwritten))
 
 
 def describe_other_data(facts: HostFacts) -> str:
-    """What lies on a bare host all the same, as words behind others; empty where nothing does."""
-    near, revision = facts.machine.near_by, facts.db_only_revision
-    return f"; its database is at revision {revision}" * bool(revision) + (
-        f"; data of etcd lies in {', '.join(near)}" if near else f"; {_CUT}" * facts.machine.near_cut
-    )
+    """Return what was found on a host without member data, in full sentences; empty if nothing was."""
+    found = [f"Its database is at revision {facts.db_only_revision}."] if facts.db_only_revision else []
+    if facts.machine.near_by:
+        found.append(f"There is etcd data in {', '.join(facts.machine.near_by)}.")
+    elif facts.machine.near_cut:
+        found.append(_SEARCH_TIMED_OUT)
+    return " ".join(found)
 
 
-def misplaced_data_advice(
-    hosts: Iterable[HostFacts], inventory: Inventory, revision: int, most: int = 0
-) -> tuple[str, ...]:
-    """What to do about bare hosts on which something lies that may hold more than `revision`.
+def find_misplaced_data(
+    hosts: Iterable[HostFacts], inventory: Inventory, revision: int, max_revision: int = 0
+) -> list[Problem]:
+    """Return the empty hosts that have something which may be newer than `revision`, unless they are declared lost.
 
-    That is the highest one of a database beside a log; `most` is where such logs can lead, which nobody has applied yet.
-    None where the operator has given the member up. A database alone holds no more than its own revision; what an emptied
-    host makes when it starts has the first.
+    Args:
+        hosts: The hosts to check.
+        inventory: The inventory.
+        revision: The highest revision of a database that has its WAL.
+        max_revision: The highest revision that the unapplied entries of those WALs can produce.
     """
-    ways = []
+    problems = []
     for facts in hosts:
-        found = _ways(facts, revision, most) if not inventory.host(facts.name).lost else ""
-        if found:
-            ways.append(
-                f"{facts.name}: {found}; or give the member up: `{facts.name}: {{…, lost: true}}`: what only that data holds "
-                "is lost then"
-            )
-    return tuple(ways)
+        if not inventory.host(facts.name).lost and _may_have_newer_data(facts, revision):
+            summary, remedy = _explain(facts, revision, max_revision)
+            abandon = f"To continue without this data, {set_lost(facts.name)}. Writes that only it has are then lost."
+            problems.append(Problem("misplaced-data", facts.name, summary, lines(remedy, abandon)))
+    return problems
 
 
 def describe_uninspected(hosts: Iterable[HostFacts], inventory: Inventory, revision: int) -> str:
-    """What the operator has given up unseen, as words behind those of the loss; empty where there is nothing."""
-    return "".join(
-        f"; what lies on {facts.name} was not looked at, since it is declared lost{describe_other_data(facts)}"
+    """Return which possibly newer data is ignored because its host is declared lost; empty if there is none."""
+    return "\n".join(
+        f"{facts.name} is declared lost, so writes that only it has are lost. {describe_other_data(facts)}"
         for facts in hosts
-        if inventory.host(facts.name).lost and _ways(facts, revision)
+        if inventory.host(facts.name).lost and _may_have_newer_data(facts, revision)
     )
 
 
-def _ways(facts: HostFacts, revision: int, most: int = 0) -> str:
-    if not is_empty_host(facts):
-        return ""
+def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
+    """Return whether an empty host may have data beyond `revision`. A database without a WAL has only its revision."""
+    machine = facts.machine
+    return is_empty_host(facts) and (bool(machine.near_by) or facts.db_only_revision > revision or machine.near_cut)
+
+
+def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, str]:
+    """Return the summary and the remedy for a host that may have newer data."""
     if facts.machine.near_by:
-        return _put_back(facts, facts.machine.near_by)
-    if facts.db_only_revision > revision:
-        beyond = f", and no database beside a log is beyond {revision}" * bool(revision)
-        beyond += f" (with the entries that only the logs hold yet: {most} at most)" * (most > revision)
+        return _explain_nearby_data(facts, facts.machine.near_by)
+    if facts.db_only_revision <= revision:
         return (
-            f"its database is at revision {facts.db_only_revision}{beyond}: find its log, and put it back into "
-            f"{facts.conf.wal_dir}; if that is gone for good, and the database is to count, keep it, and restore the cluster "
-            "by hand from member/snap/db (ETCDCTL_API=3 etcdctl snapshot restore --skip-hash-check)"
+            f"{_SEARCH_TIMED_OUT} Its data may have been moved there.",
+            "Rerun. The second search is faster, because the directories are cached.",
         )
-    if facts.machine.near_cut:
-        return (
-            f"{_CUT}, and may hold its data, moved aside: run the same command again, what was read once is read faster"
-        )
-    return ""
+    summary = f"Its database is at revision {facts.db_only_revision}, but has no WAL."
+    if revision:
+        summary += f" No database with a WAL is beyond revision {revision}."
+    if max_revision > revision:
+        summary += f" With their unapplied WAL entries, they reach {max_revision} at most."
+    return summary, lines(
+        f"Find its WAL and put it back into {facts.conf.wal_dir}.",
+        "If the WAL is gone for good and you need this database, keep it and restore the cluster from it by hand:",
+        command(f"{RESTORE_COMMAND} {facts.conf.snap_dir}/db"),
+    )
 
 
-def _put_back(facts: HostFacts, near: tuple[str, ...]) -> str:
-    """How data becomes the member's again, and how it is put out of the way; of several the first is the example."""
-    data_dir, found = PurePosixPath(facts.conf.data_dir), PurePosixPath(near[0])
-    place, first = data_dir / "member", ""
-    if found == place / "wal":
+def _explain_nearby_data(facts: HostFacts, nearby: tuple[str, ...]) -> tuple[str, str]:
+    """Return the summary and the remedy for data near the data directory. The first path serves as the example."""
+    conf = facts.conf
+    data_dir, source = PurePosixPath(conf.data_dir), PurePosixPath(nearby[0])
+    target, clear = data_dir / "member", ""
+    if source == target / "wal":
         return (
-            f"a log lies in {found}, and none in {facts.conf.wal_dir}, where {PATH} says: if it is this member's, write "
-            f"ETCD_WAL_DIR={found} there before etcd starts, and run the same command again"
+            f"There is a WAL in {source}, but none in {conf.wal_dir}, which {conf.path} specifies.",
+            f"If it is this member's WAL, set {conf.locate('wal-dir')} to {source} before etcd starts. {RERUN}",
         )
-    if not facts.machine.data_there and found.name == "member":
-        found, place = found.parent, data_dir
+    if not facts.machine.data_there and source.name == "member":
+        source, target = source.parent, data_dir
     elif "member" in facts.machine.data_entries:
-        # Typed twice, it must not set aside what it has put back.
-        first = f"test -d {found} && {set_aside_command(str(place))} && "
-        if found.is_relative_to(place):
-            found = place.with_name(SET_ASIDE + place.name) / found.relative_to(place)
-    written = " that was ever written to" * facts.has_data
-    conf = f", or ETCD_DATA_DIR={found.parent} in {PATH}" if found.name == "member" else ""
-    return (
-        f"data of etcd lies in {', '.join(near)}, and none{written} where {PATH} says: if it is this member's, and the newest, "
-        f"stop etcd and put it back (`{first}mv -T {found} {place}`{conf}), and run the same command again; if it is of no "
-        f"use, move it out of the way (`{'; '.join(map(set_aside_command, near))}`)"
+        # The test keeps a second run of the command from setting aside what the first has put back.
+        clear = f"test -d {source} && {set_aside_command(str(target))} && "
+        if source.is_relative_to(target):
+            source = target.with_name(SET_ASIDE + target.name) / source.relative_to(target)
+    in_place = "the data in {} was never written to" if facts.has_data else "none in {}"
+    summary = f"There is etcd data in {', '.join(nearby)}, but {in_place.format(conf.data_dir)}."
+    return summary, lines(
+        "If it is this member's newest data, stop etcd and put it back:",
+        command(f"{clear}mv -T {source} {target}"),
+        f"Or set {conf.locate('data-dir')} to {source.parent}." if source.name == "member" else "",
+        "If it is of no use, move it out of the way:",
+        *(command(set_aside_command(path)) for path in nearby),
+        RERUN,
     )

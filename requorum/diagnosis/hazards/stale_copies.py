@@ -1,4 +1,4 @@
-"""Old copies of data near the place of a member's that is gone: what holds nothing new is in nobody's way. Pure."""
+"""Old copies of data near an empty data directory. A copy that contains nothing new does not block a recovery."""
 
 from __future__ import annotations
 
@@ -12,45 +12,51 @@ from requorum.facts.host import HostFacts, UnreachableHost
 
 
 def drop_stale_copies(survey: Survey, newest: Candidate) -> tuple[Survey, list[str]]:
-    """The survey without the data near by that is proven to hold nothing new beside `newest`, and what to tell of it.
+    """Return the survey without the nearby copies that `newest` is known to include, and a description of each.
 
-    What cannot be read, or compared, stays: it may hold what is nowhere else.
+    A copy that cannot be read or compared stays, because it may contain writes that exist nowhere else.
     """
-    holder, found, told = survey[newest.name], dict(survey), list[str]()
+    newest_host, result, descriptions = survey[newest.name], dict(survey), list[str]()
     for name, facts in survey.items():
-        if isinstance(facts, UnreachableHost) or isinstance(holder, UnreachableHost):
+        if isinstance(facts, UnreachableHost) or isinstance(newest_host, UnreachableHost):
             continue
-        old = {
-            one.folder: one.data
-            for one in facts.near
-            if newest.name in one.shared and _is_old(replace(facts, data=one.data, marker=None), newest, holder)
+        stale = {
+            copy.folder: copy.data
+            for copy in facts.near
+            if newest.name in copy.shared
+            and _is_stale(replace(facts, data=copy.data, marker=None), newest, newest_host)
         }
-        near_by = tuple(path for path in facts.machine.near_by if path not in old)
-        found[name] = replace(facts, machine=replace(facts.machine, near_by=near_by))
-        told += [
-            f"{name}: {path} is an old copy, and holds nothing new: {_held(data, newest)}" for path, data in old.items()
+        remaining = tuple(path for path in facts.machine.near_by if path not in stale)
+        result[name] = replace(facts, machine=replace(facts.machine, near_by=remaining))
+        descriptions += [
+            f"{name}: {path} is an old copy and contains nothing new. {_compare(data, newest)}"
+            for path, data in stale.items()
         ]
-    return found, told
+    return result, descriptions
 
 
-def _is_old(copy: HostFacts, newest: Candidate, holder: HostFacts) -> bool:
-    """The newest log goes on behind all that the copy holds, and nothing says that they are of two histories.
+def _is_stale(copy: HostFacts, newest: Candidate, newest_host: HostFacts) -> bool:
+    """Return whether the newest WAL includes everything in the copy, and nothing suggests two histories.
 
-    Emptied hosts found a cluster under the old IDs, with a log that may end lower and hold what clients wrote last; the
-    first writes may be the same in both. Their etcds have started later than any whose requests are in the log of before.
+    Emptied hosts can bootstrap a cluster under the old IDs. Its WAL may end at a lower index and still contain the
+    clients' latest writes, and its first writes may be identical. It is recognised by its start times: its etcd
+    processes started later than any whose requests are in the earlier WAL.
     """
-    data, log = copy.data, holder.data
-    if data is None or log is None or data.error or data.last is None:
+    data, newest_data = copy.data, newest_host.data
+    if data is None or newest_data is None or data.error or data.last is None:
         return False
-    ends = data.last <= newest.last and data.last[1] <= newest.kept and (data.revision or 0) <= newest.revision
     return (
-        ends and 0 < data.last_start <= log.last_start and not foreign_cluster_on_disk([holder, copy], starts=False)[0]
+        data.last <= newest.last
+        and data.last[1] <= newest.last_kept
+        and (data.revision or 0) <= newest.revision
+        and 0 < data.last_start <= newest_data.last_start
+        and not foreign_cluster_on_disk([newest_host, copy], may_start=False)
     )
 
 
-def _held(data: DataDir, newest: Candidate) -> str:
+def _compare(data: DataDir, newest: Candidate) -> str:
     term, index = data.last or (0, 0)
     return (
-        f"it ends in entry {index} of term {term}, at revision {data.revision}, and {newest.name} in entry {newest.last[1]} of "
-        f"term {newest.last[0]}, at revision {newest.revision}"
+        f"It ends at entry {index} of term {term}, revision {data.revision}. "
+        f"{newest.name} ends at entry {newest.last[1]} of term {newest.last[0]}, revision {newest.revision}."
     )

@@ -1,0 +1,58 @@
+"""Helpers for the text of problems and evidence."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from requorum.etcd.storage.backend import DbMember
+from requorum.facts.api import Member
+from requorum.facts.host import HostFacts
+
+RERUN = "Then rerun."
+RESTORE_COMMAND = "ETCDCTL_API=3 etcdctl snapshot restore --skip-hash-check"
+"""Restores a cluster from a database file that was copied from a member; the file's path follows."""
+
+_PROGRAMS = ("etcd", "etcdctl", "systemd", "ssh", "sudo")
+
+
+def lines(*parts: str) -> str:
+    """Return the parts that are not empty, one per line."""
+    return "\n".join(filter(None, parts))
+
+
+def command(text: str) -> str:
+    """Return a shell command as an indented line."""
+    return f"  {text}"
+
+
+def as_sentence(text: str) -> str:
+    """Return a phrase, such as the text of an error, with a capital letter and a full stop.
+
+    A host name, path or program name at its start stays as it is.
+    """
+    if not text:
+        return ""
+    first = text.split(" ", 1)[0]
+    if first.isalpha() and first not in _PROGRAMS:
+        text = text[0].upper() + text[1:]
+    return text if text.endswith((".", "?")) or "\n" in text else f"{text}."
+
+
+def names_of(hosts: Iterable[HostFacts]) -> str:
+    """Return the names of hosts, separated by commas."""
+    return ", ".join(facts.name for facts in hosts)
+
+
+def member_name(member: Member | DbMember) -> str:
+    """Return a member's name, or its ID if it was added and has never started."""
+    return member.name or f"{member.id:x}"
+
+
+def member_names(members: Iterable[Member | DbMember]) -> str:
+    """Return the names of members, separated by commas."""
+    return ", ".join(map(member_name, members))
+
+
+def set_lost(host: str) -> str:
+    """Return the clause that tells the operator how to declare a host lost."""
+    return f"set `lost: true` for {host} in the inventory"
