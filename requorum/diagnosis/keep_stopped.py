@@ -4,18 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from requorum.diagnosis.start_failures import lacks_usable_data, stop_advice, stray_processes
+from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.diagnosis.wording import command, lines
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import ASIDE
 from requorum.problems import Problem
-
-_CANNOT_BE_DISABLED = ("static", "generated")
-"""States of a unit without an [Install] section. `systemctl disable` has no effect, and another unit may start it."""
-
-_STOP_POD = "sleep 30 && pkill -x etcd"
-"""The kubelet normally stops a pod within 30 s after its manifest is removed. It does not if it is stopped itself, or
-has not reached an API server since it started. It then does not restart the pod either, so killing etcd is enough."""
 
 
 def stays_stopped(facts: HostFacts) -> bool:
@@ -25,31 +17,12 @@ def stays_stopped(facts: HostFacts) -> bool:
         return False
     if unit.fence_active or unit.masked or unit.load == "not-found":
         return True
-    return not unit.runtime.runs_at_boot if unit.runtime.kind == "static-pod" else unit.file_state == "disabled"
+    return unit.advisor.is_disabled(facts)
 
 
 def keep_stopped_command(facts: HostFacts) -> str:
     """Return the shell command that stops etcd on a host and keeps it from starting at boot."""
-    runtime = facts.unit.runtime
-    if runtime.kind != "static-pod":
-        return _keep_unit_stopped_command(facts)
-    if not runtime.runs_at_boot:  # the manifest was already moved away, but the pod is still running
-        return _STOP_POD
-    return f"mkdir -p {ASIDE.rpartition('/')[0]} && mv --backup=numbered -T {runtime.manifest} {ASIDE} && {_STOP_POD}"
-
-
-def _keep_unit_stopped_command(facts: HostFacts) -> str:
-    unit, short = facts.unit, facts.unit.runtime.short
-    if unit.load == "not-found":  # the unit file is gone, and a process started by hand belongs to no unit
-        return f"systemctl stop {short}" if unit.is_running else f"kill {' '.join(str(p.pid) for p in facts.processes)}"
-    stop = f"systemctl mask --now {short}"
-    if unit.masked:
-        stop = f"systemctl stop {short}"
-    elif unit.file_state not in _CANNOT_BE_DISABLED:
-        stop = f"systemctl disable --now {short}"
-    elif unit.fragment.startswith("/etc/systemd/system/"):  # masking a unit in this directory fails: "File exists"
-        stop = f"systemctl stop {short} && mv {unit.fragment} /root/ && systemctl daemon-reload"
-    return " && ".join((stop, *map(stop_advice, stray_processes(facts))))  # the unit does not stop these processes
+    return facts.unit.advisor.keep_stopped_command(facts)
 
 
 def emptied_voter_problems(voters: Iterable[HostFacts]) -> list[Problem]:

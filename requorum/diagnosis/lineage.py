@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from requorum.diagnosis.start_failures import advertised_url_problem
 from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
@@ -73,15 +74,8 @@ def check_advertised_address(survivor: HostFacts, inventory: Inventory) -> list[
     listening = {urlsplit(url).hostname for url in conf.get("listen-peer-urls").split(",")}
     if advertised <= listening and not any(map(is_address, known)):
         return []
-    return [
-        Problem(
-            "peer-url-mismatch",
-            survivor.name,
-            f"It advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
-            f"but the member list has {', '.join(own.peer_urls)}.",
-            f"Correct {conf.locate('initial-advertise-peer-urls')}. There is no need to restart etcd.",
-        )
-    ]
+    problem = advertised_url_problem(survivor, own)
+    return [replace(problem, remedy=f"{problem.remedy} There is no need to restart etcd.")]
 
 
 # What one member's data says

@@ -23,7 +23,7 @@ def pending_on_hosts(
         if facts.unit.forced or (facts.forced and marker):
             pending.append(f"{name}: --force-new-cluster is still enabled.")
         pending += [
-            f"{name}: --force-new-cluster is enabled, but not by Requorum: {where}"
+            f"{name}: --force-new-cluster is enabled, but not by Requorum ({where})."
             for where in manual_force_flags(facts)
         ]
         if marker:

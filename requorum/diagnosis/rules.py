@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
+from requorum.diagnosis.capacity import nospace_remedy
 from requorum.diagnosis.data_loss import unaccepted_losses
 from requorum.diagnosis.hazards import blockers, cloned_member, deleted_data, foreign_cluster, misplaced_data
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
@@ -18,7 +19,6 @@ from requorum.diagnosis.lineage import fenced_without_marker, host_of
 from requorum.diagnosis.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
 from requorum.diagnosis.runtime import runtime_conflicts
 from requorum.diagnosis.start_failures import (
-    NOSPACE_REMEDY,
     describe_unusable_data,
     down_reasons,
     hosts_with_alarm,
@@ -169,7 +169,7 @@ def nospace_alarm(quorum: Quorum) -> list[Problem]:
     if not quorum.out_of_space:
         return []
     summary = f"The NOSPACE alarm is raised, so etcd refuses every write. Reported by {', '.join(quorum.out_of_space)}."
-    return [Problem("alarm-nospace", "", summary, NOSPACE_REMEDY)]
+    return [Problem("alarm-nospace", "", summary, nospace_remedy(quorum.anchor.conf))]
 
 
 # Rules for a cluster with quorum: may its membership be changed?
@@ -184,7 +184,7 @@ def member_needs_operator(quorum: Quorum) -> list[Problem]:
         elif one.state is MemberState.DAMAGED:
             problems.append(_damaged_data_problem(one.facts))
         else:
-            summary = "Its member has its data and only needs to be started."
+            summary = "Its member does not respond, but it has its data and need not be replaced."
             problems += [
                 *down_reasons(one.facts),
                 Problem("member-stopped", one.host, summary, start_command(one.facts)),
@@ -356,7 +356,7 @@ def members_can_be_started(outage: Outage) -> list[Problem]:
             "",
             f"{have}, which is enough for a quorum. Do not force a new cluster.",
             lines(
-                "Start all of the following, in this order: the member with the newest WAL comes first.",
+                "Follow all of these steps in order. The member with the newest WAL comes first.",
                 *start_advice(intact, owners, outage.quorum),
             ),
         )

@@ -8,12 +8,10 @@ from pathlib import PurePosixPath
 from requorum.diagnosis.wording import RERUN, RESTORE_COMMAND, command, lines, set_lost
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
+from requorum.facts.machine import BACKUP_PREFIX
 from requorum.facts.nearby_data import SECONDS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
-
-SET_ASIDE = "openshift-backup-"
-"""The survey ignores directories whose names begin like this, whether Requorum or an operator made them."""
 
 _SEARCH_TIMED_OUT = f"The search around its data directory did not finish within {SECONDS} s."
 
@@ -21,10 +19,11 @@ _SEARCH_TIMED_OUT = f"The search around its data directory did not finish within
 def set_aside_command(path: str) -> str:
     """Return the command that renames a directory in place, so that it is never taken for member data again.
 
-    A directory that was set aside there earlier gets a numbered suffix. `mv` would otherwise fail, and it must be kept.
+    The survey ignores names that begin with `BACKUP_PREFIX`. A directory that was set aside there earlier gets a
+    numbered suffix. `mv` would otherwise fail, and it must be kept.
     """
     directory = PurePosixPath(path)
-    return f"mv --backup=numbered -T {directory} {directory.with_name(SET_ASIDE + directory.name)}"
+    return f"mv --backup=numbered -T {directory} {directory.with_name(BACKUP_PREFIX + directory.name)}"
 
 
 def move_aside_steps(hosts: Sequence[HostFacts]) -> str:
@@ -48,7 +47,7 @@ def _move_aside_lines(conf: EtcdConfig) -> str:
     move = command(set_aside_command(f"{data_dir}/member"))
     if conf.wal_dir.startswith(f"{data_dir}/member/"):
         return move
-    return lines(move, f"Also move the contents of {conf.wal_dir} into {data_dir}/{SET_ASIDE}log.")
+    return lines(move, f"Also move the contents of {conf.wal_dir} into {data_dir}/{BACKUP_PREFIX}log.")
 
 
 def is_empty_host(facts: HostFacts) -> bool:
@@ -138,7 +137,7 @@ def _explain_nearby_data(facts: HostFacts, nearby: tuple[str, ...]) -> tuple[str
         # The test keeps a second run of the command from setting aside what the first has put back.
         clear = f"test -d {source} && {set_aside_command(str(target))} && "
         if source.is_relative_to(target):
-            source = target.with_name(SET_ASIDE + target.name) / source.relative_to(target)
+            source = target.with_name(BACKUP_PREFIX + target.name) / source.relative_to(target)
     in_place = "the data in {} was never written to" if facts.has_data else "none in {}"
     summary = f"There is etcd data in {', '.join(nearby)}, but {in_place.format(conf.data_dir)}."
     return summary, lines(
