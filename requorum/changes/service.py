@@ -29,8 +29,9 @@ close_stalled() {  # closes each etcd connection with a retransmission that is s
     case $rest in
       *'"etcd"'*'timer:(on,'*',0)'*) ;;
       *'"etcd"'*'timer:(on,'*)
-        # ss lists what it closed. Do not report unanswered dials (SYN-SENT), which keep recurring.
-        ss -Ktn src "$from" dst "$to" 2>/dev/null | grep -qF "$to" && [ "$state" = ESTAB ] && echo "closed stalled connection: $from $to";;
+        # ss lists what it closed. Unanswered dials (SYN-SENT) recur, so are not reported.
+        ss -Ktn src "$from" dst "$to" 2>/dev/null | grep -qF "$to" && [ "$state" = ESTAB ] &&
+          echo "closed stalled connection: $from $to";;
     esac
   done
 }

@@ -73,7 +73,8 @@ for name in {names}; do
   chmod 0755 {TOOLS}/$name.part && sync {TOOLS}/$name.part && mv -fT {TOOLS}/$name.part {TOOLS}/$name || return 1
 done
 output=$({TOOLS}/etcd --version 2>&1 && ETCDCTL_API=3 {TOOLS}/etcdctl version 2>&1) || {{
-  [[ $output != *'Permission denied'* ]] || output+=". If the file system is mounted noexec, run: mount -o remount,exec $(stat -c %m {TOOLS})"
+  [[ $output != *'Permission denied'* ]] ||
+    output+=". If the file system is mounted noexec, run: mount -o remount,exec $(stat -c %m {TOOLS})"
   use_host_binaries "The image's etcd and etcdctl do not run on this host: $output"; return; }}
 echo {quote(self.image)} > {OF_IMAGE}.part && sync {OF_IMAGE}.part && mv -fT {OF_IMAGE}.part {OF_IMAGE}"""
 

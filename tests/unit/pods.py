@@ -1,4 +1,4 @@
-"""Facts of static pods and containers, made tersely."""
+"""Builders for the facts of static pods and containers."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from tests.unit.builders import unit
 HOST = Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0")
 POD = Pod(manifest.parse(pods.etcd_manifest(HOST), MANIFEST))
 BARE = Pod(manifest.parse(POD.manifest.without_probe, MANIFEST), POD.manifest)
-"""A recovery has taken the probe out."""
+"""A pod whose liveness probe a recovery has removed."""
 
 
 def pod_unit(
     at: str = MANIFEST, *, state: str = "", node: str = "active", pod: Pod = POD, forced: bool = False, **more: object
 ) -> Unit:
-    """A static pod whose manifest lies at `at`."""
+    """Return a static pod whose manifest is at `at`."""
     runs = at == MANIFEST
     found = unit(state or ("active/running" if runs else "inactive/its manifest is moved out"))
     runtime = RuntimeFacts("static-pod", "origin-node.service", manifest=at, node=node, **more)  # type: ignore[arg-type]
@@ -34,7 +34,7 @@ def pod_unit(
 
 
 def container_unit(state: str = "active/running", *, forced: bool = False, fenced: bool = False) -> Unit:
-    """A container that etcd_container.service runs."""
+    """Return a container that etcd_container.service runs."""
     runtime = RuntimeFacts("container", "etcd_container.service", container="etcd_container", image="IMAGE")
     line = "/usr/bin/docker run --name etcd_container --env-file=/etc/etcd/etcd.conf IMAGE"
     drop_ins = (runtime.fence,) if fenced else ()

@@ -1,7 +1,6 @@
-"""Changes of the service: their scripts against a stand-in for systemctl, and what they set in the facts.
+"""The scripts that change etcd's unit, run against a fake systemctl, and their simulated effect on the facts.
 
-On a real systemd they are seen by the rehearsals. The script of StopEtcd looks at every process of the machine, which
-here is not the tests' own: it is told what holds.
+The rehearsals cover a real systemd. StopEtcd's own test would see every process on this machine, so it is replaced.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ HOST = name(0)
 
 
 def systemctl(folder: Path, script: str) -> LocalShell:
-    """A host whose systemctl is `script`; what it is asked to do lands in the file `asked`, questions do not."""
+    """Return a host whose systemctl runs `script`. Commands other than queries are logged to the file `asked`."""
     asked = folder / "asked"
     asked.touch()
     stand_in(
@@ -64,7 +63,7 @@ RELOADS = """case "$*" in
 esac"""
 
 
-def test_reload_until_systemd_knows_of_a_drop_in(tmp_path: Path) -> None:
+def test_reload_repeats_until_systemd_lists_the_drop_in(tmp_path: Path) -> None:
     shell = systemctl(tmp_path, RELOADS)
     (tmp_path / "seen").touch()
     (tmp_path / "files").write_text(FENCE)
@@ -78,14 +77,14 @@ def test_reload_until_systemd_knows_of_a_drop_in(tmp_path: Path) -> None:
     assert asked(tmp_path) == ["daemon-reload", "daemon-reload"]
 
 
-def test_a_drop_in_with_a_longer_name_is_another(tmp_path: Path) -> None:
+def test_drop_in_with_a_longer_name_does_not_match(tmp_path: Path) -> None:
     shell = systemctl(tmp_path, RELOADS)
     (tmp_path / "seen").write_text(f"{FENCE}.conf /x{FENCE}")
     (tmp_path / "files").touch()
     assert not ReloadUnits(HOST, FENCE, present=False).do(shell)
 
 
-def test_files_that_systemd_has_not_read_are_read(tmp_path: Path) -> None:
+def test_unloaded_files_cause_a_reload(tmp_path: Path) -> None:
     shell = systemctl(
         tmp_path,
         f"""case "$*" in
@@ -98,7 +97,7 @@ esac""",
 
 STARTS = """case $1 in
   show) echo ActiveState=$(cat state);;
-  start) [ $2 = --no-block ] || exit 1  # the job ends where etcd does, and systemd may start it again
+  start) [ $2 = --no-block ] || exit 1  # the job ends when etcd exits, and systemd may restart it
     echo activating > state; ( sleep 0.3; echo {end} > state ) >/dev/null 2>&1 & ;;
 esac"""
 START = ["reset-failed etcd.service", "start --no-block etcd.service", "start etcd.service"]
@@ -112,7 +111,7 @@ def test_start_waits_until_etcd_is_ready(tmp_path: Path) -> None:
     assert not StartEtcd(HOST).do(shell)
 
 
-def test_the_end_of_a_start_is_told_by_systemd_and_not_asked_for(tmp_path: Path) -> None:
+def test_start_waits_on_the_job_instead_of_polling(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("inactive")
     job = """case "$*" in
   show*) cat state >> seen; echo ActiveState=$(cat state);;
@@ -123,17 +122,17 @@ esac"""
     assert "activating" not in (tmp_path / "seen").read_text()
 
 
-def test_a_job_that_never_ends_does_not_outlast_the_start(tmp_path: Path) -> None:
+def test_hanging_job_does_not_outlast_the_deadline(tmp_path: Path) -> None:
     job = 'case "$*" in show*) echo ActiveState=activating;; "start etcd.service") exec sleep 600;; esac'
     with pytest.raises(ChangeFailedError, match="the log says why"):
         StartEtcd(HOST, patience=1).do(systemctl(tmp_path, job))
 
 
 @pytest.mark.parametrize("end", ["active", "failed"])
-def test_the_force_and_the_fence_beneath_it_go_by_the_start_itself(
+def test_successful_start_removes_the_force_and_the_fence(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str
 ) -> None:
-    """Whatever becomes of the run meanwhile: a crash would force again. What did not elect is to be kept down by a reboot."""
+    """A crash must not force again, even if the run dies. After a failed start, a reboot must leave etcd stopped."""
     left = [tmp_path / name for name in ("force.env", "etcd.service.d/force.conf")]
     left[1].parent.mkdir()
     for path in left:
@@ -154,14 +153,14 @@ def test_the_force_and_the_fence_beneath_it_go_by_the_start_itself(
     assert left[1].parent.exists() == (end == "failed")
 
 
-def test_a_start_that_fails_shows_the_log(tmp_path: Path) -> None:
+def test_failed_start_shows_the_log(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("inactive")
     with pytest.raises(ChangeFailedError, match="the log says why"):
         StartEtcd(HOST).do(systemctl(tmp_path, STARTS.replace("{end}", "failed")))
 
 
-def test_a_start_that_hangs_ends_at_its_deadline(tmp_path: Path) -> None:
-    """etcd without a quorum: activating, for good."""
+def test_hanging_start_ends_at_its_deadline(tmp_path: Path) -> None:
+    """Without a quorum, the unit stays in `activating` forever."""
     (tmp_path / "state").write_text("inactive")
     with pytest.raises(ChangeFailedError, match="the log says why"):
         StartEtcd(HOST, patience=1).do(systemctl(tmp_path, STARTS.replace("{end}", "activating")))
@@ -173,8 +172,8 @@ def test_activating_is_not_active(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("end", ["active", "failed", "killed"])
-def test_systemd_waits_as_long_for_a_start_as_we_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str) -> None:
-    """A joiner that gets some gigabytes first is not ready within 90 s: systemd killed it, and it began anew."""
+def test_start_timeout_of_systemd_is_extended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str) -> None:
+    """A joiner that receives gigabytes needs more than 90 s, after which systemd would kill and restart it."""
     monkeypatch.setattr(service, "DROP_INS", str(tmp_path / "units"))
     (tmp_path / "state").write_text("inactive")
     units = f"[ $1 != start ] || cat {tmp_path}/units/etcd.service.d/*.conf > limit\n"
@@ -211,7 +210,7 @@ STALLED = [
 
 
 def stopping(folder: Path, change: StopEtcd, *, ss: str) -> Said:
-    """What the script of a stop says on a host whose etcd ends only when `ss` or a kill ends it."""
+    """Run the stop script on a host whose etcd exits only after `ss` or a kill acts."""
     shell = systemctl(folder, STOPS)
     (folder / "state").write_text("deactivating")
     (folder / "sockets").write_text(SOCKETS)
@@ -219,37 +218,40 @@ def stopping(folder: Path, change: StopEtcd, *, ss: str) -> Said:
     return shell.run(f"holds() {{ ! grep -q deact {folder}/state; }}\nact() {{\n{change.act()}\n}}\nact", seconds=30)
 
 
-def test_a_stop_cuts_what_nobody_acknowledges_and_nothing_else(tmp_path: Path) -> None:
+def test_stop_closes_only_stalled_connections(tmp_path: Path) -> None:
     cuts = 'case $1 in -K*) shift; echo "$*" >> cut; echo "0 1 $2 $4"; echo inactive > state;; *) cat sockets;; esac'
-    said = stopping(tmp_path, StopEtcd(HOST), ss=cuts)
-    assert (said.exit, said.stderr) == (0, "")
+    result = stopping(tmp_path, StopEtcd(HOST), ss=cuts)
+    assert (result.exit, result.stderr) == (0, "")
     assert (tmp_path / "cut").read_text().splitlines() == STALLED
-    assert said.stdout.splitlines() == ["cut: 10.0.0.1:50866 10.0.0.2:2380", "cut: [::1]:2380 [::2]:46716"]
+    assert result.stdout.splitlines() == [
+        "closed stalled connection: 10.0.0.1:50866 10.0.0.2:2380",
+        "closed stalled connection: [::1]:2380 [::2]:46716",
+    ]
     assert asked(tmp_path) == ["stop --no-block etcd.service"]
 
 
 @pytest.mark.parametrize("ss", ["exit 1", "case $1 in -K*) ;; *) cat sockets;; esac"], ids=["no ss", "an old kernel"])
-def test_etcd_that_does_not_end_is_killed(tmp_path: Path, ss: str) -> None:
-    said = stopping(tmp_path, StopEtcd(HOST, patience=1), ss=ss)
-    assert (said.exit, said.stderr) == (0, "")
-    assert said.stdout == "etcd has not ended 1 s after SIGTERM: SIGKILL\n"
+def test_etcd_that_does_not_exit_is_killed(tmp_path: Path, ss: str) -> None:
+    result = stopping(tmp_path, StopEtcd(HOST, patience=1), ss=ss)
+    assert (result.exit, result.stderr) == (0, "")
+    assert result.stdout == "etcd is still running 1 s after SIGTERM. Sending SIGKILL.\n"
     assert asked(tmp_path) == ["stop --no-block etcd.service", "kill -s KILL etcd.service"]
 
 
-def test_etcd_that_no_kill_ends_is_an_error_in_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "_GONE_SECONDS", 1)
+def test_unkillable_etcd_fails_at_the_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service, "_KILL_SECONDS", 1)
     (tmp_path / "immortal").touch()
-    said = stopping(tmp_path, StopEtcd(HOST, patience=1), ss="exit 1")
-    assert said.exit == 1
-    assert "expected etcd.service stopped and no etcd process 2 s after SIGTERM, found:" in said.stderr
-    assert "ActiveState=deactivating SubState=stop-sigterm" in said.stderr
-    assert "next: " in said.stderr
+    result = stopping(tmp_path, StopEtcd(HOST, patience=1), ss="exit 1")
+    assert result.exit == 1
+    assert "etcd.service or an etcd process is still running 2 s after SIGTERM:" in result.stderr
+    assert "ActiveState=deactivating SubState=stop-sigterm" in result.stderr
+    assert "Stop an etcd outside the unit by hand." in result.stderr
 
 
-def test_a_stop_that_systemd_refuses_ends_at_once(tmp_path: Path) -> None:
+def test_stop_refused_by_systemd_fails_at_once(tmp_path: Path) -> None:
     shell = systemctl(tmp_path, "echo no such unit >&2; exit 5")
-    said = shell.run(f"holds() {{ return 1; }}\nact() {{\n{StopEtcd(HOST).act()}\n}}\nact", seconds=30)
-    assert (said.exit, said.stderr) == (1, "no such unit\n")
+    result = shell.run(f"holds() {{ return 1; }}\nact() {{\n{StopEtcd(HOST).act()}\n}}\nact", seconds=30)
+    assert (result.exit, result.stderr) == (1, "no such unit\n")
 
 
 def test_disable(tmp_path: Path) -> None:
@@ -267,13 +269,13 @@ def test_enable(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("change", [StopEtcd(HOST), StartEtcd(HOST), EnableEtcd(HOST), ReloadUnits(HOST, FORCE, True)])
-def test_every_script_is_good_bash(change: Change) -> None:
+def test_every_script_is_valid_bash(change: Change) -> None:
     done = subprocess.run(["bash", "-n"], input=change.script(), text=True, capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert "etcd" in change.describe() or "daemon-reload" in change.describe()
 
 
-def test_after_stop_nothing_runs() -> None:
+def test_simulated_stop_leaves_nothing_running() -> None:
     found = StopEtcd(HOST).after(facts(0, unit=unit(fenced=True)))
     assert (found.unit.active, found.processes, found.fenced) == ("inactive", (), True)
     assert StopEtcd(HOST).after(facts(0, unit=unit(CRASHED))).unit.active == "failed"
@@ -281,25 +283,25 @@ def test_after_stop_nothing_runs() -> None:
     assert waiting.unit.active == "inactive"
 
 
-def test_after_reload_systemd_knows() -> None:
+def test_simulated_reload_updates_the_drop_ins() -> None:
     fenced = ReloadUnits(HOST, FENCE, True).after(facts(0))
     assert fenced.unit.fenced
     assert ReloadUnits(HOST, FENCE, False).after(fenced) == facts(0)
 
 
-def test_after_a_plain_start_etcd_runs_unforced() -> None:
+def test_simulated_plain_start_is_not_forced() -> None:
     found = StartEtcd(HOST).after(facts(0, unit=unit(STOPPED)))
     assert (found.unit.active, found.forced, len(found.processes)) == ("active", False, 1)
     assert StartEtcd(HOST).after(facts(0, unit=unit(STARTING))).unit.active == "active"
 
 
-def test_a_survivor_that_was_forced_and_is_down_starts_alone() -> None:
+def test_previously_forced_survivor_starts_alone() -> None:
     found = StartEtcd(name(0)).after(stopped(0, data(0, members(0))))
     assert [m.name for m in found.members] == ["m0"]
     assert StartEtcd(name(0)).after(stopped(0)).api.members is None
 
 
-def test_after_a_forced_start_it_is_alone() -> None:
+def test_simulated_forced_start_leaves_one_member() -> None:
     old = facts(0, unit=unit(STOPPED, forced=True), data=data(0), conf=conf(0))
     found = StartEtcd(HOST).after(old)
     assert found.forced
@@ -308,15 +310,15 @@ def test_after_a_forced_start_it_is_alone() -> None:
     assert found.api.is_healthy
 
 
-def test_a_running_etcd_stays_the_same_process() -> None:
+def test_running_etcd_keeps_its_process() -> None:
     running = facts(0, processes=(process(started=77),))
     assert StartEtcd(HOST).after(running) == running
 
 
-def test_a_forced_start_without_known_data_says_nothing_of_members() -> None:
+def test_simulated_forced_start_without_data_lists_no_members() -> None:
     assert StartEtcd(HOST).after(facts(0, unit=unit(STOPPED, forced=True))).api == DEAF
 
 
-def test_after_enable_it_starts_at_boot() -> None:
+def test_simulated_enable_starts_etcd_at_boot() -> None:
     assert EnableEtcd(HOST).after(facts(0, unit=unit(file_state="disabled"))).unit.file_state == "enabled"
     assert EnableEtcd(HOST).after(emptied(0)) == emptied(0)

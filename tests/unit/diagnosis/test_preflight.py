@@ -1,4 +1,4 @@
-"""What keeps a host from being changed, or from joining: each problem named, with what to do."""
+"""Each problem that prevents a host from being changed, or from joining, is reported with its remedy."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from requorum.diagnosis.preflight import (
     check_forceable,
     check_host,
     check_joinable,
+    check_not_forced,
     consistent_index_notes,
     force_flags,
     is_added,
@@ -21,6 +22,7 @@ from requorum.diagnosis.start_failures import down_reasons
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
 from requorum.facts.service import MANAGER
+from requorum.problems import Problem
 from tests.unit.builders import (
     STOPPED,
     conf,
@@ -45,53 +47,56 @@ BACKUP = PurePosixPath("/backup")
 BY_FLAG = replace(process(), argv=("etcd", "--force-new-cluster"))
 
 
-def test_a_good_host_is_fit() -> None:
+def test_healthy_host_has_no_problems() -> None:
     assert check_host(FIT, BACKUP) == []
     assert check_joinable(emptied(1), FIT, ()) == []
 
 
 @pytest.mark.parametrize(
-    ("host", "words"),
+    ("host", "expected"),
     [
         (replace(FIT, machine=machine(0, uid=1000)), "sudo: true"),
-        (replace(FIT, machine=machine(0, etcdctl_version="")), "install etcd-client"),
-        (replace(FIT, machine=machine(0, etcd_version="")), "install etcd-server"),
-        (replace(FIT, machine=machine(0, etcd_version="3.1.20")), "knows 3.2 to 3.5"),
-        (replace(FIT, machine=machine(0, etcd_version="3.6.5")), "knows 3.2 to 3.5"),
-        (replace(FIT, machine=machine(0, data_free=1_999_999)), "twice the data, 2000000"),
+        (replace(FIT, machine=machine(0, etcdctl_version="")), "Install etcd-client"),
+        (replace(FIT, machine=machine(0, etcd_version="")), "Install etcd-server"),
+        (replace(FIT, machine=machine(0, etcd_version="3.1.20")), "supports etcd 3.2 to 3.5"),
+        (replace(FIT, machine=machine(0, etcd_version="3.6.5")), "supports etcd 3.2 to 3.5"),
+        (replace(FIT, machine=machine(0, data_free=1_999_999)), "twice the size of the data: 2000000"),
         (replace(FIT, machine=machine(0, backup_free=1_999_999)), "backup directory"),
         (replace(FIT, unit=unit(load="not-found")), "etcd.service is not-found"),
         (replace(FIT, unit=replace(unit(), environment_files=())), "does not read /etc/etcd/etcd.conf"),
-        (replace(FIT, unit=replace(unit(), config_file=("/etc/x.conf",))), "YAML file (set in /etc/x.conf)"),
+        (
+            replace(FIT, unit=replace(unit(), config_file=("/etc/x.conf",))),
+            "YAML configuration file (set in /etc/x.conf)",
+        ),
         (replace(FIT, processes=(replace(process(), argv=("etcd", "--config-file", "/x.yaml")),)), "/x.yaml"),
-        (replace(FIT, unit=replace(unit(), forces=("/etc/temp.conf",))), "already: in /etc/temp.conf"),
-        (replace(FIT, processes=(process(forced=True),)), "ETCD_FORCE_NEW_CLUSTER in the living process 100"),
-        (replace(FIT, processes=(BY_FLAG,), marker=mark()), "--force-new-cluster in the living process 100"),
-        (replace(FIT, machine=machine(0, unwritable=("/etc/etcd", "/backup"))), "written to /etc/etcd, /backup:"),
-        (replace(FIT, machine=machine(0, unmounted=("/srv/etcd", "/srv"))), "one should be: `mount /srv/etcd`"),
+        (replace(FIT, unit=replace(unit(), forces=("/etc/temp.conf",))), "not by Requorum: in /etc/temp.conf"),
+        (replace(FIT, processes=(process(forced=True),)), "ETCD_FORCE_NEW_CLUSTER in the running process 100"),
+        (replace(FIT, processes=(BY_FLAG,), marker=mark()), "--force-new-cluster in the running process 100"),
+        (replace(FIT, machine=machine(0, unwritable=("/etc/etcd", "/backup"))), "write to /etc/etcd, /backup."),
+        (replace(FIT, machine=machine(0, unmounted=("/srv/etcd", "/srv"))), "Mount it:\n  mount /srv/etcd"),
         (replace(FIT, machine=machine(0, data_error="ls: Input/output error")), "Input/output error"),
         (
             replace(FIT, conf=conf(0, ETCD_WAL_DIR="/wal")),
-            "etcd writes its log elsewhere than /etc/etcd/etcd.conf says",
+            "its WAL to another directory than /etc/etcd/etcd.conf",
         ),
         (replace(FIT, conf=conf(0, ETCD_NAME="")), "does not set ETCD_NAME"),
     ],
 )
-def test_unfit(host: HostFacts, words: str) -> None:
+def test_host_problem_is_reported(host: HostFacts, expected: str) -> None:
     [problem] = check_host(host, BACKUP)
-    assert words in problem
+    assert expected in str(problem)
 
 
 @pytest.mark.parametrize("named", ["etcd 1", "etcd#1", "~etcd", "etcd(1)"])
-def test_a_name_that_etcd_conf_cannot_hold_bare_is_refused_where_it_is_to_be_written(named: str) -> None:
-    """ETCD_INITIAL_CLUSTER is to hold it; step 51 came to an end there, beside a learner that it had added."""
+def test_name_that_needs_quotes_is_refused_where_it_must_be_written(named: str) -> None:
+    """It goes into ETCD_INITIAL_CLUSTER. Found late, it would stop a join after the learner was added."""
     survivor, joiner = (replace(host, conf=conf(n, ETCD_NAME=f'"{named}"')) for n, host in enumerate((FIT, emptied(1))))
     [problem] = check_host(survivor, BACKUP, survivor=FIT.name)
-    assert [problem] == check_joinable(joiner, FIT, ())
-    assert f"ETCD_NAME cannot be written without quotes: '{named}'" in problem
+    assert [replace(problem, host=joiner.name)] == check_joinable(joiner, FIT, ())
+    assert f"ETCD_NAME cannot be written without quotes: '{named}'" in str(problem)
     assert (
         check_host(survivor, BACKUP, survivor=joiner.name) == []
-    )  # one that is taken out, and does not come back, keeps its name
+    )  # a host that is removed and does not rejoin keeps its name
 
 
 TLS = {
@@ -103,23 +108,24 @@ BY_HAND = replace(process(), group="/system.slice/handmade.service")
 
 
 @pytest.mark.parametrize(
-    ("survivor", "words"),
+    ("survivor", "expected"),
     [
         (replace(deaf(0), conf=conf(0, **CONF, **TLS), certificates=EXPIRED), "/etc/etcd/peer.crt is valid from"),
         (replace(stopped(0), conf=conf(0, **TLS)), "etcd.conf does not set ETCD_CERT_FILE, ETCD_KEY_FILE"),
-        (replace(stopped(0), machine=machine(0, ports=frozenset(), data_foreign="/d/m")), "/d/m is not etcd's to read"),
-        (stopped(0, masked=True), "etcd.service is masked, and not by Requorum: systemctl unmask etcd"),
+        (
+            replace(stopped(0), machine=machine(0, ports=frozenset(), data_foreign="/d/m")),
+            "/d/m is not owned, readable and writable by etcd",
+        ),
+        (stopped(0, masked=True), "Requorum did not mask it.\nRun:\n  systemctl unmask etcd"),
         (replace(deaf(0), unit=replace(deaf(0).unit, load="masked")), "systemctl unmask etcd"),
-        (replace(stopped(0), machine=machine(0, ports=frozenset({2380}))), "another process listens on port 2380"),
-        (replace(stopped(0), processes=(BY_HAND,)), "its process 100 below handmade.service"),
+        (replace(stopped(0), machine=machine(0, ports=frozenset({2380}))), "Another process listens on port 2380"),
+        (replace(stopped(0), processes=(BY_HAND,)), "process 100 runs in handmade.service"),
     ],
 )
-def test_a_survivor_that_could_not_start_again(survivor: HostFacts, words: str) -> None:
-    assert words in "\n".join(check_host(survivor, BACKUP, survivor=survivor.name))
-    known = [line for line in down_reasons(survivor) if words in line]
-    assert known == [] or known[0].removeprefix(f"{survivor.name}: ") in check_host(
-        survivor, BACKUP, survivor=survivor.name
-    )
+def test_survivor_that_could_not_restart_is_refused(survivor: HostFacts, expected: str) -> None:
+    assert expected in "\n".join(map(str, check_host(survivor, BACKUP, survivor=survivor.name)))
+    known = [line for line in down_reasons(survivor) if expected in str(line)]
+    assert known == [] or known[0] in check_host(survivor, BACKUP, survivor=survivor.name)
 
 
 @pytest.mark.parametrize(
@@ -129,147 +135,150 @@ def test_a_survivor_that_could_not_start_again(survivor: HostFacts, words: str) 
         deaf(0),
         stopped(0, fenced=True, marker=mark()),
         replace(deaf(0), processes=(replace(process(), group="/system.slice/etcd.service"),)),
-        # As root etcd reads what anybody owns: in a container, or where the unit names no user.
+        # As root, in a container or a unit without User=, etcd can read anyone's files.
         replace(
             stopped(0), machine=machine(0, ports=frozenset(), data_foreign="/d/m"), unit=replace(unit(STOPPED), user="")
         ),
-        # It answers, and is not started again.
+        # It is healthy and will not be restarted.
         replace(healthy(0), conf=conf(0, **TLS)),
     ],
 )
-def test_a_survivor_that_can_start_again(survivor: HostFacts) -> None:
+def test_survivor_that_can_restart_is_accepted(survivor: HostFacts) -> None:
     assert check_host(survivor, BACKUP, survivor=survivor.name) == []
 
 
 @pytest.mark.parametrize("flag", ["--force-new-cluster=false", "-force-new-cluster=f"])
-def test_a_flag_that_says_not_to_force_is_in_the_way_of_the_force(flag: str) -> None:
-    """In the unit, or behind a wrapper that only the living process shows; on another host it does no harm."""
+def test_force_flag_set_to_false_blocks_the_survivor(flag: str) -> None:
+    """It may be in the unit or, behind a wrapper, only in the process. On other hosts it is harmless."""
     found = deaf(0)
     by_unit = replace(found, unit=replace(found.unit, exec_start=f"/usr/bin/etcd {flag}"))
     for host in (by_unit, replace(found, processes=(replace(process(), argv=("etcd", flag)),))):
         [problem] = check_host(host, BACKUP, survivor=host.name)
-        assert "Remove the flag, whatever its value; then systemctl daemon-reload" in problem
+        assert problem.code == "force-flag-disabled"
+        assert "\n  systemctl daemon-reload" in problem.remedy
         assert check_host(host, BACKUP) == []
 
 
-def test_what_keeps_another_host_than_the_survivor_from_starting_is_not_asked() -> None:
+def test_start_obstacles_are_checked_only_on_the_survivor() -> None:
     other = replace(stopped(1), conf=conf(1, **TLS), machine=machine(1, ports=frozenset(), data_foreign="/d/m"))
     assert check_host(other, BACKUP, survivor=FIT.name) == []
 
 
-def test_a_port_of_another_process_keeps_any_host_from_being_fenced() -> None:
-    """A host without data whose etcd comes and goes has its ports for itself, whenever they were looked at."""
+def test_port_in_use_blocks_any_host() -> None:
+    """The ports of a crash-looping etcd are its own, whenever they were sampled."""
     taken = replace(emptied(1), machine=machine(1, has_wal=False, ports=frozenset({2379})))
     [problem] = check_host(taken, BACKUP)
-    assert "another process listens on port 2379" in problem
+    assert "Another process listens on port 2379" in str(problem)
     assert check_host(replace(taken, unit=unit("activating/auto-restart")), BACKUP) == []
 
 
-def test_an_etcd_outside_of_its_unit() -> None:
+def test_etcd_outside_its_unit_is_refused() -> None:
     by_hand = replace(stopped(0), processes=(BY_HAND,))
     [problem] = check_host(by_hand, BACKUP, survivor=by_hand.name)
-    assert "end it by hand, see that `systemctl start --no-block etcd` brings it back" in problem
+    assert "can start etcd:\n  systemctl start --no-block etcd" in str(problem)
     [problem] = check_host(by_hand, BACKUP)
-    assert "systemctl start" not in problem
+    assert "systemctl start" not in str(problem)
     in_login = replace(BY_HAND, group="/user.slice/user-0.slice/session-3.scope")
     serving = check_host(replace(by_hand, api=healthy(0).api), BACKUP)[0]
-    assert "brings it back before the next host's ends, and run" in serving, "a quorum may need each of them"
-    assert "below session-3.scope" in check_host(replace(by_hand, processes=(in_login,)), BACKUP)[0]
-    # Caught in the middle of its exec or of its end: as a rule the survey's own `etcd --version`, below sshd.
+    assert "before you stop etcd on the next host" in serving.remedy, "a quorum may need each of them"
+    assert "in session-3.scope" in check_host(replace(by_hand, processes=(in_login,)), BACKUP)[0].summary
+    # Starting or exiting: usually the survey's own `etcd --version`, under sshd.
     assert check_host(replace(by_hand, processes=(replace(in_login, argv=()),)), BACKUP) == []
-    # A unit with a process of its own may have a wrapper that takes etcd elsewhere.
+    # A unit with a main process may have a wrapper that puts etcd in another cgroup.
     assert check_host(replace(deaf(0), processes=(in_login,), unit=unit()), BACKUP) == []
 
 
-def test_where_a_new_cluster_is_forced() -> None:
+def test_force_flags_lists_files_and_processes() -> None:
     assert force_flags(FIT) == []
     ours = replace(FIT, unit=unit(forced=True), processes=(process(forced=True),), marker=mark())
     assert force_flags(ours) == [
-        "by Requorum's own force on the start path",
-        "ETCD_FORCE_NEW_CLUSTER in the living process 100",
+        "in Requorum's own setting for the next start",
+        "ETCD_FORCE_NEW_CLUSTER in the running process 100",
     ]
     everywhere = replace(FIT, unit=replace(unit(), forces=(MANAGER,)))
     assert force_flags(everywhere) == [f"in {MANAGER}"]
-    assert "systemctl unset-environment ETCD_FORCE_NEW_CLUSTER" in check_host(everywhere, BACKUP)[0]
+    assert "systemctl unset-environment ETCD_FORCE_NEW_CLUSTER" in check_host(everywhere, BACKUP)[0].summary
+    assert check_not_forced(FIT) == []
+    assert [problem.code for problem in check_not_forced(ours)] == ["force-still-enabled"]
 
 
 DATA_IN_SYSTEM = {"data_needed": ("/var/lib", "/var/lib/requorum", "/var/lib/docker", "/var/lib/dpkg", "/var/lib")}
 
 
-def test_a_data_directory_of_the_system() -> None:
-    """Step 50 would move all of it aside, and the copy of a survivor would be one of the system."""
+def test_system_directory_as_data_directory_is_refused() -> None:
+    """A join would move all of it aside, and the survivor's backup would copy the system."""
     [problem] = check_host(
         replace(FIT, conf=conf(0, ETCD_DATA_DIR="/var/lib/"), machine=machine(0, **DATA_IN_SYSTEM)), BACKUP
     )
-    assert "the data directory /var/lib is to be etcd's own, and is, or holds, /var/lib, /var/lib/requorum, " in problem
-    assert "/var/lib/docker and 1 more" in problem
-    assert "correct ETCD_DATA_DIR in /etc/etcd/etcd.conf" in problem
+    assert "data directory /var/lib is or contains /var/lib, /var/lib/requorum, " in str(problem)
+    assert "/var/lib/docker and 1 more" in str(problem)
+    assert "Correct ETCD_DATA_DIR in /etc/etcd/etcd.conf" in str(problem)
 
 
-def test_the_data_directory_is_the_root() -> None:
-    """One reason, with its path: the backup directory lies in it, too, and is not to blame."""
+def test_root_as_data_directory_is_one_problem() -> None:
+    """The backup directory is inside it too, but is not the cause."""
     root = replace(FIT, conf=conf(0, ETCD_DATA_DIR="/"), machine=machine(0, data_needed=("/etc",), backup_inside="/"))
     [problem] = check_host(root, BACKUP)
-    assert "the data directory / is to be etcd's own" in problem
+    assert "data directory / is or contains /etc" in str(problem)
 
 
-def test_a_directory_of_the_log_in_which_the_data_lies() -> None:
+def test_wal_directory_that_contains_the_data_is_refused() -> None:
     [problem] = check_host(
         replace(FIT, conf=conf(0, ETCD_WAL_DIR="/srv/e"), machine=machine(0, wal_needed=("/srv/e/data",)),
                 processes=(replace(process(), argv=(), environ={}),)), BACKUP,
     )  # fmt: skip
-    assert "the directory of the log /srv/e is to be etcd's own, and is, or holds, /srv/e/data" in problem
-    assert "correct ETCD_WAL_DIR" in problem
+    assert "WAL directory /srv/e is or contains /srv/e/data" in str(problem)
+    assert "Correct ETCD_WAL_DIR" in str(problem)
 
 
 @pytest.mark.parametrize("backup", ["/var/lib/etcd", "/var/lib/etcd/backup"])
-def test_a_backup_plainly_in_what_it_is_to_keep(backup: str) -> None:
+def test_backup_path_inside_the_data_directory_is_refused(backup: str) -> None:
     [problem] = check_host(FIT, PurePosixPath(backup))
-    assert f"the backup directory {backup} lies in" in problem
+    assert f"backup directory {backup} is inside" in str(problem)
 
 
-def test_a_backup_in_what_it_is_to_keep() -> None:
-    """The copy would grow while it is made, and be thrown out with what it is to save."""
+def test_backup_linked_into_the_data_directory_is_refused() -> None:
+    """The copy would grow while it is made, and be moved aside with the data."""
     [problem] = check_host(replace(FIT, machine=machine(0, backup_inside="/srv/etcd")), BACKUP)
-    assert f"the backup directory {BACKUP} lies in /srv/etcd" in problem
+    assert f"backup directory {BACKUP} is inside /srv/etcd" in str(problem)
 
 
-def test_a_backup_directory_that_hosts_share() -> None:
-    """Each host's copy has the same name: the second one would find the first, and take it for its own."""
+def test_shared_backup_directory_is_refused() -> None:
+    """Each host's backup has the same name, so the second host would mistake the first one's for its own."""
     at = {0: "nas:/export/backup", 1: "nas:/export/backup", 2: "nas:/export/backup/etcd-2", 3: "", 4: ""}
     hosts = [replace(FIT, name=name(n), machine=machine(n, backup_remote=where)) for n, where in at.items()]
     found = [check_backup_not_shared(host, hosts, BACKUP) for host in hosts]
     assert [len(problems) for problems in found] == [1, 1, 0, 0, 0]
-    assert f"{BACKUP} is one for {name(0)}, {name(1)} (nas:/export/backup)" in found[0][0]
+    assert f"{BACKUP} is shared by {name(0)}, {name(1)} (nas:/export/backup)" in found[0][0].summary
 
 
-def test_our_own_force_is_no_problem() -> None:
+def test_requorums_own_force_is_not_a_problem() -> None:
     assert check_host(replace(FIT, processes=(process(forced=True),), marker=mark()), BACKUP) == []
 
 
-def test_a_process_that_ends_says_nothing_of_its_log() -> None:
+def test_exiting_process_does_not_imply_another_wal_directory() -> None:
     ending = replace(process(), argv=(), environ={})
     assert check_host(replace(FIT, conf=conf(0, ETCD_WAL_DIR="/wal"), processes=(ending,)), BACKUP) == []
 
 
-def test_a_masked_unit_has_no_environment_files() -> None:
+def test_masked_unit_needs_no_environment_file() -> None:
     masked = replace(unit(load="masked"), environment_files=())
     assert check_host(replace(FIT, unit=masked), BACKUP) == []
 
 
 @pytest.mark.parametrize(
-    ("joiner", "words"),
+    ("joiner", "expected"),
     [
         (replace(emptied(1), unit=unit(load="masked")), "systemctl unmask etcd"),
-        (replace(emptied(1), machine=machine(1, etcd_version="3.5.16")), "etcd 3.5.16 here, 3.4.23 on"),
+        (replace(emptied(1), machine=machine(1, etcd_version="3.5.16")), "3.5.16 here and 3.4.23 on"),
         (replace(emptied(1), conf=conf(1, ETCD_NAME="m0")), "ETCD_NAME is m0"),
         (replace(emptied(1), machine=machine(1, clock=1_700_000_060.0)), "+60 s"),
-        (replace(emptied(1), machine=machine(1, data_there=False)), "is not there"),
+        (replace(emptied(1), machine=machine(1, data_there=False)), "does not exist"),
     ],
 )
-def test_cannot_join(joiner: HostFacts, words: str) -> None:
+def test_join_problem_is_reported(joiner: HostFacts, expected: str) -> None:
     [problem] = check_joinable(joiner, healthy(0), ())
-    assert words in problem
+    assert expected in str(problem)
 
 
 OF_CONTAINERS = ("containers", "image", "network", "overlay2")
@@ -287,15 +296,14 @@ def joiner(entries: tuple[str, ...], **more: object) -> HostFacts:
         joiner(OF_CONTAINERS, data_foreign="/var/lib/etcd"),
         replace(joiner(OF_CONTAINERS), unit=replace(BY_ROOT, user="")),
     ],
-    ids=["etcd is root", "not of etcd's user", "user unknown"],
+    ids=["etcd is root", "not owned by etcd's user", "user unknown"],
 )
-def test_a_joiner_whose_data_directory_looks_like_somebody_else_s(host: HostFacts) -> None:
+def test_joiner_with_unrelated_files_in_its_data_directory_is_refused(host: HostFacts) -> None:
     [problem] = check_joinable(host, healthy(0), ())
-    assert (
-        "/var/lib/etcd holds no data of etcd, and things that are not etcd's: containers, image, network and 1 more"
-        in problem
+    assert "/var/lib/etcd contains no etcd data, but it has other files: containers, image, network and 1 more" in str(
+        problem
     )
-    assert "is it etcd's own? Correct ETCD_DATA_DIR in /etc/etcd/etcd.conf, or move them away" in problem
+    assert "correct ETCD_DATA_DIR in /etc/etcd/etcd.conf. Otherwise move those files away" in str(problem)
 
 
 @pytest.mark.parametrize(
@@ -306,24 +314,25 @@ def test_a_joiner_whose_data_directory_looks_like_somebody_else_s(host: HostFact
         (),
     ],
 )
-def test_leftovers_beside_etcd_s_data_are_no_problem(entries: tuple[str, ...]) -> None:
-    """They are moved aside with it, and kept."""
+def test_leftovers_next_to_etcd_data_are_accepted(entries: tuple[str, ...]) -> None:
+    """They are moved aside with the data, not deleted."""
     assert check_joinable(replace(joiner(entries), unit=BY_ROOT), healthy(0), ()) == []
 
 
-def test_what_etcd_s_user_owns_is_etcd_s() -> None:
+def test_directory_owned_by_the_etcd_user_is_accepted() -> None:
     assert check_joinable(joiner(("notes.txt", ".bash_history")), healthy(0), ()) == []
 
 
-def test_an_emptied_directory_of_the_log_that_looks_like_somebody_else_s() -> None:
+def test_emptied_wal_directory_with_unrelated_files_is_refused() -> None:
     at = {"conf": conf(1, ETCD_WAL_DIR="/data")}
     [problem] = check_joinable(replace(joiner((), wal_entries=("www", "0-0.wal.bak")), **at), healthy(0), ())  # type: ignore[arg-type]
-    assert "the directory of the log /data holds no data of etcd, and things that are not etcd's: www: is it" in problem
+    assert "WAL directory /data contains no etcd data, but it has other files: www." in str(problem)
     assert check_joinable(replace(joiner((), wal_entries=("0.tmp", "1-0.wal.broken")), **at), healthy(0), ()) == []  # type: ignore[arg-type]
 
 
-def test_certificates_come_along() -> None:
-    assert check_joinable(emptied(1), healthy(0), ("expired",)) == ["expired"]
+def test_certificate_problems_are_included() -> None:
+    expired = Problem("certificate-expired", name(1), "The peer certificate has expired.")
+    assert check_joinable(emptied(1), healthy(0), (expired,)) == [expired]
 
 
 @pytest.mark.parametrize(
@@ -336,25 +345,25 @@ def test_certificates_come_along() -> None:
     ],
     ids=["learner", "unstarted learner", "unstarted voter", "read from its disk"],
 )
-def test_who_is_in_the_member_list_already_joins_first(survivor: HostFacts) -> None:
-    """Until it votes and runs, etcd adds nobody."""
+def test_host_already_in_the_member_list_joins_first(survivor: HostFacts) -> None:
+    """etcd adds no other member until that one is a running voter."""
     assert [is_added(emptied(n), survivor, ()) for n in (1, 2)] == [False, True]
 
 
-def test_who_is_to_be_removed_from_the_list_joins_anew() -> None:
+def test_member_to_be_removed_does_not_count_as_added() -> None:
     assert not is_added(emptied(1), healthy(0), (member(1),))
 
 
 @pytest.mark.parametrize(
-    ("version", "dies"), [("3.3.25", False), ("3.4.13", True), ("3.4.14", False), ("3.5.0", False)]
+    ("version", "crashes"), [("3.3.25", False), ("3.4.13", True), ("3.4.14", False), ("3.5.0", False)]
 )
-def test_an_etcd_that_dies_at_a_force_where_its_log_tells_of_a_learner(version: str, dies: bool) -> None:
+def test_etcd_that_crashes_when_forced_with_a_learner_is_refused(version: str, crashes: bool) -> None:
     learner = ConfChange(40, "add-learner", 0xB1, "m1", ())
     here = replace(stopped(0, data(0, changes=(learner,))), machine=machine(0, etcd_version=version))
-    assert bool(check_forceable(here)) is dies
+    assert bool(check_forceable(here)) is crashes
     assert check_forceable(replace(here, data=data(0))) == []
 
 
-@pytest.mark.parametrize(("version", "told"), [("3.4.23", False), ("3.5.2", True), ("3.5.3", False)])
-def test_an_etcd_that_notes_too_early_what_it_has_applied_is_told(version: str, told: bool) -> None:
-    assert bool(consistent_index_notes(replace(FIT, machine=machine(0, etcd_version=version)))) is told
+@pytest.mark.parametrize(("version", "noted"), [("3.4.23", False), ("3.5.2", True), ("3.5.3", False)])
+def test_early_consistent_index_versions_get_a_note(version: str, noted: bool) -> None:
+    assert bool(consistent_index_notes(replace(FIT, machine=machine(0, etcd_version=version)))) is noted

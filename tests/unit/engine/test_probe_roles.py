@@ -1,4 +1,4 @@
-"""Whose liveness probe is taken out before a host joins beside a quorum, and given back once every host is a member."""
+"""Which pods lose their liveness probe before a host joins a quorum, and when they get it back."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from requorum.runtimes.static_pod.probe import (
 from tests.unit.builders import data, deaf, emptied, healthy, inventory, mark, name, silent, survey
 from tests.unit.pods import BARE, POD, pod_unit
 
-CONTENT = replace(POD, probing="3.2.26")
+LENIENT = replace(POD, probing="3.2.26")
 
 
 def answering(n: int, pod: Pod = POD) -> HostFacts:
@@ -50,7 +50,7 @@ GONE = replace(emptied(2), unit=pod_unit())
     ("hosts", "lost", "verdict", "probed"),
     [
         ((answering(0), answering(1), GONE), (), Verdict.DEGRADED, (0, 1)),
-        ((answering(0), answering(1, CONTENT), GONE), (), Verdict.DEGRADED, (0,)),
+        ((answering(0), answering(1, LENIENT), GONE), (), Verdict.DEGRADED, (0,)),
         ((answering(0), answering(1, BARE), GONE), (), Verdict.DEGRADED, (0, 1)),
         ((healthy(0), healthy(1), emptied(2)), (), Verdict.DEGRADED, ()),
         ((answering(0), answering(1), silent(2)), (2,), Verdict.DEGRADED, ()),
@@ -58,9 +58,9 @@ GONE = replace(emptied(2), unit=pod_unit())
         ((answering(0), answering(1), answering(2)), (), Verdict.HEALTHY, ()),
         ((replace(deaf(0), unit=pod_unit()), replace(emptied(1), unit=pod_unit()), GONE), (), Verdict.LOST, ()),
     ],
-    ids=["both", "3.2", "out already", "services", "nobody joins", "to be given back", "healthy", "lost"],
+    ids=["both", "3.2", "already removed", "services", "no host joins", "to be restored", "healthy", "lost"],
 )
-def test_whose_probe_is_taken_out(
+def test_hosts_whose_probe_is_removed(
     tmp_path: Path,
     hosts: tuple[HostFacts | UnreachableHost, ...],
     lost: tuple[int, ...],
@@ -70,14 +70,14 @@ def test_whose_probe_is_taken_out(
     run = run_on(tmp_path, *hosts, lost=lost)
     assert run.current_diagnosis.verdict is verdict
     assert run.hosts("probed") == tuple(name(n) for n in probed)
-    # Signed, so that another run or an abort gives it back, and given back by this one.
+    # They get a recovery marker, so that this run, another run or an abort restores the probe.
     assert {name(n) for n in probed} <= set(run.hosts("touched")) & set(run.hosts("whole pods"))
 
 
 FOUND = Baseline(etcd="active", enabled="enabled", fenced=False, data=True, written=True, conf="")
 DEAF = replace(deaf(0), unit=pod_unit())
 BEGUN = replace(deaf(1, data(1, last=(1, 3), commit=3, revision=1, unwritten=True)), unit=pod_unit())
-"""An emptied host's etcd has started by itself, and has a log."""
+"""An emptied host whose etcd has restarted by itself and created a WAL."""
 
 
 @pytest.mark.parametrize(
@@ -90,25 +90,25 @@ BEGUN = replace(deaf(1, data(1, last=(1, 3), commit=3, revision=1, unwritten=Tru
         ((deaf(0), emptied(1), emptied(2)), (), ()),
         ((answering(0), answering(1), GONE), (), ()),
     ],
-    ids=["pods", "started by itself", "out already", "stopped", "services", "with a quorum"],
+    ids=["pods", "started by itself", "already removed", "stopped", "services", "with a quorum"],
 )
-def test_who_is_to_outlive_the_backup(
+def test_hosts_whose_pod_must_keep_running_during_the_backup(
     tmp_path: Path, hosts: tuple[HostFacts, ...], killed: tuple[int, ...], bare: tuple[int, ...]
 ) -> None:
-    """The survivor alone; first are fenced those that would found a cluster while it restarts."""
+    """Only the survivor. Emptied hosts are fenced first, as they could bootstrap a cluster while it restarts."""
     run = run_on(tmp_path, *hosts)
     assert run.hosts("killed") == tuple(name(n) for n in killed)
     assert run.hosts("bare") == tuple(name(n) for n in bare)
 
 
-def test_a_run_that_is_carried_on_gives_every_probe_back(tmp_path: Path) -> None:
+def test_resumed_run_restores_every_probe(tmp_path: Path) -> None:
     hosts = [replace(answering(0, BARE), marker=mark()), replace(answering(1, BARE), marker=mark()), GONE]
     run = run_on(tmp_path, *hosts)
     assert {name(0), name(1)} <= set(run.hosts("whole pods"))
 
 
-def test_a_member_whose_probe_is_out_is_proven_before_the_next_is_edited(tmp_path: Path) -> None:
-    """A run that was killed behind the edit has not seen it restart; nothing is edited there again, nor said to be."""
+def test_restart_after_a_removed_probe_is_awaited_before_the_next_edit(tmp_path: Path) -> None:
+    """A run killed after the edit has not seen the restart. The edit is neither repeated nor announced."""
     run = run_on(tmp_path, answering(0, BARE), answering(1), GONE)
     assert run.hosts("probed") == (name(0), name(1))
     here = run.reached[name(0)]
@@ -118,44 +118,44 @@ def test_a_member_whose_probe_is_out_is_proven_before_the_next_is_edited(tmp_pat
     assert f"Pods:      {name(1)}: etcd's liveness probe wants every member" in asked(run)
 
 
-def test_a_member_whose_probe_is_back_is_proven_before_it_is_forgotten() -> None:
-    """A run was killed behind the edit: without a look at its restart, the next pod restarted at the same time."""
+def test_restart_after_a_restored_probe_is_awaited_before_the_copy_is_removed() -> None:
+    """Otherwise, after a run is killed right after the edit, the next pod restarts at the same time."""
     here = answering(0, replace(POD, kept=POD.manifest))
     awaited = AwaitPod(name(0), here.processes[0].pid, here.processes[0].started, may_stay=True)
     assert restore_probe(here) == [awaited, RemoveFile(name(0), KEPT)]
 
 
-def test_what_the_operator_agrees_to(tmp_path: Path) -> None:
-    """A member that answers is restarted: that is said before anything is done."""
-    said = asked(run_on(tmp_path, answering(0), answering(1, CONTENT), GONE))
-    assert f"Pods:      {name(0)}: etcd's liveness probe wants every member" in said
-    assert f"{name(1)}: etcd's liveness probe" not in said
-    assert f"Pods:      {name(2)}: etcd's liveness probe leaves the manifest while etcd is stopped" in said
+def test_confirmation_announces_the_pod_restarts(tmp_path: Path) -> None:
+    """A healthy member will be restarted, so the operator is told before anything is done."""
+    text = asked(run_on(tmp_path, answering(0), answering(1, LENIENT), GONE))
+    assert f"Pods:      {name(0)}: etcd's liveness probe wants every member" in text
+    assert f"{name(1)}: etcd's liveness probe" not in text
+    assert f"Pods:      {name(2)}: etcd's liveness probe leaves the manifest while etcd is stopped" in text
 
 
-def test_before_an_abort_starts_etcd_no_manifest_that_is_run_is_edited() -> None:
-    """All at once all members would restart; step 96 gives those back, one after the other."""
+def test_abort_edits_only_parked_manifests_before_starting_etcd() -> None:
+    """All members would restart at once. A later step restores those probes one at a time."""
     assert restore_probe_while_parked(healthy(0, unit=pod_unit(pod=BARE))) == []
     parked = healthy(0, unit=pod_unit(PARKED, pod=BARE))
     assert restore_probe_while_parked(parked) == restore_probe(parked) != []
 
 
-def test_a_pod_without_quorum_is_stopped_before_it_gets_its_probe_back() -> None:
-    """A node service that has heard from no API since its own start would run a second one beside it."""
-    sign = replace(mark(), forces=True, found=FOUND)
-    alone = replace(deaf(0, marker=sign), unit=pod_unit(pod=BARE))
+def test_pod_without_quorum_is_stopped_before_its_probe_is_restored() -> None:
+    """A node service that has not reached an API server since it started would run a second pod next to it."""
+    marker = replace(mark(), forces=True, found=FOUND)
+    alone = replace(deaf(0, marker=marker), unit=pod_unit(pod=BARE))
     assert stop_to_restore_probe(alone) == stop(alone) != []
     for other in (
         replace(alone, unit=pod_unit(PARKED, pod=BARE)),
         replace(alone, unit=pod_unit()),
-        replace(alone, marker=replace(sign, found=replace(FOUND, etcd="inactive"))),
+        replace(alone, marker=replace(marker, found=replace(FOUND, etcd="inactive"))),
         replace(answering(0, BARE), marker=mark()),
     ):
         assert stop_to_restore_probe(other) == []
 
 
-def test_no_survivor_restarts_beside_an_emptied_host_that_runs() -> None:
-    """Silent while the recovery fenced the others, it is back empty: it would found a cluster in that moment."""
+def test_survivor_does_not_restart_while_an_emptied_host_is_running() -> None:
+    """That host was unreachable during fencing and came back empty. It would bootstrap a cluster during the restart."""
     alone = replace(deaf(0, marker=replace(mark(), forces=True, found=FOUND)), unit=pod_unit(pod=BARE))
     rollback_plan = plan_rollback(inventory(3), survey(alone, replace(emptied(1), unit=pod_unit()), silent(2)))
     (problem,) = [words for words in rollback_plan.problems if "would found a new cluster" in words]

@@ -1,4 +1,4 @@
-"""Which etcd the start path runs, and its version, on a folder that stands for the host's root; programs are stand-ins."""
+"""Which etcd binary the next start runs, and its version, in a temporary root directory with fake programs."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ DOCKER = ARGV.format(
 
 
 class Host:
-    """`path`: the folders in its PATH. No process of the machine that runs the tests is seen."""
+    """A fake host that sees no process of the real machine. `path` lists the directories in its PATH."""
 
     def __init__(self, root: Path) -> None:
         self.root, self.path, self.shown = root, ["/usr/local/bin", "/usr/bin"], ""
         self.log = "etcdmain: etcd Version: 3.2.26"
         self.put("/proc/1/comm", "systemd\n")
         (root / "tools").mkdir()
-        for tool in ("cat", "grep", "sed", "tail"):  # and no etcd that the machine may have
+        for tool in ("cat", "grep", "sed", "tail"):  # but not an etcd that the real machine may have
             (root / "tools" / tool).symlink_to(str(shutil.which(tool)))
 
     def _at(self, path: str) -> str:
@@ -43,11 +43,11 @@ class Host:
         at.chmod(mode)
 
     def program(self, path: str, version: str) -> None:
-        said = "etcd Version" if path.rpartition("/")[2] != "etcdctl" else "etcdctl version"
-        self.put(path, f"#!/bin/bash\nprintf '%s\\n' '{said}: {version}' 'Git SHA: Not provided'\n", 0o755)
+        output = "etcd Version" if path.rpartition("/")[2] != "etcdctl" else "etcdctl version"
+        self.put(path, f"#!/bin/bash\nprintf '%s\\n' '{output}: {version}' 'Git SHA: Not provided'\n", 0o755)
 
     def lives(self, version: str, *, apart: bool = True) -> None:
-        """An etcd process, with a root of its own or the host's."""
+        """Add an etcd process, in a container (`apart`) or on the host."""
         self.put("/proc/7/comm", "etcd\n")
         if apart:
             self.program("/proc/7/root/usr/bin/etcd", version)
@@ -55,7 +55,7 @@ class Host:
         else:
             (self.root / "proc/7/root").symlink_to(self.root)
 
-    def say(self, script: str, *before: str) -> subprocess.CompletedProcess[str]:
+    def run(self, script: str, *before: str) -> subprocess.CompletedProcess[str]:
         script = script.replace(f"={SYSTEMD_PATH};", f"={':'.join(map(self._at, SYSTEMD_PATH.split(':')))};")
         for path in ("/etc/", "/var/lib/requorum", "/proc/[0-9]*/comm"):
             script = script.replace(path, self._at(path))
@@ -70,19 +70,19 @@ class Host:
 
     @property
     def binary(self) -> str:
-        return self.say(f"{FIND}{TOOL}{ETCD}\netcd_binary").stdout.strip().replace(str(self.root), "")
+        return self.run(f"{FIND}{TOOL}{ETCD}\netcd_binary").stdout.strip().replace(str(self.root), "")
 
     @property
     def versions(self) -> dict[str, str]:
-        """As the survey reads them."""
+        """The versions that the survey reads."""
         of_log = f'etcd_log() {{ echo "{self.log}"; }}'
         shown = "find_runtime\nshown=$'\\n'$(systemctl)\n"
-        said = self.say(f"{FIND}{TOOL}{ETCD}\n{of_log}\n{shown}{machine._VERSIONS}")
-        assert said.stderr == ""
-        return dict(line.split("=") for line in said.stdout.split())
+        output = self.run(f"{FIND}{TOOL}{ETCD}\n{of_log}\n{shown}{machine._VERSIONS}")
+        assert output.stderr == ""
+        return dict(line.split("=") for line in output.stdout.split())
 
     def tried(self, version: str) -> subprocess.CompletedProcess[str]:
-        return self.say(f"{TOOL}{sandbox.SAME}\nsame_etcd {version}")
+        return self.run(f"{TOOL}{sandbox.SAME}\nsame_etcd {version}")
 
 
 @pytest.fixture
@@ -101,8 +101,8 @@ def host(tmp_path: Path) -> Host:
         ("/opt/etcd-v3.4.23-linux-amd64/etcd", "/opt/etcd-v3.4.23-linux-amd64/etcd --name a"),
     ],
 )
-def test_of_a_service_it_is_that_of_its_unit(host: Host, binary: str, argv: str) -> None:
-    """Another one lies first in PATH."""
+def test_service_uses_the_binary_of_its_unit(host: Host, binary: str, argv: str) -> None:
+    """Another etcd comes first in PATH."""
     host.program(binary, "3.4.23")
     host.shown = ARGV.format(argv.split()[0], argv)
     assert host.binary == binary
@@ -110,35 +110,35 @@ def test_of_a_service_it_is_that_of_its_unit(host: Host, binary: str, argv: str)
     assert host.tried("3.4.23").stdout.strip().endswith(binary)
 
 
-def test_a_shell_in_the_unit_looks_where_systemd_says(host: Host) -> None:
+def test_shell_in_the_unit_uses_the_path_of_systemd(host: Host) -> None:
     host.program("/opt/bin/etcd", "3.3.25")
     host.path = ["/opt/bin"]
     host.shown = ARGV.format("/bin/sh", '/bin/sh -c "exec etcd"')
     assert host.binary == OTHER
 
 
-def test_without_a_unit_it_is_what_is_there(host: Host) -> None:
+def test_without_a_unit_any_etcd_is_used(host: Host) -> None:
     host.program("/opt/bin/etcd", "3.3.25")
     host.path = ["/opt/bin"]
     assert host.binary == "/opt/bin/etcd"
 
 
 @pytest.mark.parametrize("kind", ["container", "static-pod", "etcd.service"])
-@pytest.mark.parametrize("from_", ["kept", "living"])
-def test_of_an_image_it_is_the_image_s(host: Host, kind: str, from_: str) -> None:
-    """The host has others in its PATH: `/usr/bin/etcd`, too, which stands behind `--entrypoint`."""
+@pytest.mark.parametrize("from_", ["extracted", "living"])
+def test_image_runtime_uses_the_binary_of_the_image(host: Host, kind: str, from_: str) -> None:
+    """The host has others in its PATH, including the `/usr/bin/etcd` that `--entrypoint` names."""
     host.program(UNIT, "3.3.25")
     of_image(host, kind)
-    if from_ == "kept":
-        kept(host)
+    if from_ == "extracted":
+        extracted(host)
     else:
         host.lives("3.4.23")
-    assert host.binary == {"kept": f"{TOOLS}/etcd", "living": "/proc/7/root/usr/bin/etcd"}[from_]
+    assert host.binary == {"extracted": f"{TOOLS}/etcd", "living": "/proc/7/root/usr/bin/etcd"}[from_]
     assert host.versions["etcd"] == "3.4.23"
     assert host.tried("3.4.23").returncode == 0
 
 
-def kept(host: Host, image: str = "IMAGE") -> None:
+def extracted(host: Host, image: str = "IMAGE") -> None:
     host.program(f"{TOOLS}/etcd", "3.4.23")
     host.put(OF_IMAGE, f"{image}\n")
 
@@ -154,8 +154,8 @@ def of_image(host: Host, kind: str) -> None:
 
 @pytest.mark.parametrize("kind", ["container", "static-pod", "etcd.service"])
 @pytest.mark.parametrize("lives", [True, False])
-def test_an_etcd_of_the_host_itself_is_not_the_image_s(host: Host, kind: str, lives: bool) -> None:
-    """Our own `etcd --version` is one, for a moment. The log tells the version where no container lives."""
+def test_etcd_process_of_the_host_is_not_the_images(host: Host, kind: str, lives: bool) -> None:
+    """The survey's own `etcd --version` is such a process. Without a running container, the log gives the version."""
     of_image(host, kind)
     if lives:
         host.lives("", apart=False)
@@ -163,7 +163,7 @@ def test_an_etcd_of_the_host_itself_is_not_the_image_s(host: Host, kind: str, li
     assert host.versions["etcd"] == "3.2.26"
 
 
-def test_the_versions_of_a_host_without_any(host: Host) -> None:
+def test_versions_on_a_host_without_binaries(host: Host) -> None:
     (host.root / OTHER.lstrip("/")).unlink()
     assert host.versions == {"etcd": "", "etcd_from": "", "etcdctl": ""}
     of_image(host, "container")
@@ -174,8 +174,8 @@ def test_the_versions_of_a_host_without_any(host: Host) -> None:
 
 @pytest.mark.parametrize("kind", ["container", "static-pod", "etcd.service"])
 @pytest.mark.parametrize("when", ["before its etcd is asked", "before its etcdctl is asked"])
-def test_a_container_ends_while_its_versions_are_read(host: Host, kind: str, when: str) -> None:
-    """An emptied member's starts again and again: its etcdctl was found, and did not run, and the host was refused."""
+def test_container_exits_while_its_versions_are_read(host: Host, kind: str, when: str) -> None:
+    """An emptied member crash-loops. Its etcdctl may vanish before it runs, which must not get the host refused."""
     of_image(host, kind)
     host.lives("3.4.23")
     host.log = "etcdmain: etcd Version: 3.4.23"
@@ -185,7 +185,7 @@ def test_a_container_ends_while_its_versions_are_read(host: Host, kind: str, whe
 
 
 @pytest.mark.parametrize("image_lacks_it", [True, False])
-def test_an_etcdctl_that_lives_and_does_not_run(host: Host, image_lacks_it: bool) -> None:
+def test_missing_or_broken_etcdctl_has_no_version(host: Host, image_lacks_it: bool) -> None:
     of_image(host, "static-pod")
     host.lives("3.4.23")
     if image_lacks_it:
@@ -196,14 +196,14 @@ def test_an_etcdctl_that_lives_and_does_not_run(host: Host, image_lacks_it: bool
 
 
 @pytest.mark.parametrize("kind", ["container", "static-pod", "etcd.service"])
-def test_an_etcd_of_the_host_itself_tells_only_where_the_image_s_could_not_be_had(host: Host, kind: str) -> None:
-    """Without a container and a log (master-logs says nothing, with exit 0): it would be taken for the member's."""
+def test_host_binary_counts_only_after_extraction_has_failed(host: Host, kind: str) -> None:
+    """With no container and an empty log (master-logs exits 0), it would be mistaken for the member's."""
     of_image(host, kind)
     host.log = ""
     assert host.versions == {"etcd": "", "etcd_from": "", "etcdctl": ""}
     host.put(NO_TOOLS, "7")
     assert host.versions == {"etcd": "3.5.16", "etcd_from": "host", "etcdctl": ""}
-    read = machine.parse_versions(host.say(machine.VERSIONS_COMMAND).stdout, known())
+    read = machine.parse_versions(host.run(machine.VERSIONS_COMMAND).stdout, known())
     assert (read.etcd_version, read.etcd_of_host, known().etcd_of_host) == ("3.5.16", True, False)
 
 
@@ -219,37 +219,37 @@ def test_an_etcd_of_the_host_itself_tells_only_where_the_image_s_could_not_be_ha
         ("    image: r.io/etcd:3.4  # not q.io/etcd:3.4\n", False),
     ],
 )
-def test_what_was_kept_of_another_image_decides_nothing(host: Host, at: str, text: str, same: bool) -> None:
-    """The right image was written into the manifest, as step 20 said, and the version of the old one refused it for ever."""
-    kept(host, "q.io/etcd:3.4")
+def test_tools_extracted_from_another_image_are_ignored(host: Host, at: str, text: str, same: bool) -> None:
+    """After the operator corrects the image in the manifest, the old image's version must not block the recovery."""
+    extracted(host, "q.io/etcd:3.4")
     host.put(at, text)
     host.log = ""
     assert (host.binary, host.versions["etcd"]) == ((f"{TOOLS}/etcd", "3.4.23") if same else ("", ""))
 
 
-def test_an_old_manifest_that_was_put_aside_has_no_say(host: Host) -> None:
-    kept(host)
+def test_old_manifest_set_aside_is_ignored(host: Host) -> None:
+    extracted(host)
     host.put(PARKED, "image: NEW\n")
     host.put(ASIDE, "image: IMAGE\n")
     assert host.binary == ""
 
 
 @pytest.mark.parametrize(("image", "same"), [("IMAGE", True), ("IMAG", False), ("", True)])
-def test_what_was_kept_of_another_container_s_image(host: Host, image: str, same: bool) -> None:
-    """Where nobody could tell the image, a script of somebody's runs it: it may be the same one."""
+def test_tools_extracted_from_another_container_image_are_ignored(host: Host, image: str, same: bool) -> None:
+    """If a script starts the container, its image is unknown and may be the same."""
     of_image(host, "container")
-    kept(host, image)
+    extracted(host, image)
     assert host.binary == (f"{TOOLS}/etcd" if same else "")
 
 
-def test_versions_by_themselves(host: Host) -> None:
-    """As a step reads them that has just kept the tools."""
+def test_versions_command_runs_on_its_own(host: Host) -> None:
+    """A step runs it right after extracting the tools."""
     of_image(host, "static-pod")
-    kept(host)
+    extracted(host)
     host.program(f"{TOOLS}/etcdctl", "3.4.23")
-    said = host.say(machine.VERSIONS_COMMAND)
-    found = machine.parse_versions(said.stdout, known())
-    assert (said.stderr, found.etcd_version, found.etcdctl_version) == ("", "3.4.23", "3.4.23")
+    output = host.run(machine.VERSIONS_COMMAND)
+    found = machine.parse_versions(output.stdout, known())
+    assert (output.stderr, found.etcd_version, found.etcdctl_version) == ("", "3.4.23", "3.4.23")
     with pytest.raises(ValueError, match="expected the versions of etcd and etcdctl"):
         machine.parse_versions("", known())
 
@@ -258,24 +258,24 @@ def known() -> machine.Machine:
     return machine.Machine(0, "a", "", "", 0.0, frozenset(), "", "", 0, 0, True, (), False, 0)
 
 
-def test_another_version_than_the_surveyed_one_is_not_tried(host: Host) -> None:
+def test_sandbox_refuses_another_version_than_the_surveyed_one(host: Host) -> None:
     host.program(UNIT, "3.4.23")
     host.shown = ARGV.format(UNIT, UNIT)
-    said = host.tried("3.4.30")
-    assert (said.returncode, said.stdout) == (1, "")
-    for words in (
+    output = host.tried("3.4.30")
+    assert (output.returncode, output.stdout) == (1, "")
+    for expected in (
         "expected etcd 3.4.30 to try the copy with",
         f"{UNIT}, version 3.4.23:",
         "Run the same command again",
     ):
-        assert words in said.stderr
+        assert expected in output.stderr
 
 
-def test_the_host_s_own_is_tried_where_the_image_s_cannot_be_had_if_it_is_of_that_version(host: Host) -> None:
+def test_sandbox_falls_back_to_a_host_binary_of_the_same_version(host: Host) -> None:
     of_image(host, "container")
     assert host.tried("3.5.16").stdout.strip().endswith(OTHER)
     assert f"{OTHER}, version 3.5.16:" in host.tried("3.4.23").stderr
-    host.lives("")  # of an image whose etcd does not run on this host
+    host.lives("")  # the image's etcd does not run on this host
     assert host.tried("3.5.16").stdout.strip().endswith(OTHER)
     assert (
         f"/proc/7/root/usr/bin/etcd, version unknown and {host.root}{OTHER}, version 3.5.16:"
@@ -298,12 +298,10 @@ def test_the_host_s_own_is_tried_where_the_image_s_cannot_be_had_if_it_is_of_tha
         (None, "0"),
     ],
 )
-def test_an_etcd_that_says_its_version_or_is_a_proxy_is_no_living_one(
-    host: Host, cmdline: str | None, lives: str
-) -> None:
-    """The survey asks for it in one job, and another job of it took that process for the member."""
+def test_version_query_or_proxy_is_not_a_running_member(host: Host, cmdline: str | None, lives: str) -> None:
+    """One job of the survey runs `etcd --version` while another looks for the member's process."""
     host.put("/proc/7/comm", "etcd\n")
     if cmdline is not None:
         host.put("/proc/7/cmdline", cmdline)
-    said = host.say(f"{IS_RUNNING}\netcd_lives; echo $?")
-    assert (said.stdout.strip(), said.stderr) == (lives, "")
+    output = host.run(f"{IS_RUNNING}\netcd_lives; echo $?")
+    assert (output.stdout.strip(), output.stderr) == (lives, "")

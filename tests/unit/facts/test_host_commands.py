@@ -1,4 +1,4 @@
-"""What the commands of a host's nouns see when they run here: processes, and the places of data and backups."""
+"""The process and machine commands, run on this machine against temporary directories."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ MOUNTS = Path("/proc/self/mountinfo")
 
 
 def line_of(pid: int, *argv: str, **environ: str) -> str:
-    """A process as COMMAND prints it."""
+    """Return a process's line as `process.COMMAND` prints it."""
     words = "".join(f"{word}\0" for word in argv), "".join(f"{k}={v}\0" for k, v in environ.items())
     return f"{pid} 100 " + " ".join(base64.b64encode(one.encode()).decode() for one in words)
 
 
 @pytest.mark.parametrize("flag", ["--version", "-version", "--help"])
-def test_an_etcd_that_says_its_version_and_ends_is_no_member(flag: str) -> None:
-    """The survey asks so itself, at the same time; its variables are not those of the member."""
+def test_version_query_is_not_a_member(flag: str) -> None:
+    """The survey runs one concurrently, and its variables are not the member's."""
     asked, member = line_of(7, "/usr/bin/etcd", flag), line_of(8, "/usr/bin/etcd", ETCD_ENABLE_V2="true")
     assert [p.pid for p in process.parse(f"{asked}\n{member}\n")] == [8]
 
 
-def test_a_proxy_of_etcd_is_no_member() -> None:
-    """It was taken for one, and no stop of the member beside it came to its end."""
+def test_proxy_is_not_a_member() -> None:
+    """If it counted as one, stopping the member next to it would never finish."""
     lines = [line_of(7, "/usr/bin/etcd", "gateway", "start"), line_of(8, "etcd", "grpc-proxy", "start")]
     assert [p.pid for p in process.parse("\n".join([*lines, line_of(9, "etcd", "--name", "gateway")]))] == [9]
 
 
-def test_a_process_that_begins_or_ends_tells_nothing_and_is_there() -> None:
+def test_starting_or_exiting_process_is_listed_without_arguments() -> None:
     [ending] = process.parse("7 100  \n")
-    assert (ending.pid, ending.told, ending.forced) == (7, False, False)
+    assert (ending.pid, ending.expected, ending.forced) == (7, False, False)
 
 
 @pytest.mark.parametrize(
@@ -52,28 +52,28 @@ def test_a_process_that_begins_or_ends_tells_nothing_and_is_there() -> None:
         ("", "", True),
     ],
 )
-def test_what_systemd_runs_a_process_for(group: str, unit: str, belongs: bool) -> None:
+def test_unit_is_taken_from_the_cgroup(group: str, unit: str, belongs: bool) -> None:
     [found] = process.parse(f"{line_of(8, 'etcd')} {group}\n")
     assert (found.unit, found.belongs_to("etcd.service")) == (unit, belongs)
 
 
-def test_the_command_sees_processes_by_their_name(tmp_path: Path) -> None:
-    """A living process called etcd, started here; others of the machine may be there as well."""
+def test_processes_are_found_by_name(tmp_path: Path) -> None:
+    """The test starts a process named etcd. The machine may have others."""
     fake = tmp_path / "etcd"
     fake.symlink_to("/bin/cat")
-    with subprocess.Popen([fake], stdin=subprocess.PIPE, env={"ETCD_NAME": "here"}) as living:
-        said = subprocess.run(["bash", "-c", process.COMMAND], capture_output=True, check=True, text=True)
-        found = {p.pid: p for p in process.parse(said.stdout)}
-        assert found[living.pid].environ == {"ETCD_NAME": "here"}
-        assert found[living.pid].argv == (str(fake),)
-        groups = Path(f"/proc/{living.pid}/cgroup").read_text(encoding="utf-8").splitlines()
-        assert found[living.pid].group in {"", *(line.split(":", 2)[2] for line in groups)}
+    with subprocess.Popen([fake], stdin=subprocess.PIPE, env={"ETCD_NAME": "here"}) as running:
+        result = subprocess.run(["bash", "-c", process.COMMAND], capture_output=True, check=True, text=True)
+        found = {p.pid: p for p in process.parse(result.stdout)}
+        assert found[running.pid].environ == {"ETCD_NAME": "here"}
+        assert found[running.pid].argv == (str(fake),)
+        groups = Path(f"/proc/{running.pid}/cgroup").read_text(encoding="utf-8").splitlines()
+        assert found[running.pid].group in {"", *(line.split(":", 2)[2] for line in groups)}
 
 
 def surveyed(
     tmp_path: Path, conf_text: str, *, backup: str = "/backup", unit: str = "", mounts: Path = MOUNTS
 ) -> machine.Machine:
-    """This machine, with an etcd.conf and mounts of the test's own, and, where `unit` says it, what systemd shows of etcd's."""
+    """Survey this machine with a fake etcd.conf and mount table. `unit` replaces the output of systemctl."""
     conf = tmp_path / "etcd.conf"
     if not conf.exists() or conf.read_text(encoding="utf-8") != conf_text:
         conf.write_text(conf_text, encoding="utf-8")
@@ -85,15 +85,17 @@ def surveyed(
         environ = {"PATH": f"{tmp_path}:{environ['PATH']}"}
     script = machine.command(backup, versions=False).replace(env_file.PATH, str(conf))
     script = script.replace(str(MOUNTS), str(mounts))
-    said = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False, timeout=30, env=environ)
-    return machine.parse(f"etcd=\netcdctl=\n{said.stdout}")
+    result = subprocess.run(
+        ["bash", "-c", script], capture_output=True, text=True, check=False, timeout=30, env=environ
+    )
+    return machine.parse(f"etcd=\netcdctl=\n{result.stdout}")
 
 
 @pytest.mark.parametrize(("lives", "others"), [("1 1", True), ("0 0", False), ("0 1", False), ("1 0", False)])
-def test_the_ports_of_an_etcd_that_comes_or_goes_are_its_own(
+def test_ports_of_a_crash_looping_etcd_are_not_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lives: str, others: bool
 ) -> None:
-    """`lives`: what etcd_lives returns, before and after the ports are looked at."""
+    """`lives` holds the exit codes of etcd_lives before and after the ports are read."""
     monkeypatch.setattr(
         machine,
         "IS_RUNNING",
@@ -110,8 +112,8 @@ def test_the_ports_of_an_etcd_that_comes_or_goes_are_its_own(
         ("backup", ""), ("data-2", ""), ("away", ""),
     ],
 )  # fmt: skip
-def test_a_backup_directory_that_lies_in_what_it_is_to_keep(tmp_path: Path, backup: str, inside: str) -> None:
-    """Whatever links lead there; `data` is a link itself, as where etcd's disk is mounted elsewhere."""
+def test_backup_directory_inside_the_data_is_detected(tmp_path: Path, backup: str, inside: str) -> None:
+    """Links are resolved. `data` is itself a link, as when etcd's disk is mounted elsewhere."""
     for folder in ("disk", "wal", "elsewhere"):
         (tmp_path / folder).mkdir()
     for link, to in {"data": "disk", "link": "data", "away": "elsewhere"}.items():
@@ -128,10 +130,10 @@ def test_a_backup_directory_that_lies_in_what_it_is_to_keep(tmp_path: Path, back
         ("/dev/sda1", ""), ("overlay", ""), ("tank/backup", ""), ("/dev/disk/by-path/pci-0:0", ""),
     ],
 )  # fmt: skip
-def test_a_backup_directory_on_another_machine(
+def test_remote_backup_directory_is_detected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str, remote: str
 ) -> None:
-    """Links are followed: of a directory that is one place there, and a link here, each host may have its own."""
+    """Links are resolved, because the same path may point to a different remote directory on each host."""
     (tmp_path / "backup").symlink_to(tmp_path / "mounted/deeper")
     (tmp_path / "mounted/deeper").mkdir(parents=True)
     df = tmp_path / "df"
@@ -141,8 +143,8 @@ def test_a_backup_directory_on_another_machine(
     assert surveyed(tmp_path, "", backup=str(tmp_path / "backup")).backup_remote == remote
 
 
-def test_what_a_recovery_has_moved_aside_is_seen(tmp_path: Path) -> None:
-    """`wal` holds segments that were replaced, and nothing that was moved."""
+def test_data_moved_aside_by_a_recovery_is_listed(tmp_path: Path) -> None:
+    """`wal` contains saved segments, which do not count as data that was moved aside."""
     data = tmp_path / "data"
     for folder in ("r1/1/member", "r1/wal", "r1/log/2.part", "r2/wal", "r1-after/1", "r3"):
         (data / f"openshift-backup-requorum-{folder}").mkdir(parents=True)
@@ -151,8 +153,8 @@ def test_what_a_recovery_has_moved_aside_is_seen(tmp_path: Path) -> None:
     assert surveyed(tmp_path, "").data_aside == frozenset()
 
 
-def test_what_a_cut_off_change_left_beside_the_log_is_not_foreign(tmp_path: Path) -> None:
-    """It is made by root, and given to etcd's user at its end; the next run makes it anew."""
+def test_temporary_wal_file_is_not_an_ownership_problem(tmp_path: Path) -> None:
+    """It is created by root and handed to etcd's user last. The next run recreates it."""
     (tmp_path / "data/member/wal").mkdir(parents=True)
     unit = f"User={getpass.getuser()}; echo LoadState=loaded"
     for left, foreign in (("requorum.tmp", False), ("0.wal", True)):
@@ -165,8 +167,10 @@ def test_what_a_cut_off_change_left_beside_the_log_is_not_foreign(tmp_path: Path
     [("/var/lib", "/var/lib/requorum"), ("/var//", "/var/lib"), ("/", "/usr"), ("//", "/etc/etcd"), ("/srv", "/srv")],
 )
 @pytest.mark.parametrize("linked", [False, True])
-def test_a_data_directory_that_the_system_needs(tmp_path: Path, directory: str, needed: str, linked: bool) -> None:
-    """It is there, and its size is not asked: that could take minutes."""
+def test_system_directory_as_data_directory_is_detected(
+    tmp_path: Path, directory: str, needed: str, linked: bool
+) -> None:
+    """Its size is not measured, which could take minutes."""
     (tmp_path / "link").symlink_to(directory)
     found = surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path / 'link' if linked else directory}\n")
     assert needed in found.data_needed
@@ -174,11 +178,11 @@ def test_a_data_directory_that_the_system_needs(tmp_path: Path, directory: str, 
 
 
 @pytest.mark.parametrize("data", ["/var/lib/etcd", "/var/lib/etcd-2/", "/srv/etcd", "{}/data", "", "/usr/local/etcd"])
-def test_a_data_directory_of_etcd_s_own(tmp_path: Path, data: str) -> None:
+def test_dedicated_data_directory_is_accepted(tmp_path: Path, data: str) -> None:
     assert surveyed(tmp_path, f"ETCD_DATA_DIR={data.format(tmp_path)}\n").data_needed == ()
 
 
-def test_a_directory_of_the_log(tmp_path: Path) -> None:
+def test_separate_wal_directory_is_inspected(tmp_path: Path) -> None:
     for folder in ("a/data", "b", "c/wal"):
         (tmp_path / folder).mkdir(parents=True)
     (tmp_path / "b/www").touch()
@@ -191,15 +195,15 @@ def test_a_directory_of_the_log(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("load", "foreign"), [("loaded", True), ("masked", False), ("not-found", False)])
-def test_a_unit_that_is_masked_does_not_say_whose_the_data_is(tmp_path: Path, load: str, foreign: bool) -> None:
-    """It was told as root's, with the advice to take it away from etcd."""
+def test_masked_unit_implies_no_data_owner(tmp_path: Path, load: str, foreign: bool) -> None:
+    """Assuming root would advise taking the data away from etcd's user."""
     (tmp_path / "data").mkdir()
     found = surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/data\n", unit=f"User=nobody; echo LoadState={load}")
     assert bool(found.data_foreign) == foreign
 
 
-def test_data_of_etcd_near_the_place_that_has_none(tmp_path: Path) -> None:
-    """Neither what is set aside, nor backups, nor what an emptied host's etcd has made in its own place."""
+def test_etcd_data_near_an_empty_data_directory_is_found(tmp_path: Path) -> None:
+    """Data that was set aside, backups, and what etcd created after an empty start do not count."""
     names = (
         "data/member.bak",
         "data/x.etcd/member",
@@ -218,7 +222,7 @@ def test_data_of_etcd_near_the_place_that_has_none(tmp_path: Path) -> None:
     for segment, seen in (
         ("0.wal", found),
         ("1.wal", []),
-    ):  # as an emptied host's etcd has it; as one that was written to
+    ):  # one segment after an empty start; two once it was written to
         (tmp_path / "data/member/wal" / segment).write_text("x", encoding="utf-8")
         near = surveyed(tmp_path, text, backup=backup).near_by
         assert [one for one in near if one.startswith(str(tmp_path))] == seen
@@ -227,8 +231,10 @@ def test_data_of_etcd_near_the_place_that_has_none(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("code", [0, 1, 124])
-def test_a_search_near_by_that_was_cut_off_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: int) -> None:
-    """With what it has found by then; 1 is a folder that went meanwhile."""
+def test_timed_out_search_is_reported_with_partial_results(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: int
+) -> None:
+    """Exit code 1 means that a directory vanished during the search."""
     kept = tmp_path / "data/member.bak/snap/db"
     kept.parent.mkdir(parents=True)
     kept.write_text("x", encoding="utf-8")
@@ -241,8 +247,8 @@ def test_a_search_near_by_that_was_cut_off_is_told(tmp_path: Path, monkeypatch: 
 
 
 @pytest.mark.parametrize("linked", [False, True])
-def test_a_log_of_its_own_is_no_other_data(tmp_path: Path, linked: bool) -> None:
-    """Wherever it lies near by, and whether etcd.conf names it or a link leads there."""
+def test_separate_wal_is_not_nearby_data(tmp_path: Path, linked: bool) -> None:
+    """This holds whether etcd.conf names it or a link leads to it."""
     for folder in ("data/member/snap", "fast/wal"):
         (tmp_path / folder).mkdir(parents=True)
     (tmp_path / "fast/wal/0.wal").write_text("x", encoding="utf-8")
@@ -262,7 +268,7 @@ def test_a_log_of_its_own_is_no_other_data(tmp_path: Path, linked: bool) -> None
         ("data/member/wal", "empty", True), ("data/member/wal", "log", False), ("data/member", "empty", False),
     ],
 )  # fmt: skip
-def test_a_link_that_leads_to_nothing(tmp_path: Path, link: str, to: str, led: bool) -> None:
+def test_dangling_link_is_detected(tmp_path: Path, link: str, to: str, led: bool) -> None:
     for folder in ("empty", "log", "data/member/snap"):
         (tmp_path / folder).mkdir(parents=True)
     (tmp_path / "log/0.wal").touch()
@@ -274,12 +280,12 @@ def test_a_link_that_leads_to_nothing(tmp_path: Path, link: str, to: str, led: b
     assert found.led_away == (f"{tmp_path / link} -> {tmp_path / to}" if led else "")
     assert bool(found.data_hidden) == led
     assert not found.out_of_reach
-    assert (f"{tmp_path / link}" in found.unwritable) == (link == "data"), "what is in it is moved aside first"
+    assert (f"{tmp_path / link}" in found.unwritable) == (link == "data"), "a link inside it is moved aside first"
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a link somebody else's")
-def test_whose_a_link_is_does_not_matter(tmp_path: Path) -> None:
-    """Only whose the log is to which it leads: a link of root's to what etcd owns is well."""
+def test_owner_of_a_link_does_not_matter(tmp_path: Path) -> None:
+    """Only the owner of its target does: root may own a link to etcd's WAL."""
     (tmp_path / "data/member").mkdir(parents=True)
     (tmp_path / "log").mkdir()
     (tmp_path / "data/member/wal").symlink_to(tmp_path / "log")
@@ -291,8 +297,8 @@ def test_whose_a_link_is_does_not_matter(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("linked", [False, True])
-def test_file_systems_within_the_data(tmp_path: Path, linked: bool) -> None:
-    """Not the data directory itself, nor what is set aside in it; a link to a log is replaced, not what it leads to."""
+def test_mounts_inside_the_data_are_listed(tmp_path: Path, linked: bool) -> None:
+    """The data directory itself, data set aside, and the target of a linked WAL directory do not count."""
     data, log = tmp_path / "a disk", tmp_path / "log"
     data.mkdir()
     (tmp_path / "data").symlink_to(data)
@@ -313,11 +319,13 @@ def test_file_systems_within_the_data(tmp_path: Path, linked: bool) -> None:
     ]
     mounts.write_text("".join(lines), encoding="utf-8")
     text = f"ETCD_DATA_DIR={tmp_path}/data\nETCD_WAL_DIR={log}\n"
-    told = tuple(str(at).replace(str(data), f"{tmp_path}/data") for at in ours)  # as etcd.conf has the way there
-    assert surveyed(tmp_path, text, mounts=mounts).mounted_within == told
+    expected = tuple(
+        str(at).replace(str(data), f"{tmp_path}/data") for at in ours
+    )  # under the path that etcd.conf uses
+    assert surveyed(tmp_path, text, mounts=mounts).mounted_within == expected
 
 
-def test_an_immutable_etcd_conf_cannot_be_edited(tmp_path: Path) -> None:
+def test_immutable_etcd_conf_is_unwritable(tmp_path: Path) -> None:
     conf = tmp_path / "etcd.conf"
     assert str(conf) not in surveyed(tmp_path, "").unwritable
     if subprocess.run(["chattr", "+i", conf], capture_output=True, check=False).returncode != 0:
@@ -328,8 +336,8 @@ def test_an_immutable_etcd_conf_cannot_be_edited(tmp_path: Path) -> None:
         subprocess.run(["chattr", "-i", conf], check=True)
 
 
-def test_a_master_is_known_by_its_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(machine.config, "PATH", str(tmp_path / "master-config.yaml"))
+def test_master_is_recognized_by_its_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(machine, "MASTER_CONFIG", str(tmp_path / "master-config.yaml"))
     assert not surveyed(tmp_path, "").is_master
     (tmp_path / "master-config.yaml").touch()
     assert surveyed(tmp_path, "").is_master

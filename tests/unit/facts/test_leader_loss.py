@@ -1,4 +1,4 @@
-"""When a member lost its leader, from the journal of its etcd."""
+"""The time at which a member lost its leader is read from etcd's service log."""
 
 from __future__ import annotations
 
@@ -31,23 +31,23 @@ AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=timezone.utc).timestamp()
         ("", None),
     ],
 )
-def test_what_the_journal_says(line: str, at: float | None) -> None:
+def test_log_line_is_parsed(line: str, at: float | None) -> None:
     assert leader_loss.parse(line + "\n") == at
 
 
 @pytest.mark.parametrize("version", ["3.3.25", "3.5.16"])
-def test_what_the_journals_of_other_generations_say(version: str) -> None:
-    """As real hosts printed it (record_hosts.py): 3.5 writes JSON."""
-    said = json.loads((RECORDED / f"{version}.json").read_text(encoding="utf-8"))
-    printed = str(said["contact"]["stdout"])
+def test_recorded_logs_of_other_versions_are_parsed(version: str) -> None:
+    """Recorded on real hosts by record_hosts.py. etcd 3.5 logs JSON."""
+    output = json.loads((RECORDED / f"{version}.json").read_text(encoding="utf-8"))
+    printed = str(output["contact"]["stdout"])
     assert ('{"level":' in printed) == (version == "3.5.16")
-    alone = float(said["machine"]["stdout"].partition("clock=")[2].split()[0])
+    alone = float(output["machine"]["stdout"].partition("clock=")[2].split()[0])
     found = leader_loss.parse(printed)
     assert found is not None
     assert -1 < found - alone < 60
 
 
-def test_the_newest_line_counts(tmp_path) -> None:  # type: ignore[no-untyped-def]
+def test_newest_line_counts(tmp_path) -> None:  # type: ignore[no-untyped-def]
     journal = tmp_path / "journalctl"
     journal.write_text(
         "#!/bin/sh\n"
@@ -56,11 +56,11 @@ def test_the_newest_line_counts(tmp_path) -> None:  # type: ignore[no-untyped-de
         "echo '2026-11-25T09:00:00+0000 h etcd[26]: raft.node: 8e9 elected leader 91b at term 2'\n"
     )
     journal.chmod(0o755)
-    said = subprocess.run(
+    output = subprocess.run(
         ["bash", "-c", leader_loss.COMMAND],
         capture_output=True,
         text=True,
         check=True,
         env={"PATH": f"{tmp_path}:/usr/bin:/bin"},
     )
-    assert leader_loss.parse(said.stdout) == AT
+    assert leader_loss.parse(output.stdout) == AT

@@ -1,4 +1,4 @@
-"""How a host's own member is asked: at which of its URLs, and with which certificate."""
+"""Which URL and certificate are used to reach a host's own member."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ PEER = "ETCD_PEER_CERT_FILE=/p.crt\nETCD_PEER_KEY_FILE=/p.key\nETCD_PEER_TRUSTED
 CA = "ETCD_TRUSTED_CA_FILE=/ca.crt\n"
 
 
-def words(tmp_path: Path, text: str) -> list[str]:
-    """What etcdctl is called with on a host with this etcd.conf."""
+def etcdctl_arguments(tmp_path: Path, text: str) -> list[str]:
+    """Return the arguments that etcdctl gets on a host with this etcd.conf."""
     conf = tmp_path / "etcd.conf"
     conf.write_text(text)
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", r'printf "%s\n" "$@"'))
-    said = shell.run(f"{CTL}ctl member list".replace(PATH, str(conf)), seconds=20)
-    assert said.exit == 0, said.stderr
-    return said.stdout.splitlines()
+    result = shell.run(f"{CTL}ctl member list".replace(PATH, str(conf)), seconds=20)
+    assert result.exit == 0, result.stderr
+    return result.stdout.splitlines()
 
 
 @pytest.mark.parametrize(
@@ -39,14 +39,14 @@ def words(tmp_path: Path, text: str) -> list[str]:
         ("", []),
     ],
 )
-def test_the_certificate_that_is_shown(tmp_path: Path, text: str, shown: list[str]) -> None:
-    found = words(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS=https://127.0.0.1:2379\n{text}")
+def test_client_certificate_is_chosen(tmp_path: Path, text: str, shown: list[str]) -> None:
+    found = etcdctl_arguments(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS=https://127.0.0.1:2379\n{text}")
     assert found == ["--endpoints=https://127.0.0.1:2379", "--command-timeout=5s", *shown, "member", "list"]
 
 
 @pytest.mark.parametrize("quoted", ["{}", '"{}"'])
-def test_of_several_urls_the_first_that_can_be_reached_is_asked(tmp_path: Path, quoted: str) -> None:
-    """Of `endpoint status` etcdctl prints the one answer, and says that it failed."""
+def test_first_reachable_url_is_used(tmp_path: Path, quoted: str) -> None:
+    """With one of several endpoints down, `etcdctl endpoint status` prints a result but fails."""
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         silent, open_ = (f"https://127.0.0.1:{one.getsockname()[1]}" for one in (closed, server))
@@ -55,12 +55,12 @@ def test_of_several_urls_the_first_that_can_be_reached_is_asked(tmp_path: Path, 
             (f"{open_}, {silent}", open_),
             (f"{silent},{silent}/", silent),
         ):
-            found = words(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS={quoted.format(urls)}\n")
+            found = etcdctl_arguments(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS={quoted.format(urls)}\n")
             assert found[0] == f"--endpoints={asked}"
 
 
-def test_a_url_that_leads_to_another_machine_is_not_taken(tmp_path: Path) -> None:
-    """Behind a balancer another host's member would answer, and count as this one's."""
+def test_url_of_another_machine_is_not_used(tmp_path: Path) -> None:
+    """Behind a load balancer, another host's member would respond and be mistaken for this one."""
     stand_in(
         tmp_path / "bin", "ip", '[[ $3 == 127.0.0.2 ]] && echo "$3 via 10.0.0.1 dev eth0" || echo "local $3 dev lo"'
     )
@@ -73,18 +73,18 @@ def test_a_url_that_leads_to_another_machine_is_not_taken(tmp_path: Path) -> Non
         own, silent = (f"https://127.0.0.1:{one.getsockname()[1]}" for one in (server, closed))
         common = f"https://127.0.0.2:{balancer.getsockname()[1]}"
         for urls, asked in ((f"{common},{own}", own), (f"{silent},{common}", silent)):
-            found = words(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS={urls}\n")
+            found = etcdctl_arguments(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS={urls}\n")
             assert found[0] == f"--endpoints={asked}"
 
 
-def test_an_ipv6_address_is_reached(tmp_path: Path) -> None:
+def test_ipv6_address_is_reached(tmp_path: Path) -> None:
     try:
         server = socket.create_server(("::1", 0), family=socket.AF_INET6)
     except OSError:
         pytest.skip("no IPv6 here")
     with server:
         url = f"http://[::1]:{server.getsockname()[1]}"
-        found = words(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:1,{url}\n")
+        found = etcdctl_arguments(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:1,{url}\n")
         assert found[0] == f"--endpoints={url}"
 
 
@@ -98,21 +98,21 @@ def test_an_ipv6_address_is_reached(tmp_path: Path) -> None:
         ("activating", True, False),
     ],
 )
-def test_an_etcd_that_was_started_by_hand_is_asked(tmp_path: Path, state: str, lives: bool, asked: bool) -> None:
-    """Its unit is down, and it may serve; one that its own unit starts has had no leader yet."""
+def test_etcd_started_by_hand_is_queried(tmp_path: Path, state: str, lives: bool, asked: bool) -> None:
+    """Its unit is down, but it may serve. An etcd whose unit is still activating has never had a leader."""
     folder = stand_in(tmp_path / "bin", "systemctl", f"echo ActiveState={state}")
     stand_in(folder, "etcdctl", "echo it was asked >&2; exit 1")
     (tmp_path / "etcd").symlink_to("/bin/sleep")
     script = f"({API_COMMAND})"
     if lives:
         script = f"{tmp_path}/etcd 20 > /dev/null 2>&1 & sleep 0.2\n{script}\nkill $!"
-    said = LocalShell(folder, alone=True).run(script, seconds=20)
-    assert ("it was asked" in said.stderr, "etcd is not active" in said.stderr) == (asked, not asked)
+    result = LocalShell(folder, alone=True).run(script, seconds=20)
+    assert ("it was asked" in result.stderr, "etcd is not active" in result.stderr) == (asked, not asked)
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
-def test_who_takes_no_connection_is_deaf(tmp_path: Path, family: socket.AddressFamily) -> None:
-    """So is an etcd that has had no leader since it began; a question to it would only time out."""
+def test_listener_that_accepts_no_connection_is_detected(tmp_path: Path, family: socket.AddressFamily) -> None:
+    """An etcd that has had no leader since it started behaves like this, and a request would only time out."""
     host = "127.0.0.1" if family == socket.AF_INET else "::1"
     with socket.create_server((host, 0), family=family) as server:
         (tmp_path / "etcd.conf").write_text(f"ETCD_ADVERTISE_CLIENT_URLS=https://x:{server.getsockname()[1]}/\n")
@@ -121,26 +121,26 @@ def test_who_takes_no_connection_is_deaf(tmp_path: Path, family: socket.AddressF
         def deaf() -> bool:
             return LocalShell().run(script, seconds=20).exit == 0
 
-        assert not deaf(), "nobody has tried"
+        assert not deaf(), "no client has connected"
         with socket.create_connection(server.getsockname()[:2]):
             assert deaf()
             with server.accept()[0]:
                 assert not deaf()
                 with socket.create_connection(server.getsockname()[:2]):
-                    assert not deaf(), "it is slow: it has taken one before"
-    assert not deaf(), "nobody listens"
+                    assert not deaf(), "it has accepted one before, so it is only slow"
+    assert not deaf(), "nothing is listening"
 
 
-def test_since_when_an_etcd_lives(tmp_path: Path) -> None:
+def test_minimum_process_age_is_checked(tmp_path: Path) -> None:
     (tmp_path / "etcd").symlink_to("/bin/sleep")
     asked = "etcd_lives && etcd_lives 1 && ! etcd_lives 600"
-    script = f"{tmp_path}/etcd 20 & sleep 1.2; {IS_RUNNING} {asked}; said=$?; kill $!; exit $said"
+    script = f"{tmp_path}/etcd 20 & sleep 1.2; {IS_RUNNING} {asked}; result=$?; kill $!; exit $result"
     assert LocalShell(alone=True).run(script, seconds=20).exit == 0
 
 
 @pytest.mark.parametrize("among", [(0, 0, 2), (0, 1, 2)])
-def test_members_behind_one_balancer_are_no_copies_of_each_other(among: tuple[int, ...]) -> None:
-    """Whoever answers there, for whichever host: no data is to be moved, and no etcd to be stopped."""
+def test_members_behind_one_load_balancer_are_not_reported_as_clones(among: tuple[int, ...]) -> None:
+    """Whichever member responds there, the advice must not move data or stop etcd."""
     common = "https://etcd.example.com:2379"
 
     def found(urls: str) -> Diagnosis:
@@ -150,12 +150,12 @@ def test_members_behind_one_balancer_are_no_copies_of_each_other(among: tuple[in
         ]
         return diagnose(inventory(), survey(*hosts))
 
-    told = found(common)
-    assert (told.verdict, told.path) == (Verdict.UNPROVEN, False)
-    assert told.proof == (
+    diagnosis = found(common)
+    assert (diagnosis.verdict, diagnosis.path) == (Verdict.UNPROVEN, False)
+    assert diagnosis.proof == (
         f"{name(0)}, {name(1)}, {name(2)} advertise one client URL, {common}: whose member answers there is not known",
     )
-    assert "stop" not in told.advice[0]
+    assert "stop" not in diagnosis.advice[0]
     if among == THREE:
         for own in (f"https://10.0.0.1{{}}:2379,{common}", "http://localhost:2379"):
             assert found(own).verdict is Verdict.HEALTHY

@@ -1,5 +1,6 @@
-"""Data in a folder that etcd alone has at its place: a volume, a pod's hostPath, BindPaths=. It was called gone, and a staler
-member was forced.
+"""Data that only etcd can see: through a volume, a pod's hostPath, or BindPaths=.
+
+If it were reported as gone, a member with older data would be forced.
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ from requorum.diagnosis.hazards.deleted_data import holder
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.engine.survey import Surveyor
 from requorum.etcd.config import env_file
-from requorum.facts import service
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import ManifestError
 from requorum.facts.mounts import remapped_directories
 from requorum.facts.open_files import OpenFile
 from requorum.facts.runtime import MANIFEST
+from requorum.runtimes.registry import parse_unit
 from tests.unit.builders import conf, data, emptied, healthy, inventory, name, process, stopped, survey
 from tests.unit.engine.test_survey_batches import SAMPLE, Counted, deaf, printed
 from tests.unit.facts.test_runtime_parsing import RUN, TEXTS, of_pod, of_unit
@@ -28,13 +29,13 @@ HOST_PATH = "path: /var/lib/etcd\n"
 
 
 def by_container(volume: str, run: str = RUN) -> str:
-    """What a host prints of a unit that runs etcd with this in place of the usual volume."""
+    """Return the unit output of a container that has `volume` instead of the usual one."""
     assert AS_INSTALLED in run
     return of_unit("container", "etcd_container.service", run.replace(AS_INSTALLED, volume))
 
 
 def by_pod(path: str, text: str = TEXTS[0]) -> str:
-    """The same of a pod, with this folder of the host for its data."""
+    """Return the unit output of a pod whose data is in the host directory `path`."""
     assert HOST_PATH in text
     return of_pod(MANIFEST, text.replace(HOST_PATH, f"path: {path}\n"))
 
@@ -44,20 +45,20 @@ def by_service(binds: str) -> str:
 
 
 def surveyed(folder: Path, runs: str, *, log: bool = False) -> HostFacts:
-    """A host whose etcd is down; what it prints of its machine is recorded, and `log` says whether its place shows one."""
+    """Survey a recorded host whose etcd is down. `log` is whether its data directory shows a WAL."""
     for alive, down in (("ActiveState=active", "ActiveState=inactive"), ("SubState=running", "SubState=dead")):
         runs = runs.replace(alive, down)
-    said = printed("healthy") | printed("emptied")
-    said["machine"]["stdout"] = str(said["machine"]["stdout"]).replace("data_wal=0", f"data_wal={int(log)}")
-    said["unit"]["stdout"] = runs
-    found = Surveyor({name(2): Counted(said=said, data=folder / "data")}, "/backup").all()[name(2)]  # type: ignore[dict-item]
+    outputs = printed("healthy") | printed("emptied")
+    outputs["machine"]["stdout"] = str(outputs["machine"]["stdout"]).replace("data_wal=0", f"data_wal={int(log)}")
+    outputs["unit"]["stdout"] = runs
+    found = Surveyor({name(2): Counted(outputs=outputs, data=folder / "data")}, "/backup").all()[name(2)]  # type: ignore[dict-item]
     assert isinstance(found, HostFacts)
     return found
 
 
-@pytest.mark.parametrize("way", ["container", "pod", "service"])
-def test_data_that_etcd_alone_sees_is_not_gone(tmp_path: Path, way: str) -> None:
-    """Whoever types what is said has it read; nothing else is believed, an older copy in its place neither."""
+@pytest.mark.parametrize("kind", ["container", "pod", "service"])
+def test_data_that_only_etcd_sees_is_not_reported_as_gone(tmp_path: Path, kind: str) -> None:
+    """The advised mount makes it readable. Until then, not even an older copy in its place is trusted."""
     ssd, place = tmp_path / "ssd", tmp_path / "data"
     deaf(ssd, SAMPLE.segments("m0"))
     place.mkdir()
@@ -65,14 +66,14 @@ def test_data_that_etcd_alone_sees_is_not_gone(tmp_path: Path, way: str) -> None
         "container": by_container(f"-v {ssd}/:{place}/:z"),
         "pod": by_pod(f"{ssd}/", TEXTS[0].replace("mountPath: /var/lib/etcd/", f"mountPath: {place}/")),
         "service": by_service(f"{ssd}:{place}:rbind"),
-    }[way]
+    }[kind]
     for log in (False, True):
-        host = replace(surveyed(tmp_path, runs, log=log), conf=conf(2))  # the recorded one has an address of its own
+        host = replace(surveyed(tmp_path, runs, log=log), conf=conf(2))  # the recording has another address
         found = diagnose(inventory(), survey(stopped(0, data(0, last=(2, 90))), emptied(1), host))
         assert (found.verdict, found.acts) == (Verdict.UNPROVEN, False)
         assert f"`mount --bind {ssd} {place}`" in "\n".join((*found.proof, *found.advice))
     place.rmdir()
-    place.symlink_to(ssd)  # as a mount: the same folder
+    place.symlink_to(ssd)  # stands in for the bind mount
     seen = surveyed(tmp_path, runs, log=True)
     assert (seen.machine.bound, seen.data and (seen.data.error, seen.data.last)) == ("", ("", (2, 185)))
 
@@ -106,36 +107,34 @@ def test_data_that_etcd_alone_sees_is_not_gone(tmp_path: Path, way: str) -> None
         (by_pod("/srv", TEXTS[0].replace("name: master-data\n", "name: master-data\n       subPath: a\n", 1)), "/srv/a"),
     ],
 )  # fmt: skip
-def test_which_folder_of_the_host_etcd_has(runs: str, there: str) -> None:
+def test_host_directory_is_resolved(runs: str, there: str) -> None:
     read = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd/\n")
-    assert list(remapped_directories(read, service.parse(runs).volumes)) == (
-        [(there, "/var/lib/etcd")] if there else []
-    )
+    assert list(remapped_directories(read, parse_unit(runs).volumes)) == ([(there, "/var/lib/etcd")] if there else [])
 
 
-def test_a_log_of_its_own_in_a_volume() -> None:
+def test_separate_wal_directory_in_a_volume() -> None:
     read = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd\nETCD_WAL_DIR=/fast/wal\n")
-    found = service.parse(by_container(f"{AS_INSTALLED} -v /srv/nvme:/fast"))
+    found = parse_unit(by_container(f"{AS_INSTALLED} -v /srv/nvme:/fast"))
     assert list(remapped_directories(read, found.volumes)) == [("/srv/nvme/wal", "/fast/wal")]
 
 
 @pytest.mark.parametrize("inner", ["member", "member/wal", "member/snap"])
-def test_a_volume_within_the_data_directory(inner: str) -> None:
-    """The host's own folder at its place is empty: the member was called gone, and a staler one forced."""
+def test_volume_inside_the_data_directory(inner: str) -> None:
+    """The host's directory at that path is empty, so the member would look emptied."""
     read, place = env_file.parse("ETCD_DATA_DIR=/var/lib/etcd/\n"), f"/var/lib/etcd/{inner}"
     for source, found in (("/srv/fast", [("/srv/fast", place)]), (place, [])):
         runs = by_container(f"{AS_INSTALLED} -v {source}:{place} -v /srv/b:/var/lib/etcd/backups")
-        assert list(remapped_directories(read, service.parse(runs).volumes)) == found
+        assert list(remapped_directories(read, parse_unit(runs).volumes)) == found
 
 
-def test_volumes_that_are_none() -> None:
-    with pytest.raises(ManifestError, match=f"{MANIFEST}, line 16: expected volumes"):
-        service.parse(by_pod("/srv", TEXTS[0].replace("mountPath: /etc/etcd/", "at: /etc/etcd/")))
+def test_invalid_volumes_are_refused() -> None:
+    with pytest.raises(ManifestError, match=f"{MANIFEST}, line 16: expected valid Kubernetes volumes"):
+        parse_unit(by_pod("/srv", TEXTS[0].replace("mountPath: /etc/etcd/", "at: /etc/etcd/")))
 
 
 @pytest.mark.parametrize(("path", "gone"), [("/member/snap/db", False), ("/member/snap/db (deleted)", True)])
-def test_a_living_member_with_a_volume_has_not_lost_its_directory(path: str, gone: bool) -> None:
-    """It was told so, since the host's own folder at that place does not show its files."""
+def test_running_member_with_a_volume_has_not_lost_its_data(path: str, gone: bool) -> None:
+    """The host's directory at that path does not show its files, but they are not deleted."""
     host = replace(healthy(0), processes=(replace(process(), only_open=(OpenFile(9, path),)),))
     assert holder(host)
     bound = replace(host, machine=replace(host.machine, bound="/srv/etcd /var/lib/etcd"))

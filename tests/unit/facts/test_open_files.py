@@ -1,4 +1,4 @@
-"""Which files a living process has open that its directories do not show: by inode, on real processes."""
+"""Open files that are missing from the data directory are found by inode, using real processes."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ SEGMENT = "0000000000000000-0000000000000000.wal"
 NEWER = "0000000000000001-00000000000000a1.wal"
 
 
-def looked(folder: Path, then: str) -> tuple[OpenFile, ...]:
-    """What a shell has open of a member's files, and the data directory does not show, after `then` was done to it."""
+def open_only(folder: Path, then: str) -> tuple[OpenFile, ...]:
+    """Open a member's files in a shell, run `then`, and return the open files that the data directory lacks."""
     script = f"""{ONLY_OPEN}
 cd {folder}; mkdir -p data/member/snap data/member/wal
 for file in snap/db wal/{SEGMENT} wal/{NEWER}; do echo "$file" > data/member/$file; done
@@ -36,24 +36,24 @@ unseen /proc/$$; echo "$held"
         "mv data real; ln -s real data",
         "exec 7<&- 8<&- 9<&-; rm -r data",
     ],
-    ids=["as it should be", "an old segment was purged", "behind a link", "nothing is open yet, or any more"],
+    ids=["unchanged", "an old segment was purged", "behind a link", "no file is open"],
 )
-def test_nothing_is_missed(tmp_path: Path, then: str) -> None:
-    assert looked(tmp_path, then) == ()
+def test_nothing_is_reported_in_normal_cases(tmp_path: Path, then: str) -> None:
+    assert open_only(tmp_path, then) == ()
 
 
-def test_a_directory_that_was_deleted(tmp_path: Path) -> None:
-    found = looked(tmp_path, "rm -r data/member")
+def test_deleted_directory_is_reported(tmp_path: Path) -> None:
+    found = open_only(tmp_path, "rm -r data/member")
     assert [(f.number, f.name) for f in found] == [(7, "db"), (8, SEGMENT), (9, NEWER)]
     assert all(f.is_deleted and not f.is_hidden for f in found)
 
 
-def test_a_directory_that_was_replaced_by_a_copy(tmp_path: Path) -> None:
-    found = looked(tmp_path, "mv data old; cp -a old data")
+def test_directory_replaced_by_a_copy_is_reported(tmp_path: Path) -> None:
+    found = open_only(tmp_path, "mv data old; cp -a old data")
     assert OpenFile(7, f"{tmp_path}/old/member/snap/db") in found
     assert not any(f.is_deleted or f.is_hidden for f in found)
 
 
-def test_a_log_alone_that_was_replaced(tmp_path: Path) -> None:
-    found = looked(tmp_path, f"cp data/member/wal/{NEWER} new; mv new data/member/wal/{NEWER}")
+def test_single_replaced_segment_is_reported(tmp_path: Path) -> None:
+    found = open_only(tmp_path, f"cp data/member/wal/{NEWER} new; mv new data/member/wal/{NEWER}")
     assert [(f.number, f.is_database, f.is_deleted) for f in found] == [(9, False, True)]

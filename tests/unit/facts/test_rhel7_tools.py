@@ -1,4 +1,4 @@
-"""What a host of OpenShift 3.11 has (RHEL 7: bash 4.2, systemd 219, util-linux 2.23, iproute 3.10) and newer ones do not show."""
+"""Commands must work on RHEL 7, which OpenShift 3.11 uses: bash 4.2, systemd 219, util-linux 2.23, iproute 3.10."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from tests.unit.local_shell import stand_in
 
 ROOT = Path(__file__).parents[3] / "requorum"
 UNKNOWN = {
-    # bash 4.2 leaves a mark in the pattern where such a value is empty, so that it matches nothing (seen with 4.2.45)
-    r'\[\[[^]]* (==|!=|=) [^ ]*"\$\{\w+[%#]': "a value cut to size within a pattern of [[ ]]: name it first",
-    # and keeps these backslashes between double quotes
+    # In bash 4.2.45, such a pattern matches nothing if the value is empty.
+    r'\[\[[^]]* (==|!=|=) [^ ]*"\$\{\w+[%#]': "a trimmed expansion in a [[ ]] pattern: assign it to a variable first",
+    # bash 4.2 also keeps these backslashes inside double quotes.
     r"\$\{\w+//[^}]*\\/": "a backslash before the slash of a replacement",
     r"\$\{\w+@[A-Za-z]\}|wait -n|local -n|inherit_errexit|EPOCHSECONDS|EPOCHREALTIME": "bash 4.3 and later",
     r"systemctl[^|]* --value": "systemd 230",
@@ -36,18 +36,18 @@ def test_no_command_needs_a_newer_host(pattern: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "said",
+    "output",
     [
         'LISTEN 0 128 *:8443 *:* users:(("openshift",4711,9))',  # 3.10
         'LISTEN 0 128 *:8443 *:* users:(("openshift",pid=4711,fd=9))',
     ],
 )
-def test_the_listener_of_a_master_by_either_shape_of_ss(tmp_path: Path, said: str) -> None:
-    """Where no process was found, none seemed to listen, and the restarted API was never believed."""
+def test_master_listener_is_found_in_both_ss_formats(tmp_path: Path, output: str) -> None:
+    """If no process is found, the restarted API server never counts as listening."""
     tools = stand_in(
         tmp_path / "bin",
         "ss",
-        f"for word; do [[ $word != -*H* ]] || exit 255; done; printf '%s\\n' 'State Recv-Q Send-Q' '{said}'",
+        f"for word; do [[ $word != -*H* ]] || exit 255; done; printf '%s\\n' 'State Recv-Q Send-Q' '{output}'",
     )
     act = RestartMaster("m0", "api", "https://m0.example.com:8443", 8443, "master-restart api").act()
     listening = next(line for line in act.splitlines() if line.startswith("listening() "))

@@ -1,4 +1,4 @@
-"""The command that finds how etcd runs, on files below a folder that stands for the host's root."""
+"""The command that detects the runtime, run in a temporary root directory."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from requorum.facts.manifest import KEPT
 from requorum.facts.pod import Pod
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.facts.service import FENCE, MANAGER, Unit
+from requorum.runtimes.registry import parse_unit
 
 TEXT = pods.etcd_manifest(Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0"))
 CONTAINER = "/etc/systemd/system/etcd_container.service"
@@ -48,8 +49,8 @@ esac
 """
 
 
-class Asked:
-    """A host below a folder; `lives`: whether an etcd process is there."""
+class FakeHost:
+    """A fake host under `root`. `lives` is whether an etcd process is running."""
 
     def __init__(self, root: Path) -> None:
         self.root, self.lives = root, True
@@ -64,7 +65,7 @@ class Asked:
         at.write_text(text)
         return at
 
-    def say(self, what: str, word: str) -> None:
+    def set_state(self, what: str, word: str) -> None:
         (self.root / what).write_text(word)
 
     @property
@@ -80,83 +81,85 @@ class Asked:
         path = f"{self.root}/bin:{os.environ['PATH']}"
         done = subprocess.run(["bash"], input=script, capture_output=True, text=True, env={"PATH": path}, check=False)
         assert (done.returncode, done.stderr) == (0, "")
-        return service.parse(done.stdout.replace(str(self.root), ""))
+        return parse_unit(done.stdout.replace(str(self.root), ""))
 
 
 @pytest.fixture
-def host(tmp_path: Path) -> Asked:
-    return Asked(tmp_path)
+def host(tmp_path: Path) -> FakeHost:
+    return FakeHost(tmp_path)
 
 
-def test_a_service_is_what_is_left(host: Asked) -> None:
+def test_service_is_the_default(host: FakeHost) -> None:
     assert (host.unit.runtime.kind, host.unit.runtime.unit) == ("service", "etcd.service")
 
 
-def test_a_unit_of_a_container(host: Asked) -> None:
+def test_container_unit_is_detected(host: FakeHost) -> None:
     host.put(CONTAINER, "")
     assert (host.unit.runtime.kind, host.unit.runtime.unit) == ("container", "etcd_container.service")
     assert host.unit.runtime.beside == ()
-    host.say("etcd", "active")
+    host.set_state("etcd", "active")
     assert host.unit.runtime.beside == ("etcd.service",)
     host.put(MANIFEST, TEXT)
-    host.say("container", "enabled")
-    assert host.unit.runtime.beside == ("etcd.service", "etcd_container.service"), "a pod, and both units beside it"
+    host.set_state("container", "enabled")
+    assert host.unit.runtime.beside == ("etcd.service", "etcd_container.service"), "a pod and both units"
 
 
-def test_a_masked_unit_of_a_container_is_none(host: Asked) -> None:
+def test_masked_container_unit_is_ignored(host: FakeHost) -> None:
     host.put(CONTAINER, "").unlink()
     (host.root / CONTAINER.lstrip("/")).symlink_to("/dev/null")
     assert host.unit.runtime.kind == "service"
 
 
 @pytest.mark.parametrize("load", ["masked", "not-found"])
-def test_a_manifest_that_was_moved_to_a_place_of_ones_own(host: Asked, load: str) -> None:
-    """`mv …/etcd.yaml .`: on a master with static pods no unit runs etcd."""
-    host.say("load", load)
-    assert not host.unit.runtime.astray, "a host of etcd alone"
+def test_manifest_moved_to_an_unknown_place_is_detected(host: FakeHost, load: str) -> None:
+    """For example by `mv etcd.yaml .` on a master with static pods, where no unit runs etcd."""
+    host.set_state("load", load)
+    assert not host.unit.runtime.astray, "a dedicated etcd host"
     host.put("/etc/origin/master/master-config.yaml", "")
     assert not host.unit.runtime.astray, "a master of a release without static pods"
     host.put(f"{PODS}/apiserver.yaml", "kind: Pod\n")
     assert host.unit.runtime.astray
-    host.say("load", "loaded")
+    host.set_state("load", "loaded")
     assert not host.unit.runtime.astray, "a service that can run"
-    host.say("load", load)
+    host.set_state("load", load)
     host.put(ASIDE, TEXT)
     assert (host.unit.runtime.kind, host.unit.runtime.astray) == ("static-pod", False)
 
 
 @pytest.mark.parametrize("active", ["inactive", "failed"])
-def test_a_package_s_unit_beside_a_manifest_that_was_moved(host: Asked, active: str) -> None:
-    """There for its etcdctl, it was taken for the cluster's etcd, and was to be enabled and started."""
+def test_unused_package_unit_does_not_hide_a_missing_manifest(host: FakeHost, active: str) -> None:
+    """It was installed for etcdctl, and must not be enabled and started as the cluster's etcd."""
     host.put("/etc/origin/master/master-config.yaml", "")
     host.put(f"{PODS}/apiserver.yaml", "kind: Pod\n")
-    host.say("enabled", "disabled")
+    host.set_state("enabled", "disabled")
     assert not host.unit.runtime.astray, "it runs etcd"
-    host.say("active", active)
+    host.set_state("active", active)
     assert host.unit.runtime.astray
     for ours in (FENCE, marker.PATH):
         there = host.put(ours, "")
-        assert not host.unit.runtime.astray, "a recovery has stopped it, and is to go on"
+        assert not host.unit.runtime.astray, "a recovery has stopped it and must be able to resume"
         there.unlink()
-    host.say("api", "loaded")
-    assert not host.unit.runtime.astray, "an upgrade to static pods was cut off, and etcd was disabled by hand"
-    host.say("api", "masked")
-    host.say("enabled", "enabled")
-    assert not host.unit.runtime.astray, "it is to run etcd"
+    host.set_state("api", "loaded")
+    assert not host.unit.runtime.astray, "an upgrade to static pods was interrupted, and etcd was disabled by hand"
+    host.set_state("api", "masked")
+    host.set_state("enabled", "enabled")
+    assert not host.unit.runtime.astray, "an enabled unit is meant to run etcd"
 
 
 @pytest.mark.parametrize(
     ("lives", "node", "state", "running"),
     [
         (True, "active", "active (running)", True),
-        (False, "active", "activating (no process: the node service starts it, or waits in back-off)", True),
-        (False, "inactive", "inactive (the node service does not run)", False),
+        (False, "active", "activating (no process yet: starting, or in back-off)", True),
+        (False, "inactive", "inactive (node service not running)", False),
         (True, "inactive", "active (running)", True),
     ],
 )
-def test_a_static_pod_that_is_to_run(host: Asked, lives: bool, node: str, state: str, running: bool) -> None:
+def test_state_of_a_pod_whose_manifest_is_in_place(
+    host: FakeHost, lives: bool, node: str, state: str, running: bool
+) -> None:
     host.put(MANIFEST, TEXT)
-    host.say("node", node)
+    host.set_state("node", node)
     host.lives = lives
     found = host.unit
     assert (found.runtime.kind, found.runtime.unit, found.runtime.node) == ("static-pod", "origin-node.service", node)
@@ -165,20 +168,20 @@ def test_a_static_pod_that_is_to_run(host: Asked, lives: bool, node: str, state:
 
 @pytest.mark.parametrize(("at", "fenced"), [(PARKED, True), (ASIDE, False)])
 @pytest.mark.parametrize("lives", [True, False])
-def test_a_manifest_that_is_moved_out(host: Asked, at: str, fenced: bool, lives: bool) -> None:
+def test_state_of_a_pod_whose_manifest_is_moved_out(host: FakeHost, at: str, fenced: bool, lives: bool) -> None:
     host.put(at, TEXT)
     host.lives = lives
     found = host.unit
     assert (found.runtime.manifest, found.fenced, found.is_running) == (at, fenced, lives)
 
 
-def test_the_products_name_of_the_node_service(host: Asked) -> None:
+def test_enterprise_node_service_is_detected(host: FakeHost) -> None:
     host.put(MANIFEST, TEXT)
     host.put("/usr/lib/systemd/system/atomic-openshift-node.service", "")
     assert host.unit.runtime.unit == "atomic-openshift-node.service"
 
 
-def test_a_copy_in_the_folder_is_told(host: Asked) -> None:
+def test_copy_in_the_manifest_directory_is_reported(host: FakeHost) -> None:
     host.put(MANIFEST, TEXT)
     host.put(f"{PODS}/etcd.yaml.bak", TEXT)
     host.put(f"{PODS}/.etcd.yaml.bak", TEXT)
@@ -209,11 +212,11 @@ def test_a_copy_in_the_folder_is_told(host: Asked) -> None:
         "name in quotes",
         "braces",
         "lines",
-        "what cannot be read",
+        "unparsable",
         "the first of two documents",
     ],
 )
-def test_a_copy_in_the_folder_is_told_however_it_is_written(host: Asked, text: str) -> None:
+def test_copy_is_reported_in_any_syntax(host: FakeHost, text: str) -> None:
     host.put(MANIFEST, TEXT)
     host.put(f"{PODS}/copy.json", text)
     assert host.unit.runtime.strays == (f"{PODS}/copy.json",)
@@ -246,7 +249,7 @@ def test_a_copy_in_the_folder_is_told_however_it_is_written(host: Asked, text: s
         "no metadata",
     ],
 )
-def test_another_pod_in_the_folder_is_none_of_etcd(host: Asked, text: str) -> None:
+def test_other_pod_is_not_reported(host: FakeHost, text: str) -> None:
     host.put(MANIFEST, TEXT)
     host.put(f"{PODS}/other.yaml", text)
     assert host.unit.runtime.strays == ()
@@ -261,7 +264,9 @@ def test_another_pod_in_the_folder_is_none_of_etcd(host: Asked, text: str) -> No
         ((MANIFEST, PARKED, ASIDE), MANIFEST, (PARKED, ASIDE)),
     ],
 )
-def test_every_further_manifest_is_told(host: Asked, there: tuple[str, ...], at: str, further: tuple[str, ...]) -> None:
+def test_every_other_known_manifest_path_is_reported(
+    host: FakeHost, there: tuple[str, ...], at: str, further: tuple[str, ...]
+) -> None:
     for path in there:
         host.put(path, TEXT)
     found = host.unit.runtime
@@ -277,8 +282,8 @@ def test_every_further_manifest_is_told(host: Asked, there: tuple[str, ...], at:
     ],
     ids=["the first in PATH", "the only one", "none"],
 )
-def test_the_etcdctl_that_a_probe_runs(host: Asked, programs: dict[str, str], probing: str) -> None:
-    """Not the host's, and not that of another process."""
+def test_etcdctl_of_the_probe_is_found(host: FakeHost, programs: dict[str, str], probing: str) -> None:
+    """It is neither the host's nor that of another process."""
     host.put(MANIFEST, TEXT)
     host.put("/proc/6/comm", "etcd-other\n")
     host.put("/proc/7/comm", "etcd\n")
@@ -288,7 +293,7 @@ def test_the_etcdctl_that_a_probe_runs(host: Asked, programs: dict[str, str], pr
     assert host.unit.pod == Pod(manifest.parse(TEXT, MANIFEST), probing=probing)
 
 
-def test_without_a_probe_of_the_cluster_no_etcdctl_is_asked(host: Asked) -> None:
+def test_etcdctl_is_not_queried_without_a_cluster_health_probe(host: FakeHost) -> None:
     host.put(MANIFEST, TEXT.replace("- cluster-health\n", "- member\n        - list\n"))
     host.put("/proc/7/comm", "etcd\n")
     host.put("/proc/7/root/usr/bin/etcdctl", "#!/bin/sh\necho etcdctl version: 3.4.23\n").chmod(0o755)
@@ -296,30 +301,30 @@ def test_without_a_probe_of_the_cluster_no_etcdctl_is_asked(host: Asked) -> None
     assert (host.unit.pod.probing, host.unit.pod.manifest.of_cluster) == ("", False)
 
 
-def test_a_kept_manifest(host: Asked) -> None:
+def test_saved_manifest_means_that_the_probe_is_removed(host: FakeHost) -> None:
     host.put(MANIFEST, TEXT)
     host.put(KEPT, TEXT)
     assert host.unit.probe_removed
 
 
 @pytest.mark.parametrize("of", [MANIFEST, CONTAINER])
-def test_our_force_is_told_from_somebody_elses(host: Asked, of: str) -> None:
+def test_requorums_force_is_told_apart_from_others(host: FakeHost, of: str) -> None:
     host.put(of, TEXT)
     conf = host.put(CONF, f"{FORCE_LINES}ETCD_NAME=m0\n")
     assert host.unit.forced
-    if of == MANIFEST:  # of a unit, systemd names the file; here it has none
+    if of == MANIFEST:  # for a unit, systemd would list the file, but this fake lists none
         assert host.unit.forces == ()
         conf.write_text(f"ETCD_NAME=m0\n{FORCE_LINES}")
         assert (host.unit.forced, host.unit.forces) == (False, (CONF,))
 
 
-def test_a_force_in_the_manifest_is_somebody_elses(host: Asked) -> None:
+def test_force_in_the_manifest_is_not_requorums(host: FakeHost) -> None:
     host.put(MANIFEST, TEXT.replace("exec etcd\n", "exec etcd --force-new-cluster\n", 1))
     assert host.unit.forces == (MANIFEST,)
 
 
 @pytest.mark.parametrize(
-    ("said", "forces"),
+    ("environment", "forces"),
     [
         ("ETCD_FORCE_NEW_CLUSTER=true\n", (MANAGER,)),
         ("ETCD_FORCE_NEW_CLUSTER=1\nETCD_NAME=m0\n", (MANAGER,)),
@@ -329,16 +334,18 @@ def test_a_force_in_the_manifest_is_somebody_elses(host: Asked) -> None:
         ("", ()),
     ],
 )
-def test_a_force_in_the_environment_that_systemd_gives_to_all(host: Asked, said: str, forces: tuple[str, ...]) -> None:
-    host.say("environment", said)
+def test_force_in_the_environment_of_systemd_is_reported(
+    host: FakeHost, environment: str, forces: tuple[str, ...]
+) -> None:
+    host.set_state("environment", environment)
     assert host.unit.forces == forces
 
 
 @pytest.mark.parametrize(
     "path", ["/etc/systemd/system.conf", "/etc/systemd/system.conf.d/x.conf", "/run/systemd/system.conf.d/x.conf"]
 )
-def test_a_force_in_the_configuration_of_systemd(host: Asked, path: str) -> None:
-    """The next daemon-reload reads it."""
+def test_force_in_the_configuration_of_systemd_is_reported(host: FakeHost, path: str) -> None:
+    """The next daemon-reload loads it."""
     host.put(path, "[Manager]\nDefaultEnvironment=A=b ETCD_FORCE_NEW_CLUSTER=true\n")
     assert host.unit.forces == (path,)
     host.put(path, "[Manager]\n#DefaultEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n")
@@ -346,11 +353,11 @@ def test_a_force_in_the_configuration_of_systemd(host: Asked, path: str) -> None
 
 
 @pytest.mark.parametrize("spelled", ["EnvironmentFiles", "EnvironmentFile"])
-def test_files_of_variables_by_either_name_that_systemd_gives_them(host: Asked, spelled: str) -> None:
-    """219, of RHEL 7, prints the property EnvironmentFiles under its other name, and an empty line behind it."""
+def test_environment_files_are_read_under_either_property_name(host: FakeHost, spelled: str) -> None:
+    """systemd 219 (RHEL 7) prints EnvironmentFiles as `EnvironmentFile`, followed by an empty line."""
     later = host.put("/etc/sysconfig/etcd", "ETCD_DATA_DIR=/srv/etcd\nETCD_FORCE_NEW_CLUSTER=true\n")
     lines = [f"{spelled}={path} (ignore_errors=yes)" for path in (host.root / CONF.lstrip("/"), later)]
-    host.say("environment-files", "\n".join([*lines, "\n"]))
+    host.set_state("environment-files", "\n".join([*lines, "\n"]))
     found = host.unit
     assert found.environment_files == (CONF, "/etc/sysconfig/etcd")
     assert found.overrides == ("ETCD_DATA_DIR in /etc/sysconfig/etcd",)

@@ -1,4 +1,4 @@
-"""How etcd runs, as the unit's command tells it; manifests of static pods, and the force in etcd.conf."""
+"""Parsing of the runtime facts, of static pod manifests, and of Requorum's force lines in etcd.conf."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from requorum.facts import leader_loss, manifest, service
 from requorum.facts import pod as pod_facts
 from requorum.facts.manifest import ManifestError
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts, docker_run
+from requorum.runtimes.registry import parse_unit
 
 HOSTS = [Host(n, f"master-{n}.example.com", f"master-{n}", f"10.0.0.{10 + n}", f"m{n}") for n in (0, 1)]
 TEXTS = [pods.etcd_manifest(host) for host in HOSTS]
@@ -45,28 +46,28 @@ def of_pod(at: str = MANIFEST, text: str = TEXTS[0], *more: str) -> str:
     return "\n".join(("Runtime=static-pod origin-node.service", *shown, *more))
 
 
-def test_a_container_that_a_unit_runs() -> None:
-    found = service.parse(of_unit("container", "etcd_container.service", RUN))
+def test_container_run_by_a_unit() -> None:
+    found = parse_unit(of_unit("container", "etcd_container.service", RUN))
     runtime = found.runtime
     assert (runtime.kind, runtime.unit, runtime.container, runtime.image) == (
         "container", "etcd_container.service", "etcd_container", IMAGE,
     )  # fmt: skip
     assert runtime.fence == "/etc/systemd/system/etcd_container.service.d/requorum-fence.conf"
-    assert found.overriding_flags == (), "what stands before the image is docker's"
+    assert found.overriding_flags == (), "options before the image are Docker's"
     assert "etcd_container.service runs a container" in runtime.why
 
 
-def test_a_container_under_the_name_of_the_service() -> None:
-    assert service.parse(of_unit("service", "etcd.service", RUN)).runtime.kind == "container"
+def test_container_run_by_etcd_service() -> None:
+    assert parse_unit(of_unit("service", "etcd.service", RUN)).runtime.kind == "container"
 
 
-def test_a_flag_behind_the_image_is_of_etcd() -> None:
-    found = service.parse(of_unit("container", "etcd_container.service", f"{RUN} --data-dir /elsewhere"))
+def test_flag_after_the_image_belongs_to_etcd() -> None:
+    found = parse_unit(of_unit("container", "etcd_container.service", f"{RUN} --data-dir /elsewhere"))
     assert found.overriding_flags == ("--data-dir /elsewhere",)
 
 
 @pytest.mark.parametrize(
-    ("line", "told"),
+    ("line", "expected"),
     [
         ("/usr/bin/docker run --rm IMAGE", ("", "IMAGE", "")),
         ("/usr/bin/podman run --name=e -e A=b IMAGE --x y", ("e", "IMAGE", "--x y")),
@@ -78,18 +79,18 @@ def test_a_flag_behind_the_image_is_of_etcd() -> None:
         ("", ("", "", "")),
     ],
 )
-def test_docker_run(line: str, told: tuple[str, str, str]) -> None:
-    assert docker_run(line) == told
+def test_docker_run(line: str, expected: tuple[str, str, str]) -> None:
+    assert docker_run(line) == expected
 
 
 @pytest.mark.parametrize("other", ["etcd.service", "etcd_container.service"])
-def test_another_way_that_is_switched_on_is_told(other: str) -> None:
-    assert service.parse(of_pod(MANIFEST, TEXTS[0], f"Beside={other}")).runtime.beside == (other,)
+def test_other_enabled_unit_is_reported(other: str) -> None:
+    assert parse_unit(of_pod(MANIFEST, TEXTS[0], f"Beside={other}")).runtime.beside == (other,)
 
 
 @pytest.mark.parametrize("text", TEXTS, ids=["template", "yedit"])
-def test_a_static_pod(text: str) -> None:
-    found = service.parse(of_pod(MANIFEST, text))
+def test_static_pod(text: str) -> None:
+    found = parse_unit(of_pod(MANIFEST, text))
     assert (found.runtime.kind, found.runtime.node, found.runtime.manifest) == ("static-pod", "active", MANIFEST)
     assert (found.fenced, found.probed, found.probe_removed, found.forced) == (False, True, False, False)
     assert "source /etc/etcd/etcd.conf exec etcd" in found.exec_start
@@ -97,12 +98,12 @@ def test_a_static_pod(text: str) -> None:
 
 
 @pytest.mark.parametrize(("at", "fenced"), [(PARKED, True), (ASIDE, False)])
-def test_a_manifest_that_is_moved_out(at: str, fenced: bool) -> None:
-    assert service.parse(of_pod(at)).fenced == fenced
+def test_only_a_parked_manifest_is_a_fence(at: str, fenced: bool) -> None:
+    assert parse_unit(of_pod(at)).fenced == fenced
 
 
 @pytest.mark.parametrize("text", TEXTS, ids=["template", "yedit"])
-def test_a_manifest_without_its_probe(text: str) -> None:
+def test_probe_is_removed(text: str) -> None:
     edited = manifest.parse(text, MANIFEST).without_probe
     before, after = yaml.safe_load(text), yaml.safe_load(edited)
     assert before["spec"]["containers"][0].pop("livenessProbe")
@@ -141,12 +142,12 @@ LAST = "spec:\n  containers:\n  - name: etcd\n    livenessProbe:\n      exec:\n 
         "braces on two lines",
     ],
 )
-def test_the_probe_may_stand_anywhere(text: str, edited: str) -> None:
+def test_probe_is_removed_from_any_position(text: str, edited: str) -> None:
     assert manifest.parse(text, MANIFEST).without_probe == edited
 
 
 @pytest.mark.parametrize("text", [*TEXTS, FIRST, LAST, f"{BRACES}  # until etcd is slow\n"])
-def test_the_probe_returns(text: str) -> None:
+def test_probe_is_restored(text: str) -> None:
     found = manifest.parse(text, MANIFEST)
     bare = manifest.parse(found.without_probe, MANIFEST)
     assert bare.with_probe_of(found) == text
@@ -157,8 +158,8 @@ def test_the_probe_returns(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", TEXTS, ids=["template", "yedit"])
-def test_the_probe_returns_behind_a_mount_that_was_added(text: str) -> None:
-    """Its lines are where those of the probe were."""
+def test_probe_is_restored_after_an_added_mount(text: str) -> None:
+    """The mount's lines are where the probe's lines were."""
     last = re.compile(r"( *)- mountPath: /etc/localtime\n.*\n.*\n")
     added = r"\g<0>\1- mountPath: /backup\n\1  name: backup\n"
     found = manifest.parse(text, MANIFEST)
@@ -167,26 +168,29 @@ def test_the_probe_returns_behind_a_mount_that_was_added(text: str) -> None:
     assert theirs.with_probe_of(found) == last.sub(added, text)
 
 
-def test_a_probe_has_no_place_in_braces() -> None:
+def test_probe_cannot_be_restored_into_flow_style() -> None:
     found = manifest.parse(LAST, MANIFEST)
     theirs = manifest.parse("spec: {containers: [{name: etcd, image: b}]}\n", MANIFEST)
-    with pytest.raises(ManifestError, match="a place for livenessProbe"):
+    with pytest.raises(ManifestError, match="no place for livenessProbe"):
         theirs.with_probe_of(found)
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "expected"),
     [
         ("spec:\n  containers: [\n", f"{MANIFEST}, line 3: expected YAML"),
         ("- a\n", f"{MANIFEST}, line 1: expected a pod"),
-        ("spec: {}\n", "expected the field containers, found 0 of it"),
+        ("spec: {}\n", "expected the field containers, found it 0 times"),
         ("spec:\n  containers:\n  - name: a\n  - name: b\n", "line 3: expected one container"),
-        ("spec:\n  containers:\n  - name: a\n  volumes: [{hostPath: a}]\n", f"{MANIFEST}, line 3: expected volumes"),
+        (
+            "spec:\n  containers:\n  - name: a\n  volumes: [{hostPath: a}]\n",
+            f"{MANIFEST}, line 3: expected valid Kubernetes volumes",
+        ),
         (FIRST + "    name: c\n", "expected name once"),
     ],
 )
-def test_a_manifest_that_is_none(text: str, words: str) -> None:
-    with pytest.raises(ManifestError, match=re.escape(words)):
+def test_invalid_manifest_is_refused(text: str, expected: str) -> None:
+    with pytest.raises(ManifestError, match=re.escape(expected)):
         manifest.parse(text, MANIFEST)
 
 
@@ -197,28 +201,28 @@ def test_a_manifest_that_is_none(text: str, words: str) -> None:
         '{"spec": {"containers": [{"name": "etcd", "livenessProbe": {"exec": {"command": ["a"]}}}]}}',
     ],
 )
-def test_a_container_in_braces_keeps_its_probe(text: str) -> None:
-    with pytest.raises(ManifestError, match="lines of its own"):
+def test_probe_cannot_be_removed_from_flow_style(text: str) -> None:
+    with pytest.raises(ManifestError, match="must be in block style"):
         _ = manifest.parse(text, MANIFEST).without_probe
 
 
 CONF = "ETCD_NAME=a\nETCD_DATA_DIR=/var/lib/etcd/\n"
 
 
-def test_our_force_in_etcd_conf() -> None:
-    """Everything else goes by the text without it: what an abort compares, what is edited."""
+def test_requorums_force_lines_are_stripped() -> None:
+    """Edits, and the comparison of an abort, use the text without them."""
     forced, plain = env_file.parse(FORCE_LINES + CONF), env_file.parse(CONF)
     assert (forced.forced, plain.forced) == (True, False)
     assert (forced.text, forced.sha256, forced.environment) == (plain.text, plain.sha256, plain.environment)
 
 
 @pytest.mark.parametrize("text", [CONF + FORCE_LINES, f"ETCD_FORCE_NEW_CLUSTER=true\n{CONF}", f"\n{FORCE_LINES}{CONF}"])
-def test_somebody_elses_force_in_etcd_conf_is_not_ours(text: str) -> None:
+def test_other_force_lines_are_not_requorums(text: str) -> None:
     found = env_file.parse(text)
-    assert (found.forced, found.get("ETCD_FORCE_NEW_CLUSTER")) == (False, "true")
+    assert (found.forced, found.get("force-new-cluster")) == (False, "true")
 
 
-def test_what_docker_takes_as_part_of_a_value_is_told() -> None:
+def test_quotes_and_spaces_that_docker_keeps_are_reported() -> None:
     text = 'A="x"\nB=y\nC=\'z\'\nA=x\n#D="w"\nE=v \nF= u\r\n'
     assert env_file.quoted_assignments(env_file.parse(text)) == ((3, "C='z'"), (6, "E=v "), (7, "F= u"))
 
@@ -231,20 +235,20 @@ def test_what_docker_takes_as_part_of_a_value_is_told() -> None:
     ],
     ids=["journal", "docker"],
 )
-def test_when_a_member_lost_its_leader(line: str) -> None:
+def test_leader_loss_is_parsed(line: str) -> None:
     assert leader_loss.parse(line) == 1795914123.0
 
 
-def test_the_fence_of_each_way() -> None:
+def test_fence_of_each_runtime() -> None:
     assert RuntimeFacts().fence == service.FENCE
     assert RuntimeFacts("static-pod", "origin-node.service", manifest=PARKED).fence == PARKED
 
 
-def test_why_it_is_said_to_be_so() -> None:
+def test_evidence_for_a_service() -> None:
     assert "neither" in RuntimeFacts().why
 
 
-def test_a_manifest_with_another_byte_is_refused_with_its_line() -> None:
-    said = base64.b64encode("kind: Pod\n# Schlüssel\n".encode("latin-1")).decode()
-    with pytest.raises(ValueError, match=f"{MANIFEST}, line 2: expected text in UTF-8"):
-        pod_facts.parse(f"Manifest={MANIFEST}\nText={said}\n")
+def test_manifest_that_is_not_utf8_is_refused_with_its_line() -> None:
+    encoded = base64.b64encode("kind: Pod\n# Schlüssel\n".encode("latin-1")).decode()
+    with pytest.raises(ValueError, match=f"{MANIFEST}, line 2: the text is not valid UTF-8"):
+        pod_facts.parse(f"Manifest={MANIFEST}\nText={encoded}\n")

@@ -1,4 +1,4 @@
-"""Changes of containers and static pods: their scripts below a folder that stands for the host's root."""
+"""The scripts that change containers and static pods, run in a temporary root directory."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def sha256(text: str) -> str:
 
 @dataclass
 class Rooted:
-    """A host whose files lie below a folder. Whether etcd lives is told by the file `lives` there."""
+    """A fake host whose files are under `root`. etcd counts as running while the file `lives` exists there."""
 
     root: Path
     shell: LocalShell = field(init=False)
@@ -78,7 +78,7 @@ def host(tmp_path: Path) -> Rooted:
 
 
 @pytest.mark.parametrize("text", [TEXT, TEXT + "\n", ""], ids=["no newline at the end", "newline", "empty"])
-def test_the_force_comes_and_goes_byte_for_byte(host: Rooted, text: str) -> None:
+def test_force_is_added_and_removed_byte_for_byte(host: Rooted, text: str) -> None:
     at = host.put(CONF, text, 0o640)
     assert SetForce(HOST, present=True).do(host)
     assert at.read_text() == FORCE_LINES + text
@@ -90,7 +90,7 @@ def test_the_force_comes_and_goes_byte_for_byte(host: Rooted, text: str) -> None
     assert [path.name for path in at.parent.iterdir()] == ["etcd.conf"]
 
 
-def test_somebody_elses_force_is_not_taken_away(host: Rooted) -> None:
+def test_force_set_by_someone_else_is_not_removed(host: Rooted) -> None:
     at = host.put(CONF, f"{TEXT}\n{FORCE_LINES}")
     assert not SetForce(HOST, present=False).do(host)
     assert at.read_text() == f"{TEXT}\n{FORCE_LINES}"
@@ -106,13 +106,13 @@ def test_etcd_is_stopped_by_moving_its_manifest(host: Rooted) -> None:
     assert at.parent.exists()
 
 
-@pytest.mark.parametrize("restarts", [0, 1], ids=["it stays away", "the node service knows it still"])
-def test_an_etcd_that_the_node_service_leaves_alone_is_told_to_end(host: Rooted, restarts: int) -> None:
-    """It has heard from no API since its own start: Kubernetes issue 59275."""
+@pytest.mark.parametrize("restarts", [0, 1], ids=["stays stopped", "restarted once by the node service"])
+def test_etcd_that_the_node_service_does_not_stop_is_signalled(host: Rooted, restarts: int) -> None:
+    """The node service has not reached an API server since it started: Kubernetes issue 59275."""
     host.put(MANIFEST, "pod")
     host.put("lives")
     host.put("restarts", "x" * restarts)
-    ends = f"""xargs() {{ echo /proc/4242/cgroup; }}  # which of them are of pods
+    ends = f"""xargs() {{ echo /proc/4242/cgroup; }}  # fakes the list of etcd processes in pods
 kill() {{
   echo "$*" >> {host.root}/killed; rm {host.root}/lives
   [ ! -s {host.root}/restarts ] || {{ : > {host.root}/restarts; touch {host.root}/lives {host.root}/leaving; }}
@@ -124,50 +124,50 @@ kill() {{
     assert host.there(MANIFEST, PARKED, "lives") == [False, True, False]
 
 
-def test_an_etcd_that_is_in_no_pod_is_its_owners_to_end(host: Rooted) -> None:
+def test_etcd_outside_any_pod_is_not_signalled(host: Rooted) -> None:
     host.put(MANIFEST, "pod")
     host.put("lives")
-    stands_in = f"xargs() {{ cat > /dev/null; }}\nkill() {{ touch {host.root}/killed; }}\n"  # none of them is of a pod
+    fakes = f"xargs() {{ cat > /dev/null; }}\nkill() {{ touch {host.root}/killed; }}\n"  # no etcd is in a pod
     script = ParkManifest(HOST, NODE).script().replace("echo 25", "echo 0").replace("-gt 120 ]", "-gt 1 ]")
-    said = host.run(stands_in + script, seconds=20)
-    assert (said.exit, "outside of the pods is yours to end: kill PID" in said.stderr) == (1, True)
-    assert "SIGTERM" not in said.stdout
+    result = host.run(fakes + script, seconds=20)
+    assert (result.exit, "outside the pods, kill it by hand" in result.stderr) == (1, True)
+    assert "SIGTERM" not in result.stdout
     assert host.there("killed") == [False]
 
 
-def test_what_an_operator_moved_out_becomes_our_fence(host: Rooted) -> None:
+def test_manifest_moved_out_by_an_operator_becomes_the_fence(host: Rooted) -> None:
     host.put(ASIDE, "pod")
     assert ParkManifest(HOST, NODE).do(host)
     assert host.there(ASIDE, PARKED, str(Path(ASIDE).parent)) == [False, True, False]
 
 
-def test_without_the_node_service_nothing_is_moved(host: Rooted) -> None:
+def test_nothing_is_moved_without_the_node_service(host: Rooted) -> None:
     host.put(MANIFEST, "pod")
     host.put("lives")
     host.put("down")
-    with pytest.raises(ChangeFailedError, match=f"expected {NODE} running"):
+    with pytest.raises(ChangeFailedError, match="Only this service starts and stops static pods"):
         ParkManifest(HOST, NODE).do(host)
     assert host.there(MANIFEST, PARKED) == [True, False]
 
 
-def test_of_two_manifests_none_is_overwritten(host: Rooted) -> None:
+def test_neither_of_two_manifests_is_overwritten(host: Rooted) -> None:
     host.put(MANIFEST, "new")
     kept = host.put(PARKED, "old")
-    with pytest.raises(ChangeFailedError, match="expected one manifest of etcd, found two"):
+    with pytest.raises(ChangeFailedError, match="There are two etcd manifests"):
         ParkManifest(HOST, NODE).do(host)
-    with pytest.raises(ChangeFailedError, match="found two"):
+    with pytest.raises(ChangeFailedError, match="two etcd manifests"):
         StartPod(HOST, NODE, patience=1).do(host)
     assert kept.read_text() == "old"
 
 
 @pytest.mark.parametrize("change", [ParkManifest(HOST, NODE), StartPod(HOST, NODE)], ids=["stop", "start"])
 @pytest.mark.parametrize("at", [MANIFEST, PARKED])
-def test_an_old_copy_that_an_operator_has_put_aside_is_in_nobodys_way(host: Rooted, change: Change, at: str) -> None:
-    """Whatever the pod did before: it lives although its manifest is out, or does not serve although it is in."""
+def test_old_copy_set_aside_by_an_operator_is_ignored(host: Rooted, change: Change, at: str) -> None:
+    """This also holds if the pod runs although its manifest is out, or does not serve although it is in."""
     host.put(at, "the pod")
     old = host.put(ASIDE, "an old copy")
-    for sign in ("lives", "leaving") if isinstance(change, ParkManifest) else ("serves",):
-        host.put(sign)
+    for flag_file in ("lives", "leaving") if isinstance(change, ParkManifest) else ("serves",):
+        host.put(flag_file)
     stand_in(host.root / "bin", "systemctl", f'cd {host.root}; [ "$1" != restart ] || touch lives')
     script = change.script().replace("-ge 15 ]", "-ge 0 ]")
     assert host.run(script, seconds=20).exit == 0
@@ -176,8 +176,8 @@ def test_an_old_copy_that_an_operator_has_put_aside_is_in_nobodys_way(host: Root
     assert old.read_text() == "an old copy"
 
 
-def test_no_manifest_at_all(host: Rooted) -> None:
-    with pytest.raises(ChangeFailedError, match="expected a manifest of etcd"):
+def test_missing_manifest_fails_the_start(host: Rooted) -> None:
+    with pytest.raises(ChangeFailedError, match="There is no etcd manifest"):
         StartPod(HOST, NODE, patience=1).do(host)
 
 
@@ -192,18 +192,18 @@ def test_etcd_is_started_by_moving_its_manifest_back(host: Rooted, at: str) -> N
 
 
 @pytest.mark.parametrize("serves", [True, False])
-def test_a_pod_that_serves_is_not_forced_again(host: Rooted, serves: bool) -> None:
-    """Not even where the connection is lost right after its start, and then the host reboots."""
+def test_serving_pod_is_not_forced_again(host: Rooted, serves: bool) -> None:
+    """Not even if the connection is lost right after the start and the host then reboots."""
     host.put(PARKED, "pod")
     at = host.put(CONF, FORCE_LINES + TEXT)
-    for sign in ("lives", "serves"):
-        host.put(sign)
+    for flag_file in ("lives", "serves"):
+        host.put(flag_file)
     assert StartPod(HOST, NODE, serves=serves).do(host)
     assert at.read_text() == (TEXT if serves else FORCE_LINES + TEXT)
 
 
-def test_a_pod_that_nobody_listens_to_any_more_is_not_forced_again(host: Rooted) -> None:
-    """The connection is lost while the node service takes its time: what the script says then has no reader."""
+def test_force_is_removed_even_if_the_connection_is_lost(host: Rooted) -> None:
+    """The connection drops while the node service is slow, so the script's output has no reader."""
     host.put(PARKED, "pod")
     at = host.put(CONF, FORCE_LINES + TEXT)
     stand_in(host.root / "bin", "systemctl", f'cd {host.root}; [ "$1" != restart ] || touch lives serves')
@@ -212,8 +212,8 @@ def test_a_pod_that_nobody_listens_to_any_more_is_not_forced_again(host: Rooted)
     assert at.read_text() == TEXT
 
 
-def test_a_forced_pod_that_does_not_serve_is_not_left_to_the_node_service(host: Rooted) -> None:
-    """It would force again at each crash and reboot, and beside whoever has come back."""
+def test_forced_pod_that_does_not_serve_is_parked_again(host: Rooted) -> None:
+    """Otherwise it would force at every crash and reboot, even after other members have returned."""
     host.put(PARKED, "pod")
     host.put(CONF, FORCE_LINES + TEXT)
     with pytest.raises(ChangeFailedError):
@@ -221,14 +221,14 @@ def test_a_forced_pod_that_does_not_serve_is_not_left_to_the_node_service(host: 
     assert host.there(MANIFEST, PARKED) == [False, True]
 
 
-def test_a_start_that_does_not_serve_shows_the_log(host: Rooted) -> None:
+def test_failed_start_shows_the_log(host: Rooted) -> None:
     host.put(PARKED, "pod")
     host.put("lives")
     with pytest.raises(ChangeFailedError, match="the log says why"):
         StartPod(HOST, NODE, patience=1).do(host)
 
 
-def test_the_manifest_is_edited_under_a_name_that_is_not_run(host: Rooted) -> None:
+def test_temporary_manifest_has_a_name_that_is_not_run(host: Rooted) -> None:
     at = host.put(MANIFEST, "a\nb\nc\n")
     assert SaveManifest(HOST, MANIFEST, sha256("a\nb\nc\n")).do(host)
     change = EditManifest(HOST, MANIFEST, "a\nc\n", "a\nb\nc\n")
@@ -240,52 +240,52 @@ def test_the_manifest_is_edited_under_a_name_that_is_not_run(host: Rooted) -> No
     assert (host.root / KEPT.lstrip("/")).read_text() == "a\nb\nc\n"
 
 
-def test_a_manifest_that_somebody_edits_meanwhile_is_left_alone(host: Rooted) -> None:
+def test_concurrently_edited_manifest_is_left_alone(host: Rooted) -> None:
     at = host.put(MANIFEST, "theirs")
     with pytest.raises(ChangeFailedError, match="somebody else edits it"):
         EditManifest(HOST, MANIFEST, "ours", "before").do(host)
     assert at.read_text() == "theirs"
 
 
-def test_a_pod_in_back_off_is_started_by_its_node_service(host: Rooted) -> None:
+def test_back_off_is_ended_by_restarting_the_node_service(host: Rooted) -> None:
     host.put(PARKED, "pod")
     host.put("serves")
     script = StartPod(HOST, NODE, patience=3).script().replace("-ge 15 ]", "-ge 1 ]")
     stand_in(host.root / "bin", "systemctl", f'cd {host.root}; [ "$1" != restart ] || touch lives restarted')
-    said = host.run(script, seconds=20)
-    assert (said.exit, host.there("restarted")) == (0, [True]), said.stderr
-    assert f"{NODE} is restarted, which ends a back-off" in said.stdout
+    result = host.run(script, seconds=20)
+    assert (result.exit, host.there("restarted")) == (0, [True]), result.stderr
+    assert f"Restarting {NODE} to end any back-off" in result.stdout
 
 
 @pytest.mark.parametrize(
-    ("oc", "words"),
+    ("oc", "expected"),
     [
         ("echo snapshot > {file}", "saved by oc exec in the pod master-etcd-"),
         ("exit 0", "it said nothing): etcdctl is run on the host instead"),
         ("echo 'error: dial tcp' >&2; exit 1", "saved nothing (error: dial tcp): etcdctl is run on the host instead"),
     ],
 )
-def test_a_snapshot_through_the_api_or_else_from_the_host(host: Rooted, oc: str, words: str) -> None:
+def test_snapshot_falls_back_from_the_api_to_the_host(host: Rooted, oc: str, expected: str) -> None:
     folder, data = host.root / "backup", host.root / "data"
     data.mkdir()
     admin = 'case "$*" in *--config=*/admin.kubeconfig*) ;; *) echo nobody knows you >&2; exit 1 ;; esac'
     stand_in(host.root / "bin", "oc", f"{admin}\n{oc.format(file=f'{data}/requorum-snapshot.db')}")
     stand_in(host.root / "bin", "etcdctl", 'echo by the host > "${@: -1}"')
     change = SaveSnapshotByOc(HOST, str(folder), "https://etcd-0:8443", str(data))
-    said = host.run(change.script(), seconds=20)
-    assert (said.exit, words in said.stderr) == (0, True), said.stderr
+    result = host.run(change.script(), seconds=20)
+    assert (result.exit, expected in result.stderr) == (0, True), result.stderr
     assert (folder / "snapshot.db").read_text() in ("snapshot\n", "by the host\n")
     fallback = folder / FALLBACK
-    # For a note in the report; fetched and checked with the snapshot.
-    assert fallback.exists() == ("on the host" in words)
-    assert not fallback.exists() or words in fallback.read_text()
+    # The report quotes this file, which is fetched and verified with the snapshot.
+    assert fallback.exists() == ("on the host" in expected)
+    assert not fallback.exists() or expected in fallback.read_text()
     summed = [line.split("  ./")[1] for line in (folder / "SHA256SUMS").read_text().splitlines()]
     assert sorted([*summed, "SHA256SUMS"]) == sorted(path.name for path in folder.iterdir())
     assert list(data.iterdir()) == []
 
 
-def test_a_snapshot_that_a_reboot_cut_off_does_not_stay_on_the_disk_of_etcd(host: Rooted) -> None:
-    """The leader is another one by then, and saves there: on this host only the end of the run, or an abort, comes by."""
+def test_interrupted_snapshot_is_removed_from_the_data_disk(host: Rooted) -> None:
+    """The next attempt runs on a new leader. Only the end of the run, or an abort, cleans up this host."""
     data = host.root / "data"
     data.mkdir()
     stand_in(host.root / "bin", "oc", f"echo half > {data}/requorum-snapshot.db.part")
@@ -299,8 +299,8 @@ def test_a_snapshot_that_a_reboot_cut_off_does_not_stay_on_the_disk_of_etcd(host
     assert list(data.iterdir()) == []
 
 
-def test_the_pod_has_the_name_that_its_container_says(host: Rooted) -> None:
-    """The kubelet may go by another name than the kernel: `m1.example.com`, where that one says `m1`."""
+def test_pod_name_is_taken_from_its_container(host: Rooted) -> None:
+    """The kubelet may call the host `m1.example.com` while the kernel calls it `m1`."""
     (host.root / "data").mkdir()
     stand_in(host.root / "bin", "docker", "echo master-etcd-m1.example.com")
     stand_in(host.root / "bin", "oc", f"echo snapshot > {host.root}/data/requorum-snapshot.db")
@@ -312,19 +312,19 @@ HANGS = "exec /usr/bin/sleep 20"
 SHORT = 'while [[ $1 == -* ]]; do shift 2; done; shift; exec /usr/bin/timeout 0.3 "$@"'
 
 
-def test_a_docker_that_hangs_holds_up_neither_a_snapshot_nor_a_look_at_the_log(host: Rooted) -> None:
-    """Its containers live on. A survey has 15 s for all that it asks of the machine, and waited for the log that long."""
+def test_hanging_docker_blocks_neither_a_snapshot_nor_reading_the_log(host: Rooted) -> None:
+    """Its containers keep running. A survey has only 15 s for all of a machine's facts."""
     host.put(MANIFEST, "pod")
     (host.root / "data").mkdir()
     stand_in(host.root / "bin", "timeout", SHORT)
     for command in ("docker", "master-logs", "oc"):
         stand_in(host.root / "bin", command, HANGS)
     stand_in(host.root / "bin", "etcdctl", 'echo by the host > "${@: -1}"')
-    said = host.run(f"{LOG}\netcd_log 8; echo goes on", seconds=10)
-    assert (said.exit, said.stdout) == (0, "goes on\n")
+    result = host.run(f"{LOG}\netcd_log 8; echo goes on", seconds=10)
+    assert (result.exit, result.stdout) == (0, "goes on\n")
     change = SaveSnapshotByOc(HOST, str(host.root / "backup"), "https://etcd-0:8443", str(host.root / "data"))
-    said = host.run(change.script(), seconds=10)
-    assert (said.exit, "etcdctl is run on the host instead" in said.stderr) == (0, True), said.stderr
+    result = host.run(change.script(), seconds=10)
+    assert (result.exit, "etcdctl is run on the host instead" in result.stderr) == (0, True), result.stderr
 
 
 SAVES = """for word; do case $word in --endpoints=*,*) echo 'to one selected node, not multiple' >&2; exit 5;; esac; done
@@ -333,16 +333,16 @@ echo "$*" > "${@: -1}"
 
 
 @pytest.mark.parametrize("by_oc", [True, False])
-def test_a_member_that_tells_its_clients_two_urls_is_asked_at_the_first(host: Rooted, by_oc: bool) -> None:
-    """etcdctl saves a snapshot of one endpoint, and refuses two."""
+def test_snapshot_uses_the_first_of_two_client_urls(host: Rooted, by_oc: bool) -> None:
+    """etcdctl refuses to save a snapshot from two endpoints."""
     host.put(CONF, "ETCD_ADVERTISE_CLIENT_URLS=https://10.0.0.1:2379, https://127.0.0.1:2379\n")
     (host.root / "data").mkdir()
     stand_in(host.root / "bin", "etcdctl", SAVES)
     stand_in(host.root / "bin", "oc", 'exec bash -c "${@: -1}"')
     folder = str(host.root / "backup")
     change = SaveSnapshotByOc(HOST, folder, "", str(host.root / "data")) if by_oc else SaveSnapshot(HOST, folder)
-    said = host.run(change.script(), seconds=20)
-    assert (said.exit, "by oc exec" in said.stderr) == (0, by_oc), said.stderr
+    result = host.run(change.script(), seconds=20)
+    assert (result.exit, "by oc exec" in result.stderr) == (0, by_oc), result.stderr
     assert "--endpoints=https://10.0.0.1:2379 --" in (host.root / "backup" / "snapshot.db").read_text()
 
 
@@ -356,13 +356,13 @@ def test_a_member_that_tells_its_clients_two_urls_is_asked_at_the_first(host: Ro
     ],
     ids=lambda change: type(change).__name__,
 )  # fmt: skip
-def test_every_script_is_good_bash(change: Change) -> None:
+def test_every_script_is_valid_bash(change: Change) -> None:
     done = subprocess.run(["bash", "-n"], input=change.script(), text=True, capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert change.describe()
 
 
-def test_after_the_manifest_is_parked_it_is_a_fence() -> None:
+def test_simulated_parking_is_a_fence() -> None:
     found = ParkManifest(HOST, NODE).after(facts(0, unit=pod_unit()))
     assert (found.fenced, found.processes, found.unit.file_state) == (True, (), "disabled")
     forced = SetForce(HOST, present=True).after(found)
@@ -372,13 +372,13 @@ def test_after_the_manifest_is_parked_it_is_a_fence() -> None:
     assert SetForce(HOST, present=False).after(run).unit.forced is False
 
 
-def test_after_a_forced_start_the_pod_is_alone() -> None:
+def test_simulated_forced_start_leaves_one_member() -> None:
     stopped = facts(0, unit=pod_unit(PARKED), processes=(), data=data(0), conf=conf(0), machine=machine(0))
     found = StartPod(HOST, NODE).after(SetForce(HOST, present=True).after(stopped))
     assert found.members == members(0)
 
 
-def test_after_the_edit_the_probe_is_out() -> None:
+def test_simulated_edit_removes_the_probe() -> None:
     found = SaveManifest(HOST, MANIFEST, POD.manifest.sha256).after(facts(0, unit=pod_unit()))
     found = EditManifest(HOST, MANIFEST, POD.manifest.without_probe, POD.manifest.text).after(found)
     assert (found.unit.probed, found.unit.probe_removed) == (False, True)

@@ -1,4 +1,4 @@
-"""A static pod's manifest is kept, edited, and its restart awaited, under bash, on a host below a folder of the test's own."""
+"""Save and edit a pod's manifest and await its restart, with bash in a temporary root directory."""
 
 from __future__ import annotations
 
@@ -25,31 +25,31 @@ def host(tmp_path: Path) -> Rooted:
     return Rooted(tmp_path)
 
 
-def test_what_an_earlier_recovery_has_kept_is_not_what_was_found(host: Rooted) -> None:
-    """It stayed where not every host came back; a playbook wrote the manifest anew, and the older one was put back."""
-    host.put(KEPT, "of another time\n")
+def test_stale_saved_manifest_is_replaced(host: Rooted) -> None:
+    """An earlier recovery left it because a host never came back, and a playbook has rewritten the manifest since."""
+    host.put(KEPT, "stale\n")
     at, kept = host.put(MANIFEST, "a\nprobe\n"), host.root / KEPT.lstrip("/")
     change = SaveManifest(HOST, MANIFEST, sha256("a\nprobe\n"))
     assert change.do(host)
     assert kept.read_text() == "a\nprobe\n"
     at.write_text("a\n")
-    assert not change.do(host), "made again behind the edit"
+    assert not change.do(host), "repeated after the edit"
     assert kept.read_text() == "a\nprobe\n"
     kept.unlink()
-    with pytest.raises(ChangeFailedError, match="somebody else edits it"):
+    with pytest.raises(ChangeFailedError, match="has changed since it was read"):
         change.do(host)
     assert not kept.exists()
 
 
-def test_after_it_is_kept_it_is_the_present_one() -> None:
-    stale = Pod(POD.manifest, replace(POD.manifest, text="of another time\n"))
+def test_simulated_save_records_the_current_manifest() -> None:
+    stale = Pod(POD.manifest, replace(POD.manifest, text="stale\n"))
     found = SaveManifest(HOST, MANIFEST, POD.manifest.sha256).after(facts(0, unit=pod_unit(pod=stale)))
     assert found.unit.pod is not None
     assert found.unit.pod.kept == POD.manifest
 
 
-def test_the_restart_of_an_edited_pod_is_awaited(host: Rooted) -> None:
-    """The old process is told by its start, too: numbers come again."""
+def test_restart_of_an_edited_pod_is_awaited(host: Rooted) -> None:
+    """The old process is also identified by its start time, because process IDs are reused."""
     ticks = int(Path("/proc/self/stat").read_text().rpartition(")")[2].split()[19])
     same, other = AwaitPod(HOST, os.getpid(), ticks), AwaitPod(HOST, os.getpid(), ticks + 1)
     for change, lives, holds in ((same, True, False), (other, True, True), (other, False, False)):
@@ -60,23 +60,23 @@ def test_the_restart_of_an_edited_pod_is_awaited(host: Rooted) -> None:
 
 
 @pytest.mark.parametrize(("may_stay", "age", "holds"), [(True, 90, True), (True, 5, False), (False, 90, False)])
-def test_an_edit_that_brought_back_what_the_node_service_last_saw(
+def test_edit_that_restores_the_last_seen_manifest_needs_no_restart(
     host: Rooted, may_stay: bool, age: int, holds: bool
 ) -> None:
-    """A run was killed between an edit and its end; an abort put the manifest back, and waited in vain for a restart."""
+    """A run was killed right after an edit. The abort that restores the manifest must not wait for a restart."""
     ticks = int(Path("/proc/self/stat").read_text().rpartition(")")[2].split()[19])
     edited = time.time() - age
     os.utime(host.put(MANIFEST, "pod"), (edited, edited))
     host.put("lives")
-    # This process may have begun after that edit: an etcd that began before it is asked about.
+    # This process may have started after the edit, so pretend that it started at boot.
     change = AwaitPod(HOST, os.getpid(), ticks, may_stay)
     script = change.test().replace(f"- {ticks} * 1000", "- 0 * 1000")
     assert (host.run(f"holds() {{\n{script}\n}}\nholds", seconds=10).exit == 0) == holds
 
 
 @pytest.mark.parametrize(("edited", "holds"), [(-0.5, True), (0.5, False)])
-def test_a_pod_that_began_after_the_edit_has_been_restarted(host: Rooted, edited: float, holds: bool) -> None:
-    """A run that is carried on a moment after a kill has not to wait for a restart that is over."""
+def test_pod_started_after_the_edit_counts_as_restarted(host: Rooted, edited: float, holds: bool) -> None:
+    """A run resumed just after a kill must not wait for a restart that has already happened."""
     with subprocess.Popen(["sleep", "20"]) as pod:
         ticks = int(Path(f"/proc/{pod.pid}/stat").read_text().rpartition(")")[2].split()[19])
         at = time.time() + edited
