@@ -1,7 +1,6 @@
-"""`python bench/log.py`: how fast a write-ahead log is read, and what that holds in memory; `--help` says more.
+"""Measure the speed and memory use of reading a WAL. Run `python bench/log.py --help` for the options.
 
-No lab and no root: the log is made here, as etcd writes it. Speed is told by what this process computed, so that
-a busy machine changes little.
+It needs no lab and no root, because it generates the WAL. It measures CPU time, so a busy machine matters little.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ import sys
 from pathlib import Path
 
 if __name__ == "__main__":
-    sys.path[0] = str(Path(__file__).resolve().parents[1])  # as a script, it would find this folder alone
+    sys.path[0] = str(Path(__file__).resolve().parents[1])  # a script's path would have only this directory
     from bench.log_reading import main
 
     sys.exit(main(sys.argv[1:]))

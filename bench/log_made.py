@@ -1,4 +1,4 @@
-"""Makes a write-ahead log as etcd writes it under load: puts, mostly with the commit index after each."""
+"""Generate a WAL as etcd writes it under load: puts, usually each followed by the commit index."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from requorum.etcd.storage.wal.segment import crc32c
 
 ENTRY, STATE = 2, 3  # record types
 AT_ONCE = 1 << 20
-"""So many bytes of a segment are made at once."""
+"""The number of bytes of a segment that are generated at a time."""
 TERM, VOTE = 3, 0x8E9E05C52164694D
 
 
 def text(tag: int, value: bytes) -> bytes:
-    """A protobuf field of bytes."""
+    """Encode a protobuf bytes field."""
     return as_varint(tag << 3 | 2) + as_varint(len(value)) + value
 
 
 def write_log(folder: Path, *, segments: int, size: int, value: int, commits: bool) -> int:
-    """Segments of some `size` bytes, without zeros, with puts of `value` bytes; returns the index of the last entry.
+    """Write segments of about `size` bytes with puts of `value` bytes, and return the index of the last entry.
 
-    `commits`: a record of the commit index follows each entry; else the whole log is tail.
+    The segments have no trailing zeros. With `commits`, a hard state follows each entry; otherwise all are uncommitted.
     """
     crc, index = 0, 0
     for segment in range(segments):
@@ -46,7 +46,7 @@ def write_log(folder: Path, *, segments: int, size: int, value: int, commits: bo
 
 
 def _bodies(first: int, count: int, value: int, commits: bool) -> Iterator[bytes]:
-    """The data of a record for each entry, and perhaps of one for the commit index behind it."""
+    """Yield the record data of each entry, each followed by that of a hard state if `commits` is set."""
     term = b"\x10" + as_varint(TERM)
     for index in range(first, first + count):
         put = text(1, b"/registry/pods/%08d" % index) + text(2, b"v" * value)

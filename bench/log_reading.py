@@ -1,4 +1,4 @@
-"""Reads logs that are made here, in a process of its own each, and prints speed and memory."""
+"""Read generated WALs, each in a fresh process, and print speed and memory use."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from requorum.etcd.storage.data_dir import inspect_data
 
 MIB = 1 << 20
 SIZES = (40, 400, 10_000)
-"""Bytes of a value: small, middle, and large enough that the checksum is what takes the time."""
+"""Value sizes in bytes: small, medium and large."""
 DATABASE = Db(4096, 1, 1, None, 1 << 20, 0, (), (), None, False, None, ())
-"""One that judges nothing away: only its consistent index counts here."""
+"""A placeholder database. Only its consistent index matters here."""
 
 
 def main(words: Sequence[str]) -> int:
-    """Measure and print; 0, or 1 where a log was not read as it was written."""
+    """Measure and print. Returns 1 if a WAL was not read back as written, otherwise 0."""
     arguments = _parser().parse_args(words)
     if arguments.read:
         return _read(*arguments.read)
@@ -50,7 +50,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _child(*words: str) -> str:
-    """What this program prints with these words, in a new process: memory that is left over from before counts not."""
+    """Return this program's output for these arguments. A new process keeps earlier allocations out of the measurement."""
     script = Path(__file__).with_name("log.py")
     done = subprocess.run([sys.executable, str(script), *words], stdout=subprocess.PIPE, encoding="utf-8", check=True)
     return done.stdout.rstrip("\n")
@@ -82,14 +82,14 @@ def _read(folder: str, last: str, held: str) -> int:
 
 
 class Peak:
-    """The most anonymous memory that this process had more than at first, while it lasted, in KiB.
+    """Measures the peak growth of this process's anonymous memory, in KiB.
 
-    What of it are mapped files does not count: the kernel drops their pages as it likes.
+    Mapped files do not count, because the kernel can drop their pages at any time.
     """
 
     def __enter__(self) -> Peak:
         self.kib, self._first, self._ended = 0, _anonymous(), threading.Event()
-        self._thread = threading.Thread(target=self._look, name="peak", daemon=True)
+        self._thread = threading.Thread(target=self._sample, name="peak", daemon=True)
         self._thread.start()
         return self
 
@@ -97,7 +97,7 @@ class Peak:
         self._ended.set()
         self._thread.join()
 
-    def _look(self) -> None:
+    def _sample(self) -> None:
         while not self._ended.wait(0.02):
             self.kib = max(self.kib, _anonymous() - self._first)
 

@@ -194,7 +194,7 @@ pages() {{  # prints each page without its header, which identifies the member
       LC_ALL=C grep -oE '^.|"key":"[^"]*"|"more":true' | tail -n 2); do
     [[ $last == *'"more":true' ]] || return 0
     key=${{last%%$'\n'*}}; key=${{key:7:-1}}; from=$(printf %s "$key" | base64 -d 2>/dev/null; echo .); from=${{from%.}}
-    [ "$(printf %s "$from" | base64 -w 0)" = "$key" ] || {{ echo "the key $key (base64) cannot be passed to etcdctl" >&2; return 1; }}
+    [ "$(printf %s "$from" | base64 -w 0)" = "$key" ] || {{ echo "the key $key (base64) cannot be requested" >&2; return 1; }}
   done
   return 1
 }} 3> >(sed 's/^{{"header":{{[^}}]*}}//')

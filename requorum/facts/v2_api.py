@@ -110,12 +110,12 @@ class V2:
         """Return how the v2 member list differs from the v3 one; empty if they agree or either is unknown."""
         if not self.members or listed is None:
             return []
-        v2_members = {m.id: (m.name, frozenset(m.peer_urls)) for m in self.members}
-        v3_members = {m.id: (m.name, frozenset(m.peer_urls)) for m in listed.members}
+        v2 = {m.id: (m.name, frozenset(m.peer_urls)) for m in self.members}
+        v3 = {m.id: (m.name, frozenset(m.peer_urls)) for m in listed.members}
         return [
-            f"Member {id_:x}: the v2 API lists {_describe(v2_members.get(id_))}, but the v3 API lists {_describe(v3_members.get(id_))}."
-            for id_ in sorted(v2_members.keys() | v3_members.keys())
-            if v2_members.get(id_) != v3_members.get(id_)
+            f"Member {id_:x}: the v2 API lists {_describe(v2.get(id_))}, but the v3 API lists {_describe(v3.get(id_))}."
+            for id_ in sorted(v2.keys() | v3.keys())
+            if v2.get(id_) != v3.get(id_)
         ]
 
 

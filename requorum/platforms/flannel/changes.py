@@ -53,7 +53,7 @@ class RestartFlannel(ClientChange):
                for word in (flag, path)]  # fmt: skip
         tls_options = " ".join(map(quote, tls))
         urls = " ".join(quote(url.rstrip("/")) for url in conf.urls)
-        return f"""v2() {{  # reads a key with quorum from the first endpoint that has it; otherwise prints each endpoint's response
+        return f"""v2() {{  # reads a key with quorum from the first endpoint that has it, or prints all responses
   local url answer said=
   for url in {urls}; do
     answer=$(curl -sS --max-time 5 {tls_options} "$url/v2/keys{conf.prefix}/$1?quorum=true" 2>&1)

@@ -81,8 +81,8 @@ def parse(text: str) -> FlanneldConf | None:
         return None
     for flag, variable in _OVERRIDING_FLAGS.items():
         if options and flag in flags:
-            expected = f"only {variable}, which the flag would override"
-            raise _error(options.line, expected, f"--{flag} in {_OPTIONS}")
+            expected = f"this setting only in {variable}"
+            raise _error(options.line, expected, f"--{flag} in {_OPTIONS}, which overrides it")
     endpoints, prefix = _first(found, _ENDPOINTS), _first(found, _PREFIX)
     if endpoints is None:
         expected = f"{_ENDPOINTS[0]}=https://HOST:2379,… (if this host does not run Flannel, move the file away)"

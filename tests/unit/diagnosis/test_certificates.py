@@ -1,4 +1,4 @@
-"""Which hosts get certificates, who signs, and why not."""
+"""Which hosts get new certificates, which host signs them, and what prevents that."""
 
 from __future__ import annotations
 
@@ -49,9 +49,9 @@ SURVIVOR = host(0, leaf(0), ca=SIGNS)
 NEW = host(2, None, None)
 
 
-def told(*reached: HostFacts, anew: bool = False, called: tuple[str, ...] = ()) -> list[CertificateOrder]:
+def orders_for(*reached: HostFacts, reissue: bool = False, called: tuple[str, ...] = ()) -> list[CertificateOrder]:
     wanted = inventory()
-    if anew:
+    if reissue:
         hosts = tuple(replace(one, certificates="make") for one in wanted.etcd.hosts)
         wanted = replace(wanted, etcd=replace(wanted.etcd, hosts=hosts))
     return certificate_orders(
@@ -59,13 +59,13 @@ def told(*reached: HostFacts, anew: bool = False, called: tuple[str, ...] = ()) 
     )
 
 
-def problem(*reached: HostFacts, anew: bool = False) -> str:
-    (order,) = told(*reached, anew=anew)
+def problem(*reached: HostFacts, reissue: bool = False) -> str:
+    (order,) = orders_for(*reached, reissue=reissue)
     return "\n".join(map(str, order.problems))
 
 
-def test_a_new_host_gets_what_the_installer_gives() -> None:
-    (order,) = told(SURVIVOR, host(1, leaf(1)), NEW)
+def test_new_host_gets_certificates_like_the_installers() -> None:
+    (order,) = orders_for(SURVIVOR, host(1, leaf(1)), NEW)
     assert order == CertificateOrder(
         host=name(2),
         kinds=("server", "peer"),
@@ -80,20 +80,20 @@ def test_a_new_host_gets_what_the_installer_gives() -> None:
     )
 
 
-def test_a_host_is_named_as_masters_and_the_inventory_call_it() -> None:
-    """The kernel's name may lack the domain; by the name with it masters, and `hostname -f`, know the host."""
+def test_san_has_the_names_that_clients_and_the_inventory_use() -> None:
+    """The kernel's host name may lack the domain, while clients and `hostname -f` use the full name."""
     short = replace(NEW, machine=machine(2, hostname="etcd-2"))
-    (order,) = told(SURVIVOR, short, called=("10.0.9.12", "db2.example.com", name(2)))
+    (order,) = orders_for(SURVIVOR, short, called=("10.0.9.12", "db2.example.com", name(2)))
     assert order.common_name == name(2)
     assert order.names == (
         "IP:10.0.0.12", "IP:10.0.9.12", f"DNS:{name(2)}", "DNS:etcd-2", "DNS:db2.example.com",
     )  # fmt: skip
-    (other,) = told(SURVIVOR, replace(NEW, machine=machine(2, hostname="node-7.example.com")))
+    (other,) = orders_for(SURVIVOR, replace(NEW, machine=machine(2, hostname="node-7.example.com")))
     assert (other.common_name, other.problems) == ("node-7.example.com", ())
 
 
-def test_the_installer_keeps_the_full_name_of_a_host_in_etcd_conf() -> None:
-    """By it masters call the host, where no master is in the inventory to say so, and that has a short name."""
+def test_member_name_supplies_the_domain() -> None:
+    """Clients may use that name even if the inventory has only short names and lists no client."""
     wanted = inventory()
     hosts = tuple(replace(one, name=one.name.partition(".")[0]) for one in wanted.etcd.hosts)
     wanted = replace(wanted, etcd=replace(wanted.etcd, hosts=hosts))
@@ -113,66 +113,67 @@ def test_the_installer_keeps_the_full_name_of_a_host_in_etcd_conf() -> None:
 
 
 def test_no_tls_no_certificates() -> None:
-    assert told(facts(0), emptied(2)) == []
+    assert orders_for(facts(0), emptied(2)) == []
 
 
-def test_a_bundle_is_taken_as_the_survivor_has_it() -> None:
-    (order,) = told(host(0, leaf(0), OTHER + CA, ca=SIGNS), NEW)
+def test_ca_bundle_is_copied_from_the_survivor() -> None:
+    (order,) = orders_for(host(0, leaf(0), OTHER + CA, ca=SIGNS), NEW)
     assert (order.problems, order.trusted) == ((), (("/etc/etcd/ca.crt", (OTHER + CA).decode()),))
 
 
-def test_what_was_begun_is_finished() -> None:
-    """Killed with the server's in place: nothing is missing of it, and its key is the new one."""
+def test_interrupted_issuing_is_finished() -> None:
+    """The run was killed after installing the server certificate, so no file is missing and the key is already new."""
     half = replace(
         NEW, certificates=files(leaf(2)), issuing=CertificateRequests(True, (("server", "x"), ("peer", "y")))
     )
-    assert [order.kinds for order in told(SURVIVOR, half)] == [("server", "peer")]
+    assert [order.kinds for order in orders_for(SURVIVOR, half)] == [("server", "peer")]
     assert (
-        told(SURVIVOR, replace(half, issuing=CertificateRequests(True, (("server", "x"), ("peer", "y")), True))) == []
+        orders_for(SURVIVOR, replace(half, issuing=CertificateRequests(True, (("server", "x"), ("peer", "y")), True)))
+        == []
     )
 
 
 EXPIRED = certificate("leaf", "ca", [WHERE[2]], begins=NOW - timedelta(days=9), days=1)
 
 
-@pytest.mark.parametrize("will_not_do", [files(EXPIRED), files(leaf(2, "other"), OTHER), files(leaf(2), key="other")])
-def test_what_is_there_needs_the_operators_word(will_not_do: object) -> None:
-    found = replace(NEW, certificates=will_not_do)  # type: ignore[arg-type]
-    assert told(SURVIVOR, found) == []
-    assert [(order.kinds, order.problems) for order in told(SURVIVOR, found, anew=True)] == [(("server", "peer"), ())]
+@pytest.mark.parametrize("unusable", [files(EXPIRED), files(leaf(2, "other"), OTHER), files(leaf(2), key="other")])
+def test_existing_certificates_are_replaced_only_on_request(unusable: object) -> None:
+    found = replace(NEW, certificates=unusable)  # type: ignore[arg-type]
+    assert orders_for(SURVIVOR, found) == []
+    assert [(order.kinds, order.problems) for order in orders_for(SURVIVOR, found, reissue=True)] == [
+        (("server", "peer"), ())
+    ]
 
 
-@pytest.mark.parametrize(
-    "will_not_do", [files(EXPIRED), files(leaf(2, "other"), OTHER)], ids=["ended", "of another CA"]
-)
-def test_the_word_is_told_where_it_would_help(will_not_do: object) -> None:
-    """Who is told to mend certificates at 3 a.m. need not know openssl: the CA is at hand."""
+@pytest.mark.parametrize("unusable", [files(EXPIRED), files(leaf(2, "other"), OTHER)], ids=["expired", "other CA"])
+def test_reissue_is_offered_if_it_would_help(unusable: object) -> None:
+    """If the CA is available, the operator should not need openssl to fix the certificates."""
 
-    def told_beside(survivor: HostFacts, found: HostFacts) -> list[str]:
+    def offers(survivor: HostFacts, found: HostFacts) -> list[str]:
         known = {one.name: one for one in (survivor, found)}
-        proven = SimpleNamespace(survivor=survivor.name)
-        fields = {"reached": known, "survey": known, "remotes": dict.fromkeys(known), "current_diagnosis": proven}
+        diagnosis = SimpleNamespace(survivor=survivor.name)
+        fields = {"reached": known, "survey": known, "remotes": dict.fromkeys(known), "current_diagnosis": diagnosis}
         run = cast("Run", SimpleNamespace(orders=list, **fields))
         problems = Authority(run).problems(EtcdMember(run, found.name))
         return [str(one) for one in problems if one.code == "certificate-reissue-possible"]
 
-    found = replace(NEW, certificates=will_not_do)  # type: ignore[arg-type]
-    (line,) = told_beside(SURVIVOR, found)
+    found = replace(NEW, certificates=unusable)  # type: ignore[arg-type]
+    (line,) = offers(SURVIVOR, found)
     assert f"The CA on {name(0)} can sign new ones.\nSet `certificates: make` for {name(2)}" in line
-    assert told_beside(host(0, leaf(0)), found) == [], "nobody can sign"
-    assert told_beside(SURVIVOR, host(2, leaf(2))) == [], "they will do"
+    assert offers(host(0, leaf(0)), found) == [], "no host can sign"
+    assert offers(SURVIVOR, host(2, leaf(2))) == [], "the certificates are usable"
 
 
-def test_the_word_makes_nothing_anew_that_will_do() -> None:
-    assert told(SURVIVOR, host(2, leaf(2)), anew=True) == []
+def test_usable_certificates_are_not_reissued() -> None:
+    assert orders_for(SURVIVOR, host(2, leaf(2)), reissue=True) == []
 
 
-def test_a_ca_that_is_there_and_another_one_stays() -> None:
+def test_existing_bundle_of_another_ca_is_replaced_only_on_request() -> None:
     found = host(2, None, OTHER)
     assert "does not contain the CA that signs the new certificates.\nSet `certificates: make`" in problem(
         SURVIVOR, found
     )
-    (order,) = told(SURVIVOR, found, anew=True)
+    (order,) = orders_for(SURVIVOR, found, reissue=True)
     assert order.trusted == (("/etc/etcd/ca.crt", CA.decode()),)
 
 
@@ -190,30 +191,30 @@ def test_a_ca_that_is_there_and_another_one_stays() -> None:
         (host(0, leaf(0, "other"), OTHER, ca=SIGNS), "This CA is not the one that etcd-0.example.com trusts"),
     ],
 )
-def test_nobody_can_sign(survivor: HostFacts, words: str) -> None:
+def test_no_host_can_sign(survivor: HostFacts, words: str) -> None:
     found = problem(survivor, NEW)
     assert words in found
     assert "To recover without etcd-2.example.com, list only the other hosts under `rejoin:`" in found
 
 
-def test_a_name_that_no_certificate_can_have() -> None:
+def test_invalid_host_name() -> None:
     long = replace(NEW, machine=machine(2, hostname="e" * 65))
     assert "a host name of at most 64 letters" in problem(SURVIVOR, long)
     assert "the name 'a/b'" in problem(SURVIVOR, replace(NEW, machine=machine(2, hostname="a/b")))
 
 
-def test_the_clock_of_the_signer() -> None:
+def test_clock_skew_with_the_signer() -> None:
     assert "-60 s" in problem(SURVIVOR, replace(NEW, machine=machine(2, clock=1_700_000_060.0)))
 
 
-def test_a_lost_ca_is_told_with_the_consequence() -> None:
+def test_lost_ca_is_reported_with_the_consequence() -> None:
     found = describe_missing_ca(survey(silent(0), host(1, leaf(1), ca=Ca(there=True)), NEW), name(1))
     assert (
         "No reachable host has the CA's key, /etc/etcd/ca/ca.key. It may be on an unreachable host: etcd-0" in found[0]
     )
     assert "would silently create a new CA" in found[0]
     assert describe_missing_ca(survey(SURVIVOR, NEW), name(0)) == []
-    assert describe_missing_ca(survey(silent(0), host(1, leaf(1))), name(1)) == [], "a cluster with its CA elsewhere"
+    assert describe_missing_ca(survey(silent(0), host(1, leaf(1))), name(1)) == [], "the CA is managed elsewhere"
     assert describe_missing_ca(survey(silent(0)), name(0)) == []
 
 
@@ -239,7 +240,7 @@ def test_a_ca_that_is_not_valid_yet() -> None:
     assert {one.code for one in found.certificates.problems(found.conf, NOW)} == {"certificate-not-yet-valid"}
 
 
-def test_the_facts_of_a_ca() -> None:
+def test_ca_facts_are_parsed() -> None:
     lines = [
         "folder", f"key {encoded(public('ca'))}", f"certificate {encoded(CA)}", "section etcd_ca",
         "setting dir /etc/etcd/ca", "missing /etc/etcd/ca/serial",
@@ -253,13 +254,11 @@ def test_the_facts_of_a_ca() -> None:
             ca.parse(wrong)
 
 
-def test_the_key_of_another_ca_is_not_the_clusters() -> None:
-    """An earlier scale-up has made one on a host without /etc/etcd/ca, silently; whoever stands first in [etcd] signs with it."""
+def test_key_of_another_ca_does_not_count() -> None:
+    """An earlier scale-up silently created a CA on a host without one. The first host in [etcd] would sign with it."""
     foreign = replace(SIGNS, certificate=OTHER, public=public("other"))
     reached = {name(0): SURVIVOR, name(1): host(1, leaf(1), ca=foreign), name(2): host(2, leaf(2))}
     assert ca_hosts(reached, SURVIVOR) == {name(0)}
-    assert ca_hosts(reached, host(0, leaf(0), None, ca=SIGNS)) == set(names(0, 1)), (
-        "whom the survivor trusts is not known"
-    )
+    assert ca_hosts(reached, host(0, leaf(0), None, ca=SIGNS)) == set(names(0, 1)), "the survivor's CA is unknown"
     locked = host(2, leaf(2), ca=ca.parse("folder\nkey \n"))
-    assert ca_hosts({name(2): locked}, SURVIVOR) == {name(2)}, "nobody can tell"
+    assert ca_hosts({name(2): locked}, SURVIVOR) == {name(2)}, "the key cannot be identified"

@@ -1,4 +1,4 @@
-"""Entries of a log, as etcd marshals them (raft_internal.proto, rpc.proto)."""
+"""Encode WAL entries as etcd does (raft_internal.proto, rpc.proto)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def framed(tag: int, data: bytes) -> bytes:
 
 
 def request(tag: int, data: bytes) -> bytes:
-    """An InternalRaftRequest with its header, its ID and one field."""
+    """Return an InternalRaftRequest with a header, an ID and one field."""
     return framed(100, numbered(1, 7)) + numbered(1, 99) + framed(tag, data)
 
 

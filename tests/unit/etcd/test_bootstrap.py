@@ -1,4 +1,4 @@
-"""A log that only founds a cluster, and one that holds a write."""
+"""Telling a freshly bootstrapped WAL from one that contains client writes."""
 
 from __future__ import annotations
 
@@ -29,36 +29,36 @@ ALARMS = text(100, field(1, 9)) + text(10, b"")
 LEASE = field(1, 9) + text(8, field(1, 60))
 
 
-def witnessed(*entries: bytes) -> BootstrapDetector:
+def detect(*entries: bytes) -> BootstrapDetector:
     writer = Writer()
     writer.entry(1, 1, ADD, kind=1)
     for index, data in enumerate(entries, start=2):
         writer.entry(index, 2, data)
     writer.state(2, 1)
     found = BootstrapDetector()
-    read_log([(FIRST, writer.content + bytes(4096))], found.see)
+    read_log([(FIRST, writer.content + bytes(4096))], found.visit)
     return found
 
 
-def test_what_an_emptied_host_writes_at_its_start() -> None:
-    assert not witnessed(b"", PUBLISH_V2, VERSION_V2, SYNC_V2, READ_V2, VERSION, PUBLISH_V3).wrote
+def test_bootstrap_entries_are_not_writes() -> None:
+    assert not detect(b"", PUBLISH_V2, VERSION_V2, SYNC_V2, READ_V2, VERSION, PUBLISH_V3).wrote
 
 
-def test_who_asks_for_alarms_writes_nothing() -> None:
-    """Etcd puts the question into the log; a survey asks it."""
-    assert not witnessed(b"", PUBLISH_V2, ALARMS, ALARMS).wrote
+def test_listing_alarms_is_not_a_write() -> None:
+    """etcd adds the request to the WAL, and the survey makes such requests."""
+    assert not detect(b"", PUBLISH_V2, ALARMS, ALARMS).wrote
 
 
 @pytest.mark.parametrize("entry", [PUT, PUT_V2, DELETE_V2, LEASE, b"\x07 no message", text(5, b"")])
-def test_what_may_be_a_write_counts(entry: bytes) -> None:
-    assert witnessed(b"", PUBLISH_V2, entry).wrote
+def test_possible_writes_count_as_writes(entry: bytes) -> None:
+    assert detect(b"", PUBLISH_V2, entry).wrote
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_members_of_one_cluster_hold_the_same_entries(version: str) -> None:
+def test_members_of_one_cluster_have_the_same_samples(version: str) -> None:
     sample = Sample(version)
     found = {member: BootstrapDetector() for member in ("m0", "m1", "m2")}
-    ends = [read_log(sample.segments(member), found[member].see).commit for member in found]
+    ends = [read_log(sample.segments(member), found[member].visit).commit for member in found]
     assert all(one.wrote for one in found.values())
     committed = [{i: s for i, s in one.samples.items() if i <= min(ends)} for one in found.values()]
     assert committed[0] == committed[1] == committed[2]
@@ -66,22 +66,24 @@ def test_members_of_one_cluster_hold_the_same_entries(version: str) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_when_the_etcds_of_a_log_had_started(version: str) -> None:
-    """The same in every member's log; a cluster that is founded later tells a later start."""
+def test_process_start_is_read_from_request_ids(version: str) -> None:
+    """It is the same in every member's WAL. A cluster that was bootstrapped later has a later start."""
     found = []
     for member in ("m0", "m1", "m2"):
         found.append(BootstrapDetector())
-        read_log(Sample(version).segments(member), found[-1].see)
+        read_log(Sample(version).segments(member), found[-1].visit)
     [start] = {one.last_start for one in found}
-    recorded = datetime.fromtimestamp(((1 << 40) + (start >> 8)) / 1000, timezone.utc)  # the 40 bits began anew in 2004
+    recorded = datetime.fromtimestamp(
+        ((1 << 40) + (start >> 8)) / 1000, timezone.utc
+    )  # the 40-bit timestamp wrapped in 2004
     assert recorded.year >= 2026
 
 
-def test_what_tells_no_start() -> None:
-    assert witnessed(b"", b"\x07 no message", text(100, b"\x07")).last_start == 0
-    assert witnessed(PUBLISH_V2, b"", PUT).last_start == 9
+def test_entries_without_a_request_id_give_no_start() -> None:
+    assert detect(b"", b"\x07 no message", text(100, b"\x07")).last_start == 0
+    assert detect(PUBLISH_V2, b"", PUT).last_start == 9
 
 
-def test_another_write_under_the_same_number() -> None:
-    assert witnessed(b"", PUT).samples[3] != witnessed(b"", LEASE).samples[3]
-    assert witnessed(b"", PUT).samples == witnessed(b"", PUT).samples
+def test_different_write_at_the_same_index_has_a_different_sample() -> None:
+    assert detect(b"", PUT).samples[3] != detect(b"", LEASE).samples[3]
+    assert detect(b"", PUT).samples == detect(b"", PUT).samples

@@ -1,4 +1,4 @@
-"""A member's log and database together."""
+"""What a member's WAL and database show in combination."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LOG = Log(
 )  # fmt: skip
 DB = Db(
     page_size=4096, txid=9, consistent_index=10, term=None, revision=7, compact_revision=0, members=(ONE, TWO),
-    removed=(), learners=None, auth_enabled=False, cluster_version="3.4.0", alarms=(),
+    removed=(), learners=None, auth_enabled=False, alarms=(),
 )  # fmt: skip
 
 
@@ -70,7 +70,7 @@ REMOVED = replace(DB, members=(ONE,), removed=(2,))
         pytest.param([], (), id="removed long ago"),
     ],
 )
-def test_a_removal_is_half_done_until_the_log_holds_it(changes: list[tuple[Kind, int]], half: tuple[int, ...]) -> None:
+def test_removal_is_half_done_until_the_wal_commits_it(changes: list[tuple[Kind, int]], half: tuple[int, ...]) -> None:
     """LOG is committed up to 20."""
     log = replace(LOG, conf_changes=tuple(ConfChange(index, kind, 2, "two", ()) for kind, index in changes))
     assert DataDir(log, REMOVED, "").half_removed == half
@@ -82,7 +82,7 @@ def changed(*changes: ConfChange, db: Db = DB) -> dict[int, DbMember]:
     return {m.id: m for m in DataDir(replace(LOG, conf_changes=changes), db, "").members}
 
 
-def test_changes_that_are_committed_count() -> None:
+def test_only_committed_changes_count() -> None:
     three = ConfChange(11, "add-learner", 3, "", ("http://three:2380",))
     alone = replace(DB, members=(ONE,))
     assert changed(three, db=alone)[3] == DbMember(3, "", ("http://three:2380",), (), True)
@@ -91,11 +91,11 @@ def test_changes_that_are_committed_count() -> None:
     assert changed(ConfChange(12, "update", 1, "", ("http://new:2380",)))[1].peer_urls == ("http://new:2380",)
     assert set(changed(ConfChange(12, "remove", 2, "", ()))) == {1}
     assert changed(ConfChange(12, "promote", 9, "", ())) == {1: ONE, 2: TWO}
-    # The database is ahead of the commit index: what it holds was committed.
+    # The database is ahead of the commit index, so what it contains was committed.
     assert 2 not in changed(ConfChange(30, "remove", 2, "", ()), db=replace(DB, consistent_index=30))
 
 
-def test_database_ahead_of_the_log_is_not_set_back() -> None:
+def test_database_ahead_of_the_wal_is_not_rolled_back() -> None:
     added = ConfChange(11, "add-learner", 2, "", ("http://two:2380",))
     promoted = replace(DB, members=(ONE, replace(TWO, is_learner=False)))
     assert changed(added, db=promoted)[2].is_learner is False
@@ -103,27 +103,27 @@ def test_database_ahead_of_the_log_is_not_set_back() -> None:
     assert set(changed(added, db=removed)) == {1}
 
 
-def test_rafts_own_learners_win() -> None:
-    """3.5.16 leaves a promoted member a learner in the database."""
+def test_raft_learners_override_the_database() -> None:
+    """etcd 3.5.16 leaves a promoted member marked as a learner in the database."""
     assert [m.is_learner for m in DataDir(LOG, replace(DB, learners=()), "").members] == [False, False]
     assert [m.is_learner for m in DataDir(LOG, replace(DB, learners=(2,)), "").members] == [False, True]
 
 
-def test_entries_that_were_not_seen() -> None:
+def test_unread_entries_are_counted() -> None:
     assert DataDir(replace(LOG, first_index=11), DB, "").unseen == 0
     assert DataDir(replace(LOG, first_index=15), DB, "").unseen == 4
     assert DataDir(replace(LOG, first_index=15, snapshot_index=14), DB, "").unseen == 0
     assert DataDir(None, DB, "").unseen == 0
 
 
-def test_nothing_there() -> None:
+def test_empty_data_directory() -> None:
     data = inspect_data([], None)
     assert data.empty
     assert data.description == "no data"
     assert (data.node_id, data.last, data.commit, data.revision, data.members) == (None, None, None, None, ())
 
 
-def test_half_of_it_there() -> None:
+def test_wal_or_database_missing() -> None:
     sample = Sample("3.4.23")
     only_db = inspect_data([], read_image(sample.db("m0")))
     assert "expected a write-ahead log" in only_db.error
@@ -146,7 +146,7 @@ def test_half_of_it_there() -> None:
 
 
 def test_log_that_ends_below_its_commit_index() -> None:
-    """A hard state that came with a snapshot, and a crash before the snapshot was recorded (etcd#10219)."""
+    """A hard state arrived with a snapshot, and etcd crashed before recording the snapshot (etcd#10219)."""
     writer = Writer()
     writer.entry(1, 1)
     writer.state(3, 50)
@@ -160,20 +160,20 @@ def test_unreadable() -> None:
     assert not data.empty
 
 
-def test_log_that_needs_more() -> None:
+def test_wal_that_needs_older_segments() -> None:
     data = DataDir(replace(LOG, needs_more=True, last_term=0), DB, "")
     assert data.last is None
 
 
-def test_a_log_that_nothing_was_ever_written_to() -> None:
-    """What an emptied host leaves: it founded a cluster, or never got as far."""
+def test_wal_without_client_writes() -> None:
+    """A host that lost its data leaves such a WAL, whether or not it finished bootstrapping."""
     nothing = replace(DB, revision=1, consistent_index=0)
     never = Writer()
     assert inspect_data([(FIRST, never.content + bytes(4096))], nothing).unwritten
     begun = Writer()
     begun.entry(1, 1)
     assert inspect_data([(FIRST, begun.content + bytes(4096))], nothing).unwritten
-    assert not inspect_data([(FIRST, begun.content + bytes(4096))], DB).unwritten  # it has held writes
+    assert not inspect_data([(FIRST, begun.content + bytes(4096))], DB).unwritten  # the database has writes
     later = Writer()
     later.entry(9, 1)
     assert not inspect_data([("0000000000000001-0000000000000009.wal", later.content)], nothing).unwritten
@@ -184,33 +184,33 @@ BEHIND = replace(LOG, first_index=11, snapshot_index=10, snapshot_term=2)
 RAFT = ConfState(10, frozenset({1, 2}), frozenset())
 
 
-def test_a_list_that_contradicts_itself_is_doubtful_where_nothing_tells() -> None:
+def test_contradictory_member_list_is_doubtful_without_other_evidence() -> None:
     twice, both = replace(DB, members=(ONE, TWO, PHANTOM)), replace(DB, removed=(2,))
     assert DataDir(BEHIND, twice, "").doubtful == "lists several members at http://two:2380"
-    assert DataDir(BEHIND, both, "").doubtful == "lists 2 as a member, and as removed"
+    assert DataDir(BEHIND, both, "").doubtful == "lists 2 as a member and also as removed"
     assert DataDir(BEHIND, DB, "").doubtful == ""
     for db in (twice, both):
         told = DataDir(BEHIND, db, "", raft=RAFT)
         assert (told.doubtful, [m.id for m in told.members]) == ("", [1, 2])
         founders = replace(LOG, conf_changes=tuple(ConfChange(n, "add", n, "", (f"http://{n}",)) for n in (1, 2)))
         assert DataDir(founders, db, "").doubtful == ""
-        # Entries between Raft's list and the log were not read.
+        # The entries between the Raft snapshot and the given segments were not read.
         assert DataDir(replace(BEHIND, first_index=12), db, "", raft=RAFT).doubtful != ""
 
 
-def test_raft_s_list_and_the_log_lack_changes_where_the_database_differs() -> None:
+def test_changes_are_missing_if_the_database_differs_from_the_raft_snapshot() -> None:
     gap = replace(BEHIND, first_index=15)
     assert not DataDir(gap, DB, "", raft=RAFT).lacks_changes
     assert DataDir(gap, replace(DB, members=(ONE, TWO, PHANTOM)), "", raft=RAFT).lacks_changes
     assert not DataDir(BEHIND, replace(DB, members=(ONE, TWO, PHANTOM)), "", raft=RAFT).lacks_changes
-    # The same IDs, one of which was removed in an earlier life: older segments tell.
+    # The IDs are the same, but one was removed before a restore. Older segments would settle it.
     both = replace(DB, removed=(2,))
     assert DataDir(gap, both, "", raft=RAFT).lacks_changes
     assert not DataDir(BEHIND, both, "", raft=RAFT).lacks_changes
-    assert not DataDir(gap, both, "").lacks_changes  # Raft's list is not there: nor would it be beside older ones
+    assert not DataDir(gap, both, "").lacks_changes  # without a Raft snapshot, older segments would not help
 
 
-def test_a_list_is_old_behind_a_snapshot_that_a_leader_sent() -> None:
+def test_member_list_is_old_after_a_snapshot_from_a_leader() -> None:
     sent = replace(LOG, first_index=None, snapshot_index=25)
     assert DataDir(sent, DB, "").list_is_old
     assert not DataDir(sent, DB, "", raft=replace(RAFT, index=25)).list_is_old

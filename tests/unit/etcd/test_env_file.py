@@ -1,4 +1,4 @@
-"""etcd.conf: what is read, what an edit changes, and that the hosts' shell reads the same."""
+"""The environment file: parsing, editing, and agreement with the shell parser used on the hosts."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ ETCD_CERT_FILE=/etc/etcd/server.crt
 #[logging]
 ETCD_DEBUG=False
 """
-"""As the installer of OpenShift 3.11 writes it."""
+"""The file as the OpenShift 3.11 installer writes it."""
 
 QUOTED = """\
   ETCD_NAME="m1"
@@ -59,7 +59,7 @@ FILES = {
 }
 
 
-def test_what_the_installer_writes_is_read() -> None:
+def test_installer_file_is_parsed() -> None:
     conf = parse(INSTALLED)
     assert (conf.name, conf.data_dir, conf.wal_dir) == ("m1.example.com", "/var/lib/etcd", "/var/lib/etcd/member/wal")
     assert conf.peer_urls == ("https://192.0.2.1:2380",)
@@ -68,12 +68,12 @@ def test_what_the_installer_writes_is_read() -> None:
         ("m1.example.com", "https://192.0.2.1:2380"),
         ("m2.example.com", "https://192.0.2.2:2380"),
     )
-    assert conf.get("ETCD_CIPHER_SUITES").startswith("TLS_ECDHE")
-    assert conf.get("ETCD_WAL_DIR", "none") == "none"
+    assert conf.get("cipher-suites").startswith("TLS_ECDHE")
+    assert conf.get("wal-dir", "none") == "none"
 
 
-def test_a_member_with_two_peer_urls_that_is_named_alone() -> None:
-    """In whatever order the file has them; etcd sorts what it lists."""
+def test_initial_cluster_of_a_lone_member_with_two_peer_urls() -> None:
+    """The order in the file does not matter, because etcd sorts the URLs."""
     urls = ("https://192.0.2.1:2380", "https://192.0.2.1:2381")
     text = "ETCD_NAME=m1\nETCD_INITIAL_ADVERTISE_PEER_URLS=" + ",".join(urls) + "\nETCD_INITIAL_CLUSTER="
     for order in (urls, urls[::-1]):
@@ -90,8 +90,8 @@ def test_a_member_with_two_peer_urls_that_is_named_alone() -> None:
 @pytest.mark.parametrize(
     "url", ["http://[10.0.0.10:2380", 'http://10.0.0.10:2380"', "http://10.0.0.10:2380 # old", "https//a:2380", "a"]
 )
-def test_what_is_no_url_is_told_with_its_line(url: str) -> None:
-    """Etcd does not start with it; of what replaces it nothing is said."""
+def test_invalid_url_is_reported_with_its_line(url: str) -> None:
+    """etcd does not start with such a URL. An invalid value that a later line overrides is not reported."""
     for key in ("ETCD_LISTEN_PEER_URLS", "ETCD_ADVERTISE_CLIENT_URLS"):
         text = f"ETCD_NAME=m1\n{key}=https://10.0.0.10:2379,{url}\n"
         with pytest.raises(ConfigError, match=f"line 2: expected URLs such as .* in {key}, .* found '"):
@@ -99,19 +99,19 @@ def test_what_is_no_url_is_told_with_its_line(url: str) -> None:
         assert parse(f"{text}{key}=unix://localhost:m1\n").name == "m1"
 
 
-def test_quotes_go_and_the_last_assignment_counts() -> None:
+def test_quotes_are_removed_and_the_last_assignment_counts() -> None:
     conf = parse(QUOTED)
     assert (conf.name, conf.data_dir) == ("again", "/var/lib/etcd")
-    assert (conf.get("ETCD_EMPTY", "x"), conf.get("ETCD_QUOTES", "x")) == ("", "")
+    assert (conf.get("empty", "x"), conf.get("quotes", "x")) == ("", "")
     assert parse("").name == "default"
 
 
 @pytest.mark.parametrize(("said", "read"), [("/", "/"), ("//", "/"), ("", ""), ("/srv/etcd//", "/srv/etcd")])
-def test_the_data_directory_is_said_without_a_slash_at_its_end(said: str, read: str) -> None:
+def test_data_directory_has_no_trailing_slash(said: str, read: str) -> None:
     assert parse(f"ETCD_DATA_DIR={said}\n").data_dir == read
 
 
-def test_urls_are_compared_without_blanks_and_slashes() -> None:
+def test_urls_are_compared_without_spaces_and_slashes() -> None:
     conf = parse("ETCD_INITIAL_ADVERTISE_PEER_URLS=https://a:2380/, https://b:2380\n")
     assert conf.peer_urls == ("https://a:2380", "https://b:2380")
 
@@ -125,11 +125,11 @@ def test_urls_are_compared_without_blanks_and_slashes() -> None:
         ("ETCD_NAME='a\"\n", "line 1: expected a closing '"),
         ('ETCD_NAME="\n', "line 1: expected a closing"),
         ('ETCD_NAME="a" # why\n', "line 1: expected a closing"),
-        ("ETCD_NAME=a\\\n", "line 1: continued by a backslash"),
-        ("ETCD_NAME=a\\\r\nETCD_X=b\r\n", "line 1: continued by a backslash"),
+        ("ETCD_NAME=a\\\n", "line 1: the line ends in a backslash"),
+        ("ETCD_NAME=a\\\r\nETCD_X=b\r\n", "line 1: the line ends in a backslash"),
     ],
 )
-def test_what_cannot_be_read_is_told_with_its_line(text: str, words: str) -> None:
+def test_malformed_line_is_reported_with_its_number(text: str, words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         parse(text)
 
@@ -147,7 +147,7 @@ def test_an_edit_changes_its_lines_and_no_other_byte(which: str) -> None:
 
 
 def ended(text: str, key: str) -> list[str]:
-    """The lines; the last one ended where a line is added behind it."""
+    """Return the lines, with a newline added to the last one if a line is appended."""
     lines = text.splitlines(True)
     if lines and not lines[-1].endswith("\n") and f"\n{key}=" not in text:
         lines[-1] += "\n"
@@ -158,19 +158,19 @@ def test_an_edit_of_the_last_line_adds_no_newline() -> None:
     assert parse("ETCD_A=1\nETCD_B=2").edited({"b": "3"}) == "ETCD_A=1\nETCD_B=3"
 
 
-def test_an_edit_keeps_the_end_of_the_line() -> None:
+def test_an_edit_keeps_the_line_ending() -> None:
     assert parse("ETCD_A=1\r\nETCD_B=2\r\n").edited({"a": "3"}) == "ETCD_A=3\r\nETCD_B=2\r\n"
 
 
-def test_an_edit_changes_the_assignment_that_counts() -> None:
+def test_an_edit_changes_the_effective_assignment() -> None:
     assert parse("ETCD_A=1\n#ETCD_A=0\nETCD_A=2\n").edited({"a": "3"}) == "ETCD_A=1\n#ETCD_A=0\nETCD_A=3\n"
 
 
-def test_an_edit_writes_bare_values() -> None:
+def test_an_edit_writes_unquoted_values() -> None:
     assert parse('ETCD_A="1"\n').edited({"a": "2"}) == "ETCD_A=2\n"
 
 
-def test_a_missing_variable_comes_at_the_end() -> None:
+def test_a_missing_variable_is_appended() -> None:
     assert parse("ETCD_A=1").edited({"b": "2", "c": "3"}) == "ETCD_A=1\nETCD_B=2\nETCD_C=3\n"
     assert parse("").edited({"b": "2"}) == "ETCD_B=2\n"
 
@@ -182,7 +182,7 @@ def test_a_value_that_would_need_quotes_is_refused(value: str) -> None:
 
 
 @pytest.mark.parametrize("which", FILES)
-def test_the_shell_on_the_hosts_reads_the_same(which: str, tmp_path: Path) -> None:
+def test_shell_parser_reads_the_same_values(which: str, tmp_path: Path) -> None:
     path = tmp_path / "etcd.conf"
     path.write_bytes(FILES[which].encode())
     conf = parse(FILES[which])
@@ -193,23 +193,23 @@ def test_the_shell_on_the_hosts_reads_the_same(which: str, tmp_path: Path) -> No
     assert done.stderr == b""
 
 
-def test_the_shell_reads_nothing_from_a_file_that_is_not_there(tmp_path: Path) -> None:
+def test_shell_parser_reads_nothing_from_a_missing_file(tmp_path: Path) -> None:
     script = CONF.replace(PATH, str(tmp_path / "gone")) + "conf ETCD_NAME"
     assert subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout == b""
 
 
-def test_systemd_bash_and_this_agree_on_what_is_edited(tmp_path: Path) -> None:
-    """The static pod sources the file as shell."""
+def test_bash_and_the_parser_agree_on_edited_values(tmp_path: Path) -> None:
+    """The static pod sources the file in a shell."""
     path = tmp_path / "etcd.conf"
-    path.write_text(parse(INSTALLED).edited({"ETCD_INITIAL_CLUSTER": "a=https://[::1]:2380,b=https://x:1"}))
+    path.write_text(parse(INSTALLED).edited({"initial-cluster": "a=https://[::1]:2380,b=https://x:1"}))
     said = subprocess.run(
         ["bash", "-c", f". {path}; printf %s $ETCD_INITIAL_CLUSTER"], capture_output=True, check=True, text=True
     )
-    assert said.stdout == env_file.parse(path.read_text()).get("ETCD_INITIAL_CLUSTER")
+    assert said.stdout == env_file.parse(path.read_text()).get("initial-cluster")
 
 
-def test_a_value_that_is_no_utf8_is_read_as_it_is_shown() -> None:
-    """systemd and docker take none such; no command is to fail for it."""
+def test_value_that_is_not_utf8_is_escaped() -> None:
+    """systemd and Docker reject such a value, but it must not make a command fail."""
     assert parse("ETCD_NAME=caf\udce9\n").name == r"caf\xe9"
 
 
@@ -241,7 +241,7 @@ SOURCED = {
 
 
 @pytest.mark.parametrize(("text", "refused"), SOURCED.values(), ids=list(SOURCED))
-def test_what_the_shell_of_a_pod_reads_is_read_or_refused(text: str, refused: str, tmp_path: Path) -> None:
+def test_sourced_file_is_refused_unless_the_shell_reads_it_identically(text: str, refused: str, tmp_path: Path) -> None:
     path = tmp_path / "etcd.conf"
     path.write_bytes(text.encode())
     conf = parse(text)
@@ -249,7 +249,7 @@ def test_what_the_shell_of_a_pod_reads_is_read_or_refused(text: str, refused: st
     said = subprocess.run(["bash", "-c", script], capture_output=True, check=False, text=True).stdout.split("\0")[:-1]
     read = said == list(conf.environment.values())
     if refused:
-        with pytest.raises(ConfigError, match=f"{PATH}, {refused}: expected what a shell reads as it stands"):
+        with pytest.raises(ConfigError, match=f"{PATH}, {refused}: a shell may read"):
             parse_sourced(text)
     else:
         assert read

@@ -1,4 +1,4 @@
-"""The one record that Requorum writes into a log: a reader of logs takes it as etcd's own."""
+"""The hard state record, the only one that Requorum appends to a WAL, reads like one of etcd's own."""
 
 from __future__ import annotations
 

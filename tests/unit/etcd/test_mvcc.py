@@ -1,11 +1,11 @@
-"""What entries of the log do to the keys; what real etcd does is held against this in tests/tail."""
+"""The model of how WAL entries change the keys. tests/tail compares it with real etcd."""
 
 from __future__ import annotations
 
 import pytest
 
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.mvcc import Key, Keyspace, looked_at
+from requorum.etcd.storage.mvcc import Key, Keyspace, compared_ranges
 from requorum.etcd.storage.requests import V2, Auth, Other, Put, SetAlarm, read_request
 from tests.unit.etcd.request_writer import (  # fmt: skip
     a_compare,
@@ -42,7 +42,7 @@ def names(space: Keyspace) -> list[bytes]:
     return sorted(space.keys)
 
 
-def test_a_key_has_its_creation_its_change_and_its_version() -> None:
+def test_key_has_create_revision_mod_revision_and_version() -> None:
     space = after(put(b"a"), put(b"b"), put(b"a"))
     assert (space.revision, space.keys) == (4, {b"a": Key(2, 4, 2, 0), b"b": Key(3, 3, 1, 0)})
     assert after(deletion(b"a"), put(b"a"), space=space).keys[b"a"] == Key(6, 6, 1, 0)
@@ -57,12 +57,12 @@ def test_a_key_has_its_creation_its_change_and_its_version() -> None:
         (b"\0", b"\0", []),
     ],
 )
-def test_a_deletion_takes_a_key_or_a_range(key: bytes, end: bytes, left: list[bytes]) -> None:
+def test_deletion_removes_a_key_or_a_range(key: bytes, end: bytes, left: list[bytes]) -> None:
     space = after(put(b"a"), put(b"aa"), put(b"b"), put(b"c"), deletion(key, end))
     assert (names(space), space.revision) == (left, 6)
 
 
-def test_a_deletion_of_nothing_is_no_revision() -> None:
+def test_deleting_nothing_adds_no_revision() -> None:
     assert after(deletion(b"a"), deletion(b"", b"\0")).revision == 1
 
 
@@ -79,13 +79,16 @@ def test_a_deletion_of_nothing_is_no_revision() -> None:
         (a_compare(b"a", VALUE, GREATER, b"tw"), True),
         (a_compare(b"a", LEASE, EQUAL, 0), True),
         (a_compare(b"none", VERSION, EQUAL, 0), True),
-        (a_compare(b"none", VALUE, NOT_EQUAL, b"x"), False),  # etcd: a compare with the value of no key never holds
+        (
+            a_compare(b"none", VALUE, NOT_EQUAL, b"x"),
+            False,
+        ),  # in etcd, a value comparison on a missing key is always false
         (a_compare(b"none", VALUE, EQUAL, b""), False),
         (a_compare(b"a", VERSION, GREATER, 0, b"c"), True),
         (a_compare(b"a", VERSION, EQUAL, 2, b"c"), False),  # b was written once
     ],
 )
-def test_what_a_transaction_asks(compare: bytes, holds: bool) -> None:
+def test_transaction_comparisons(compare: bytes, holds: bool) -> None:
     asked = txn([compare], [framed(PUT, a_put(b"yes"))], [framed(PUT, a_put(b"no"))])
     space = after(put(b"a", b"one"), put(b"a", b"two"), put(b"b", b"two"), asked)
     assert (b"yes" in space.keys, b"no" in space.keys) == (holds, not holds)
@@ -99,7 +102,7 @@ def test_a_transaction_is_one_revision_or_none() -> None:
     assert after(txn([], [])).revision == 1
 
 
-def test_inner_compares_look_at_the_state_before() -> None:
+def test_nested_comparisons_see_the_state_before_the_transaction() -> None:
     inner = a_txn([a_compare(b"a", VERSION, EQUAL, 0)], [framed(PUT, a_put(b"yes"))], [framed(PUT, a_put(b"no"))])
     assert names(after(txn([], [framed(PUT, a_put(b"a")), framed(TXN, inner)]))) == [b"a", b"yes"]
 
@@ -113,13 +116,13 @@ def test_inner_compares_look_at_the_state_before() -> None:
         framed(TXN, a_txn([], [look(99)])),
     ],
 )
-def test_one_impossible_operation_and_nothing_of_a_transaction_is_done(operation: bytes) -> None:
+def test_one_invalid_operation_cancels_the_transaction(operation: bytes) -> None:
     space = after(txn([], [framed(PUT, a_put(b"a")), operation]))
     assert (space.keys, space.revision) == ({}, 1)
 
 
-def test_a_look_at_compacted_revisions_counts_in_an_inner_transaction_only() -> None:
-    """Nobody waits for the answer of a replayed entry, so that etcd leaves the outer looks out before it checks them."""
+def test_read_at_a_compacted_revision_fails_only_in_a_nested_transaction() -> None:
+    """No client waits for a replayed entry, so etcd drops the top-level reads before checking them."""
     space = after(put(b"a"), put(b"a"), compaction(3))
     inner = framed(TXN, a_txn([], [look(2)]))
     assert after(txn([], [inner, framed(PUT, a_put(b"b"))]), space=space).revision == 3
@@ -128,9 +131,9 @@ def test_a_look_at_compacted_revisions_counts_in_an_inner_transaction_only() -> 
 
 
 @pytest.mark.parametrize("keeps", ["keeps_value", "keeps_lease"])
-def test_what_etcd_dies_of_is_not_predicted(keeps: str) -> None:
+def test_transaction_that_crashes_etcd_is_not_predicted(keeps: str) -> None:
     both = txn([], [framed(DELETE, a_deletion(b"a")), framed(PUT, a_put(b"a", **{keeps: True}))])
-    with pytest.raises(DataError, match="etcd dies of it"):
+    with pytest.raises(DataError, match="crashes etcd"):
         after(put(b"a"), both)
 
 
@@ -144,7 +147,7 @@ def test_leases() -> None:
     assert after(grant(5, 9_000_000_001)).leases == set()
 
 
-def test_a_value_may_stay() -> None:
+def test_put_can_keep_the_value() -> None:
     assert after(put(b"a", b"one"), put(b"a", b"", keeps_value=True)).values == {b"a": b"one"}
 
 
@@ -152,22 +155,22 @@ def test_a_compaction_moves_forward_only() -> None:
     assert after(put(b"a"), put(b"a"), compaction(2), compaction(1), compaction(99)).compacted == 2
 
 
-def test_with_the_alarm_nospace_nothing_grows() -> None:
+def test_nospace_alarm_blocks_growth() -> None:
     space = after(put(b"a"), alarm(1, 1), put(b"b"), grant(5), txn([], [], [framed(PUT, a_put(b"c"))]), deletion(b"a"))
     assert (names(space), space.revision, space.leases) == ([], 3, set())
     assert names(after(alarm(2, 1), put(b"b"), space=space)) == [b"b"]
 
 
-def test_what_cannot_be_predicted_is_said() -> None:
+def test_unpredictable_requests_raise() -> None:
     with pytest.raises(DataError, match="CORRUPT"):
         after(alarm(1, 2), put(b"a"))
-    with pytest.raises(DataError, match="users and roles"):
+    with pytest.raises(DataError, match="authentication is enabled"):
         after(request(1000, b""))
     with pytest.raises(DataError, match="found the fields"):
         read_request(request(77, b""))
 
 
-def test_what_touches_no_key() -> None:
+def test_requests_that_change_no_key() -> None:
     for data in (b"", request(11, b""), request(1300, b""), request(1301, b""), request(1302, b""), alarm(0, 1)):
         assert isinstance(read_request(data), Other)
     assert read_request(request(1100, b"")) == Auth("user add", False)
@@ -175,7 +178,7 @@ def test_what_touches_no_key() -> None:
 
 
 @pytest.mark.parametrize("method", ["PUT", "POST", "DELETE", "GET", "QGET", "SYNC"])
-def test_requests_of_the_v2_api_are_told_apart(method: str) -> None:
+def test_v2_requests_are_recognized(method: str) -> None:
     assert read_request(v2(method, "/1/a")) == V2(method, "/1/a")
     assert read_request(request(2, v2(method, "/0/members"))) == V2(method, "/0/members")
 
@@ -184,10 +187,10 @@ def test_numbers_can_be_negative() -> None:
     assert read_request(request(4, framed(1, b"k") + numbered(3, -5))) == Put(b"k", b"", -5, False, False)
 
 
-def test_only_values_that_are_looked_at_are_kept() -> None:
+def test_only_compared_values_are_kept() -> None:
     inner = a_txn([a_compare(b"b", VALUE, EQUAL, b"x", b"d")], [])
     data = txn([a_compare(b"a", VALUE, EQUAL, b"x"), a_compare(b"z", MOD, EQUAL, 1)], [], [framed(TXN, inner)])
-    ranges = list(looked_at([read_request(put(b"p")), read_request(data)]))
+    ranges = list(compared_ranges([read_request(put(b"p")), read_request(data)]))
     assert [key for key in (b"a", b"aa", b"b", b"c", b"d", b"p", b"z") if any(key in one for one in ranges)] == [
         b"a", b"b", b"c",
     ]  # fmt: skip

@@ -1,4 +1,4 @@
-"""Raft's own member list, from the ends of a snapshot's file. The files are real ones (`record_restored.py`)."""
+"""Reading Raft's membership from the two ends of a snapshot file. `record_restored.py` recorded the files."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ def ids(version: str) -> set[int]:
 
 
 def printed(folder: Path) -> str:
-    """What the command prints of the snapshots in folder/member/snap."""
+    """Return the command's output for the snapshots in folder/member/snap."""
     return subprocess.run(
         ["bash", "-c", command(f"{folder}/member/snap")], capture_output=True, text=True, check=True
     ).stdout
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_it_is_read_from_both_ends(version: str) -> None:
+def test_membership_is_read_from_both_ends_of_the_file(version: str) -> None:
     snap = content(version)
     found = read(NAME, len(snap), snap[:64], snap[-2048:])
     assert found == ConfState(3, frozenset(ids(version)), frozenset())
@@ -46,7 +46,7 @@ def test_a_learner_and_a_file_without_a_store() -> None:
 
 
 @pytest.mark.parametrize("damage", ["name", "size", "head", "tail", "short", "empty", "other index"])
-def test_what_is_damaged_is_not_believed(damage: str) -> None:
+def test_damaged_snapshot_is_rejected(damage: str) -> None:
     snap, name = content("3.4.23"), NAME
     size, head, tail = len(snap), snap[:64], snap[-2048:]
     name = {"name": "db", "other index": NAME.replace("3.snap", "4.snap")}.get(damage, name)
@@ -57,7 +57,7 @@ def test_what_is_damaged_is_not_believed(damage: str) -> None:
         read(name, size, head, tail)
 
 
-def test_the_newest_one_that_is_committed_and_can_be_read_counts(tmp_path: Path) -> None:
+def test_newest_readable_committed_snapshot_is_used(tmp_path: Path) -> None:
     snap = tmp_path / "member/snap"
     snap.mkdir(parents=True)
     for other in ("db", "0000000000000001-0000000000000002.snap.broken", "0000000000000003.snap.db"):

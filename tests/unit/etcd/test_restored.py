@@ -1,6 +1,6 @@
-"""The membership of data that `etcdctl snapshot restore` made: up to 3.4 its database lists the old members, too.
+"""The membership after `etcdctl snapshot restore`. Up to 3.4, the restored database also lists the old members.
 
-The data was recorded (`record_restored.py`), and etcd's own list beside it.
+`record_restored.py` recorded the data together with etcd's own member list.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ def test_members_are_as_etcd_lists_them(version: str, how: str) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_before_its_first_start_the_founders_are_its_members(version: str) -> None:
+def test_before_its_first_start_it_has_the_initial_members(version: str) -> None:
     found = {m.id: m.peer_urls for m in read(version, "restored").members}
     assert found == {m["ID"]: tuple(m["peerURLs"]) for m in said(version, "ran")}
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("how", ["restored", *RAN])
-def test_a_restored_database_is_told_by_its_revision_until_it_has_run(version: str, how: str) -> None:
+def test_restored_database_is_recognized_by_its_revision_until_it_has_run(version: str, how: str) -> None:
     assert read(version, how).only_restored is (how == "restored")
 
 
@@ -65,8 +65,8 @@ def test_only_up_to_3_4_the_old_list_stays_in_the_database(version: str, how: st
 
 
 @pytest.mark.parametrize("version", KEEPS_THE_OLD)
-def test_a_founder_that_an_earlier_life_removed_is_a_member(version: str) -> None:
-    """Its ID is a hash of its URL and the token: the same ones give it again."""
+def test_initial_member_removed_before_the_restore_is_a_member(version: str) -> None:
+    """Its ID is a hash of its URL and the cluster token, so the same values produce it again."""
     data = read(version, "ran")
     assert data.db is not None
     again = replace(data, db=replace(data.db, removed=(*data.db.removed, *(m.id for m in data.members))))

@@ -1,4 +1,4 @@
-"""What stands in the tail, and what a log says that its member will hold."""
+"""Summarizing the uncommitted WAL entries, and predicting the store's content once they are applied."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.unit.etcd.wal_writer import FIRST, Writer, read_log
 from tests.unit.facts.samples import VERSIONS, Sample
 
 
-def test_the_words_of_a_tail() -> None:
+def test_description_of_uncommitted_entries() -> None:
     data = entries(
         put(b"/a"), txn([], [framed(2, a_put(b"/b"))], [framed(2, a_put(b"/c"))]), deletion(b"/d/", b"/d0"),
         deletion(b"/e", b"/g"), deletion(b"/h", b"\0"), grant(5), b"", v2("PUT", "/1/x"), v2("PUT", "/0/members/1"),
@@ -29,32 +29,32 @@ def test_the_words_of_a_tail() -> None:
     changes = [ConfChange(20, "remove", 0xAB, "", ()), ConfChange(3, "add", 1, "x", ())]
     tail = read_tail([*data, Entry(20, 2, 1, b"")], 10, 20, changes)
     assert tail.description == (
-        "10 log entries (11 to 20): 3 × deletion, 2 × v2 request, 1 × put, 1 × transaction, 1 × lease grant, "
-        "1 × entry without keys, 1 × change of the membership; keys: /a, /b, /c, /d/*, /e to /g, /h to the last, "
-        "/1/x (v2); changes of the membership: remove ab"
+        "10 WAL entries (11 to 20): 3 × deletion, 2 × v2 request, 1 × put, 1 × transaction, 1 × lease grant, "
+        "1 × entry without keys, 1 × membership change; keys: /a, /b, /c, /d/*, /e to /g, /h to the last key, "
+        "/1/x (v2); membership changes: remove ab"
     )
 
 
-def test_a_long_list_of_keys_is_cut_with_the_count_said() -> None:
+def test_long_list_of_keys_is_shortened_with_a_count() -> None:
     tail = read_tail(entries(*(put(b"/%d" % (n % 30)) for n in range(60))), 0, 60, [])
-    assert tail.description.startswith("60 log entries (1 to 60): 60 × put; keys: /0, /1")
+    assert tail.description.startswith("60 WAL entries (1 to 60): 60 × put; keys: /0, /1")
     assert tail.description.endswith(f"and {30 - SHOWN} more")
     assert len(tail.keys) == SHOWN
 
 
-def test_no_tail() -> None:
+def test_no_uncommitted_entries() -> None:
     assert read_tail([], 10, 10, []).count == 0
     assert read_tail([], 12, 10, []).count == 0  # a received snapshot: the entries end below the commit index
 
 
-def test_an_entry_that_cannot_be_read_is_told() -> None:
+def test_undecodable_entry_is_reported() -> None:
     tail = read_tail(entries(put(b"/a"), request(77, b""), first=5), 4, 6, [])
-    assert "log entry 6: expected a request" in tail.unread
+    assert "WAL entry 6: expected a request" in tail.unread
     assert tail.count == 2
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_the_recorded_leaders_tail_is_its_hanging_write(version: str) -> None:
+def test_recorded_leader_has_one_uncommitted_write(version: str) -> None:
     sample = Sample(version)
     leader = sample.said["leader"]
     data = inspect_data(sample.segments(leader), read_image(sample.db(leader)))
@@ -66,8 +66,8 @@ def test_the_recorded_leaders_tail_is_its_hanging_write(version: str) -> None:
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("member", ["m0", "m1", "m2"])
-def test_database_and_log_say_together_what_etcd_held(version: str, member: str) -> None:
-    """From every entry that the log still has: also where the database holds it already, nothing may come twice."""
+def test_prediction_matches_what_etcd_contained(version: str, member: str) -> None:
+    """All entries of the WAL are passed in. Those already in the database must not be applied twice."""
     sample = Sample(version)
     image = sample.db(member)
     held = read_image(image).consistent_index or 0
@@ -80,7 +80,7 @@ def test_database_and_log_say_together_what_etcd_held(version: str, member: str)
     assert {name: key.changed for name, key in prediction.keys.items()} == keys
 
 
-def test_entries_are_those_that_count() -> None:
+def test_overwritten_entries_are_not_returned() -> None:
     writer = Writer()
     for index in range(1, 9):
         writer.entry(index, 2, b"old")
@@ -122,44 +122,44 @@ A, B, C = Key(2, 2, 1, 0), Key(3, 3, 1, 7), Key(4, 4, 1, 7)
 
 
 @pytest.mark.parametrize(
-    ("revision", "held", "unlike"),
+    ("revision", "held", "expected"),
     [
         (5, {b"a": A, b"b": B, b"c": C}, ""),
-        (6, {b"a": A}, ""),  # one lease ended
-        (6, {b"a": A, b"c": C}, "the key c is there"),  # a lease takes all of its keys
-        (7, {b"a": A}, "the key b is not there"),
-        (5, {b"a": A}, "the key b is not there"),
+        (6, {b"a": A}, ""),  # one lease expired
+        (6, {b"a": A, b"c": C}, "the key c is unexpected"),  # an expired lease removes all its keys
+        (7, {b"a": A}, "the key b is missing"),
+        (5, {b"a": A}, "the key b is missing"),
         (6, {b"a": A, b"b": B, b"c": C}, "the revision is 6, 5 was predicted"),
         (4, {b"a": A, b"b": B, b"c": C}, "the revision is 4"),
-        (5, {b"a": A, b"b": B, b"c": C, b"d": A}, "the key d is there"),
+        (5, {b"a": A, b"b": B, b"c": C, b"d": A}, "the key d is unexpected"),
         (5, {b"a": Key(2, 5, 2, 0), b"b": B, b"c": C}, "the key a has"),
     ],
 )
-def test_what_is_unlike_a_prediction(revision: int, held: dict[bytes, Key], unlike: str) -> None:
+def test_differences_from_a_prediction(revision: int, held: dict[bytes, Key], expected: str) -> None:
     found = Prediction(5, {b"a": A, b"b": B, b"c": C}).differences(revision, held)
-    assert unlike in "\n".join(found)
-    assert bool(found) is bool(unlike)
+    assert expected in "\n".join(found)
+    assert bool(found) is bool(expected)
 
 
-def test_a_long_list_of_differences_is_cut() -> None:
+def test_long_list_of_differences_is_shortened() -> None:
     keys = {b"%02d" % n: A for n in range(20)}
     assert Prediction(5, keys).differences(5, {})[-1] == "and 15 more"
 
 
-def test_a_prediction_is_told_by_its_checksum() -> None:
+def test_prediction_is_identified_by_its_checksum() -> None:
     one, same, other = Prediction(5, {b"a": A, b"b": B}), Prediction(5, {b"b": B, b"a": A}), Prediction(5, {b"a": A})
     assert repr(one) == repr(same) != repr(other)
 
 
-def test_an_answer_of_etcdctl() -> None:
+def test_etcdctl_output_is_parsed() -> None:
     kv = {"key": "YQ==", "create_revision": 2, "mod_revision": 3, "version": 1, "lease": 7}
     text = json.dumps({"header": {"revision": 9}, "kvs": [kv], "count": 1})
     assert read_answer(text) == (9, {b"a": Key(2, 3, 1, 7)})
     assert read_answer('{"header": {"revision": 1}}') == (1, {})
     packed = subprocess.run(["bash", "-c", PACKED], input=text, capture_output=True, text=True, check=True).stdout
     assert unpacked(packed) == text
-    for cut in (packed[:-8], "plain"):  # more than is kept of an output ends somewhere
-        with pytest.raises(ValueError, match="expected keys in JSON, packed"):
+    for cut in (packed[:-8], "plain"):  # output over the size limit is truncated
+        with pytest.raises(ValueError, match="expected compressed keys in JSON"):
             unpacked(cut)
     for wrong in ("", "[]", "{}", '{"header": {"revision": 1}, "kvs": [{}]}', '{"header": {"revision": 1}, "kvs": 3}'):
         with pytest.raises(ValueError, match="expected keys in JSON"):

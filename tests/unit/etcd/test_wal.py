@@ -1,4 +1,4 @@
-"""The log of real members, whole and damaged, and logs that are made here."""
+"""Reading the WAL: recorded segments, intact and damaged, and synthetic ones."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def recorded(version: str, member: str) -> tuple[tuple[str, bytes], ...]:
 
 
 def small(version: str = "3.4.23") -> bytes:
-    """A real segment without most of its zeros, so that a test may read it a thousand times."""
+    """Return a recorded segment without most of its zeros, so that it is cheap to read many times."""
     [(_, content)] = recorded(version, "m0")
     used = len(content.rstrip(b"\0"))
     return content[: used + 4096 - used % 4096 + 4096]
@@ -37,19 +37,19 @@ def log_or_refusal(content: bytes) -> Log | str:
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("member", ["m0", "m1", "m2"])
-def test_log_is_as_etcd_says(version: str, member: str) -> None:
-    said = Sample(version).said
+def test_wal_matches_what_etcd_reported(version: str, member: str) -> None:
+    reported = Sample(version).said
     log = read_log(recorded(version, member))
-    status = said["members"][member]["status"]
+    status = reported["members"][member]["status"]
     assert log.node_id == status["header"]["member_id"]
     assert log.cluster_id == status["header"]["cluster_id"]
     assert log.last_term == status["raftTerm"] <= log.term
-    is_leader = member == said["leader"]
-    # The hanging write is only in the leader's log; the commit index of a follower is written after its last entry.
+    is_leader = member == reported["leader"]
+    # Only the leader's WAL has the uncommitted write. A follower records the commit index after its last entry.
     assert log.last_index == status["raftIndex"] + (1 if is_leader else 0)
     assert status["raftIndex"] - 1 <= log.commit <= status["raftIndex"]
     if is_leader:
-        assert log.tail == said["members"][member]["discarded"] == 1
+        assert log.tail == reported["members"][member]["discarded"] == 1
     assert not log.torn
     assert not log.stale
     assert not log.needs_more
@@ -66,10 +66,10 @@ def test_log_is_as_etcd_says(version: str, member: str) -> None:
     ],
 )
 def test_membership_changes(version: str, kinds: list[str]) -> None:
-    said = Sample(version).said
+    reported = Sample(version).said
     changes = read_log(recorded(version, "m0")).conf_changes
     assert [change.kind for change in changes] == kinds
-    listed = {m["ID"]: m for m in said["list"]["members"]}
+    listed = {m["ID"]: m for m in reported["list"]["members"]}
     for change in changes[:3]:
         assert change.name == listed[change.node_id]["name"]
     update = next(change for change in changes if change.kind == "update")
@@ -100,15 +100,15 @@ def test_newest_of_three_segments_is_enough() -> None:
     assert all_of_them.first_index < newest.first_index
 
 
-def test_segment_of_another_log_is_refused() -> None:
+def test_segment_of_another_wal_is_refused() -> None:
     (one, _), (two, second) = segments(SEGMENTS)
-    with pytest.raises(DataError, match="does not follow the one before"):
+    with pytest.raises(DataError, match="does not follow the previous one"):
         read_log([(one, small()), (two, second)])
     with pytest.raises(DataError, match="a segment is missing"):
         read_log([(FIRST, small()), (two, second)])
 
 
-def test_zeros_cost_nothing() -> None:
+def test_trailing_zeros_are_read_quickly() -> None:
     content = small()
     padded = content + bytes((64 << 20) - len(content))
     begin = time.monotonic()
@@ -117,23 +117,23 @@ def test_zeros_cost_nothing() -> None:
     assert replace(log, end=None) == replace(read_log([(FIRST, content)]), end=None)
 
 
-def test_every_cut_ends_the_log_and_never_lengthens_it() -> None:
+def test_truncation_never_lengthens_the_wal() -> None:
     content = small()
     used = len(content.rstrip(b"\0"))
-    whole = read_log([(FIRST, content)])
+    intact = read_log([(FIRST, content)])
     for at in random.Random(1).sample(range(500, used), 60):
         for cut in (content[:at], content[:at] + bytes(len(content) - at)):
             log = log_or_refusal(cut)
             if isinstance(log, str):
-                # Zeros written over less than a sector are, for etcd too, damage and no tear.
+                # As in etcd, less than a sector of zeros counts as damage and not as a torn write.
                 assert len(cut) > at
                 assert "damaged" in log
                 continue
-            assert log.last_index <= whole.last_index
-            assert log.commit <= whole.commit
+            assert log.last_index <= intact.last_index
+            assert log.commit <= intact.commit
 
 
-def test_file_cut_in_a_record_is_torn() -> None:
+def test_file_truncated_inside_a_record_is_torn() -> None:
     content = small().rstrip(b"\0")
     assert read_log([(FIRST, content[:-3])]).torn
 
@@ -142,10 +142,10 @@ def test_torn_sector_ends_the_log() -> None:
     writer = Writer()
     writer.entry(1, 1)
     writer.state(1, 1)
-    whole = len(writer.content)
+    intact = len(writer.content)
     writer.entry(2, 1, b"x" * 3000)
     content = writer.content
-    torn = content[: whole + 1024 - whole % 512] + bytes(512) + content[whole + 1536 - whole % 512 :]
+    torn = content[: intact + 1024 - intact % 512] + bytes(512) + content[intact + 1536 - intact % 512 :]
     log = read_log([(FIRST, torn + bytes(4096))])
     assert log.torn
     assert (log.last_index, log.commit) == (1, 1)
@@ -154,19 +154,19 @@ def test_torn_sector_ends_the_log() -> None:
 
 
 @pytest.mark.parametrize("later", [0, 1, 2])
-def test_a_record_that_was_synced_before_others_is_damaged_and_not_torn(later: int) -> None:
-    """etcd syncs each entry with the state behind it. It would cut off all that follows, committed or not; no survey may."""
+def test_synced_record_with_a_zero_sector_is_damaged_not_torn(later: int) -> None:
+    """etcd would discard everything after the record, even committed entries. The survey must not."""
     writer = Writer()
     writer.entry(1, 1)
     writer.state(1, 1)
     begin = len(writer.content)
     writer.entry(2, 1, b"x" * 3000)
-    spoilt = writer.content[: begin + 1024 - begin % 512] + bytes(512) + writer.content[begin + 1536 - begin % 512 :]
+    damaged = writer.content[: begin + 1024 - begin % 512] + bytes(512) + writer.content[begin + 1536 - begin % 512 :]
     end = len(writer.content)
     for index in range(3, 3 + later):
         writer.entry(index, 1)
         writer.state(1, index - 1)
-    content = spoilt + writer.content[end:] + bytes(4096)
+    content = damaged + writer.content[end:] + bytes(4096)
     if later < 2:
         assert read_log([(FIRST, content)]).last_index == 1
         return
@@ -174,7 +174,7 @@ def test_a_record_that_was_synced_before_others_is_damaged_and_not_torn(later: i
         read_log([(FIRST, content)])
 
 
-def test_bytes_behind_zeros_are_torn() -> None:
+def test_bytes_after_zeros_count_as_torn() -> None:
     writer = Writer()
     writer.entry(1, 1)
     log = read_log([(FIRST, writer.content + bytes(512) + b"left over" + bytes(512))])
@@ -183,35 +183,35 @@ def test_bytes_behind_zeros_are_torn() -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_flipped_bit_is_seen(version: str) -> None:
-    """No flipped bit changes what is read: it is refused, or it looks torn and ends the log before."""
+def test_flipped_bit_is_detected(version: str) -> None:
+    """A flipped bit never yields wrong data: the WAL is refused, or it looks torn and ends earlier."""
     content = small(version)
     used = len(content.rstrip(b"\0"))
-    whole = read_log([(FIRST, content)])
-    chance = random.Random(7)
+    intact = read_log([(FIRST, content)])
+    rng = random.Random(7)
     refused = 0
     for _ in range(60):
-        at = chance.randrange(used)
+        at = rng.randrange(used)
         flipped = bytearray(content)
-        flipped[at] ^= 1 << chance.randrange(8)
+        flipped[at] ^= 1 << rng.randrange(8)
         log = log_or_refusal(bytes(flipped))
         if isinstance(log, str):
             assert "expected" in log
             refused += 1
         elif log.torn:
-            assert log.last_index <= whole.last_index
+            assert log.last_index <= intact.last_index
         else:
-            # Padding, or the frame's unused bits: etcd does not look at them either.
-            assert log == whole
+            # The bit was in padding or unused in the frame. etcd ignores those too.
+            assert log == intact
     assert refused > 30
 
 
-def test_noise_is_never_a_traceback() -> None:
-    chance = random.Random(3)
+def test_random_bytes_raise_data_error() -> None:
+    rng = random.Random(3)
     for size in (0, 1, 7, 8, 9, 100, 5000):
         for _ in range(20):
             with pytest.raises(DataError):
-                read_log([(FIRST, chance.randbytes(size))])
+                read_log([(FIRST, rng.randbytes(size))])
     with pytest.raises(DataError, match="identity"):
         read_log([(FIRST, bytes(64))])
     with pytest.raises(DataError, match="at least one segment"):
@@ -236,20 +236,20 @@ def test_overwritten_entries_do_not_count() -> None:
 
 
 @pytest.mark.parametrize(("number_", "forced"), [(0, True), (7, False)])
-def test_what_a_forced_start_removes_has_no_number_of_a_request(number_: int, forced: bool) -> None:
+def test_removal_without_a_request_id_is_forced(number_: int, forced: bool) -> None:
     writer = Writer()
     writer.entry(1, 1, field(1, number_) + field(2, 1) + field(3, 9), kind=1)
     assert [(c.kind, c.forced) for c in writer.log().conf_changes] == [("remove", forced)]
 
 
-def test_newer_kind_of_membership_change() -> None:
+def test_conf_change_v2() -> None:
     writer = Writer()
     single = field(1, 3) + field(2, 9)
     writer.entry(1, 1, field(1, 0) + b"\x12" + number(len(single)) + single, kind=2)
     assert [(c.kind, c.node_id) for c in writer.log().conf_changes] == [("add-learner", 9)]
 
 
-def test_received_snapshot_begins_the_log_again() -> None:
+def test_received_snapshot_restarts_the_log() -> None:
     writer = Writer()
     for index in range(1, 6):
         writer.entry(index, 1)
@@ -263,7 +263,7 @@ def test_received_snapshot_begins_the_log_again() -> None:
 
 
 def test_the_term_of_the_entry_at_the_commit_index() -> None:
-    """A forced start cuts the log there; what it appends has a later term."""
+    """A forced start truncates the WAL at the commit index, and the entries that it appends have a later term."""
     writer = Writer()
     for index, term in ((1, 1), (2, 1), (3, 2), (4, 2), (5, 9)):
         writer.entry(index, term)
@@ -297,7 +297,7 @@ def test_entries_of_an_old_leader_above_a_received_snapshot_are_stale() -> None:
     assert (log.last_index, log.last_term) == (10, 3)
 
 
-def test_what_an_old_leader_left_is_cut_off_by_the_first_entry_behind_the_snapshot() -> None:
+def test_first_entry_after_a_snapshot_discards_stale_entries() -> None:
     """wal.go, ReadAll: `ents = append(ents[:up], e)`, counted from the snapshot."""
     writer = Writer()
     for index in range(1, 21):
@@ -310,8 +310,8 @@ def test_what_an_old_leader_left_is_cut_off_by_the_first_entry_behind_the_snapsh
     assert (log.first_index, log.last_index, log.last_term) == (11, 11, 3)
 
 
-def test_a_second_snapshot_does_not_cut_off_what_an_old_leader_left() -> None:
-    """Nothing was written between the two: etcd loads the entries 16 to 20 behind the second one."""
+def test_second_snapshot_does_not_discard_stale_entries() -> None:
+    """No entry was written between the snapshots, so etcd loads entries 16 to 20 after the second one."""
     writer = Writer()
     for index in range(1, 21):
         writer.entry(index, 1)
@@ -323,8 +323,8 @@ def test_a_second_snapshot_does_not_cut_off_what_an_old_leader_left() -> None:
     assert not writer.log().stale
 
 
-def behind(step: int, *, snapshot: int = 50) -> Log:
-    """A log of 5 entries, and what a leader sent: snapshot 50 and the entries 51 and 52, the record in this place."""
+def with_snapshot_record_at(step: int, *, snapshot: int = 50) -> Log:
+    """Return a WAL of 5 entries plus a leader's snapshot 50 and entries 51 and 52. `step` positions the snapshot record."""
     writer = Writer()
     for index in range(1, 6):
         writer.entry(index, 1)
@@ -335,8 +335,8 @@ def behind(step: int, *, snapshot: int = 50) -> Log:
     return writer.log()
 
 
-def test_old_etcd_wrote_what_follows_a_received_snapshot_before_its_record() -> None:
-    found, usual = behind(3), behind(0)
+def test_old_etcd_wrote_entries_before_the_snapshot_record_they_follow() -> None:
+    found, usual = with_snapshot_record_at(3), with_snapshot_record_at(0)
     assert (found.first_index, found.last_index, found.last_term, found.snapshot_index) == (51, 53, 3, 50)
     assert replace(found, end=usual.end) == usual
 
@@ -344,7 +344,7 @@ def test_old_etcd_wrote_what_follows_a_received_snapshot_before_its_record() -> 
 @pytest.mark.parametrize(("step", "snapshot"), [(3, 49), (3, 51), (3, 60), (0, 49), (1, 50)])
 def test_no_other_record_closes_a_gap(step: int, snapshot: int) -> None:
     with pytest.raises(DataError, match="entries are missing"):
-        behind(step, snapshot=snapshot)
+        with_snapshot_record_at(step, snapshot=snapshot)
 
 
 def test_snapshot_above_the_commit_index_is_not_valid() -> None:
@@ -355,7 +355,7 @@ def test_snapshot_above_the_commit_index_is_not_valid() -> None:
     assert (writer.log().last_index, writer.log().snapshot_index) == (1, 0)
 
 
-def test_gap_and_falling_term_are_refused() -> None:
+def test_gap_and_decreasing_term_are_refused() -> None:
     writer = Writer()
     writer.entry(1, 2)
     writer.entry(3, 2)
@@ -385,6 +385,6 @@ def test_overwriting_entries_of_an_older_segment() -> None:
 
 
 def test_checksum() -> None:
-    assert crc32c(b"123456789") == 0xE3069283  # RFC 3720, appendix B.4 (iSCSI) names the polynomial; the usual check
+    assert crc32c(b"123456789") == 0xE3069283  # the standard check value of CRC-32C (RFC 3720)
     assert crc32c(b"6789", crc32c(b"12345")) == 0xE3069283
     assert crc32c(b"", 77) == 77

@@ -1,4 +1,4 @@
-"""Messages read by their layout are what the general parser finds in them, whatever their bytes are."""
+"""The fast decoders give the same results and errors as the general protobuf parser, for any bytes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse, varint
 from requorum.etcd.storage.wal import decode, segment
 from requorum.etcd.storage.wal import log as wal
-from requorum.etcd.storage.wal.replay import PLACE, Replay
+from requorum.etcd.storage.wal.replay import LOCATION_BITS, Replay
 from tests.unit.etcd.wal_writer import FIRST, Writer, number
 from tests.unit.facts.samples import VERSIONS, Sample
 
@@ -51,12 +51,12 @@ def slow_state(buffer: bytes) -> object:
 
 
 def in_a_segment(buffer: bytes) -> object:
-    """A record with other bytes around it, which it must not look at."""
+    """Decode a record surrounded by other bytes, which must not affect the result."""
     return decode.read_record(b"\x08\x80\x22" + buffer + b"\x1a\xff" * 9, 3, 3 + len(buffer))
 
 
-def plainly(buffer: bytes) -> object:
-    """Every field of a message, each number by `varint`: nothing is read faster here."""
+def reference_parse(buffer: bytes) -> object:
+    """The reference parser: it reads every number with `varint` and has no fast path."""
     numbers: dict[int, int] = {}
     repeated: dict[int, list[bytes]] = {}
     at = 0
@@ -78,7 +78,7 @@ def plainly(buffer: bytes) -> object:
     return numbers, repeated
 
 
-def whole(buffer: bytes) -> object:
+def general_parse(buffer: bytes) -> object:
     message = parse(buffer)
     return message.numbers, message.repeated
 
@@ -94,68 +94,66 @@ def outcome(read: Callable[[bytes], object], buffer: bytes) -> object:
 
 
 def agree(buffer: bytes) -> None:
-    for fast, slow in (*PAIRS, (whole, plainly)):
+    for fast, slow in (*PAIRS, (general_parse, reference_parse)):
         assert outcome(fast, buffer) == outcome(slow, buffer), (fast, buffer[:80].hex(" "))
 
 
-def overlong(value: int, chance: random.Random) -> bytes:
-    """A number, sometimes with more bytes than it needs, or than it may have."""
+def overlong(value: int, rng: random.Random) -> bytes:
+    """Encode a varint, sometimes with more bytes than necessary or allowed."""
     out = number(value)
-    if chance.random() < 0.1:
-        out = bytes([*out[:-1], out[-1] | 0x80]) + b"\x80" * chance.randrange(10 - len(out) + 2) + b"\0"
+    if rng.random() < 0.1:
+        out = bytes([*out[:-1], out[-1] | 0x80]) + b"\x80" * rng.randrange(10 - len(out) + 2) + b"\0"
     return out
 
 
-def made(chance: random.Random) -> bytes:
-    """A record, entry or state, with the fields of one of them, mostly in order."""
-    numbers, data = chance.choice(((2, 3), (3, 4), (3, 0)))
-    fields = [bytes([tag << 3]) + overlong(chance.choice(NUMBERS), chance) for tag in range(1, numbers + 1)]
-    if chance.random() < 0.7:
-        fields[0] = bytes([8, chance.randrange(6)])
-    if data and chance.random() < 0.95:
-        body = chance.randbytes(chance.choice(SIZES))
-        size = len(body) + (chance.choice((-1, 1, 200)) if chance.random() < 0.05 else 0)
-        fields.append(bytes([data << 3 | 2]) + overlong(max(0, size), chance) + body)
-    if chance.random() < 0.1:
-        fields.insert(
-            chance.randrange(len(fields) + 1), chance.choice((b"\x28\x01", b"\x22\x01x", b"\x10\x05", b"\x1a\0"))
-        )
-    if chance.random() < 0.1:
-        chance.shuffle(fields)
+def random_message(rng: random.Random) -> bytes:
+    """Return a random record, entry or hard state, usually with its fields in order."""
+    numbers, data = rng.choice(((2, 3), (3, 4), (3, 0)))
+    fields = [bytes([tag << 3]) + overlong(rng.choice(NUMBERS), rng) for tag in range(1, numbers + 1)]
+    if rng.random() < 0.7:
+        fields[0] = bytes([8, rng.randrange(6)])
+    if data and rng.random() < 0.95:
+        body = rng.randbytes(rng.choice(SIZES))
+        size = len(body) + (rng.choice((-1, 1, 200)) if rng.random() < 0.05 else 0)
+        fields.append(bytes([data << 3 | 2]) + overlong(max(0, size), rng) + body)
+    if rng.random() < 0.1:
+        fields.insert(rng.randrange(len(fields) + 1), rng.choice((b"\x28\x01", b"\x22\x01x", b"\x10\x05", b"\x1a\0")))
+    if rng.random() < 0.1:
+        rng.shuffle(fields)
     return b"".join(fields)
 
 
-def mutated(buffer: bytes, chance: random.Random) -> bytes:
-    """With a bit of its first bytes flipped, one of them another, cut off, or longer."""
+def mutated(buffer: bytes, rng: random.Random) -> bytes:
+    """Flip a bit or replace a byte near the start, or truncate or extend the buffer."""
     out = bytearray(buffer)
-    at = chance.randrange(min(len(out), 24)) if out else 0
-    kind = chance.randrange(4)
+    at = rng.randrange(min(len(out), 24)) if out else 0
+    kind = rng.randrange(4)
     if kind == 0 and out:
-        out[at] ^= 1 << chance.randrange(8)
+        out[at] ^= 1 << rng.randrange(8)
     elif kind == 1 and out:
-        out[at] = chance.choice((0x08, 0x10, 0x18, 0x1A, 0x22, 0x7F, 0x80, 0xFF))
+        out[at] = rng.choice((0x08, 0x10, 0x18, 0x1A, 0x22, 0x7F, 0x80, 0xFF))
     elif kind == 2:
         del out[at:]
     else:
-        out += chance.randbytes(chance.randrange(1, 9))
+        out += rng.randbytes(rng.randrange(1, 9))
     return bytes(out)
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_both_ways_agree_on_what_was_made_and_on_what_was_damaged(seed: int) -> None:
-    chance = random.Random(seed)
+def test_decoders_agree_on_valid_and_damaged_messages(seed: int) -> None:
+    rng = random.Random(seed)
     for _ in range(1500):
-        buffer = made(chance)
+        buffer = random_message(rng)
         agree(buffer)
         for _ in range(3):
-            buffer = mutated(buffer, chance)
+            buffer = mutated(buffer, rng)
             agree(buffer)
-        agree(chance.randbytes(chance.randrange(40)))
+        agree(rng.randbytes(rng.randrange(40)))
 
 
 @pytest.mark.parametrize("number_of_bytes", range(20))
-def test_both_ways_agree_at_the_end_of_a_segment(number_of_bytes: int) -> None:
-    """A record is read where the file ends right behind it."""
+def test_decoders_agree_at_the_end_of_a_segment(number_of_bytes: int) -> None:
+    """The file ends right after the record."""
     buffer = (b"\x08\x02\x10\xff\xff\xff\xff\x0f\x1a\x08" + b"12345678")[:number_of_bytes]
     if buffer:
         mapped = mmap(-1, len(buffer))
@@ -164,30 +162,30 @@ def test_both_ways_agree_at_the_end_of_a_segment(number_of_bytes: int) -> None:
     agree(buffer)
 
 
-def test_what_etcd_writes_is_read_by_its_layout(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Else it would be right, and slow."""
+def test_real_wal_uses_the_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Falling back to the general parser would be correct but slow."""
     general: list[bytes] = []
     monkeypatch.setattr(decode, "parse", lambda buffer: general.append(buffer) or parse(buffer))
     for version in VERSIONS:
         general.clear()
         _, read = wal.read_entries(Sample(version).segments("m0"), 0)
-        # The first checksum, an entry without data for each term, and each sixteenth record: its checksum is shorter.
-        assert len(general) < len(read.where) / 4
+        # Exceptions: the first checksum, each term's empty entry, and one record in sixteen whose checksum is shorter.
+        assert len(general) < len(read.locations) / 4
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_a_damaged_log_is_read_and_refused_alike(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    chance = random.Random(seed)
+def test_decoders_agree_on_a_damaged_wal(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    rng = random.Random(seed)
     writer = Writer()
     for index in range(1, 60):
-        writer.entry(index, 1 + index // 20, chance.randbytes(chance.choice((0, 3, 100, 700))))
+        writer.entry(index, 1 + index // 20, rng.randbytes(rng.choice((0, 3, 100, 700))))
         writer.state(1 + index // 20, index - 1)
     damaged = []
     for _ in range(60):
         content = bytearray(writer.content + bytes(2048))
-        at = chance.randrange(len(writer.content))
-        for _ in range(chance.choice((1, 1, 8, 600))):
-            content[at % len(content)] = chance.choice((0, chance.randrange(256)))
+        at = rng.randrange(len(writer.content))
+        for _ in range(rng.choice((1, 1, 8, 600))):
+            content[at % len(content)] = rng.choice((0, rng.randrange(256)))
             at += 1
         damaged.append(bytes(content))
     fast = [log_of(content) for content in damaged]
@@ -207,56 +205,56 @@ def log_of(content: bytes) -> object:
         return str(error), seen
 
 
-def slowly_replayed(replay: Replay, index: int, term: int, kind: int, data: bytes, place: int) -> None:
+def slowly_replayed(replay: Replay, index: int, term: int, kind: int, data: bytes, location: int) -> None:
     from requorum.etcd.storage.wal.replay import _Item
 
-    replay._feed(_Item(index, term, kind, data if kind else b"", place))
+    replay._feed(_Item(index, term, kind, data if kind else b"", location))
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_entries_are_laid_over_each_other_alike(seed: int) -> None:
+def test_replay_fast_path_matches_the_general_path(seed: int) -> None:
     """Whether the usual next entry takes the short way, or all of them the long one."""
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     for repetition in range(100):
-        before = chance.choice((0, 0, 7))
-        two = [Replay(before=before, oldest=before == 0, above=chance.choice((None, 0, 9))) for _ in range(2)]
+        before = rng.choice((0, 0, 7))
+        two = [Replay(before=before, oldest=before == 0, above=rng.choice((None, 0, 9))) for _ in range(2)]
         two[1]._above = two[0]._above
-        told = [
+        states = [
             replayed(replay, random.Random(f"{seed} {repetition}"), step)
             for replay, step in zip(two, STEPS, strict=True)
         ]
-        assert told[0] == told[1]
+        assert states[0] == states[1]
 
 
 STEPS: tuple[Callable[..., None], ...] = (Replay.entry, slowly_replayed)
 
 
-def replayed(replay: Replay, chance: random.Random, step: Callable[..., None]) -> list[object]:
-    told: list[object] = []
+def replayed(replay: Replay, rng: random.Random, step: Callable[..., None]) -> list[object]:
+    states: list[object] = []
     term = 1
     try:
-        for place in range(60):
-            what = chance.random()
+        for location in range(60):
+            what = rng.random()
             term += what > 0.95
-            index = max(1, replay.last + 1 - (chance.randrange(5) if chance.random() < 0.1 else 0))
+            index = max(1, replay.last + 1 - (rng.randrange(5) if rng.random() < 0.1 else 0))
             if what < 0.06:
-                replay.snapshot_at(max(1, replay.last + chance.randrange(-9, 4)), term)
+                replay.snapshot_at(max(1, replay.last + rng.randrange(-9, 4)), term)
             elif what < 0.2:
-                replay.commit_to(max(0, replay.last - chance.randrange(3)))
+                replay.commit_to(max(0, replay.last - rng.randrange(3)))
             else:
-                step(replay, index, term, int(chance.random() < 0.05), b"x", place << PLACE)
-            told.append(
-                (replay.first, replay.last, replay.last_term, replay.snapshot, replay.stale, replay.places()[0])
+                step(replay, index, term, int(rng.random() < 0.05), b"x", location << LOCATION_BITS)
+            states.append(
+                (replay.first, replay.last, replay.last_term, replay.snapshot, replay.stale, replay.locations()[0])
             )
         replay.finish()
     except DataError as error:
-        told.append(str(error))
-    told += [replay.first, replay.last, replay.last_term, replay.stale, [*replay.changes], [*replay.places()[1]]]
-    told += [replay.term_at(index) for index in range(70)]
-    return told
+        states.append(str(error))
+    states += [replay.first, replay.last, replay.last_term, replay.stale, [*replay.changes], [*replay.locations()[1]]]
+    states += [replay.term_at(index) for index in range(70)]
+    return states
 
 
-def test_many_small_records_are_more_than_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_batch_size_does_not_change_the_result(monkeypatch: pytest.MonkeyPatch) -> None:
     writer = Writer()
     for index in range(1, 40):
         writer.entry(index, 1)
@@ -271,7 +269,7 @@ def test_many_small_records_are_more_than_one_batch(monkeypatch: pytest.MonkeyPa
                 assert log_of(content[:-103]) == torn
 
 
-def test_a_frame_that_the_file_does_not_hold_is_no_index_error() -> None:
+def test_truncated_frame_raises_no_index_error() -> None:
     for size in range(0, 24):
         content = struct.pack("<Q", size) + bytes(b"\x08\x04\x10\0"[:size])
         assert isinstance(log_of(content), tuple)

@@ -1,4 +1,4 @@
-"""Samples are as a dict would have them, whatever the order in which a log gives its entries."""
+"""`Samples` behaves like a dict, in whatever order the WAL supplies its entries."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from requorum.etcd.storage.wal.samples import Samples
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_as_a_dict(seed: int) -> None:
+def test_behaves_like_a_dict(seed: int) -> None:
     chance = random.Random(seed)
     found, expected = Samples(), {}
     at = 0
     for _ in range(400):
-        # Mostly upwards; back where a new leader overwrites entries; anywhere where a snapshot was received.
+        # Indexes mostly rise. They go back when a new leader overwrites entries, and jump after a received snapshot.
         at = chance.choice((at + 1, at + 1, at + 1, max(0, at - chance.randrange(9)), chance.randrange(1 << 64)))
         at %= 1 << 64
         found[at] = expected[at] = (chance.randrange(1 << 64), chance.randrange(1 << 32))

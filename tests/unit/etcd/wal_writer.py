@@ -1,4 +1,4 @@
-"""Writes a write-ahead log as etcd does, for logs that cannot be recorded at will."""
+"""Write a WAL as etcd does, for cases that are hard to record from a real member."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ import struct
 from collections.abc import Sequence
 
 from requorum.etcd.storage.wal.decode import Content
-from requorum.etcd.storage.wal.log import Log, See, read_entries
+from requorum.etcd.storage.wal.log import Log, Visitor, read_entries
 from requorum.etcd.storage.wal.segment import crc32c
 
 FIRST = f"{0:016x}-{0:016x}.wal"
 
 
-def read_log(segments: Sequence[tuple[str, Content]], see: See | None = None) -> Log:
-    return read_entries(segments, None, see)[0]
+def read_log(segments: Sequence[tuple[str, Content]], visit: Visitor | None = None) -> Log:
+    return read_entries(segments, None, visit)[0]
 
 
 class Writer:
-    """The content of one segment, of member 7 in cluster 8."""
+    """Builds one segment, for member 7 of cluster 8."""
 
     def __init__(self, crc: int = 0) -> None:
         self.content = b""
@@ -59,7 +59,7 @@ def field(tag: int, value: int) -> bytes:
 
 
 def snap_file(index: int, term: int, conf: bytes = bytes([0x08, 7])) -> tuple[str, bytes]:
-    """Name and content of a snapshot of Raft without a store; `conf` is its ConfState."""
+    """Return the name and content of a Raft snapshot without a v2 store. `conf` is its ConfState."""
     metadata = bytes([0x0A, len(conf)]) + conf + field(2, index) + field(3, term)
     inner = bytes([0x12, len(metadata)]) + metadata
     return f"{term:016x}-{index:016x}.snap", bytes([0x08, 1, 0x12, len(inner)]) + inner

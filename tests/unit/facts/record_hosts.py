@@ -1,9 +1,9 @@
-"""Records what the commands of the facts print on real hosts, and what etcdctl of several versions prints.
+"""Record what the commands of the facts print on real hosts, and what etcdctl of several versions prints.
 
-    python record_hosts.py hosts NAME              a lab of three, just up; it is broken on the way
-    python record_hosts.py generation NAME         the same, of another release; kept under etcd's version
-    python record_hosts.py alarm NAME              the same, once NOSPACE is raised: what its API says, and then alone
-    python record_hosts.py etcdctl VERSION FOLDER  FOLDER holds that version's `etcd` and `etcdctl`
+    python record_hosts.py hosts NAME              a fresh lab of three hosts, which the recording breaks
+    python record_hosts.py generation NAME         the same for another release, saved under etcd's version
+    python record_hosts.py alarm NAME              the same with a NOSPACE alarm, with and without quorum
+    python record_hosts.py etcdctl VERSION FOLDER  FOLDER contains that version's `etcd` and `etcdctl`
 
 Run it from the project's root, as root, with PYTHONPATH=.
 """
@@ -26,18 +26,18 @@ RECORDED = Path(__file__).parent / "recorded" / "hosts"
 ETCDCTL = Path(__file__).parent / "recorded" / "etcdctl"
 
 
-def keep(lab: Lab, state: str, host: str, *nouns: str) -> None:
-    """Keep the output of these nouns' commands on a host; all of them where none is named."""
+def save(lab: Lab, state: str, host: str, *nouns: str) -> None:
+    """Save the output of these facts' commands on a host; all facts if none is given."""
     wanted = {noun: command for noun, command in commands("/backup").items() if not nouns or noun in nouns}
-    keep_said(state, {noun: said_to(lab, host, command) for noun, command in wanted.items()})
+    save_output(state, {noun: output_of(lab, host, command) for noun, command in wanted.items()})
 
 
-def said_to(lab: Lab, host: str, command: str) -> dict[str, int | str]:
+def output_of(lab: Lab, host: str, command: str) -> dict[str, int | str]:
     done = lab.run(host, command, check=False)
     return {"exit": done.returncode, "stdout": done.stdout, "stderr": done.stderr}
 
 
-def keep_said(state: str, said: Mapping[str, object]) -> None:
+def save_output(state: str, said: Mapping[str, object]) -> None:
     RECORDED.mkdir(parents=True, exist_ok=True)
     (RECORDED / f"{state}.json").write_text(json.dumps(said, indent=1) + "\n", encoding="utf-8")
     print(state, "recorded")
@@ -46,52 +46,55 @@ def keep_said(state: str, said: Mapping[str, object]) -> None:
 def record_hosts(name: str) -> None:
     lab = Lab.attach(name)
     changing = ("unit", "process", "api")
-    keep(lab, "healthy", "etcd-0")
+    save(lab, "healthy", "etcd-0")
     lab.run("etcd-1", "systemctl stop etcd")
-    keep(lab, "stopped", "etcd-1", *changing)
+    save(lab, "stopped", "etcd-1", *changing)
     lab.run("etcd-1", "systemctl mask etcd", check=False)
-    keep(lab, "masked", "etcd-1", *changing)
+    save(lab, "masked", "etcd-1", *changing)
     lab.run("etcd-1", "systemctl unmask etcd")
     text = "[Unit]\nAssertPathExists=/this-host-is-fenced-by-requorum\n"
     fence = f"mkdir -p {Path(service.FENCE).parent} && printf %s '{text}' > {service.FENCE} && systemctl daemon-reload"
     lab.run("etcd-1", fence)
-    keep(lab, "fenced", "etcd-1", *changing)
+    save(lab, "fenced", "etcd-1", *changing)
     lab.run("etcd-1", f"rm {service.FENCE} && systemctl daemon-reload && systemctl start etcd")
     lab.power_off("etcd-2")
     lab.destroy_data("etcd-2")
     lab.boot("etcd-2")
     failing = "systemctl show etcd -p SubState,Result | grep -Eq 'auto-restart|failed|exit-code'"
     until("the emptied host to fail", lambda: lab.run("etcd-2", failing, check=False).returncode == 0)
-    keep(lab, "emptied", "etcd-2", *changing, "machine")
+    save(lab, "emptied", "etcd-2", *changing, "machine")
     lab.power_off("etcd-0", "etcd-1", "etcd-2")
     lab.boot("etcd-0")
     starting = "systemctl show etcd -p SubState | grep -q =start && pgrep -x etcd"
     until("the survivor to start", lambda: lab.run("etcd-0", starting, check=False).returncode == 0)
-    keep(lab, "deaf", "etcd-0", *changing, "machine")
+    save(lab, "deaf", "etcd-0", *changing, "machine")
 
 
 def record_generation(name: str) -> None:
-    """A member in good health, and what its journal and its API say when it is alone."""
+    """Record a healthy member, and its service log and API responses once it is alone."""
     lab = Lab.attach(name)
     wanted = {noun: commands("/backup")[noun] for noun in ("machine", "unit", "process", "api")}
-    said = {noun: said_to(lab, "etcd-0", command) for noun, command in wanted.items()}
+    said = {noun: output_of(lab, "etcd-0", command) for noun, command in wanted.items()}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
     alone = lambda: "lost leader" in lab.run("etcd-0", leader_loss.COMMAND).stdout  # noqa: E731
     until("the leader to be lost", alone)
-    said |= {"contact": said_to(lab, "etcd-0", leader_loss.COMMAND), "api-alone": said_to(lab, "etcd-0", wanted["api"])}
-    keep_said(lab.run("etcd-0", "etcd --version").stdout.split()[2], said)
+    said |= {
+        "contact": output_of(lab, "etcd-0", leader_loss.COMMAND),
+        "api-alone": output_of(lab, "etcd-0", wanted["api"]),
+    }
+    save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2], said)
 
 
 def record_alarm(name: str) -> None:
-    """What a member says while an alarm is raised: with a quorum, and alone."""
+    """Record a member's responses while an alarm is active, with and without quorum."""
     lab = Lab.attach(name)
-    said = {"api": said_to(lab, "etcd-0", API_COMMAND)}
+    said = {"api": output_of(lab, "etcd-0", API_COMMAND)}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
     until("the leader to be lost", lambda: "lost leader" in lab.run("etcd-0", leader_loss.COMMAND).stdout)
-    said["api-alone"] = said_to(lab, "etcd-0", API_COMMAND)
-    keep_said(lab.run("etcd-0", "etcd --version").stdout.split()[2] + "-nospace", said)
+    said["api-alone"] = output_of(lab, "etcd-0", API_COMMAND)
+    save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2] + "-nospace", said)
 
 
 def record_etcdctl(version: str, binaries: Path) -> None:

@@ -1,10 +1,10 @@
-"""Records what `etcdctl snapshot restore` makes of the recorded snapshots, for the tests of the membership.
+"""Record the result of `etcdctl snapshot restore` on the recorded snapshots, for the membership tests.
 
-    python record_restored.py 3.4.23=/usr/bin 3.3.25=FOLDER 3.5.16=FOLDER
+Usage: python record_restored.py 3.4.23=/usr/bin 3.3.25=FOLDER 3.5.16=FOLDER
 
-FOLDER as in `record_samples.py`, whose snapshots these are: of a cluster of m0, m1 and m2 that has removed a member. Each is
-restored under the old peer URLs: on all three hosts under another token, as it lies there (`restored`) and after it has
-run (`ran`); and on m0 alone under the old token, to which m1 was added after that (`scaled`).
+FOLDER is as in `record_samples.py`, which took the snapshots from a cluster of m0, m1 and m2 that had removed a member.
+Each is restored with the old peer URLs. On all three hosts with a new token, it is recorded before it has run
+(`restored`) and after (`ran`). On m0 alone with the old token, it is recorded after m1 has been added (`scaled`).
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def restore(member: Member, cluster: list[Member], snapshot: Path, token: str) -
 
 
 def keep(member: Member, target: Path, said: Any = None) -> None:
-    """Database, log and Raft's snapshots of a member that does not run, and what it said of its members."""
+    """Save the database, WAL and Raft snapshots of a stopped member, and the member list that it reported."""
     target.mkdir(parents=True)
     snap = member.data / "member/snap"
     for path in (snap / "db", *snap.glob("*.snap"), *(member.data / "member/wal").glob("*.wal")):
@@ -46,7 +46,7 @@ def keep(member: Member, target: Path, said: Any = None) -> None:
 
 
 def run_until_written(members: list[Member], grow: bool) -> Any:
-    """Start these and write; `grow`: the first one alone, which then takes in the others. Returns the member list."""
+    """Start these members, write, and return the member list. With `grow`, start the first alone and then add the others."""
     first, *others = members
     for member in [first] if grow else members:
         member.start(members, "new")

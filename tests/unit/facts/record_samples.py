@@ -1,11 +1,11 @@
-"""Records real data directories of etcd, with what etcd itself says of them, for the tests of the parsers.
+"""Record real etcd data directories, together with what etcd reports about them, for the parser tests.
 
-    python record_samples.py 3.4.23=/usr/bin 3.3.25=FOLDER 3.5.16=FOLDER
+Usage: python record_samples.py 3.4.23=/usr/bin 3.3.25=FOLDER 3.5.16=FOLDER
 
-FOLDER holds that version's `etcd` and `etcdctl`. Three members run on loopback; writes of every kind, a compaction and
-changes of the membership are made (a fourth member joins, with 3.5 by a snapshot, and is removed); then two members are
-killed, one more write is left hanging on the leader, and it is killed too. What the leader's log holds above its commit
-index is counted by etcd: by a forced start of a copy.
+FOLDER contains that version's `etcd` and `etcdctl`. Three members run on loopback. They get writes of every kind, a
+compaction and membership changes: a fourth member joins (from a snapshot in 3.5) and is removed. Then two members are
+killed, one more write is left uncommitted on the leader, and the leader is killed too. A forced start of a copy makes
+etcd count the leader's uncommitted entries.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class Member:
 
 
 def load(member: Member) -> int:
-    """Writes of every kind; returns the revision of the compaction."""
+    """Make writes of every kind, and return the revision of the compaction."""
     for n in range(120):
         member.ctl("put", f"/registry/pods/{n % 50:03}", f"value {n} " * 4)
     member.ctl("del", "/registry/pods/003")
@@ -127,13 +127,13 @@ def load(member: Member) -> int:
 
 
 def change_members(members: list[Member], fourth: Member) -> None:
-    """Add, (promote,) remove; and a learner that is added and never starts, where the version has learners."""
+    """Add, promote and remove a member, then add a learner that never starts. Learners are used if the version has them."""
     one = members[0]
     learners = not fourth.version.startswith(("3.2", "3.3"))
     flags = ["--learner"] if learners else []
 
     def done(*words: str, seen: Callable[[str], bool] = lambda listed: False) -> Callable[[], bool]:
-        """Etcd refuses while a member that joined is not in sync; and it may do the work of a call that timed out."""
+        """Retry: etcd refuses while a new member is catching up, and a call that timed out may still take effect."""
         return lambda: bool(one.ctl(*words, check=False)) or seen(one.ctl("member", "list", check=False))
 
     until(
@@ -169,7 +169,7 @@ def change_members(members: list[Member], fourth: Member) -> None:
 
 
 def force_copy(member: Member) -> dict[str, int]:
-    """What etcd says of the log when it is forced: its commit index, and how many entries it throws away."""
+    """Return what a forced etcd logs about the WAL: its commit index and the number of entries it discards."""
     copy = member.folder / "copy"
     shutil.copytree(member.data, copy)
     member.log.write_bytes(b"")
@@ -220,7 +220,7 @@ def run(target: Path, every: list[Member]) -> None:
     leader_id = members[0].status()["leader"]
     leader = next(m for m in members if m.status()["header"]["member_id"] == leader_id)
     for member in members:
-        member.ctl("snapshot", "save", str(member.folder / "snapshot.db"))  # etcd commits its database for it
+        member.ctl("snapshot", "save", str(member.folder / "snapshot.db"))  # makes etcd commit its database
         said["members"][member.name] = {"status": member.status()}
         if member is leader:
             said["snapshot"] = member.json("snapshot", "status", str(member.folder / "snapshot.db"))
@@ -243,7 +243,7 @@ def run(target: Path, every: list[Member]) -> None:
 
 
 def record_segments(version: str, binaries: Path) -> None:
-    """One member that wrote so much that its log has three segments."""
+    """Record a member whose WAL has three segments."""
     target = RECORDED / f"{version}-segments"
     shutil.rmtree(target, ignore_errors=True)
     target.mkdir(parents=True)
@@ -267,7 +267,7 @@ def record_segments(version: str, binaries: Path) -> None:
 
 
 def record_wide(version: str, binaries: Path) -> None:
-    """One member with so many keys that its tree is three pages high, full, and with users switched on."""
+    """Record a member whose B+ tree is three levels deep, whose quota is exceeded, and that has authentication enabled."""
     target = RECORDED / f"{version}-wide"
     shutil.rmtree(target, ignore_errors=True)
     target.mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""The recorded data directories, and what etcd said of them (`record_samples.py` makes them)."""
+"""Access to the data directories that `record_samples.py` recorded, and to what etcd reported about them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def segments(folder: Path) -> list[tuple[str, bytes]]:
 
 @dataclass(frozen=True)
 class Sample:
-    """One cluster of one version."""
+    """The recorded cluster of one etcd version."""
 
     version: str
 

@@ -1,4 +1,4 @@
-"""The alarms of a running member, as real hosts told them (record_hosts.py), and who is asked for them."""
+"""The alarms of a running member, from output that record_hosts.py recorded, and when `alarm list` is used."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from requorum.facts import api as members
 RECORDED = Path(__file__).parent / "recorded/hosts/3.3.25-nospace.json"
 
 
-def test_a_status_without_alarms_has_those_that_etcd_lists() -> None:
-    """That of 3.3 has none; without a quorum the question would hang, and stay in the log."""
+def test_alarm_list_is_used_if_the_status_has_no_alarms() -> None:
+    """The status of 3.3 has no alarms. Without quorum, `alarm list` would hang and stay in the WAL."""
     said = json.loads(RECORDED.read_text(encoding="utf-8"))
     found, alone = (members.parse_api(said[noun]["stdout"], said[noun]["stderr"]) for noun in ("api", "api-alone"))
     assert found.status is not None
@@ -36,10 +36,10 @@ ALONE, OLD, NEW = "", '"leader":1,"raftIndex":8', '"leader":1,"raftIndex":8,"raf
         (ALONE, True, True, ()),
     ],
 )
-def test_who_is_asked_for_alarms(
+def test_when_alarm_list_is_run(
     tmp_path: Path, status: str, quorum: bool, lists: bool, alarms: tuple[str, ...]
 ) -> None:
-    """Only an etcd whose status has none, and only with a quorum behind it."""
+    """Only for a version whose status has no alarms, and only with quorum."""
     tools = f"""find_runtime() {{ kind=service; }}
 systemctl() {{ echo ActiveState=active; }}
 ctl() {{

@@ -1,4 +1,4 @@
-"""What lies where etcd.conf says: missing, exposed; and certificates that are being made."""
+"""Checks of a member's certificate files, and the parsing of pending certificate requests."""
 
 from __future__ import annotations
 
@@ -42,21 +42,21 @@ def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
     assert problem.remedy.splitlines()[-1] == "chmod o= /a.key"
 
 
-def test_nothing_is_said_of_what_is_made() -> None:
-    """All is missing: both pairs, and the CA of both."""
+def test_files_about_to_be_issued_are_not_reported() -> None:
+    """Both certificates, both keys and the CA bundle are missing."""
     held = files(None, None)
     assert len(held.problems(HTTPS, NOW)) == len(CONF)
     assert held.problems(HTTPS, NOW, but=("server", "peer")) == []
     assert all("peer" in one.summary.lower() for one in held.problems(HTTPS, NOW, but=("server",)))
 
 
-def test_a_name_by_which_clients_call() -> None:
+def test_client_name_missing_from_the_certificate() -> None:
     held = files(certificate("leaf", "ca", ["10.0.0.10", name(0)]))
     assert held.unnamed([name(0), "api.example.com"]) == ("api.example.com",)
     assert files(None).unnamed(["api.example.com"]) == ()
 
 
-def test_what_is_being_made() -> None:
+def test_pending_requests_are_parsed() -> None:
     said = f"folder\nrequest peer {encoded(REQUEST.encode())}\nplaced\n"
     assert certificate_requests.parse(said) == CertificateRequests(True, (("peer", REQUEST),), True)
     assert certificate_requests.parse("") == CertificateRequests()
@@ -67,7 +67,7 @@ def test_what_is_being_made() -> None:
     "line",
     ["a banner", "request other eA==", "request peer !!!", f"request peer {base64.b64encode(bytes([200])).decode()}"],
 )
-def test_another_shape_is_told(line: str) -> None:
+def test_malformed_line_is_an_error(line: str) -> None:
     with pytest.raises(ValueError, match="expected a line about /var/lib/requorum/certificates"):
         certificate_requests.parse(f"folder\n{line}\n")
 
@@ -75,7 +75,7 @@ def test_another_shape_is_told(line: str) -> None:
 def of_member(
     names: list[str], client_url: str, *without: str, peer: str = "https://10.0.0.10:2380", **more: str
 ) -> list[str]:
-    """What is wrong with a member's certificate with these names; `without`: the variables that etcd.conf does not set."""
+    """Return the problems of a certificate with these names. `without` lists the variables that are not set."""
     said = {key: path for key, path in CONF.items() if key not in without}
     urls = {"ETCD_ADVERTISE_CLIENT_URLS": client_url, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
     held = files(certificate("leaf", "ca", names)).files
@@ -92,7 +92,7 @@ def of_member(
         (["10.0.0.10", "2001:db8::10"], "[2001:DB8:0:0:0:0:0:10]"),
     ],
 )
-def test_a_name_in_whatever_form(names: list[str], host: str) -> None:
+def test_names_match_in_every_form(names: list[str], host: str) -> None:
     assert of_member(names, f"https://{host}:2379") == []
     assert of_member(names, f"https://{host}:2379,http://127.0.0.1:2379") == []
     (problem,) = of_member(names, "https://etcd-0.deeper.example.com:2379")
@@ -108,8 +108,8 @@ def test_clients_that_need_no_certificate_need_no_ca() -> None:
     assert f"does not set {ca}" in problem
 
 
-def test_a_ca_by_its_old_name_is_to_get_the_new_one(tmp_path: Path) -> None:
-    """OpenShift wrote it until 3.5, and etcd 3.2 takes it. By it alone clients have to show a certificate: so it is to stay."""
+def test_deprecated_ca_setting_is_replaced(tmp_path: Path) -> None:
+    """OpenShift wrote it up to 3.5, and etcd 3.2 accepts it. It also requires client certificates, which must stay so."""
     client, ca = "https://10.0.0.10:2379", "ETCD_PEER_TRUSTED_CA_FILE"
     (problem,) = of_member(["10.0.0.10"], client, ca, ETCD_PEER_CA_FILE="/etc/etcd/ca.crt")
     assert f"does not set {ca}" in problem
@@ -131,7 +131,7 @@ PEERS = [key for key in CONF if "PEER" in key]
 
 
 def test_a_member_that_would_refuse_its_own_host() -> None:
-    """Found out after the force, it could not be proven."""
+    """If this were found only after the forced start, the result could not be verified."""
     serving = certificate("leaf", "ca", ["10.0.0.10"], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
     held = certificates.Certificates(tuple(f for f in files(serving).files if not f.setting.startswith("peer-")))
     plain = conf(0, ETCD_ADVERTISE_CLIENT_URLS="https://10.0.0.10:2379", **CONF)
@@ -147,31 +147,31 @@ def test_a_member_that_would_refuse_its_own_host() -> None:
     assert (problem.code, problem.remedy) == ("certificate-untrusted", "Add its CA to /etc/etcd/ca.crt.")
 
 
-ENDED = certificate("ca", begins=NOW - timedelta(days=3), days=1)
+EXPIRED_CA = certificate("ca", begins=NOW - timedelta(days=3), days=1)
 
 
 @pytest.mark.parametrize(
-    ("signer", "behind", "trusted", "wrong"),
+    ("signer", "intermediate", "trusted", "wrong"),
     [
-        ("ca", b"", ENDED + CA, ""),
-        ("ca", b"", ENDED, "The CA in /etc/etcd/ca.crt expired on"),
+        ("ca", b"", EXPIRED_CA + CA, ""),
+        ("ca", b"", EXPIRED_CA, "The CA in /etc/etcd/ca.crt expired on"),
         ("other", certificate("other"), CA, ""),
         ("other", b"", CA, ".crt is not signed by a CA in /etc/etcd/ca.crt"),
         ("other", certificate("other", begins=NOW - timedelta(days=3), days=1), CA, ".crt expired on"),
     ],
-    ids=["a CA renewed with its key", "a CA that ended", "a CA between", "it is not shown", "it ended"],
+    ids=["renewed CA", "expired CA", "intermediate CA", "missing intermediate", "expired intermediate"],
 )
-def test_one_valid_way_to_a_trusted_ca_is_enough(signer: str, behind: bytes, trusted: bytes, wrong: str) -> None:
-    """Etcd takes all of these that are said to be right (seen with 3.3 and 3.5); step 12 refused their cluster."""
-    held = files(certificate("leaf", signer, ["10.0.0.10"]) + behind, trusted)
+def test_one_valid_path_to_a_trusted_ca_is_enough(signer: str, intermediate: bytes, trusted: bytes, wrong: str) -> None:
+    """etcd 3.3 and 3.5 accept each case that is expected to pass here."""
+    held = files(certificate("leaf", signer, ["10.0.0.10"]) + intermediate, trusted)
     found = held.problems(HTTPS, NOW)
     assert bool(found) == bool(wrong)
     assert all(wrong in one.summary for one in found)
 
 
-def test_a_ca_that_was_replaced_and_has_ended_is_no_news() -> None:
-    """openshift-ansible leaves it in the bundle for good; `checks/` failed for it every day."""
+def test_replaced_and_expired_ca_is_not_reported() -> None:
+    """openshift-ansible leaves it in the bundle for good, so it must not fail the daily checks."""
     leaf, soon = certificate("leaf", "ca", ["10.0.0.10"]), NOW + timedelta(days=30)
-    assert files(leaf, ENDED + CA).ending(NOW, soon) == []
+    assert files(leaf, EXPIRED_CA + CA).ending(NOW, soon) == []
     (ending,) = {one.summary.partition(" ")[0] for one in files(leaf, certificate("ca", days=9)).ending(NOW, soon)}
     assert ending == "/etc/etcd/ca.crt"

@@ -1,4 +1,4 @@
-"""The nouns of a host, read from what real hosts printed (record_hosts.py), and from what no host should print."""
+"""Parsing a host's facts, from output that record_hosts.py recorded and from malformed output."""
 
 from __future__ import annotations
 
@@ -60,21 +60,21 @@ def test_unit(state: str, words: str, running: bool, masked: bool, fenced: bool)
 
 
 def test_a_unit_that_crash_loops_counts_as_running() -> None:
-    """It is about to start again, and must be stopped like one that runs."""
+    """It is about to start again, so it must be stopped like a running one."""
     found = unit_of("emptied")
     assert found.state in ("activating (auto-restart)", "activating (start)")
     assert found.is_running
 
 
 @pytest.mark.parametrize("gone", ["LoadState", "ActiveState", "DropInPaths"])
-def test_a_unit_without_a_property_is_told(gone: str) -> None:
+def test_unit_without_a_property_is_an_error(gone: str) -> None:
     lines = [line for line in printed("healthy", "unit").splitlines() if not line.startswith(gone)]
     with pytest.raises(ValueError, match=gone):
         service.parse("\n".join(lines))
 
 
 @pytest.mark.parametrize("state", ["healthy", "deaf"])
-def test_a_living_process(state: str) -> None:
+def test_running_process(state: str) -> None:
     [found] = process.parse(printed(state, "process"))
     assert found.argv == ("/usr/bin/etcd",)
     assert found.environ["ETCD_NAME"] == "etcd-0.example.com"
@@ -159,7 +159,7 @@ def test_flags_that_override_the_configuration(argv: str, flags: tuple[str, ...]
 @pytest.mark.parametrize(
     "text", ["7 100 x", "seven 100 eA== eA==", "7 x eA== eA==", "a banner", "7 100 !! eA==", "7 1 a a"]
 )
-def test_a_process_of_another_shape_is_told(text: str) -> None:
+def test_malformed_process_is_an_error(text: str) -> None:
     with pytest.raises(ValueError):
         process.parse(text)
 
@@ -178,7 +178,7 @@ GENERATIONS = ("3.3.25", "3.5.16")
 
 
 @pytest.mark.parametrize("version", GENERATIONS)
-def test_the_machine_of_another_generation(version: str) -> None:
+def test_machine_of_another_release(version: str) -> None:
     found = machine.parse(printed(version, "machine"))
     assert (found.etcd_version, found.etcdctl_version) == (version, version)
     later = "\n".join(text for text in printed(version, "machine").splitlines() if not text.startswith("etcd"))
@@ -186,7 +186,7 @@ def test_the_machine_of_another_generation(version: str) -> None:
 
 
 @pytest.mark.parametrize("version", GENERATIONS)
-def test_a_member_of_another_generation(version: str) -> None:
+def test_member_of_another_release(version: str) -> None:
     assert unit_of(version) == replace(
         unit_of("healthy"), main_pid=unit_of(version).main_pid, fragment=unit_of(version).fragment
     )
@@ -201,7 +201,7 @@ def test_a_member_of_another_generation(version: str) -> None:
 
 
 @pytest.mark.parametrize("version", GENERATIONS)
-def test_a_member_of_another_generation_that_is_alone(version: str) -> None:
+def test_member_of_another_release_without_quorum(version: str) -> None:
     found = members.parse_api(printed(version, "api-alone"), printed(version, "api-alone", "stderr"))
     assert (found.members, found.linear, found.is_healthy) == (None, False, False)
     assert found.error == "it knows no leader"
@@ -209,15 +209,15 @@ def test_a_member_of_another_generation_that_is_alone(version: str) -> None:
     assert found.status.leader == 0
 
 
-def test_an_emptied_machine_has_a_folder_and_no_log() -> None:
-    """etcd makes `member` before it sees that it was bootstrapped already."""
+def test_emptied_machine_has_a_directory_and_no_wal() -> None:
+    """etcd creates `member` before it notices that it was already bootstrapped."""
     found = machine.parse(printed("emptied", "machine"))
     assert (found.data_there, found.data_has_wal) == (True, False)
 
 
 @pytest.mark.parametrize("gone", ["uid", "boot", "ports", "clock", "data_free", "backup_free"])
 @pytest.mark.parametrize("instead", [None, "none"])
-def test_a_machine_without_a_value_is_told(gone: str, instead: str | None) -> None:
+def test_machine_without_a_value_is_an_error(gone: str, instead: str | None) -> None:
     lines = [found for found in printed("healthy", "machine").splitlines() if not found.startswith(gone + "=")]
     if instead is not None and gone not in ("boot", "ports"):
         lines.append(f"{gone}={instead}")
@@ -234,12 +234,12 @@ def test_the_backup_directory_is_quoted() -> None:
 
 
 @pytest.mark.parametrize("noun", commands("/backup"))
-def test_every_command_is_good_bash(noun: str) -> None:
+def test_every_command_is_valid_bash(noun: str) -> None:
     done = subprocess.run(["bash", "-n"], input=commands("/backup")[noun], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_a_healthy_member_answers() -> None:
+def test_healthy_member_responds() -> None:
     found = api_of("healthy")
     assert found.is_healthy
     assert found.members is not None
@@ -257,7 +257,7 @@ def test_a_healthy_member_answers() -> None:
 
 
 @pytest.mark.parametrize("state", ["stopped", "masked", "fenced", "emptied", "deaf"])
-def test_who_has_no_leader_is_not_asked(state: str) -> None:
+def test_member_without_a_leader_is_not_queried(state: str) -> None:
     assert api_of(state) == Api(None, None, linear=False, error="etcd is not active")
 
 
@@ -286,12 +286,12 @@ READERS: tuple[Callable[[str], object], ...] = (members.parse_list, members.pars
 @pytest.mark.parametrize(
     "text", ["", "null", "[]", "{}", "[1]", '"x"', "no json", '{"members": 1}', '[{"Status": null}]']
 )
-def test_an_answer_of_another_shape_is_told(read: Callable[[str], object], text: str) -> None:
+def test_malformed_response_is_an_error(read: Callable[[str], object], text: str) -> None:
     with pytest.raises(ValueError, match="in JSON, found"):
         read(text)
 
 
-def test_an_answer_with_a_banner_is_told() -> None:
+def test_response_with_a_banner_is_an_error() -> None:
     with pytest.raises(ValueError, match="expected status, list and linear"):
         members.parse_api("Welcome to this host\n", "")
 
@@ -326,7 +326,7 @@ def test_no_private_key_leaves_its_host() -> None:
         ({"initial-advertise-peer-urls": "https://other.example.com:2380"}, 0, "is not valid for other.example.com"),
     ],
 )
-def test_what_is_wrong_with_certificates(edit: dict[str, str], days: int, words: str) -> None:
+def test_expired_or_misnamed_certificate_is_reported(edit: dict[str, str], days: int, words: str) -> None:
     conf = env_file.parse(CONF.edited(edit))
     assert any(words in problem.summary for problem in FOUND.problems(conf, NOW + timedelta(days=days)))
 
@@ -338,14 +338,14 @@ def test_what_is_wrong_with_certificates(edit: dict[str, str], days: int, words:
         ("ETCD_PEER_CERT_FILE ", "", "etcd.conf does not set ETCD_PEER_CERT_FILE"),
     ],
 )
-def test_what_is_wrong_with_the_files(old: str, new: str, words: str) -> None:
+def test_unreadable_or_unset_file_is_reported(old: str, new: str, words: str) -> None:
     lines = printed("healthy", "certificates").splitlines()
     changed = [found.replace(old, new) if new else found for found in lines if new or not found.startswith(old)]
     problems = certificates.parse("\n".join(changed)).problems(CONF, NOW)
     assert any(words in problem.summary for problem in problems)
 
 
-def test_a_key_of_another_certificate_is_told() -> None:
+def test_mismatched_key_is_reported() -> None:
     lines = {found.split(" ")[0]: found.split(" ") for found in printed("healthy", "certificates").splitlines()}
     lines["ETCD_PEER_KEY_FILE"][3] = base64.b64encode(b"-----BEGIN PUBLIC KEY-----\nAAAA\n").decode()
     text = "\n".join(" ".join(words) for words in lines.values())
@@ -355,11 +355,11 @@ def test_a_key_of_another_certificate_is_told() -> None:
 @pytest.mark.parametrize(
     "text", ["a banner\n", "ETCD_NAME yes /x eA==\n", "ETCD_CERT_FILE yes /a path with blanks eA==\n"]
 )
-def test_certificates_of_another_shape_are_told(text: str) -> None:
+def test_malformed_certificate_line_is_an_error(text: str) -> None:
     with pytest.raises(ValueError, match="expected the variable, access, path and content"):
         certificates.parse(text)
 
 
-def test_a_certificate_that_is_no_base64_is_told() -> None:
+def test_invalid_base64_is_an_error() -> None:
     with pytest.raises(ValueError, match="expected a certificate file in base64"):
         certificates.parse("ETCD_CERT_FILE yes /x !!!\n")

@@ -1,4 +1,4 @@
-"""The mark that a recovery leaves on a host, and what is damaged told from what is not there."""
+"""The recovery marker, and telling a damaged marker from an absent one."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from requorum.facts.marker import Baseline, Marker
 SIGNED = Marker("r1", "prod", "etcd-0", "ada@desk", "2026-11-05T03:00:00Z")
 
 
-def test_mark() -> None:
+def test_marker_round_trip() -> None:
     assert marker.parse(SIGNED.text()) == SIGNED
     assert marker.parse(replace(SIGNED, earlier=SIGNED).text()) == replace(SIGNED, earlier=SIGNED)
     assert marker.parse_both("\n--- forced ---\n") == (None, None)
 
 
-def test_a_mark_of_another_version_is_read() -> None:
-    """An older one does not write `forces`: that is as if it had; a newer one may write what this one does not know."""
+def test_marker_of_another_version_is_read() -> None:
+    """A missing `forces` counts as true. Keys that a newer version added are ignored."""
     fields = json.loads(replace(SIGNED, found=Baseline("active", "enabled", False, True, True, "0")).text())
     assert "forces" not in fields
     assert marker.parse(json.dumps({**fields, "since_then": [1], "found": {**fields["found"], "more": 1}})) == replace(
@@ -32,25 +32,23 @@ def test_a_mark_of_another_version_is_read() -> None:
     assert marker.parse(not_forced.text()) == not_forced
 
 
-def test_a_mark_says_nothing_that_is_as_usual() -> None:
-    """An older version reads it then: one without a key refuses a mark that has it."""
+def test_default_values_are_not_written() -> None:
+    """An older version refuses a marker with a key that it does not know."""
     assert set(json.loads(SIGNED.text())) == {"recovery", "cluster", "survivor", "operator", "since"}
     assert set(json.loads(replace(SIGNED, earlier=SIGNED).text())["earlier"]) == set(json.loads(SIGNED.text()))
 
 
 @pytest.mark.parametrize("text", ["[]", "{}", "null", "no json", '{"recovery": "r1"}', SIGNED.text()[:-3], "\n"])
-def test_a_damaged_mark_is_told_and_is_not_none(text: str) -> None:
-    """It is written whole or not at all: what is empty was not always so."""
-    with pytest.raises(
-        marker.DamagedMarkerError, match=r"recovery\.json, which a recovery has written, is empty or damaged"
-    ) as told:
+def test_damaged_marker_is_an_error(text: str) -> None:
+    """Markers are written atomically, so an empty one was damaged later."""
+    with pytest.raises(marker.DamagedMarkerError, match=r"recovery\.json is empty or damaged") as told:
         marker.parse(text)
     assert "rm /var/lib/requorum/recovery.json there, and finish the recovery" in told.value.advice
 
 
 @pytest.mark.parametrize("which", [0, 1])
 @pytest.mark.parametrize("content", [None, "", SIGNED.text()])
-def test_an_empty_file_is_told_from_none(tmp_path: Path, which: int, content: str | None) -> None:
+def test_empty_file_differs_from_no_file(tmp_path: Path, which: int, content: str | None) -> None:
     paths, command = (tmp_path / "recovery.json", tmp_path / "forced.json"), marker.BOTH_COMMAND
     for path, there in zip(paths, (marker.PATH, marker.FORCED_PATH), strict=True):
         command = command.replace(there, str(path))

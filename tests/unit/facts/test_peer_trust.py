@@ -1,4 +1,4 @@
-"""Whether two members would take each other for peers: each one's certificate against the other one's CA."""
+"""Whether two members trust each other: each one's peer certificate is checked against the other's CA bundle."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def certificate(subject: str, issuer: str) -> bytes:
 
 
 def member(signer: str, trusted: bytes, *, readable: bool = True, shown: bytes = b"") -> Certificates:
-    """`shown`: what stands behind its certificate in the same file, and is shown with it."""
+    """`shown` is the rest of the chain, which follows the member's certificate in the same file."""
     leaf = CertificateFile("peer-cert-file", "/peer.crt", readable, certificate("m", signer) + shown)
     return Certificates((leaf, CertificateFile("peer-trusted-ca-file", "/ca.crt", True, trusted)))
 
@@ -51,10 +51,10 @@ CA, OTHER = certificate("ca", "ca"), certificate("other", "other")
         (member("ca", OTHER), [THEIRS]),
         (member("other", CA + OTHER, shown=certificate("other", "ca")), []),
         (member("other", CA + OTHER, shown=OTHER), [MINE]),
-        (member("ca", b"no PEM"), []),  # told by what is wrong with the files themselves
+        (member("ca", b"no PEM"), []),  # reported by `Certificates.problems`
         (member("other", CA, readable=False), []),
         (Certificates(()), []),
     ],
 )
-def test_distrust(one: Certificates, found: list[str]) -> None:
+def test_trust_mismatch(one: Certificates, found: list[str]) -> None:
     assert [problem.summary for problem in trust_mismatch(one, "a", member("ca", CA), "b")] == found

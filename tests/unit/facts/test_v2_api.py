@@ -1,4 +1,4 @@
-"""The v2 API: what its commands print (recorded with 3.4.23), and in what two readings of a store may rightly differ."""
+"""The v2 API: parsing its output (recorded with 3.4.23), and which differences between listings are legitimate."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ member={MEMBER}: name=a peerURLs=http://127.0.0.1:2380 clientURLs=http://127.0.0
 """
 
 
-def test_what_the_health_commands_say() -> None:
+def test_health_output_is_parsed() -> None:
     found = v2_api.parse(SAID)
     assert (found.speaks, found.backs_up, found.asked, found.served) == (True, True, True, True)
     assert found.members == (v2_api.V2Member(int(MEMBER, 16), "a", ("http://127.0.0.1:2380",)),)
@@ -35,7 +35,7 @@ def test_what_the_health_commands_say() -> None:
     assert found.has_quorum
 
 
-def test_no_quorum_behind_an_unhealthy_member() -> None:
+def test_unhealthy_member_shows_no_quorum() -> None:
     said = f"knows=cluster-health\nasked=yes\nserved=yes\nhealth=member {MEMBER} is unhealthy: got unhealthy result from x\n"
     assert not v2_api.parse(said).has_quorum
 
@@ -45,18 +45,18 @@ def test_an_unstarted_member() -> None:
     assert found.members == (v2_api.V2Member(0xA0, "", ("http://10.0.0.12:2380",)),)
 
 
-def test_the_api_that_is_off() -> None:
+def test_disabled_api() -> None:
     found = v2_api.parse("knows=backup\nknows=cluster-health\nasked=yes\nerror=unexpected status code 404\n")
     assert (found.served, found.error) == (False, "unexpected status code 404")
 
 
 @pytest.mark.parametrize("output", ["hello\n", "served=yes\nmember=nonsense\n"])
-def test_anything_else_is_an_error(output: str) -> None:
+def test_malformed_output_is_an_error(output: str) -> None:
     with pytest.raises(ValueError, match="expected"):
         v2_api.parse(output)
 
 
-def test_a_disagreement_of_the_member_lists_is_named() -> None:
+def test_differing_member_lists_are_reported() -> None:
     listed = answers(0, members(0, 1)).members
     same = "".join(
         f"member={m.hex_id}: name={m.name} peerURLs={m.peer_urls[0]} clientURLs=x isLeader=false\n"
@@ -65,7 +65,7 @@ def test_a_disagreement_of_the_member_lists_is_named() -> None:
     assert v2_api.parse(f"served=yes\n{same}").differences(listed) == []
     one = v2_api.parse("served=yes\n" + same.splitlines(keepends=True)[0])
     assert one.differences(listed) == [
-        "the member a1: the v2 API says nothing, the v3 API says m1 at http://10.0.0.11:2380",
+        "Member a1: the v2 API lists nothing, but the v3 API lists m1 at http://10.0.0.11:2380.",
     ]
 
 
@@ -82,7 +82,7 @@ def test_a_disagreement_of_the_member_lists_is_named() -> None:
         ("3.6.1", "true", "/usr/bin/etcd", False),
     ],
 )
-def test_whether_the_api_is_on(version: str, variable: str, start: str, wanted: bool) -> None:
+def test_whether_the_api_is_enabled(version: str, variable: str, start: str, wanted: bool) -> None:
     variables = {"ETCD_ENABLE_V2": variable} if variable else {}
     running = Process(1, 1, tuple(start.split()), variables)
     assert v2_api.is_enabled(conf(0), unit(), (running,), version) is wanted
@@ -96,12 +96,12 @@ def test_whether_the_api_is_on(version: str, variable: str, start: str, wanted: 
 
 
 def store(first: int, *, last: int | None = None, **keys: tuple[str | None, int]) -> V2Keys:
-    """A reading; `a="v", 3` is the key /a with the value v of index 3."""
+    """Return a listing. `a=("v", 3)` is the key /a with the value v and the index 3."""
     nodes = {f"/{key}": Node(*node) for key, node in keys.items()}
     return V2Keys(first, first if last is None else last, nodes)
 
 
-def test_keys_that_expire_are_left_out_with_what_lies_below() -> None:
+def test_expiring_keys_are_left_out_with_their_children() -> None:
     nodes = [
         {"key": "/a", "value": "x", "createdIndex": 4, "modifiedIndex": 4, "nodes": None},
         {"key": "/t", "value": "v", "createdIndex": 5, "modifiedIndex": 5, "ttl": 9, "expiration": "soon", "nodes": None},
@@ -118,28 +118,28 @@ def test_keys_that_expire_are_left_out_with_what_lies_below() -> None:
     assert found.expiring == {"/t", "/d"}
 
 
-def test_a_value_may_hold_what_ends_a_line_elsewhere() -> None:
-    """Go's JSON leaves U+0085 as it is, and Python ends a line there."""
+def test_value_may_contain_other_line_separators() -> None:
+    """Go's JSON does not escape U+0085, which Python treats as a line break."""
     text = '{"node": {"nodes": [{"key": "/a", "value": "x\x85y", "modifiedIndex": 4}]}}'
     assert v2_keys.parse(f"8\n{text}\n8\n").nodes == {"/a": Node("x\x85y", 4)}
 
 
 @pytest.mark.parametrize("output", ["", "8\n{}\n8\n", '8\n{"node": {"nodes": [{}]}}\n8\n', "8\nno JSON\n8\n"])
-def test_a_reading_of_another_shape(output: str) -> None:
+def test_malformed_listing_is_an_error(output: str) -> None:
     with pytest.raises(ValueError, match="expected the keys of a v2 store"):
         v2_keys.parse(output)
 
 
-def test_a_later_store_may_hold_newer_changes_and_no_older_ones() -> None:
+def test_later_store_may_have_newer_changes_but_no_older_ones() -> None:
     kept = store(9, a=("1", 3), b=("1", 4), c=("1", 5))
     assert kept.lost_in(store(12, a=("2", 10), b=("1", 4), c=("1", 5), d=("new", 11))) == []
     assert kept.lost_in(store(12, a=("2", 3), b=("1", 4), c=("1", 5)))[0].startswith("/a: ")
-    assert kept.lost_in(store(12, a=("1", 2), b=("1", 4), c=("1", 5)))[0].startswith("/a: "), "it went back"
+    assert kept.lost_in(store(12, a=("1", 2), b=("1", 4), c=("1", 5)))[0].startswith("/a: "), "the index went back"
     assert kept.lost_in(store(12, a=("1", 3), b=("1", 4), c=("1", 5), d=("old", 4)))[0].startswith("/d: ")
     assert kept.gone_in(store(12, a=("1", 3))) == ["/b", "/c"]
 
 
-def test_what_came_to_expire_is_not_gone() -> None:
+def test_key_that_gained_a_ttl_is_not_missing() -> None:
     later = V2Keys(12, 12, {}, frozenset({"/d"}))
     assert store(9, **{"d/k": ("1", 3), "e": ("1", 4)}).gone_in(later) == ["/e"]
 
@@ -150,32 +150,34 @@ def test_values_are_compared_where_indexes_are_not_kept() -> None:
     assert [line.partition(":")[0] for line in found] == ["/a", "/b", "/x"]
 
 
-def test_the_backup_of_a_living_store() -> None:
+def test_backup_of_a_running_store() -> None:
     before, after = store(9, a=("1", 3), b=("1", 4)), store(11, a=("1", 3), b=("2", 10), c=("new", 11))
     assert diff_with_running(store(5, a=("1", 2), b=("2", 4)), before, after) == [], (
-        "what was changed meanwhile may be either"
+        "a concurrent change may or may not be in the backup"
     )
-    assert diff_with_running(store(5, b=("2", 4)), before, after)[0].startswith("/a: it is not there")
+    assert diff_with_running(store(5, b=("2", 4)), before, after)[0].startswith("/a: missing")
     assert diff_with_running(store(5, a=("0", 2), b=("2", 4)), before, after)[0].startswith("/a: ")
     steady = store(9, a=("1", 3))
-    assert diff_with_running(store(5, a=("1", 2), z=("1", 3)), steady, steady) == ["/z: it was never there"]
+    assert diff_with_running(store(5, a=("1", 2), z=("1", 3)), steady, steady) == [
+        "/z: in the backup, but never in the store"
+    ]
 
 
 def test_members_of_one_cluster() -> None:
     survivor = store(9, a=("1", 3), b=("1", 4))
     assert diff_members(survivor, store(9, a=("1", 3), b=("1", 4))) == []
-    assert diff_members(survivor, store(9, a=("1", 3))) == ["/b: it is not there"]
-    assert diff_members(survivor, store(9, a=("1", 3), b=("1", 4), c=("1", 5))) == ["/c: it is there"]
+    assert diff_members(survivor, store(9, a=("1", 3))) == ["/b: missing"]
+    assert diff_members(survivor, store(9, a=("1", 3), b=("1", 4), c=("1", 5))) == ["/c: unexpected"]
     assert diff_members(survivor, store(12, a=("1", 3), c=("1", 11))) == [], "it is ahead, and b may have been deleted"
     assert diff_members(survivor, store(7, a=("2", 3)))[0].startswith("/a: "), "it is behind"
     crossed = store(8, last=10, a=("9", 3), b=("x", 2))
     assert [line.partition(":")[0] for line in diff_members(survivor, crossed)] == ["/a"]
 
 
-def test_etcdctl_is_asked_for_a_while(tmp_path: Path) -> None:
-    """In a shell of its own, which has to know every function that it needs."""
+def test_ctl2_within_runs_in_its_own_shell(tmp_path: Path) -> None:
+    """That shell must be given every function that it needs."""
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", 'printf "<%s>" "${@: -3}"'))
     said = shell.run(f"{CTL}{v2_api.CTL2}ctl2_within 5 watch --after-index=7 '/a key'", seconds=10)
     assert (said.exit, said.stdout, said.stderr) == (0, "<watch><--after-index=7></a key>", "")
     within = "ctl2() { beside_etcd etcdctl apart; asked_for /proc/self/comm; }; ctl2_within 5"
-    assert shell.run(f"{CTL}{v2_api.CTL2}{within}", seconds=10).stderr == ""  # where etcdctl is in an image
+    assert shell.run(f"{CTL}{v2_api.CTL2}{within}", seconds=10).stderr == ""  # etcdctl is in an image

@@ -1,4 +1,4 @@
-"""How segments travel: under bash, from a folder of the test's own."""
+"""Fetching WAL segments. The command runs under bash in a temporary directory."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def folder(tmp_path: Path) -> Path:
     return made
 
 
-def test_recorded_segments_arrive_whole(folder: Path) -> None:
+def test_recorded_segments_arrive_intact(folder: Path) -> None:
     samples = sorted((Path(__file__).parent / "recorded/3.4.23-segments").glob("*.wal.xz"))
     recorded = [(path.stem, lzma.decompress(path.read_bytes())) for path in samples]
     for name, content in recorded:
@@ -55,35 +55,35 @@ def test_every_byte_that_is_not_zero_arrives(folder: Path, size: int, at: int | 
     assert parse(sent(folder)) == [("a-0.wal", bytes(content))]
 
 
-def test_zeros_do_not_travel(folder: Path) -> None:
+def test_trailing_zeros_are_not_sent(folder: Path) -> None:
     (folder / "a-0.wal").write_bytes(b"x" * 100 + bytes(64_000_000))
     assert len(sent(folder)) < FIRST + 100
 
 
-def test_the_zeros_have_their_room_before_anybody_reads_them(tmp_path: Path) -> None:
-    """Read through a mapping, a hole in a full tmpfs kills Python (SIGBUS)."""
+def test_space_for_the_zeros_is_allocated_before_reading(tmp_path: Path) -> None:
+    """Reading a hole through a mapping on a full tmpfs kills Python with SIGBUS."""
     [(path, _)] = unpack(io.BytesIO(b"a-0.wal 8000000 1\nx"), tmp_path)
     assert path.stat().st_size == 8_000_000 <= path.stat().st_blocks * 512
 
 
-def test_a_file_system_that_cannot_allot_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """NFS before 4.2: glibc reads each block then, and writes those that are zeros."""
+def test_file_system_without_fallocate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """On NFS before 4.2, glibc emulates it by reading each block and rewriting those that are zeros."""
     monkeypatch.setattr(os, "posix_fallocate", lambda file, at, _: os.pread(file, 1, at))
     assert parse(b"a-0.wal 3 1\nx") == [("a-0.wal", b"x\0\0")]
 
 
-def test_the_zeros_begin_where_what_was_sent_ends(tmp_path: Path) -> None:
-    """The reader does not look behind that: bytes behind zeros, which tell of a torn end, are before it."""
+def test_zeros_begin_where_the_sent_bytes_end(tmp_path: Path) -> None:
+    """The reader stops there. Any stray bytes after zeros, which indicate a torn write, lie before that offset."""
     [(path, zeros_from)] = unpack(io.BytesIO(b"a-0.wal 8000000 4\nx\0\0y"), tmp_path)
     assert (zeros_from, path.read_bytes().rstrip(b"\0")) == (4, b"x\0\0y")
 
 
-def test_a_folder_without_segments_says_so(folder: Path) -> None:
+def test_directory_without_segments_sends_nothing(folder: Path) -> None:
     assert parse(sent(folder)) == []
 
 
-def test_what_cannot_be_read_is_not_taken_for_zeros(folder: Path) -> None:
-    """A bad sector behind the first bytes: cmp says that it has trouble, and not that something differs."""
+def test_read_error_is_not_taken_for_zeros(folder: Path) -> None:
+    """With a bad sector after the first bytes, cmp reports an error and not a difference."""
     (folder / "a-0.wal").write_bytes(bytes(2 * FIRST))
     bad_disk = LocalShell(stand_in(folder.parent / "bin", "cmp", "exit 2"))
     script = f"{{ {command(str(folder), 2)}; }} > /dev/null"
@@ -103,6 +103,6 @@ def test_what_cannot_be_read_is_not_taken_for_zeros(folder: Path) -> None:
         b"a/b.wal 1 1\nx",
     ],
 )
-def test_anything_else_is_an_error(output: bytes) -> None:
+def test_malformed_output_is_an_error(output: bytes) -> None:
     with pytest.raises(ValueError, match="expected"):
         parse(output)

@@ -1,4 +1,4 @@
-"""Two edits of one text."""
+"""The three-way merge of text."""
 
 from __future__ import annotations
 
@@ -23,5 +23,5 @@ BASE = "a\nb\nc\nd\ne\n"
     ],
     ids=["neither", "ours", "theirs", "insert", "several", "same line", "inside", "all gone"],
 )
-def test_both_edits_or_none(ours: str, theirs: str, both: str | None) -> None:
+def test_merges_both_edits_or_reports_a_conflict(ours: str, theirs: str, both: str | None) -> None:
     assert merge_edits(BASE, ours, theirs) == both

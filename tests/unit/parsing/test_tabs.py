@@ -1,4 +1,4 @@
-"""Tabs in YAML, as libyaml takes them: what an administrator's editor leaves before a comment, or at a line's end."""
+"""Tabs in YAML are accepted where libyaml accepts them, such as before a comment or at the end of a line."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_a_master_config_is_read_and_edited_with_its_tabs() -> None:
 
 
 def test_a_manifest_is_read_and_edited_with_its_tabs() -> None:
-    """To mend it in its folder would restart a pod that lives."""
+    """Removing the tabs in the manifest directory would restart a running pod."""
     text = POD.manifest.text.replace("hostNetwork: true", "hostNetwork: true\t# net")
     assert text != POD.manifest.text
     found = manifest.parse(text, "etcd.yaml")
@@ -46,7 +46,7 @@ def test_an_ansible_inventory_is_read_and_edited_with_its_tabs() -> None:
 
 
 @pytest.mark.parametrize("text", ["a:\n\tb: c\n", "-\ta\n", "a:\n  \tb: c\n", "\t\na: b\n"])
-def test_where_no_reader_takes_a_tab_it_stays(text: str) -> None:
+def test_tabs_that_yaml_forbids_are_kept(text: str) -> None:
     assert without_tabs(text) == text
     with pytest.raises(yaml.YAMLError):
         yaml.compose(without_tabs(text), Loader=yaml.SafeLoader)

@@ -1,4 +1,4 @@
-"""Every reader of YAML on the hosts names the line that is to be mended, not the one at which it gave up."""
+"""Every YAML reader reports the line to fix, not the line at which the parser gave up."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from requorum.runtimes.static_pod import manifest
 
 READERS = {
     "master-config": config.parse,
-    "master-config-proven": partial(config.parse, proves=True),
+    "master-config-verifying": partial(config.parse, verifying=True),
     "manifest": partial(manifest.parse, path="etcd.yaml"),
     "ansible": ansible_yaml.parse,
 }
@@ -27,10 +27,10 @@ READERS = {
         ("b 2", "a name without its colon"),
         ('b: "2', "a quote that is not closed"),
         ("b: '2", "a quote that is not closed"),
-        ("b: \x07", "a byte that is no UTF-8, or a character that it does not allow"),
+        ("b: \x07", "a byte that is not UTF-8, or a character that YAML does not allow"),
     ],
 )
-def test_the_line_of_a_slip(read: Callable[[str], object], slip: str, found: str) -> None:
+def test_error_is_reported_on_the_line_to_fix(read: Callable[[str], object], slip: str, found: str) -> None:
     refusals = (config.MasterConfigError, manifest.ManifestError, MalformedError)
     with pytest.raises(refusals, match=f"expected YAML, found {found}") as refused:
         read(f"a: 1\n{slip}\n\nc: 3\nd: 4\n")

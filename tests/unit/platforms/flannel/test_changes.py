@@ -1,4 +1,4 @@
-"""The restart of flanneld, made under bash: not into nothing, and its note goes only after the proof."""
+"""Restarting and verifying flanneld. The change runs under bash with fake tools."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ CHANGE = RestartFlannel(name(0), CONF, patience=1)
 
 
 @dataclass
-class Elsewhere(LocalShell):
-    """What lies in /var/lib/requorum and in /run/flannel on a host lies in a folder of the test's own."""
+class SandboxShell(LocalShell):
+    """A shell that maps /var/lib/requorum and /run/flannel to a temporary directory."""
 
     folder: Path = Path()
 
@@ -34,8 +34,8 @@ class Elsewhere(LocalShell):
 
 
 @pytest.fixture
-def host(tmp_path: Path) -> Elsewhere:
-    """A host whose flanneld is restarted by writing another process number; the first endpoint does not answer."""
+def host(tmp_path: Path) -> SandboxShell:
+    """A fake host whose flanneld is restarted by writing a new process ID. The first endpoint does not respond."""
     tools, pid, folder = tmp_path / "tools", tmp_path / "pid", tmp_path / "notes"
     folder.mkdir()
     pid.write_text("100")
@@ -53,10 +53,10 @@ cat {tmp_path}/otherwise"""
     stand_in(tools, "curl", curl)
     (folder / "subnet.env").write_text("FLANNEL_NETWORK=10.1.0.0/16\nFLANNEL_SUBNET=10.1.5.1/24\n")
     (folder / "restart-flanneld").write_text("")
-    return Elsewhere(stands_in=tools, folder=folder)
+    return SandboxShell(stands_in=tools, folder=folder)
 
 
-def test_a_restart_is_proven_before_its_note_goes(host: Elsewhere) -> None:
+def test_restart_is_verified_before_it_stops_being_pending(host: SandboxShell) -> None:
     assert CHANGE.do(host)
     assert not (host.folder / "restart-flanneld").exists()
     assert not CHANGE.do(host)
@@ -69,12 +69,12 @@ def test_a_restart_is_proven_before_its_note_goes(host: Elsewhere) -> None:
         ("--bip=10.1.9.1/24", "", True),
         ("--bip=10.1.5.1/24", "--bip=10.1.9.1/24", True),
     ],
-    ids=["the same subnet", "another one", "another one, and cut off before docker restarted"],
+    ids=["the same subnet", "another one", "another one, and interrupted before docker restarted"],
 )
 def test_docker_is_restarted_only_for_another_subnet(
-    host: Elsewhere, before: str, cut_off: str, restarts: bool
+    host: SandboxShell, before: str, cut_off: str, restarts: bool
 ) -> None:
-    """A member in a container restarts with docker: where it is the only one, flanneld would wait for it for ever."""
+    """A member in a container restarts with Docker. If it is the only member, flanneld would wait for it forever."""
     assert host.stands_in is not None
     served, systemctl = host.folder / "docker", host.stands_in / "systemctl"
     served.write_text(before)
@@ -92,8 +92,8 @@ def test_docker_is_restarted_only_for_another_subnet(
 @pytest.mark.parametrize(
     ("otherwise", "says"), [("404 page not found", "404 page not found"), ('{"errorCode":100}', '"errorCode":100')]
 )
-def test_it_is_not_restarted_into_nothing(host: Elsewhere, tmp_path: Path, otherwise: str, says: str) -> None:
-    """Without its network it would not come back, and docker would go with it."""
+def test_no_restart_without_the_network_in_etcd(host: SandboxShell, tmp_path: Path, otherwise: str, says: str) -> None:
+    """Without its network configuration, flanneld would not come back, and Docker would stop with it."""
     (tmp_path / "keys").write_text("")
     (tmp_path / "otherwise").write_text(otherwise)
     with pytest.raises(ChangeFailedError, match=r"v2 API, /net/config.*refused.*not restarted\n.*ENABLE_V2") as failed:
@@ -103,7 +103,7 @@ def test_it_is_not_restarted_into_nothing(host: Elsewhere, tmp_path: Path, other
     assert (host.folder / "restart-flanneld").exists()
 
 
-def test_a_process_that_stays_is_no_restart(host: Elsewhere) -> None:
+def test_unchanged_process_fails_the_restart(host: SandboxShell) -> None:
     assert host.stands_in is not None
     systemctl = host.stands_in / "systemctl"
     systemctl.write_text(systemctl.read_text().replace("restart)", "never)"))
@@ -113,13 +113,13 @@ def test_a_process_that_stays_is_no_restart(host: Elsewhere) -> None:
 
 
 @pytest.mark.parametrize("missing", ["keys", "subnet.env"])
-def test_a_lease_that_is_not_there_is_no_proof(host: Elsewhere, tmp_path: Path, missing: str) -> None:
+def test_missing_lease_fails_the_restart(host: SandboxShell, tmp_path: Path, missing: str) -> None:
     if missing == "keys":
         (tmp_path / "keys").write_text("config")
     else:
         (host.folder / "subnet.env").write_text("")
     with pytest.raises(
-        ChangeFailedError, match=r"the lease of this host in etcd \(/net/subnets/10.1.5.0-24|another process"
+        ChangeFailedError, match=r"the lease of this host in etcd \(/net/subnets/10.1.5.0-24|a new flanneld process"
     ):
         CHANGE.do(host)
     assert (host.folder / "restart-flanneld").exists()

@@ -1,6 +1,6 @@
-"""/etc/sysconfig/flanneld: the endpoints that count are understood, and an edit keeps everything else byte for byte.
+"""/etc/sysconfig/flanneld: the effective endpoints are found, and an edit preserves all other bytes.
 
-In flanneld_confs/ lie golden files: NAME.conf, and NAME.edited.conf, in which etcd-1 is gone and etcd-3 new.
+flanneld_confs/ has golden files: NAME.conf, and NAME.edited.conf with etcd-1 removed and etcd-3 added.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ NEW = "https://etcd-3.example.com:2379"
 
 
 def read(name: str) -> str:
-    return (GOLDEN / name).read_bytes().decode()  # line ends as they are
+    return (GOLDEN / name).read_bytes().decode()  # keeps the line endings
 
 
 def parsed(text: str) -> FlanneldConf:
@@ -46,11 +46,11 @@ def test_golden_files(name: str) -> None:
     assert edited(again) == again.text
 
 
-def test_the_golden_files_are_there() -> None:
+def test_golden_files_exist() -> None:
     assert len(NAMES) >= 5
 
 
-def test_what_is_read() -> None:
+def test_settings_are_parsed() -> None:
     conf = parsed(read("package.conf"))
     assert (conf.field, conf.line, conf.line_of(conf.urls[0])) == ("FLANNEL_ETCD_ENDPOINTS", 2, 2)
     folder = "/etc/origin/node/flannel.etcd"
@@ -64,7 +64,7 @@ def test_what_is_read() -> None:
 
 
 @pytest.mark.parametrize("index", range(3))
-def test_the_shapes_of_the_lab(index: int) -> None:
+def test_layouts_that_the_lab_uses(index: int) -> None:
     hosts = hosts_of(Spec(flannel=True), 7)
     conf = parsed(lab_flannel.conf(hosts, hosts[index]))
     assert (conf.prefix, len(conf.urls)) == (lab_flannel.PREFIX, 3)
@@ -74,12 +74,12 @@ def test_the_shapes_of_the_lab(index: int) -> None:
     assert back.edited(lambda url: True, lambda kept: conf.urls[1:]) == conf.text
 
 
-def test_nobody_may_be_left() -> None:
-    with pytest.raises(FlanneldConfError, match="FLANNEL_ETCD would name nobody"):
+def test_endpoints_never_become_empty() -> None:
+    with pytest.raises(FlanneldConfError, match="FLANNEL_ETCD would have no endpoints"):
         parsed("FLANNEL_ETCD=http://a:2379\n").edited(lambda url: False, lambda kept: [])
 
 
-def test_flannel_without_etcd_is_no_concern() -> None:
+def test_flannel_without_etcd_is_ignored() -> None:
     assert config.parse('FLANNEL_OPTIONS="--ip-masq --kube-subnet-mgr"\n') is None
     assert config.parse("FLANNEL_OPTIONS=--kube-subnet-mgr=false\nFLANNEL_ETCD=http://a:2379\n") is not None
 
@@ -95,23 +95,23 @@ WHERE = r"/etc/sysconfig/flanneld, line "
         ("# one\nFLANNEL_ETCD=\n", WHERE + "2: expected FLANNEL_ETCD_ENDPOINTS"),
         ("\nexport FLANNEL_ETCD=http://a:2379\n", WHERE + "2: expected NAME=VALUE or a comment"),
         ("FLANNEL_ETCD='http://a:2379\n", WHERE + "1: expected a closing '"),
-        ("FLANNEL_ETCD=http://a:2379,\\\nhttp://b:2379\n", WHERE + "1: continued by a backslash"),
-        ("FLANNEL_ETCD=a:2379\n", WHERE + "1: expected a url such as .* in FLANNEL_ETCD, found 'a:2379'"),
-        ("FLANNEL_ETCD=http://a:2379 # mine\n", WHERE + "1: expected a url"),
-        ("FLANNEL_ETCD=http://a:2379 http://b:2379\n", WHERE + "1: expected a url"),
-        ("FLANNEL_ETCD=http://a:2379,,http://b:2379\n", WHERE + "1: expected a url .* found ''"),
+        ("FLANNEL_ETCD=http://a:2379,\\\nhttp://b:2379\n", WHERE + "1: the line ends in a backslash"),
+        ("FLANNEL_ETCD=a:2379\n", WHERE + "1: expected a URL such as .* in FLANNEL_ETCD, found 'a:2379'"),
+        ("FLANNEL_ETCD=http://a:2379 # mine\n", WHERE + "1: expected a URL"),
+        ("FLANNEL_ETCD=http://a:2379 http://b:2379\n", WHERE + "1: expected a URL"),
+        ("FLANNEL_ETCD=http://a:2379,,http://b:2379\n", WHERE + "1: expected a URL .* found ''"),
         ("FLANNEL_ETCD=http://a:2379\nFLANNEL_OPTIONS=-etcd-endpoints=http://b:2379\n",
-         WHERE + "2: expected FLANNEL_ETCD_ENDPOINTS alone to say so: the flag wins"),
-        ("FLANNEL_ETCD=http://a:2379\nFLANNEL_OPTIONS='--etcd-prefix /x'\n", WHERE + "2: expected FLANNEL_ETCD_PREFIX"),
-        ("FLANNEL_ETCD=http://a:2379\nFLANNEL_ETCD_KEY='/a;reboot'\n", WHERE + "2: expected a key of etcd"),
+         WHERE + "2: expected this setting only in FLANNEL_ETCD_ENDPOINTS, found --etcd-endpoints"),
+        ("FLANNEL_ETCD=http://a:2379\nFLANNEL_OPTIONS='--etcd-prefix /x'\n", WHERE + "2: expected this setting only in FLANNEL_ETCD_PREFIX"),
+        ("FLANNEL_ETCD=http://a:2379\nFLANNEL_ETCD_KEY='/a;reboot'\n", WHERE + "2: expected an etcd key"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_read_is_told_with_its_line(text: str, says: str) -> None:
+def test_malformed_file_is_reported_with_its_line(text: str, says: str) -> None:
     with pytest.raises(FlanneldConfError, match=says):
         config.parse(text)
 
 
-def test_positions_are_true() -> None:
+def test_positions_are_correct() -> None:
     text = "# a\n  A='x y' \r\nB = 1\n".replace("B = 1\n", 'B=""\nC= z\t\n; c\nD=\n')
     found = env_file.assignments(text, "f")
     assert [(one.key, one.value, one.line) for one in found] == [
@@ -125,7 +125,7 @@ def test_positions_are_true() -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_the_shell_reads_what_python_reads(name: str, tmp_path: Path) -> None:
-    """The survey's command needs one value before anything is parsed here."""
+    """The survey's command needs one value on the host, before the file is parsed here."""
     from requorum.facts.shell import CONF
 
     file = tmp_path / "flanneld"
@@ -137,6 +137,6 @@ def test_the_shell_reads_what_python_reads(name: str, tmp_path: Path) -> None:
     assert tuple(url.strip() for url in done.stdout.split(",")) == conf.urls
 
 
-def test_etcd_conf_says_its_own_name() -> None:
+def test_errors_in_etcd_conf_name_that_file() -> None:
     with pytest.raises(etcd_conf.ConfigError, match="/etc/etcd/etcd.conf, line 1: expected NAME=VALUE"):
         etcd_conf.parse("nonsense\n")

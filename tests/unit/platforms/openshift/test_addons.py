@@ -1,4 +1,4 @@
-"""What names members beside master-config.yaml: read from etcd, of which etcdctl is a stand-in here."""
+"""Finding the add-ons that list etcd endpoints, with a fake etcdctl."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ case $args in *--keys-only*) echo "$key"; echo;; *) printf -- "$object";; esac
 """
 
 
-def test_urls_are_found_in_what_the_api_server_stores(tmp_path: Path) -> None:
+def test_urls_are_found_in_stored_objects(tmp_path: Path) -> None:
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", ETCDCTL))
     said = shell.run(command("kubernetes.io"), seconds=10)
     assert (said.exit, said.stderr) == (0, "")
@@ -32,10 +32,10 @@ def test_urls_are_found_in_what_the_api_server_stores(tmp_path: Path) -> None:
     assert parse(said.stdout) == AddonEndpoints({CATALOG: urls, CALICO: ()}, ("10.0.0.10", "10.0.0.99"))
 
 
-@pytest.mark.parametrize("length", [b"\xfb\x0a", b"\x8a\x7b"], ids=["a line's end in it", "a brace in it"])
+@pytest.mark.parametrize("length", [b"\xfb\x0a", b"\x8a\x7b"], ids=["a newline in it", "a brace in it"])
 @pytest.mark.parametrize("kept", ["protobuf", "JSON"])
-def test_what_was_applied_before_an_edit_names_nobody(tmp_path: Path, kept: str, length: bytes) -> None:
-    """`oc edit` leaves the annotation of `oc apply` as it was; only the object itself counts."""
+def test_last_applied_annotation_is_ignored(tmp_path: Path, kept: str, length: bytes) -> None:
+    """`oc edit` does not update the annotation of `oc apply`, so only the object itself counts."""
     old = (
         json.dumps({"data": {"etcd_endpoints": "https://gone:2379", "conf": 'a "word"\n{"b": "\\\\"}\n' * 9999}}) + "\n"
     )
@@ -53,7 +53,7 @@ def test_what_was_applied_before_an_edit_names_nobody(tmp_path: Path, kept: str,
 
 
 @pytest.mark.parametrize("when", ["true", "[[ $* != *--keys-only* ]]"])
-def test_an_etcd_that_does_not_answer_is_an_error(tmp_path: Path, when: str) -> None:
+def test_unresponsive_etcd_is_an_error(tmp_path: Path, when: str) -> None:
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", f"{when} && {{ echo no leader >&2; exit 1; }}\necho key"))
     said = shell.run(command("kubernetes.io"), seconds=10)
     assert said.exit == 1
@@ -63,15 +63,15 @@ def test_an_etcd_that_does_not_answer_is_an_error(tmp_path: Path, when: str) -> 
 @pytest.mark.parametrize(
     "output", ["hello\n", "url 0 https://x\n", "there 9\n", "there 0 more\n", "there x\n", "lease\n", "lease a b\n"]
 )
-def test_anything_else_is_an_error(output: str) -> None:
-    with pytest.raises(ValueError, match="expected urls and leases"):
+def test_malformed_output_is_an_error(output: str) -> None:
+    with pytest.raises(ValueError, match="expected URLs and leases"):
         parse(output)
 
 
-def test_only_what_differs_is_told() -> None:
+def test_only_differences_are_reported() -> None:
     assert CATALOG.disagreement({"a", "b"}, {"a", "b"}) == ""
     assert CALICO.disagreement({"a", "b"}, {"a", "c"}) == (
         "Calico (ConfigMap kube-system/calico-config) names b, which is no member; does not name the member on c: "
-        + CALICO.mend
+        + CALICO.remedy
     )
     assert "cannot be read from etcd: oc -n kube-system edit" in NUAGE.disagreement(set(), {"a"})

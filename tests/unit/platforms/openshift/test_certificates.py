@@ -1,4 +1,4 @@
-"""Certificates of a master that have ended: its API runs on with them, and does not start with them."""
+"""Expired certificates on a master: a running API server keeps working with them, but a restarted one does not."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from requorum.platforms.openshift import facts as openshift_facts
 from tests.unit.made_certificates import certificate, encoded, public
 
 
-def test_certificates_that_have_ended_are_told(tmp_path: Path) -> None:
-    """An API that runs has its connections; one that is restarted makes new ones. The administrator's ends after two years."""
+def test_expired_certificates_are_reported(tmp_path: Path) -> None:
+    """A running API server keeps its connections, but a restarted one opens new ones. The admin certificate lasts two years."""
     long_ago = datetime.now(timezone.utc) - timedelta(days=9)
     old, new = (certificate("leaf", "ca", begins=long_ago, days=days) for days in (1, 99))
     for file, pem in (("client.crt", old), ("api.crt", new), ("ca.crt", old + new), ("client.key", public("leaf"))):
@@ -23,12 +23,12 @@ def test_certificates_that_have_ended_are_told(tmp_path: Path) -> None:
         "  urls:\n  - https://etcd-0.example.com:2379\n"
     )
     script = openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path))
-    said = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
-    ended = openshift_facts.parse(said).ended
+    output = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
+    ended = openshift_facts.parse(output).ended
     assert [one.partition(" ended on ")[0] for one in ended] == [
         f"{tmp_path}/{f}" for f in ("admin.kubeconfig", "client.crt")
     ]
     users = "".join(f"- user:\n    client-certificate-data: {encoded(one)}\n" for one in (old, new))
     (tmp_path / "admin.kubeconfig").write_text(f"users:\n{users}")
-    said = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
-    assert [one.partition(" ended on ")[0] for one in openshift_facts.parse(said).ended] == [f"{tmp_path}/client.crt"]
+    output = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
+    assert [one.partition(" ended on ")[0] for one in openshift_facts.parse(output).ended] == [f"{tmp_path}/client.crt"]

@@ -1,4 +1,4 @@
-"""How a restart of a master's API or controllers is proven: the change itself, made under bash, with tools that stand in."""
+"""Restarting and verifying a master's API server or controllers. The change runs under bash with fake tools."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell, Said, stand_in
 
 EVENT = """printf '{"type":"%s","object":%s}\\n'"""
-"""Shell: what a watch says, of a type and an object."""
+"""Shell that prints a watch event of a type for an object."""
 
 
 @dataclass
-class Elsewhere(LocalShell):
-    """What lies in /var/lib/requorum on a host lies in a folder of the test's own; an event is waited for less long."""
+class SandboxShell(LocalShell):
+    """A shell that maps /var/lib/requorum to a temporary directory and shortens the wait for events."""
 
     folder: Path = Path()
 
@@ -36,8 +36,8 @@ class Elsewhere(LocalShell):
 
 
 @pytest.fixture
-def host(tmp_path: Path) -> Elsewhere:
-    """A master whose API is restarted by writing another process number."""
+def host(tmp_path: Path) -> SandboxShell:
+    """A fake master whose API server is restarted by writing a new process ID."""
     tools = tmp_path / "tools"
     pid, configmap = tmp_path / "pid", tmp_path / "configmap"
     pid.write_text("100")
@@ -57,10 +57,10 @@ esac"""
     stand_in(tools, "oc", oc)
     folder = tmp_path / "notes"
     folder.mkdir()
-    return Elsewhere(stands_in=tools, folder=folder)
+    return SandboxShell(stands_in=tools, folder=folder)
 
 
-def owe(host: Elsewhere, component: str) -> Path:
+def mark_pending(host: SandboxShell, component: str) -> Path:
     path = host.folder / f"restart-master-{component}"
     path.write_text("")
     return path
@@ -78,8 +78,8 @@ API = RestartMaster(name(0), "api", "https://etcd-0.example.com:8443", 8443, "ma
     ],
     ids=["origin 3.9", "OpenShift 3.9", "static pods"],
 )
-def test_how_a_master_is_restarted(host: Elsewhere, tmp_path: Path, product: str, restart: str) -> None:
-    """The script is missed only where no units do without it. An upgrade to static pods masks them."""
+def test_restart_command_for_each_release(host: SandboxShell, tmp_path: Path, product: str, restart: str) -> None:
+    """master-restart is required only if there are no units. An upgrade to static pods masks the units."""
     (tmp_path / "master-config.yaml").write_text("etcdClientInfo:\n  urls:\n  - https://etcd-0.example.com:2379\n")
     tools = host.stands_in or Path()
     (tools / "master-restart").unlink()
@@ -93,8 +93,8 @@ def test_how_a_master_is_restarted(host: Elsewhere, tmp_path: Path, product: str
     assert ("master-restart" in read.missing) == (not product)
 
 
-def test_a_manifest_that_was_moved_out_with_etcds(host: Elsewhere, tmp_path: Path) -> None:
-    """`mv …/pods/* …`, as OpenShift's documents have it: no API came, and nothing said why; what still ran was to be stopped."""
+def test_manifest_moved_out_with_etcds_is_reported(host: SandboxShell, tmp_path: Path) -> None:
+    """OpenShift's guide moves all manifests with `mv …/pods/* …`. A restart would then stop the API server for good."""
     (tmp_path / "master-config.yaml").write_text("etcdClientInfo:\n  urls:\n  - https://etcd-0.example.com:2379\n")
     folder, aside = tmp_path / "node/pods", tmp_path / "node/pods-stopped"
     for place, component in ((aside, "api"), (folder, "controllers")):
@@ -107,7 +107,7 @@ def test_a_manifest_that_was_moved_out_with_etcds(host: Elsewhere, tmp_path: Pat
 
     (back,) = openshift_facts.parse(run(openshift_facts.COMMAND).stdout).moved
     assert back == f"mv {aside}/api.yaml {folder}/"
-    note = owe(host, "api")
+    note = mark_pending(host, "api")
     said = run(API.script())
     assert (said.exit, (tmp_path / "pid").read_text()) == (1, "100")
     assert f"move it back: {back}" in said.stderr
@@ -120,69 +120,69 @@ def test_a_manifest_that_was_moved_out_with_etcds(host: Elsewhere, tmp_path: Pat
 
 
 @pytest.mark.parametrize("component", openshift_facts.COMPONENTS)
-def test_a_restart_is_proven_before_its_note_goes(
-    host: Elsewhere, monkeypatch: pytest.MonkeyPatch, component: openshift_facts.Component
+def test_restart_is_verified_before_it_stops_being_pending(
+    host: SandboxShell, monkeypatch: pytest.MonkeyPatch, component: openshift_facts.Component
 ) -> None:
-    """Its time begins when master-restart returns: that may stop a container for longer than the proof has."""
-    monkeypatch.setattr("requorum.platforms.openshift.changes._PATIENCE", {component: 1})
+    """The time limit starts when master-restart returns, because stopping a container may take longer than the limit."""
+    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {component: 1})
     restart = (host.stands_in or Path()) / "master-restart"
     restart.write_text(restart.read_text().replace("echo 200", "sleep 2; echo 200"))
-    note = owe(host, component)
+    note = mark_pending(host, component)
     change = replace(API, component=component, command=f"master-restart {component}")
     assert change.do(host)
     assert not note.exists()
     assert not change.do(host)
 
 
-def test_a_process_that_stays_is_no_restart(host: Elsewhere, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The exit code of master-restart is 0 also where it did nothing."""
-    monkeypatch.setattr("requorum.platforms.openshift.changes._PATIENCE", {"api": 1})
+def test_unchanged_process_fails_the_restart(host: SandboxShell, monkeypatch: pytest.MonkeyPatch) -> None:
+    """master-restart exits with 0 even if it did nothing."""
+    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {"api": 1})
     assert host.stands_in is not None
     stand_in(host.stands_in, "master-restart", "echo 'Component api is already stopped' >&2; exit 0")
-    note = owe(host, "api")
+    note = mark_pending(host, "api")
     with pytest.raises(ChangeFailedError, match="before pid=100, now pid=100.*already stopped"):
         API.do(host)
-    assert not os.access(note, os.X_OK), "an abort would fail in the same restart, again and again"
+    assert not os.access(note, os.X_OK), "otherwise every abort would fail on the same restart"
     note.chmod(0o700)
     with pytest.raises(ChangeFailedError):
         API.do(host)
-    assert os.access(note, os.X_OK), "an earlier one was killed: what stays may be its process"
+    assert os.access(note, os.X_OK), "an earlier attempt was killed and may have started this process"
 
 
 @pytest.mark.parametrize("component", openshift_facts.COMPONENTS)
-def test_what_is_told_to_be_waited_for_is_when_it_gives_up(
-    host: Elsewhere, monkeypatch: pytest.MonkeyPatch, component: openshift_facts.Component
+def test_timeout_matches_the_announced_wait(
+    host: SandboxShell, monkeypatch: pytest.MonkeyPatch, component: openshift_facts.Component
 ) -> None:
-    monkeypatch.setattr("requorum.platforms.openshift.changes._PATIENCE", {component: 2})
-    monkeypatch.setattr("requorum.platforms.openshift.changes._RESTART", 1)
+    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {component: 2})
+    monkeypatch.setattr("requorum.platforms.openshift.changes._RESTART_SECONDS", 1)
     stand_in(host.stands_in or Path(), "master-restart", "sleep 60")
     change, note, began = (
         replace(API, component=component, command=f"master-restart {component}"),
-        owe(host, component),
+        mark_pending(host, component),
         time.monotonic(),
     )
     assert change.seconds == 3
     with pytest.raises(ChangeFailedError, match="within 2 s; found: before pid=100"):
         change.do(host)
     assert time.monotonic() - began < change.seconds + 5
-    assert os.access(note, os.X_OK), "an abort knows that it began"
+    assert os.access(note, os.X_OK), "an abort must know that the restart began"
 
 
-def test_an_api_that_writes_at_the_second_try_is_up(host: Elsewhere) -> None:
-    """Its watch of etcd has only begun."""
+def test_api_that_writes_on_the_second_try_is_healthy(host: SandboxShell) -> None:
+    """Its watch on etcd has only just started."""
     assert host.stands_in is not None
     oc = host.stands_in / "oc"
     once = f"[ -e {host.folder}/tried ] || {{ touch {host.folder}/tried; exit 1; }}"
     oc.write_text(oc.read_text().replace("*create*)", f"*create*) {once};", 1))
-    note = owe(host, "api")
+    note = mark_pending(host, "api")
     assert API.do(host)
     assert not note.exists()
 
 
-def test_an_api_is_not_called_stale_where_oc_is_slow(host: Elsewhere) -> None:
-    """oc asks every API group first: one whose API server is gone costs each command its whole --request-timeout.
+def test_slow_oc_does_not_make_the_api_look_stale(host: SandboxShell) -> None:
+    """oc first queries every API group, and one whose server is down costs each command its whole --request-timeout.
 
-    A tenth of the time here. `get --raw` asks for none, and ends with its own, as a watch does.
+    The test uses a tenth of the real times. `get --raw` queries no group and ends after its own timeout, like a watch.
     """
     slow = """for word; do case $word in --request-timeout=*) limit=${word#*=}; limit=${limit%s};; esac; done
 tenth=$((limit / 10)).$((limit % 10))
@@ -194,13 +194,13 @@ esac
 """
     oc = (host.stands_in or Path()) / "oc"
     oc.write_text(oc.read_text().replace('case "$*" in', f'{slow}case "$*" in', 1))
-    note = owe(host, "api")
+    note = mark_pending(host, "api")
     assert API.do(host)
     assert not note.exists()
 
 
-def test_a_pod_in_back_off_is_started_by_its_node_service(host: Elsewhere, tmp_path: Path) -> None:
-    """Without a quorum the API has failed again and again: master-restart has nothing to restart."""
+def test_a_pod_in_back_off_is_started_by_its_node_service(host: SandboxShell, tmp_path: Path) -> None:
+    """The API server has failed repeatedly without quorum, so master-restart finds nothing to restart."""
     tools, pid, asked = host.stands_in, tmp_path / "pid", tmp_path / "asked"
     assert tools is not None
     pid.unlink()
@@ -208,28 +208,28 @@ def test_a_pod_in_back_off_is_started_by_its_node_service(host: Elsewhere, tmp_p
     stand_in(tools, "master-restart", "echo 'Component api is already stopped' >&2; exit 0")
     restart = f'[ "$1" != restart ] || {{ echo "$2" >> {asked}; echo 300 > {pid}; }}'
     stand_in(tools, "systemctl", f"case $* in *atomic*) exit 3;; esac; {restart}")
-    owe(host, "api")
+    mark_pending(host, "api")
     (tmp_path / "pods").mkdir()
     (tmp_path / "pods/apiserver.yaml").write_text(pods.master_manifest("api", 8443))
     said = host.run(API.script().replace(PODS, str(tmp_path / "pods")), seconds=30)
     assert (said.exit, said.stdout.splitlines()[-1]) == (0, "requorum: done"), said.stderr
-    assert "origin-node.service is restarted, which ends a back-off" in said.stdout
+    assert "Restarting origin-node.service to end the back-off" in said.stdout
     assert asked.read_text() == "origin-node.service\n"
 
 
 @pytest.mark.parametrize("word", ["create", "get configmap", "delete"])
-def test_an_api_that_is_ready_and_does_not_write_is_not_up(
-    host: Elsewhere, monkeypatch: pytest.MonkeyPatch, word: str
+def test_ready_api_that_cannot_write_is_not_healthy(
+    host: SandboxShell, monkeypatch: pytest.MonkeyPatch, word: str
 ) -> None:
     assert host.stands_in is not None
     oc = host.stands_in / "oc"
     timeout = 'echo "Error from server: etcdserver: request timed out" >&2; exit 1;;'
     oc.write_text(oc.read_text().replace('case "$*" in', f'case "$*" in\n*"{word}"*) {timeout}', 1))
-    note = owe(host, "api")
-    monkeypatch.setattr("requorum.platforms.openshift.changes._PATIENCE", {"api": 1})
+    note = mark_pending(host, "api")
+    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {"api": 1})
     with pytest.raises(ChangeFailedError, match="with quorum: Error from server: etcdserver: request timed out"):
         API.do(host)
-    assert os.access(note, os.X_OK), "it runs with the edited file"
+    assert os.access(note, os.X_OK), "it is running with the edited file"
 
 
 @pytest.mark.parametrize(
@@ -242,27 +242,27 @@ def test_an_api_that_is_ready_and_does_not_write_is_not_up(
     ],
     ids=["stale", "another", "refused", "deaf"],
 )
-def test_an_api_that_writes_and_does_not_tell_of_it_is_not_up(
-    host: Elsewhere, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, watch: str, missing: str, found: str
+def test_api_that_writes_but_sends_no_watch_event_is_not_healthy(
+    host: SandboxShell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, watch: str, missing: str, found: str
 ) -> None:
-    """What it reads is etcd's, and what it watches is its own memory: told with what to do, and nothing is left there."""
-    monkeypatch.setattr("requorum.platforms.openshift.changes._PATIENCE", {"api": 1})
+    """Reads come from etcd, but watches come from the cache. The failure gives the remedy and leaves no ConfigMap behind."""
+    monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {"api": 1})
     oc, configmap = (host.stands_in or Path()) / "oc", tmp_path / "configmap"
     told = watch.replace("CONFIGMAP", str(configmap))
     oc.write_text(oc.read_text().replace('case "$*" in', f'case "$*" in\n*watch=true*) {told};;', 1))
-    note = owe(host, "api")
-    words = f"as {missing} in a watch through the API of .*, within 5 s; found .*{found}.*master-restart api there"
+    note = mark_pending(host, "api")
+    words = f"as {missing} in a watch through the API of .*, within 5 s; found .*{found}.*\n.*watch cache is stale.*\nmaster-restart api"
     with pytest.raises(ChangeFailedError, match=words):
         API.do(host)
     assert note.exists()
     assert not configmap.exists()
 
 
-def test_the_proof_leaves_no_watch_behind(host: Elsewhere, tmp_path: Path) -> None:
-    """It would go on until its time is over."""
+def test_verification_leaves_no_watch_running(host: SandboxShell, tmp_path: Path) -> None:
+    """A leftover watch would run until its timeout."""
     oc, ids = (host.stands_in or Path()) / "oc", tmp_path / "ids"
     oc.write_text(oc.read_text().replace("*watch=true*)", f"*watch=true*) echo $$ > {ids};", 1))
-    owe(host, "api")
+    mark_pending(host, "api")
     assert API.do(host)
     deadline = time.monotonic() + 5
     while (watcher := Path("/proc") / ids.read_text().strip()).exists() and time.monotonic() < deadline:
@@ -270,8 +270,8 @@ def test_the_proof_leaves_no_watch_behind(host: Elsewhere, tmp_path: Path) -> No
     assert not watcher.exists()
 
 
-def test_the_pods_of_the_sdn_are_deleted_one_node_after_the_other(tmp_path: Path) -> None:
-    """From 3.10 on a restart of the node service, which was all that was told, leaves them as they are."""
+def test_sdn_pods_are_deleted_one_node_at_a_time(tmp_path: Path) -> None:
+    """From 3.10 on, restarting the node service does not restart them."""
     assert f"({RENEW_SDN})" in MISSED
     tools, typed = tmp_path / "tools", tmp_path / "typed"
     stand_in(tools, "oc", f"""echo "oc $*" >> {typed}; [ "$3" != get ] || printf 'pod/sdn-%s\\n' a b""")

@@ -1,6 +1,6 @@
-"""master-config.yaml: every place that names members is understood, and an edit keeps everything else byte for byte.
+"""master-config.yaml: every list of etcd endpoints is found, and an edit preserves all other bytes.
 
-In master_configs/ lie golden files: NAME.yaml, and NAME.edited.yaml, in which master-1 is gone and master-3 new.
+master_configs/ has golden files: NAME.yaml, and NAME.edited.yaml with master-1 removed and master-3 added.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def edited(config: MasterConfig, gone: str = "master-1.example.com", new: Collec
 
 
 def read(name: str) -> str:
-    return (GOLDEN / name).read_bytes().decode()  # line ends as they are
+    return (GOLDEN / name).read_bytes().decode()  # keeps the line endings
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -45,12 +45,12 @@ def test_golden_files(name: str) -> None:
     assert edited(again) == again.text
 
 
-def test_the_golden_files_are_there() -> None:
+def test_golden_files_exist() -> None:
     assert len(NAMES) >= 6
 
 
 @pytest.mark.parametrize("index", range(3))
-def test_the_installers_two_shapes(index: int) -> None:
+def test_both_installer_layouts(index: int) -> None:
     lab = Record(Spec(topology="colocated"), 7, "/")
     config = master_config.parse(masters.config(lab, lab.hosts[index]))
     assert host_of(config.urls[0]) == lab.hosts[index].name
@@ -81,10 +81,10 @@ WHOLE = "etcdClientInfo:\n  urls:\n  - https://a:2379\n"
         (WHOLE + "etcdClientInfo:\n  urls:\n  - https://a:2379\n", 4, "a second time"),
         ("x: &x\n- https://a:2379\netcdClientInfo:\n  urls: *x\n", 4, "an alias"),
         (WHOLE + "servingInfo: {bindAddress: nowhere}\n", 4, "a port"),
-        (WHOLE + "kind: a\x07\n", 4, "a character that it does not allow"),
+        (WHOLE + "kind: a\x07\n", 4, "a character that YAML does not allow"),
     ],
 )
-def test_what_is_not_understood_is_refused_with_its_line(text: str, line: int, said: str) -> None:
+def test_unsupported_content_is_refused_with_its_line(text: str, line: int, said: str) -> None:
     with pytest.raises(MasterConfigError) as caught:
         master_config.parse(text)
     assert f"{master_config.PATH}, line {line}: " in str(caught.value)
@@ -92,7 +92,7 @@ def test_what_is_not_understood_is_refused_with_its_line(text: str, line: int, s
 
 
 def test_a_list_never_becomes_empty() -> None:
-    with pytest.raises(MasterConfigError, match="would name nobody"):
+    with pytest.raises(MasterConfigError, match="would have no endpoints"):
         master_config.parse(WHOLE).edited(lambda url: False, lambda kept: [])
 
 
@@ -102,18 +102,18 @@ UNEDITABLE = {
     "a comment before a comma": (f"etcdClientInfo:\n  urls: [{A}  # rack 1\n    , {B}]\n", 2),
     "a question mark": (f"etcdClientInfo:\n  ? urls\n  : - {A}\n    - {B}\n", 3),
     "an anchor": (f"etcdClientInfo:\n  urls:\n  - &own {A}\n  - {B}\nkind: *own\n", 3),
-    "an alias that holds itself": (f"etcdClientInfo:\n  urls:\n  - {A}\n  - {B}\nkind: &own [*own]\n", 3),
-    "what libyaml refuses": (f"%YAML 1.3\n---\netcdClientInfo:\n  urls:\n  - {A}\n  - {B}\n", 5),
+    "a recursive alias": (f"etcdClientInfo:\n  urls:\n  - {A}\n  - {B}\nkind: &own [*own]\n", 3),
+    "rejected by libyaml": (f"%YAML 1.3\n---\netcdClientInfo:\n  urls:\n  - {A}\n  - {B}\n", 5),
 }
 
 
 @pytest.mark.parametrize(("text", "line"), UNEDITABLE.values(), ids=list(UNEDITABLE))
-def test_a_list_that_is_not_edited_is_told(text: str, line: int) -> None:
-    """Legal YAML all; an edit came to a file that named nobody, or was none."""
+def test_uneditable_list_is_reported(text: str, line: int) -> None:
+    """All of these are valid YAML, but editing them would give an empty list or an invalid file."""
     config = master_config.parse(text)
     assert config.urls == (A, B)
     assert config.uneditable.startswith(
-        f"{master_config.PATH}, line {line}: expected the urls of etcdClientInfo.urls each "
+        f"{master_config.PATH}, line {line}: expected each URL of etcdClientInfo.urls after "
     )
 
 
@@ -122,7 +122,7 @@ def test_the_golden_files_can_be_edited(name: str) -> None:
     assert master_config.parse(read(f"{name}.yaml")).uneditable == ""
 
 
-def test_overrides_are_told() -> None:
+def test_overrides_are_reported() -> None:
     arguments = (
         "kubernetesMasterConfig:\n  apiServerArguments:\n    etcd-servers-overrides:\n    - /events#https://e:2379\n"
     )
@@ -131,8 +131,8 @@ def test_overrides_are_told() -> None:
     assert len(config.lists) == 1
 
 
-def said_by(config: str, *notes: str, found: str = "") -> str:
-    """What COMMAND prints."""
+def command_output(config: str, *notes: str, found: str = "") -> str:
+    """Return the output of COMMAND."""
     digest = hashlib.sha256(config.encode()).hexdigest()
     lines = "".join(f"{note}\n" for note in notes)
     return (
@@ -143,7 +143,7 @@ def said_by(config: str, *notes: str, found: str = "") -> str:
 
 def test_a_master_is_parsed() -> None:
     notes = ("missing oc", "owes controllers", "owes api", 'proxy ".svc,master-1.example.com"')
-    read = openshift_facts.parse(said_by(WHOLE.rstrip("\n"), *notes, found=WHOLE))
+    read = openshift_facts.parse(command_output(WHOLE.rstrip("\n"), *notes, found=WHOLE))
     assert read.config.text == WHOLE.rstrip("\n")
     assert read.found is not None
     assert read.found.text == WHOLE
@@ -152,7 +152,7 @@ def test_a_master_is_parsed() -> None:
 
 
 @pytest.mark.parametrize("newline", ["\n", "\r\n"], ids=["LF", "CRLF"])
-def test_a_certificate_that_is_gone_is_told_before_its_api_is_restarted(tmp_path: Path, newline: str) -> None:
+def test_missing_certificate_is_reported_before_the_api_is_restarted(tmp_path: Path, newline: str) -> None:
     (tmp_path / "master.etcd-ca.crt").write_text("a certificate")
     (tmp_path / "other.crt").write_text("another one")
     (tmp_path / "master-config.yaml").write_text(
@@ -167,8 +167,8 @@ def test_a_certificate_that_is_gone_is_told_before_its_api_is_restarted(tmp_path
     assert missing == [f"{tmp_path}/gone.crt", "/gone/client.key"]
 
 
-def test_a_restart_that_was_begun_is_known_where_nothing_may_be_executed(tmp_path: Path) -> None:
-    """Hardened hosts mount /var noexec: `-x` says no of every file there."""
+def test_begun_restart_is_detected_on_a_noexec_mount(tmp_path: Path) -> None:
+    """Hardened hosts mount /var with noexec, where `-x` is false for every file."""
     (tmp_path / "master-config.yaml").write_text("etcdClientInfo:\n  urls:\n  - https://etcd-0.example.com:2379\n")
     (notes := tmp_path / "notes").mkdir()
     words = ["mount", "-t", "tmpfs", "-o", "noexec,size=16k", "hard", str(notes)]
@@ -188,23 +188,23 @@ def test_a_restart_that_was_begun_is_known_where_nothing_may_be_executed(tmp_pat
     assert (read.pending_restarts, read.began) == (("api", "controllers"), ("api",))
 
 
-def test_what_is_read_again_is_what_a_recovery_changes(tmp_path: Path) -> None:
-    """The rest costs most, and is as it was surveyed."""
+def test_only_what_a_recovery_changes_is_read_again(tmp_path: Path) -> None:
+    """The rest is the expensive part, and it keeps its surveyed values."""
     (tmp_path / "master-config.yaml").write_text(WHOLE)
 
-    def said_to(command: str) -> str:
+    def output_of(command: str) -> str:
         script = command.replace("/etc/origin/master", str(tmp_path)).replace("/var/lib/requorum", str(tmp_path))
         return subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
 
-    surveyed = openshift_facts.parse(said_to(openshift_facts.COMMAND))
+    surveyed = openshift_facts.parse(output_of(openshift_facts.COMMAND))
     assert surveyed.missing
     (tmp_path / "restart-master-api").touch(0o700)
-    again = openshift_facts.parse(said_to(openshift_facts.AGAIN), surveyed)
+    again = openshift_facts.parse(output_of(openshift_facts.AGAIN), surveyed)
     assert again == replace(surveyed, pending_restarts=("api",), began=("api",), found=surveyed.config)
 
 
 @pytest.mark.parametrize("there", [False, True], ids=["nothing", "a folder"])
-def test_a_host_that_is_no_master_is_told_in_words_alone(tmp_path: Path, there: bool) -> None:
+def test_host_that_is_not_a_master_gets_a_plain_message(tmp_path: Path, there: bool) -> None:
     if there:
         (tmp_path / "master-config.yaml").mkdir()
     script = openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path))
@@ -217,16 +217,16 @@ def test_a_host_that_is_no_master_is_told_in_words_alone(tmp_path: Path, there: 
 def test_an_argument_without_a_value_is_not_set(nothing: str) -> None:
     text = f"{WHOLE.rstrip()}\napiServerArguments:\n  etcd-servers: {nothing}\n"
     assert master_config.parse(text).lists == master_config.parse(WHOLE).lists
-    with pytest.raises(MasterConfigError, match=r"line 2: expected a list of urls in etcdClientInfo\.urls"):
+    with pytest.raises(MasterConfigError, match=r"line 2: expected a list of URLs in etcdClientInfo\.urls"):
         master_config.parse(f"etcdClientInfo:\n  urls: {nothing}\n")
 
 
-def test_the_line_of_what_is_missing() -> None:
+def test_missing_field_is_reported_with_a_line() -> None:
     with pytest.raises(MasterConfigError, match=r"line 2: expected the field etcdClientInfo\.urls"):
         master_config.parse("kind: MasterConfig\netcdClientInfo:\n  ca: ca.crt\n")
 
 
-@pytest.mark.parametrize("output", ["", "--- requorum: notes ---\n", said_by(WHOLE).replace("a:2379", "b:2379")])
+@pytest.mark.parametrize("output", ["", "--- requorum: notes ---\n", command_output(WHOLE).replace("a:2379", "b:2379")])
 def test_a_master_that_cannot_be_read(output: str) -> None:
     with pytest.raises(ValueError, match=r"master-config\.yaml"):
         openshift_facts.parse(output)

@@ -1,4 +1,4 @@
-"""By which name a master's API is asked on its own host: one that the certificate has that it serves with."""
+"""A master's API server is queried, on its own host, by a name that its serving certificate covers."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ def on(n: int, **more: object) -> HostFacts:
         ("  certFile: &own own.crt\r\n", {"m1.example.com", "192.0.2.1"}),
         ("  bindAddress: 0.0.0.0:8443\n", set()),
     ],
-    ids=["own", "beside named ones", "a name in the subject alone", "anchor and CRLF", "none"],
+    ids=["own", "with named certificates", "a name in the subject alone", "anchor and CRLF", "none"],
 )  # fmt: skip
-def test_the_names_of_the_certificate_that_an_api_serves_with(tmp_path: Path, serving: str, names: set[str]) -> None:
+def test_names_of_the_serving_certificate(tmp_path: Path, serving: str, names: set[str]) -> None:
     (tmp_path / "own.crt").write_bytes(certificate("leaf", "ca", ["M1.example.com", "192.0.2.1"]))
     (tmp_path / "bare.crt").write_bytes(certificate("leaf"))
     (tmp_path / "master-config.yaml").write_text(
@@ -61,7 +61,7 @@ def test_the_names_of_the_certificate_that_an_api_serves_with(tmp_path: Path, se
 
 
 SHORT = "etcd-2"
-"""What the kernel of a host may call itself; `hostname -f`, by which the installer goes, has the domain, too."""
+"""A kernel host name without the domain. The installer uses `hostname -f`, which has it."""
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ SHORT = "etcd-2"
         (("kubernetes", "fd00::12"), "https://[fd00::12]:8443"),
     ],
 )
-def test_an_api_is_asked_by_a_name_that_its_certificate_has(serving: tuple[str, ...], server: str) -> None:
+def test_api_is_queried_by_a_name_in_its_certificate(serving: tuple[str, ...], server: str) -> None:
     facts = on(2, pending_restarts=("api",), serving=frozenset(serving), addresses=("10.0.0.12", "fd00::12"))
     facts = replace(facts, machine=replace(facts.machine, hostname=SHORT))
     assert openshift_operations.restart(facts, "api") == [
@@ -84,7 +84,7 @@ def test_an_api_is_asked_by_a_name_that_its_certificate_has(serving: tuple[str, 
 
 
 def test_an_api_whose_certificate_has_no_name_of_its_host_is_a_problem(tmp_path: Path) -> None:
-    """Before any change: oc would trust it at no step, and the first that asks comes after the force."""
+    """This must be found before any change, because oc is first used after the forced start."""
     foreign = frozenset({"kubernetes", "*.other.example.com"})
     ours = inventory()
     ours = replace(ours, masters=Declared(tuple(MasterHost(h.name, h.address, h.ssh) for h in ours.etcd.hosts)))
