@@ -1,4 +1,4 @@
-"""The kinds of change. The only things that are ever done to a host."""
+"""The changes: idempotent values that describe everything Requorum can do to a host."""
 
 from requorum.changes.alarm import DisarmNoSpace
 from requorum.changes.backup import CopyTree, FetchTree, RemovePartialCopies, SaveSnapshot

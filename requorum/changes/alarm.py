@@ -1,4 +1,4 @@
-"""The alarm of a database that had reached its quota."""
+"""Disarm the alarm that etcd raises when its database reaches the quota."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from requorum.facts.host import HostFacts
 
 @dataclass(frozen=True)
 class DisarmNoSpace(Change):
-    """Have etcd take writes again: with a larger quota it still refuses them until somebody lifts NOSPACE.
+    """Disarm NOSPACE. Until then etcd refuses writes, even with a larger quota.
 
-    `alarm disarm` lifts whatever is raised; CORRUPT is not to go with it.
+    `alarm disarm` clears every alarm, so this change fails if CORRUPT is raised too.
     """
 
     def describe(self) -> str:
@@ -23,7 +23,7 @@ class DisarmNoSpace(Change):
 
     def act(self) -> str:
         return """case $(ctl alarm list) in
-  *CORRUPT*) echo "CORRUPT is raised, too: members held different data" >&2; return 1;;
+  *CORRUPT*) echo "The CORRUPT alarm is also raised: members had different data." >&2; return 1;;
 esac
 ctl alarm disarm"""
 

@@ -1,4 +1,4 @@
-"""Copies: on the host, and from the host to the machine that runs the runbook."""
+"""Copy directories and save snapshots on a host, and fetch them to the control node."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import IO
 
-from requorum.changes.base import Change, ChangeFailedError, Shell, quote
+from requorum.changes.base import BACKUP_GLOB, Change, ChangeFailedError, Shell, quote
 from requorum.changes.sandbox import STOP
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import TOOL
@@ -19,30 +19,31 @@ from requorum.facts.runtime import TOOL
 SUMS = "SHA256SUMS"
 
 _ALL_SUMS = rf"""
-all_sums() {{  # of every file below here, by name, as sha256sum writes them
-  # A large one is left to openssl, which has the processor do it, five times as fast; it spells odd names otherwise.
+all_sums() {{  # checksum every file below the current directory, in sha256sum's format, sorted by name
+  # openssl hashes large files five times faster, using CPU instructions. It escapes unusual names differently: not for those.
   local large=(-size +1024k ! -path '*[!A-Za-z0-9._/-]*')
   type -P openssl > /dev/null || large=(-false)
   {{ find . -type f ! -name {SUMS} ! \( "${{large[@]}}" \) -print0 | xargs -0 -r sha256sum &&
     find . -type f ! -name {SUMS} "${{large[@]}}" -print0 | xargs -0 -r openssl dgst -sha256 -r | sed 's/ [*]/  /'
   }} | sort -k 2
 }}"""
-"""Shell: `all_sums`; with `set -o pipefail`."""
+"""Defines the shell function `all_sums`, which needs `set -o pipefail`."""
 
 
 @dataclass(frozen=True)
 class CopyTree(Change):
-    """Copy a folder with owners, modes and labels; the copy gets its name, and its checksums, only when it is whole.
+    """Copy a directory with owners, modes and labels. The copy gets its name and checksums only when it is complete.
 
-    It holds every file itself: where a link leads out of the folder (a log on a disk of its own, a configuration that is
-    kept elsewhere), the copy has what it leads to.
-    A member may still run: its database is copied until copy and original are equal. Its log may grow meanwhile
-    (a vote, a term); the reader of the log proves that copy.
+    A symlink that leaves the directory is replaced by a copy of its target, such as a WAL on a separate disk.
+
+    etcd may still be running. The copy is repeated until its database equals the original. The WAL may grow meanwhile
+    (by a vote or a term), so it is not compared here; its records have their own checksums.
     """
 
     source: str
     to: str
-    leave_out: str = "openshift-backup*"
+    leave_out: str = BACKUP_GLOB
+    """A glob for the top-level entries that are not copied."""
 
     def describe(self) -> str:
         return f"cp -a {quote(self.source)}/. {quote(self.to)}/"
@@ -54,23 +55,23 @@ class CopyTree(Change):
         source, to, part = quote(self.source), quote(self.to), quote(self.to + ".part")
         return f"""set -o pipefail{_ALL_SUMS}
 mkdir -p "$(dirname {to})" || return 1
-listed() {{  # the files in the folders of the copy, as $1 has them, where such a folder may be a link; not what may change
+listed() {{  # list the files that $1 has in the copy's directories (which may be symlinks), except those that may change
   (cd {part} && find . -type d -printf '%p/\\0') | (cd "$1" && xargs -0 -r sh -c '
     find "$@" -maxdepth 1 -type f ! -name "*.wal" ! -name "*.tmp" ! -path "./{self.leave_out}" -print0' find)
 }}
 sums() {{ {{ listed {source}; listed {part}; }} | sort -zu | (cd "$1" && xargs -0 -r sha256sum 2>&1); }}
-whole() {{  # a link that leads out of the tree becomes a copy of what it leads to; one within it stays a link
-  local root place pass link at to copied
-  root=$(readlink -f {source}) && place=$(readlink -f {part}) || return 1
-  for pass in 1 2 3 4; do  # what was copied may hold such links, too
+resolve_links() {{  # replace each symlink that leaves the tree by a copy of its target
+  local root copy_root pass link at to copied
+  root=$(readlink -f {source}) && copy_root=$(readlink -f {part}) || return 1
+  for pass in 1 2 3 4; do  # a copied target may contain such symlinks too
     copied=
     while IFS= read -r -d '' link; do
       at=$root/${{link#./}}
-      to=$(readlink -e "$at") || continue  # it leads to nothing
+      to=$(readlink -e "$at") || continue  # a dangling symlink
       [ -f "$to" ] || [ -d "$to" ] || continue
-      to=${{to%/}}  # so that / is nothing, and all lies below it
-      # One that leads to where it lies itself, or the copy, would never end.
-      [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $place/ != "$to"/* ]] || continue
+      to=${{to%/}}  # / becomes empty, so that every path is below it
+      # Skip a symlink within the tree, and one to a parent of itself or of the copy: that would recurse forever.
+      [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $copy_root/ != "$to"/* ]] || continue
       rm -f {part}/"$link" && cp -a --sparse=always -T "$to" {part}/"$link" || return 1
       copied=yes
     done < <(cd {part} && find . -type l -print0)
@@ -78,32 +79,32 @@ whole() {{  # a link that leads out of the tree becomes a copy of what it leads 
   done
 }}
 copy() {{
-  local attempt said
+  local attempt output
   for attempt in 1 2 3 4 5; do
     rm -rf {part} && mkdir -m 0700 {part} || return 1
-    said=$({{ (cd {source} && find . -mindepth 1 -maxdepth 1 ! -name '{self.leave_out}' -print0 |
-      xargs -0 -r cp -a --sparse=always -t {part}) && whole; }} 2>&1) || {{
-      case $said in
-        *"No space left"*|*"quota exceeded"*) echo "$said" >&2; return 1;;
+    output=$({{ (cd {source} && find . -mindepth 1 -maxdepth 1 ! -name '{self.leave_out}' -print0 |
+      xargs -0 -r cp -a --sparse=always -t {part}) && resolve_links; }} 2>&1) || {{
+      case $output in
+        *"No space left"*|*"quota exceeded"*) echo "$output" >&2; return 1;;
         *) continue;;
       esac
     }}
-    find {part} -path '*/member/wal/*.tmp' -delete || return 1  # the room that etcd keeps for its next segment
+    find {part} -path '*/member/wal/*.tmp' -delete || return 1  # etcd's preallocated next segment
     [ "$(sums {source})" = "$(sums {part})" ] || continue
     (cd {part} && all_sums > {SUMS}) || return 1
     find {part} -type f -print0 | xargs -0 -r sync && mv -T {part} {to} && sync "$(dirname {to})"
     return
   done
-  echo {source}" went on changing while it was copied, five times${{said:+: $said}}" >&2
+  echo {source}" changed or could not be copied in each of five attempts${{output:+: $output}}" >&2
   return 1
 }}
 copy && return 0
-rm -rf {part}  # what is not whole takes no room
+rm -rf {part}  # free the space of the incomplete copy
 return 1"""
 
     @property
     def seconds(self) -> float:
-        """Some gigabytes on a slow disk."""
+        """Allow for several gigabytes on a slow disk."""
         return 900
 
     def after(self, facts: HostFacts) -> HostFacts:
@@ -112,7 +113,7 @@ return 1"""
 
 @dataclass(frozen=True)
 class RemovePartialCopies(Change):
-    """Remove what a power loss, or the end of its time, has left of copies: each can be as large as the data."""
+    """Remove copies that a power loss or a timeout left incomplete. Each can be as large as the data."""
 
     paths: tuple[str, ...]
 
@@ -127,30 +128,30 @@ class RemovePartialCopies(Change):
 for scratch in {" ".join(map(quote, self.paths))}; do
   case $scratch in
     *.part) rm -rf --one-file-system -- "$scratch";;
-    *) clean;;  # its etcd may still run
+    *) clean;;  # a sandbox: its etcd may still be running
   esac || return 1
 done"""
 
     @property
     def seconds(self) -> float:
-        """Some gigabytes on a slow disk."""
+        """Allow for several gigabytes on a slow disk."""
         return 300
 
     def after(self, facts: HostFacts) -> HostFacts:
-        left = tuple(path for path in facts.machine.partial_copies if path not in self.paths)
-        return replace(facts, machine=replace(facts.machine, partial_copies=left))
+        remaining = tuple(path for path in facts.machine.partial_copies if path not in self.paths)
+        return replace(facts, machine=replace(facts.machine, partial_copies=remaining))
 
 
 @dataclass(frozen=True)
 class FetchTree(Change):
-    """Fetch a copied folder as one archive; what arrived has the checksums that the host wrote."""
+    """Fetch a copied directory as one archive, and verify it against the checksums that the host wrote."""
 
     source: str
     to: str
 
     @property
     def seconds(self) -> float:
-        """Some gigabytes over a slow line."""
+        """Allow for several gigabytes over a slow link."""
         return 1800
 
     def describe(self) -> str:
@@ -163,10 +164,10 @@ class FetchTree(Change):
         return f"set -o pipefail; tar -C {quote(self.source)} -S -cf - . | gzip -1"
 
     def do(self, shell: Shell) -> bool:
-        """Fetch, then check every file's SHA-256. Raises ChangeFailed where one differs or is missing."""
+        """Fetch the archive and check each file's SHA-256. Raises ChangeFailedError if one differs or is missing."""
         to = Path(self.to)
         if to.exists():
-            problem = _checked(to)
+            problem = _verify_archive(to)
             if not problem:
                 return False
         part = to.with_name(to.name + ".part")
@@ -174,8 +175,10 @@ class FetchTree(Change):
             part.parent.mkdir(parents=True, exist_ok=True)
             shell.fetch(self.act(), part, seconds=self.seconds)
         except OSError as error:
-            raise ChangeFailedError(f"{part} cannot be written here: {error.strerror or error}") from error
-        problem = _checked(part)
+            raise ChangeFailedError(
+                f"{part} cannot be written on the control node: {error.strerror or error}"
+            ) from error
+        problem = _verify_archive(part)
         if problem:
             raise ChangeFailedError(f"{self.describe()}\n{problem}")
         os.replace(part, to)
@@ -186,16 +189,16 @@ class FetchTree(Change):
 
 
 def sha256_of(stream: IO[bytes]) -> str:
-    """The checksum of what a stream still holds, read in blocks: a backup can be larger than the memory."""
+    """Return the checksum of the rest of a stream. It is read in blocks, since a backup may not fit in memory."""
     digest = hashlib.sha256()
     while block := stream.read(1 << 20):
         digest.update(block)
     return digest.hexdigest()
 
 
-def _checked(archive: Path) -> str:
-    """What is wrong with a fetched archive; empty where every file has the checksum that the host wrote."""
-    found: dict[str, str] = {}
+def _verify_archive(archive: Path) -> str:
+    """Return what is wrong with a fetched archive; empty if every file has the checksum that the host wrote."""
+    actual: dict[str, str] = {}
     listed: dict[str, str] = {}
     try:
         with tarfile.open(archive, "r:gz") as tar:
@@ -206,17 +209,17 @@ def _checked(archive: Path) -> str:
                 name = str(PurePosixPath(entry.name))
                 if name == SUMS:
                     lines = stream.read().decode(errors="surrogateescape").splitlines()
-                    listed = dict(_sum(line) for line in lines)
+                    listed = dict(_parse_sum(line) for line in lines)
                     continue
-                found[name] = sha256_of(stream)
+                actual[name] = sha256_of(stream)
     except (tarfile.TarError, OSError, EOFError, zlib.error) as error:
-        return f"{archive} is no whole archive: {error}"
-    wrong = sorted(name for name in found.keys() | listed.keys() if found.get(name) != listed.get(name))
-    return f"{archive}: not what the host copied: {', '.join(wrong[:5])}" if wrong or not listed else ""
+        return f"{archive} is truncated or damaged: {error}"
+    wrong = sorted(name for name in actual.keys() | listed.keys() if actual.get(name) != listed.get(name))
+    return f"{archive} does not match the host's checksums: {', '.join(wrong[:5])}" if wrong or not listed else ""
 
 
-def _sum(line: str) -> tuple[str, str]:
-    """Name and checksum from a line of sha256sum, which begins with a backslash where the name is escaped."""
+def _parse_sum(line: str) -> tuple[str, str]:
+    """Return the name and checksum in a line of sha256sum. The line begins with a backslash if the name is escaped."""
     digest, _, name = line.partition("  ")
     if digest.startswith("\\"):
         digest, name = digest[1:], re.sub(r"\\(.)", lambda m: {"n": "\n", "r": "\r"}.get(m[1], m[1]), name)
@@ -225,7 +228,7 @@ def _sum(line: str) -> tuple[str, str]:
 
 @dataclass(frozen=True)
 class SaveSnapshot(Change):
-    """Have a running member write a snapshot of the key-value store into a folder, with its checksum beside it."""
+    """Have a running member save a snapshot of its key-value store in a directory, with a checksum file."""
 
     to: str
 
@@ -240,20 +243,20 @@ class SaveSnapshot(Change):
         return f"""mkdir -p -m 0700 {to} && cd {to} && rm -f snapshot.db snapshot.db.part || return 1
 {self._saved()} >&2 && sync snapshot.db &&
   sha256sum {self._files()} > {SUMS}.part && sync {SUMS}.part && mv -fT {SUMS}.part {SUMS} && sync . && return 0
-rm -f snapshot.db snapshot.db.part {SUMS}.part  # what is not whole takes no room
+rm -f snapshot.db snapshot.db.part {SUMS}.part  # free the space of the incomplete copy
 return 1"""
 
     def _saved(self) -> str:
-        """Shell: writes snapshot.db."""
+        """Return the shell command that writes snapshot.db."""
         return "PATIENCE=600s ctl snapshot save snapshot.db"
 
     def _files(self) -> str:
-        """Shell words: what that has written."""
+        """Return the files that this command writes, as shell arguments."""
         return "./snapshot.db"
 
     @property
     def seconds(self) -> float:
-        """As long as etcdctl is given."""
+        """The same as etcdctl's timeout."""
         return 600
 
     def after(self, facts: HostFacts) -> HostFacts:
@@ -261,7 +264,7 @@ return 1"""
 
 
 def snapshot_status(path: str) -> str:
-    """The command that has etcd's own tool read a snapshot or a copied database: etcdutl where there is one (3.5)."""
+    """Return the command that runs `snapshot status` on a snapshot or a copied database, with etcdutl if it exists (3.5)."""
     return f"""{TOOL}
 reader=$(type -P etcdutl || tool etcdctl) || {{ echo "expected etcdctl on this host; found none" >&2; exit 127; }}
 ETCDCTL_API=3 "$reader" snapshot status {quote(path)} -w json"""

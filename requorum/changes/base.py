@@ -1,8 +1,7 @@
-"""What a change is.
+"""The base class of changes, and the shell snippets that they share.
 
-A change is a small frozen value: it names its host and knows how it is shown, whether it holds already, how it is done,
-and what of the facts it sets. On the host a change is one script: look whether it holds; if not, do it, and wait until
-it holds. So one round trip makes it, and making it again is harmless.
+A change is a small immutable value that runs as one script on its host. The script checks whether the change is already
+applied. If not, it acts, and waits until the check passes. So a change takes one round trip, and repeating it is harmless.
 """
 
 from __future__ import annotations
@@ -16,30 +15,33 @@ from typing import Protocol
 
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
+from requorum.facts.machine import BACKUP_PREFIX
 from requorum.facts.shell import CTL
 
 quote = shlex.quote
 
 LABELLED = 'command -v getenforce >/dev/null && [ "$(getenforce)" != Disabled ]'
-"""Shell: SELinux labels files here."""
+"""Shell condition: SELinux is enabled, so files have labels."""
 
+BACKUP_GLOB = f"{BACKUP_PREFIX.rstrip('-')}*"
+"""Matches the backups inside a data directory, whether Requorum or an installer made them."""
 
 UNFINISHED = ".requorum.new-??????"
-"""How the name of a file ends that is to take another one's place, once it is whole."""
+"""The suffix, as a glob, of a temporary file that replaces another file once it is complete."""
 
 
-def new_file(beside: str) -> str:
-    """Shell: `new`, a file beside another (a word) that is to take its place; one that a kill has left goes first.
+def new_file(target: str) -> str:
+    """Return shell code that creates the temporary file `$new` next to `target`, which is a quoted path.
 
-    Where it was killed, the change is made again: no half a file stays, nor a second copy of a secret.
+    Leftovers of a killed attempt are removed first, so that no partial file or extra copy of a secret remains.
     """
-    return f"rm -f {beside}{UNFINISHED}\nnew=$(mktemp {beside}{UNFINISHED.replace('?', 'X')}) || return 1"
+    return f"rm -f {target}{UNFINISHED}\nnew=$(mktemp {target}{UNFINISHED.replace('?', 'X')}) || return 1"
 
 
 def atomic_copy(source: str, to: str) -> str:
-    """Shell: copy a file, with owner and mode, to a path that it has only when it is whole and on disk; both are words.
+    """Return shell code that copies a file with owner and mode, syncs it, and renames it into place. Both paths are quoted.
 
-    What it replaces gives it its SELinux label: that of a copy on NFS is NFS's own.
+    The copy gets the SELinux label of the file it replaces, because a backup on NFS has NFS's label.
     """
     return f"""mkdir -p "$(dirname {to})" || return 1
 {new_file(to)}
@@ -48,7 +50,7 @@ cp -a -L -T {source} "$new" && {{ ! {{ [ -e {to} ] && {LABELLED}; }} || chcon --
   rm -f "$new"; return 1; }}"""
 
 
-_HELD, _DONE = "requorum: it holds already", "requorum: done"
+_ALREADY_APPLIED, _DONE = "requorum: already applied", "requorum: done"
 
 
 class CommandResult(Protocol):
@@ -63,46 +65,50 @@ class CommandResult(Protocol):
 
 
 class Shell(Protocol):
-    """What a change needs of a host."""
+    """The access to a host that a change needs."""
 
     def run(self, script: str, *, seconds: float, change: bool = False) -> CommandResult: ...
     def fetch(self, script: str, to: Path, *, seconds: float) -> str: ...
 
 
 class ChangeFailedError(Exception):
-    """A change was tried and does not hold; the message says what the host answered."""
+    """A change was attempted and did not take effect. The message contains the host's output."""
 
 
 @dataclass(frozen=True)
 class Change(ABC):
-    """One change on one host."""
+    """One idempotent change on one host. Subclasses implement `describe`, `test`, `act` and `after`."""
 
     host: str
 
     @property
     def identity(self) -> str:
-        """The same for the same change, in every run."""
+        """A hash of the change's type and fields, which is the same in every run."""
         return hashlib.sha256(repr(self).encode()).hexdigest()[:12]
 
     @abstractmethod
     def describe(self) -> str:
-        """The command or the file difference, for the plan and the report; what a shell would misread is quoted."""
+        """Return the command or diff to show in the plan and the report. Paths are quoted for a shell."""
 
     @abstractmethod
     def test(self) -> str:
-        """A shell condition: exit 0 where the change holds."""
+        """Return a shell condition that succeeds if the change is applied."""
 
     @abstractmethod
     def act(self) -> str:
-        """The shell words that make it so."""
+        """Return the body of a shell function that applies the change.
+
+        It may call `holds`, which runs `test`. It may define a function `found`, whose output is added to the error if the
+        change does not take effect.
+        """
 
     @abstractmethod
     def after(self, facts: HostFacts) -> HostFacts:
-        """The facts of the host once the change is made; the same facts where it holds already."""
+        """Return the host's facts after the change, for `--plan`. They are unchanged if it is already applied."""
 
     @property
     def seconds(self) -> float:
-        """How long it may take until it holds."""
+        """The time that the change may take."""
         return 30
 
     @property
@@ -116,8 +122,8 @@ class Change(ABC):
         return ""
 
     def script(self) -> str:
-        """The whole of it, for bash on the host."""
-        return f"""#: the change: look whether it holds, do it, wait until it holds
+        """Return the complete bash script."""
+        return f"""#: the change: check, apply if needed, wait until it is in effect
 {CTL}
 holds() {{
 {self.test()}
@@ -125,13 +131,13 @@ holds() {{
 act() {{
 {self.act()}
 }}
-if holds; then echo {quote(_HELD)}; exit 0; fi
+if holds; then echo {quote(_ALREADY_APPLIED)}; exit 0; fi
 act; code=$?
 end=$((SECONDS + {int(self.seconds)} + 1))  # bash counts whole seconds
 until holds; do
   if [ $code -ne 0 ] || [ $SECONDS -ge $end ]; then
-    echo "requorum: it does not hold (the action's exit code was $code)" >&2
-    if declare -F found > /dev/null; then echo "found:" $(found) >&2; fi  # what the action knows to tell
+    echo "requorum: the change did not take effect (the action's exit code was $code)" >&2
+    if declare -F found > /dev/null; then echo "found:" $(found) >&2; fi  # details that the action provides
     exit 1
   fi
   sleep 0.05
@@ -140,20 +146,20 @@ echo {quote(_DONE)}
 """
 
     def do(self, shell: Shell) -> bool:
-        """Make it so; True where something was done, False where it held already.
+        """Apply the change. Return True if it was needed, and False if it was already applied.
 
-        Raises ChangeFailed where it does not hold afterwards, and whatever the way to the host raises.
+        Raises ChangeFailedError if it does not take effect, and any error of the connection.
         """
-        answer = shell.run(self.script(), seconds=self.seconds + 30, change=True)
-        last = answer.stdout.strip().rpartition("\n")[2]
-        if answer.exit != 0 or last not in (_HELD, _DONE):
-            raise ChangeFailedError(f"exit {answer.exit}: {(answer.stderr or answer.stdout).strip()[-2000:]}")
+        result = shell.run(self.script(), seconds=self.seconds + 30, change=True)
+        last = result.stdout.strip().rpartition("\n")[2]
+        if result.exit != 0 or last not in (_ALREADY_APPLIED, _DONE):
+            raise ChangeFailedError(f"exit {result.exit}: {(result.stderr or result.stdout).strip()[-2000:]}")
         return last == _DONE
 
 
 class ClientChange(Change):
-    """A change that may be made on a host beside the cluster, too: of a client of etcd, or of any file."""
+    """A change that can also be applied to a client-only host, because it concerns a client of etcd or a plain file."""
 
     @abstractmethod
     def after(self, facts: Facts) -> Facts:
-        """The facts of the host, of etcd's or beside it, once the change is made; the same where it holds already."""
+        """Return the facts of an etcd host or a client-only host after the change."""

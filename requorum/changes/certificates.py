@@ -1,7 +1,7 @@
-"""Changes that give a host certificates of its own. A private key is made where it stays, and is in no command.
+"""Issue and install a host's certificates. A private key is created on its host, and never appears in a command.
 
-Source: openshift-ansible, roles/etcd/tasks/certificates/fetch_server_certificates_from_ca.yml; there the keys are made on
-the CA's host and copied.
+The certificates match those of the Ansible installer (roles/etcd/tasks/certificates/fetch_server_certificates_from_ca.yml),
+which however creates the keys on the CA's host and copies them.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from requorum.facts.certificate_requests import FOLDER, NO_REQUESTS, PLACED, TAR
 from requorum.facts.host import HostFacts
 
 ISSUED = rf"""
-issued() {{  # the certificate that the CA has issued under a name ($1) for the key of a request ($2), by its database
+issued() {{  # print the certificate that the CA's database lists for a name ($1) and the key of a request ($2)
   local wanted serial found
   wanted=$(openssl req -noout -pubkey <<< "$2" 2>/dev/null) && [ -n "$wanted" ] || return 1
   while read -r serial; do
@@ -25,28 +25,31 @@ issued() {{  # the certificate that the CA has issued under a name ($1) for the 
   return 1
 }}
 """
-"""Shell: `issued NAME REQUEST` prints it, in PEM. The CA's own database says what it has signed, and nothing else does."""
+"""Defines the shell function `issued NAME REQUEST`, which prints PEM. Only the CA's database says what has been signed."""
 
 VALID = r"""
-valid() {  # the CAs in a file that have not ended
-  local line one=
+valid() {  # print the CAs in a file that have not expired
+  local line pem=
   while IFS= read -r line || [ -n "$line" ]; do
-    one+=$line$'\n'
+    pem+=$line$'\n'
     [[ $line == *-END* ]] || continue
-    ! openssl x509 -noout -checkend 0 <<< "$one" > /dev/null 2>&1 || printf %s "$one"
-    one=
+    ! openssl x509 -noout -checkend 0 <<< "$pem" > /dev/null 2>&1 || printf %s "$pem"
+    pem=
   done 2> /dev/null < "$1"
 }
 """
-"""Shell: for `-CAfile`. Of two CAs of one name and key openssl 1.0.2 (CentOS 7) takes the first, also where that has ended."""
+"""Defines the shell function `valid`, for `-CAfile`.
 
-_ROOM_KIB = 1024
-"""openssl does not look whether the database that it writes anew is whole: a full disk must not meet it."""
+Of two CAs with the same name and key, openssl 1.0.2 (CentOS 7) uses the first, even if it has expired.
+"""
+
+_FREE_KIB = 1024
+"""The free space required before signing. openssl rewrites its database without noticing a full disk."""
 
 
 @dataclass(frozen=True)
 class MakeRequest(Change):
-    """Make a private key, and a request for a certificate of it. The key is root's alone, in a folder that is, too."""
+    """Create a private key and a signing request. Only root can read the key and its directory."""
 
     kind: str
     common_name: str
@@ -78,22 +81,22 @@ class MakeRequest(Change):
         return f"""umask 077
 mkdir -p {FOLDER} && chmod 0700 {FOLDER} && rm -f {PLACED} {at}.* {new}.* || return 1
 printf %s {quote(self._config)} > {new}.cnf || return 1
-said=$(openssl req -new -newkey rsa:2048 -sha256 -nodes -batch -config {new}.cnf -keyout {new}.key -out {new}.csr 2>&1) || {{
-  rm -f {new}.*; printf '%s\\n' "$said" | grep -v '^[.+*-]*$' >&2; return 1; }}
+output=$(openssl req -new -newkey rsa:2048 -sha256 -nodes -batch -config {new}.cnf -keyout {new}.key -out {new}.csr 2>&1) || {{
+  rm -f {new}.*; printf '%s\\n' "$output" | grep -v '^[.+*-]*$' >&2; return 1; }}
 sync {new}.key {new}.csr {new}.cnf && mv -fT {new}.key {at}.key && mv -fT {new}.cnf {at}.cnf &&
   mv -fT {new}.csr {at}.csr && sync {FOLDER}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        others = tuple(one for one in facts.issuing.requests if one[0] != self.kind)
+        others = tuple(request for request in facts.issuing.requests if request[0] != self.kind)
         return replace(facts, issuing=replace(facts.issuing, there=True, requests=(*others, (self.kind, ""))))
 
 
 @dataclass(frozen=True)
 class SignRequest(Change):
-    """Have the CA sign a request, once: by its openssl.cnf, and written down in its database.
+    """Have the CA sign a request once, using its openssl.cnf, and record it in the CA's database.
 
-    A serial is never used twice: openssl renames two files, one after the other, and what a kill leaves in between is
-    carried on, and numbers that a certificate has are passed over. The lock of the host keeps a second signer out.
+    A serial number is never reused. openssl replaces each of its files with two renames; if it was killed between them, this
+    change finishes the job. Serials that a certificate already has are skipped. The host lock excludes a second signer.
     """
 
     kind: str
@@ -118,18 +121,18 @@ class SignRequest(Change):
         return f"""umask 077
 for file in {ca.SERIAL} {ca.DATABASE}; do
   [ -e $file ] || {{ [ -e $file.old ] && [ -s $file.new ] && mv -T $file.new $file; }} || {{
-    echo "$file is not there, and no openssl was about to write it" >&2; return 1; }}
+    echo "$file is missing, and no interrupted openssl has left a replacement" >&2; return 1; }}
 done
 ! {self._issued} > /dev/null 2>&1 || return 0
 room=$(df -Pk {ca.FOLDER} | awk 'NR == 2 {{print $4}}')
-[ "$room" -ge {_ROOM_KIB} ] || {{ echo "{ca.FOLDER} has $room KiB of room, expected {_ROOM_KIB}" >&2; return 1; }}
+[ "$room" -ge {_FREE_KIB} ] || {{ echo "{ca.FOLDER} has $room KiB free and needs {_FREE_KIB} KiB" >&2; return 1; }}
 used() {{
   [ -e {ca.ISSUED}/$1.pem ] || awk -F'\\t' -v serial="$1" '$4 == serial {{found = 1}} END {{exit !found}}' {ca.DATABASE}
 }}
 first=$(head -n 1 {ca.SERIAL}) serial=${{first^^}}
 [[ $serial =~ ^([0-9A-F]{{2}})+$ ]] || {{ echo "expected a serial in {ca.SERIAL}, found $first" >&2; return 1; }}
 while used "$serial"; do
-  [ ${{#serial}} -le 14 ] || {{ echo "the serial $serial is used already: write an unused one into {ca.SERIAL}" >&2; return 1; }}
+  [ ${{#serial}} -le 14 ] || {{ echo "Serial $serial is already used. Write an unused one to {ca.SERIAL}." >&2; return 1; }}
   serial=$(printf %X $((16#$serial + 1)))
   [ $((${{#serial}} % 2)) -eq 0 ] || serial=0$serial
 done
@@ -142,16 +145,16 @@ fi
 work=$(mktemp -d) || return 1
 printf %s {quote(self.request)} > "$work/request"
 SAN={quote(",".join(self.names))} openssl ca -name {ca.NAME} -config {ca.CONFIG} -extensions {ca.SECTIONS[self.kind]} -batch \
-  -in "$work/request" -out "$work/certificate" > "$work/said" 2>&1
+  -in "$work/request" -out "$work/certificate" > "$work/output" 2>&1
 code=$?
 for file in {ca.SERIAL} {ca.DATABASE} {ca.DATABASE}.attr; do
   [ ! -e $file ] || {{ chown $owner $file && chmod $mode $file; }}
 done
-[ $code -eq 0 ] || {{ tail -n 20 "$work/said" >&2; rm -rf "$work"; return 1; }}
+[ $code -eq 0 ] || {{ tail -n 20 "$work/output" >&2; rm -rf "$work"; return 1; }}
 rm -rf "$work"
 sync {ca.SERIAL} {ca.DATABASE} {ca.ISSUED}/* {ca.ISSUED} {ca.FOLDER} || return 1
 cmp -s -n "$(stat -c %s {ca.DATABASE}.old)" {ca.DATABASE}.old {ca.DATABASE} || {{
-  echo "{ca.DATABASE} does not hold what it held: compare it with {ca.DATABASE}.old, and put that back" >&2; return 1; }}"""
+  echo "{ca.DATABASE} has lost entries. Compare it with {ca.DATABASE}.old, and restore that file." >&2; return 1; }}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts
@@ -159,41 +162,44 @@ cmp -s -n "$(stat -c %s {ca.DATABASE}.old)" {ca.DATABASE}.old {ca.DATABASE} || {
 
 @dataclass(frozen=True)
 class InstallCertificates(Change):
-    """Put certificates, keys and CA where etcd.conf says, once every one of them is proven.
+    """Verify all certificates, then install them with their keys and the CA's certificate.
 
-    `files`: name in the folder, path. `proofs`: kind, and the CA that must have signed it. What is replaced is kept in
-    `aside`, under its path. Each file is whole at any moment; all of them are, once the last one is: a kill leaves the rest
-    to the same change, made again, and the host's fence keeps etcd from starting with half of them.
+    Each file is replaced atomically, but not the set. After a kill, repeating the change installs the rest, and meanwhile the
+    fence keeps etcd from starting with only some of them.
     """
 
     files: tuple[tuple[str, str], ...]
+    """Pairs of a file name in the request directory and the path to install it at."""
     proofs: tuple[tuple[str, str], ...]
+    """Pairs of a kind (`server`, `peer`) and the CA file that must have signed that certificate."""
     owner: str
     aside: str
+    """The directory in which replaced files are saved, under their full paths."""
 
     def describe(self) -> str:
         paths = ", ".join(quote(path) for _, path in self.files)
-        return f"cp {FOLDER}/… to {paths}    (0600, {self.owner}; what was there: {quote(self.aside)})"
+        return f"cp {FOLDER}/… to {paths}    (0600, {self.owner}; replaced files are saved in {quote(self.aside)})"
 
     def test(self) -> str:
         return f"[ -e {PLACED} ]"
 
     def act(self) -> str:
-        proofs = "\n".join(f"proven {kind} {quote(trusted)} || return 1" for kind, trusted in self.proofs)
-        listed = "\n".join(f"listed {name} {quote(path)} || return 1" for name, path in self.files)
-        placed = "\n".join(f"place {name} {quote(path)} || return 1" for name, path in self.files)
+        verify = "\n".join(f"verify {kind} {quote(trusted)} || return 1" for kind, trusted in self.proofs)
+        record = "\n".join(f"record {name} {quote(path)} || return 1" for name, path in self.files)
+        put = "\n".join(f"put {name} {quote(path)} || return 1" for name, path in self.files)
         return f"""umask 077{VALID}
-proven() {{  # one certificate: signed by a CA of this file ($2), and of the key beside it
-  local said
-  said=$(openssl verify -partial_chain -CAfile <(valid "$2") {FOLDER}/$1.crt 2>&1) || {{ printf '%s\\n' "$said" >&2; return 1; }}
+verify() {{  # check that a certificate ($1) is signed by a CA in the file $2, and matches its key
+  local output
+  output=$(openssl verify -partial_chain -CAfile <(valid "$2") {FOLDER}/$1.crt 2>&1) || {{
+    printf '%s\\n' "$output" >&2; return 1; }}
   [ "$(openssl pkey -in {FOLDER}/$1.key -pubout)" = "$(openssl x509 -in {FOLDER}/$1.crt -noout -pubkey)" ] || {{
     echo "{FOLDER}/$1.key is not the key of $1.crt" >&2; return 1; }}
 }}
-listed() {{ printf '%s %s %s\\n' "$(sha256sum < {FOLDER}/$1 | head -c 64)" "$1" "$2" >> {TARGETS}.new; }}
-place() {{
+record() {{ printf '%s %s %s\\n' "$(sha256sum < {FOLDER}/$1 | head -c 64)" "$1" "$2" >> {TARGETS}.new; }}
+put() {{
   local to=$2 new
   if [ -L "$to" ] && [ -f "$to" ]; then to=$(readlink -f "$to"); fi
-  (umask 022 && mkdir -p "$(dirname "$to")") || return 1  # etcd's user has to pass it
+  (umask 022 && mkdir -p "$(dirname "$to")") || return 1  # etcd's user must be able to enter it
   if [ -e "$to" ] && ! cmp -s {FOLDER}/$1 "$to" && [ ! -e {quote(self.aside)}"$to" ]; then
     mkdir -p "$(dirname {quote(self.aside)}"$to")" && cp -a -T "$to" {quote(self.aside)}"$to.part" &&
       sync {quote(self.aside)}"$to.part" && mv -fT {quote(self.aside)}"$to.part" {quote(self.aside)}"$to" || return 1
@@ -203,13 +209,13 @@ place() {{
   if {LABELLED}; then chcon --reference="$(dirname "$to")" "$new"; fi
   sync "$new" && mv -fT "$new" "$to" && sync "$(dirname "$to")" || {{ rm -f "$new"; return 1; }}
 }}
-{proofs}
+{verify}
 rm -f {TARGETS}.new
-{listed}
-# What an attempt that was cut off has put in place, and this one finds in order, is still to be taken back by an abort.
+{record}
+# Keep the entries of an interrupted attempt: an abort must also roll back the files that it installed.
 [ ! -e {TARGETS} ] || sort -u -k 3 -o {TARGETS}.new {TARGETS}.new {TARGETS} || return 1
 sync {TARGETS}.new && mv -fT {TARGETS}.new {TARGETS} && sync {FOLDER} || return 1
-{placed}
+{put}
 touch {PLACED} && sync {FOLDER}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
@@ -218,12 +224,12 @@ touch {PLACED} && sync {FOLDER}"""
 
 @dataclass(frozen=True)
 class RestoreCertificates(Change):
-    """Undo `PlaceCertificates`: what was kept aside comes back; what was put where nothing was goes, if nobody changed it."""
+    """Undo `InstallCertificates`: restore the replaced files, and remove the added ones unless they were changed since."""
 
     aside: str
 
     def describe(self) -> str:
-        return f"put back what lies in {quote(self.aside)}; remove what was made and put where nothing was"
+        return f"restore the certificates saved in {quote(self.aside)}; remove those that were added"
 
     def test(self) -> str:
         return f"[ ! -e {TARGETS} ]"
@@ -237,7 +243,8 @@ while read -r sum name path; do
   if [ -e "$aside$to" ]; then
     cp -a -T "$aside$to" "$to.requorum.back" && sync "$to.requorum.back" && mv -fT "$to.requorum.back" "$to" || return 1
   elif [ -e "$to" ]; then
-    [ "$(sha256sum < "$to" | head -c 64)" = "$sum" ] || {{ echo "$to is not what was put there: it stays" >&2; continue; }}
+    [ "$(sha256sum < "$to" | head -c 64)" = "$sum" ] || {{
+      echo "$to has changed since it was installed, so it is kept" >&2; continue; }}
     rm -f "$to" || return 1
   fi
 done < {TARGETS}
@@ -249,7 +256,7 @@ sync /etc/etcd && rm -rf --one-file-system -- "$aside" && rm -f {TARGETS} {PLACE
 
 @dataclass(frozen=True)
 class RemoveCertificateRequests(Change):
-    """Remove the folder in which certificates were made, with the second copy of the keys that lies there."""
+    """Remove the directory of the signing requests, which contains a second copy of the keys."""
 
     def describe(self) -> str:
         return f"rm -r {FOLDER}"

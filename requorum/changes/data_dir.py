@@ -1,86 +1,91 @@
-"""Changes that set the contents of a data directory aside, and bring them back: nothing is deleted or overwritten."""
+"""Move the contents of a data directory aside, and back. Nothing is deleted or overwritten."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.changes.base import LABELLED, Change, quote
+from requorum.changes.base import BACKUP_GLOB, LABELLED, Change, quote
 from requorum.facts.host import HostFacts
+from requorum.facts.machine import BACKUP_PREFIX
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.shell import NEEDED
 
-_MOVED = f"""{NEEDED}
-passes() {{ ls "$1" 2>/dev/null | grep -xE '[0-9]+(\\.part)?' | sort -n; }}  # of a folder for what is set aside, in order
+_FUNCTIONS = f"""{NEEDED}
+passes() {{ ls "$1" 2>/dev/null | grep -xE '[0-9]+(\\.part)?' | sort -n; }}  # list the passes in a directory, in order
 next_pass() {{ local last; last=$(passes "$1" | tail -n 1); echo $((${{last%.part}} + 1)); }}
-contents() {{ find -H "$1" -mindepth 1 -maxdepth 1 ! -name 'openshift-backup*' ! -name lost+found "${{@:2}}"; }}
-spared() {{  # a folder's contents may be moved: it is not, and does not hold, what the system needs
+contents() {{ find -H "$1" -mindepth 1 -maxdepth 1 ! -name '{BACKUP_GLOB}' ! -name lost+found "${{@:2}}"; }}
+is_movable() {{  # fail if a directory is or contains a system directory
   local needed
   needed=$(needed_in "$1")
-  [ -z "$needed" ] || {{ echo "$1 is, or holds, what the system needs:" $needed >&2; return 1; }}
+  [ -z "$needed" ] || {{ echo "$1 is or contains a system directory:" $needed >&2; return 1; }}
 }}
-made_like() {{  # folders, each where it is not there, with the owner, mode and label of the first one
-  local like=$1 folder
-  for folder in "${{@:2}}"; do
-    [ ! -d "$folder" ] || continue
-    mkdir "$folder" && chown --reference="$like" "$folder" && chmod --reference="$like" "$folder" || return 1
-    {LABELLED} && chcon --reference="$like" "$folder"
+mkdir_like() {{  # create missing directories with the owner, mode and label of $1
+  local like=$1 directory
+  for directory in "${{@:2}}"; do
+    [ ! -d "$directory" ] || continue
+    mkdir "$directory" && chown --reference="$like" "$directory" && chmod --reference="$like" "$directory" || return 1
+    {LABELLED} && chcon --reference="$like" "$directory"
   done
   true
 }}
-into() {{  # what is named on stdin, each with a NUL behind it, goes into a folder: each whole, or not at all
-  local one to other new=$1/requorum.tmp
-  while IFS= read -r -d '' one; do
-    to=$1/${{one##*/}}
-    if [ ! -L "$one" ] && [[ -f $one || -d $one ]] && [ "$(stat -L -c %d "${{one%/*}}")" != "$(stat -L -c %d "$1")" ]; then
-      # From another file system it is a copy: it gets its name when it is whole, and a kill may come before the rest.
+move_into() {{  # move each NUL-terminated path on stdin into $1, completely or not at all
+  local entry to other new=$1/requorum.tmp
+  while IFS= read -r -d '' entry; do
+    to=$1/${{entry##*/}}
+    if [ ! -L "$entry" ] && [[ -f $entry || -d $entry ]] &&
+      [ "$(stat -L -c %d "${{entry%/*}}")" != "$(stat -L -c %d "$1")" ]; then
+      # Across file systems: copy, rename the complete copy, then delete the source. A kill may come in between.
       if [ ! -e "$to" ]; then
-        rm -rf "$new" && cp -a -T "$one" "$new" && find "$new" \\( -type f -o -type d \\) -exec sync {{}} + || return 1
+        rm -rf "$new" && cp -a -T "$entry" "$new" && find "$new" \\( -type f -o -type d \\) -exec sync {{}} + || return 1
         mv -nT "$new" "$to" || return 1
       fi
-      # Of a folder a part may be gone already: what is left of it is to be in the copy.
-      other=$(cd "${{one%/*}}" && find "./${{one##*/}}" -type f ! -exec cmp -s {{}} "$1/{{}}" \\; -print -quit) &&
-        [ -z "$other" ] || {{ echo "$to is there by now" >&2; return 1; }}
-      sync "$1" && rm -rf "$one" || return 1
+      # A directory may be partly deleted already. Whatever is left of it must be in the copy.
+      other=$(cd "${{entry%/*}}" && find "./${{entry##*/}}" -type f ! -exec cmp -s {{}} "$1/{{}}" \\; -print -quit) &&
+        [ -z "$other" ] || {{ echo "$to already exists" >&2; return 1; }}
+      sync "$1" && rm -rf "$entry" || return 1
     else
-      [ ! -e "$to" ] && [ ! -L "$to" ] || {{ echo "$to is there by now" >&2; return 1; }}
-      mv -nT "$one" "$to" || return 1
+      [ ! -e "$to" ] && [ ! -L "$to" ] || {{ echo "$to already exists" >&2; return 1; }}
+      mv -nT "$entry" "$to" || return 1
     fi
   done
 }}
 """
-"""Shell. A pass is a folder N, which is N.part while some of its contents are still, or again, where they belong: what was
-cut off is carried on, in either direction, and never taken for the whole.
+"""Shell functions for both changes.
+
+Each move aside is a pass, with a numbered directory N. It is named N.part while some of its contents are in their original
+location. So an interrupted move is resumed, in either direction, and is never mistaken for a complete one.
 """
 
 
 @dataclass(frozen=True)
 class MoveAside(Change):
-    """Move the contents of a data directory into a folder beside them; nothing is deleted.
+    """Move the contents of a data directory into a subdirectory, except for backups and `lost+found`.
 
-    What a file system keeps at its root stays (`lost+found`). A folder that the system needs is refused, whatever was
-    surveyed. A directory that is not `needed` may be missing. One of the log's own may lie on another file system than `to`.
-    Each pass gets a folder of its own there, 1, 2, …: a second start of a new member may have left files again.
+    Each pass gets its own directory (1, 2, …), because a failed start of a new member may have created files again.
+    A system directory is refused, whatever the survey found.
     """
 
     data_dir: str
+    """The data directory, or a separate WAL directory, which may be on another file system than `to`."""
     to: str
     needed: bool = True
+    """Fail if `data_dir` does not exist."""
 
     def describe(self) -> str:
-        return f"mv {quote(self.data_dir)}/* {quote(self.to)}/    (all but openshift-backup*, lost+found)"
+        return f"mv {quote(self.data_dir)}/* {quote(self.to)}/    (all but {BACKUP_GLOB}, lost+found)"
 
     def test(self) -> str:
         data_dir, to = quote(self.data_dir), quote(self.to)
         emptied = f'left=$(contents {data_dir}) && [ -z "$left" ] && ! passes {to} | grep -q part'
-        return f"{_MOVED}\n" + (emptied if self.needed else f"[ ! -e {data_dir} ] || {{ {emptied}; }}")
+        return f"{_FUNCTIONS}\n" + (emptied if self.needed else f"[ ! -e {data_dir} ] || {{ {emptied}; }}")
 
     def act(self) -> str:
         data_dir, to = quote(self.data_dir), quote(self.to)
-        return f"""[ -d {data_dir} ] || {{ echo {data_dir}" is not there" >&2; return 1; }}
-spared {data_dir} || return 1
+        return f"""[ -d {data_dir} ] || {{ echo {data_dir}" does not exist" >&2; return 1; }}
+is_movable {data_dir} || return 1
 part=$(passes {to} | grep -m 1 part) || part=$(next_pass {to}).part
-made_like {data_dir} "$(dirname {to})" {to} {to}/"$part" || return 1
-contents {data_dir} -print0 | into {to}/"$part" || return 1
+mkdir_like {data_dir} "$(dirname {to})" {to} {to}/"$part" || return 1
+contents {data_dir} -print0 | move_into {to}/"$part" || return 1
 for part in $(passes {to} | grep part); do mv -nT {to}/"$part" {to}/"${{part%.part}}" || return 1; done
 sync {data_dir}"""
 
@@ -91,50 +96,47 @@ sync {data_dir}"""
 
 @dataclass(frozen=True)
 class MoveBack(Change):
-    """Move what `MoveAside` took out of a directory back into it: the first pass, which alone is what was found.
-
-    What is there by now, and in later passes, was left by a join that came to nothing: it is kept in the folder `after`.
-    Nothing is moved while etcd lives.
-    """
+    """Undo `MoveAside` by restoring its first pass, which is the original data. Fails while etcd is running."""
 
     data_dir: str
     aside: str
     after_it: str
+    """The directory that receives the current contents and any later passes, which failed joins have left."""
 
     def describe(self) -> str:
-        there = f"mv {quote(self.data_dir)}/* {quote(self.after_it)}/    (where anything is there by now)"
-        return f"{there}\nmv {quote(self.aside)}/<the first pass>/* {quote(self.data_dir)}/"
+        clear = f"mv {quote(self.data_dir)}/* {quote(self.after_it)}/    (if it is not empty)"
+        return f"{clear}\nmv {quote(self.aside)}/<the first pass>/* {quote(self.data_dir)}/"
 
     def test(self) -> str:
-        return f'{_MOVED}\n[ -z "$(passes {quote(self.aside)})" ]'
+        return f'{_FUNCTIONS}\n[ -z "$(passes {quote(self.aside)})" ]'
 
     def act(self) -> str:
         data_dir, aside, after = quote(self.data_dir), quote(self.aside), quote(self.after_it)
         return f"""{IS_RUNNING}
-! etcd_lives || {{ echo "etcd runs: its data is not touched" >&2; return 1; }}
+! etcd_lives || {{ echo "etcd is running, so its data was not moved" >&2; return 1; }}
 first=$(passes {aside} | head -n 1)
-for later in $(passes {aside} | tail -n +2); do  # before the first one is whole: it is to be known as the first till then
-  made_like {aside}/"$first" "$(dirname {after})" {after} || return 1
+for later in $(passes {aside} | tail -n +2); do  # later passes go first, so that the first pass stays recognizable
+  mkdir_like {aside}/"$first" "$(dirname {after})" {after} || return 1
   mv -nT {aside}/"$later" {after}/"$(next_pass {after})" || return 1
 done
 if [[ $first != *.part ]]; then
   if [ -d {data_dir} ] && [ -n "$(contents {data_dir})" ]; then
-    spared {data_dir} || return 1
+    is_movable {data_dir} || return 1
     pass={after}/$(next_pass {after})
-    made_like {aside}/"$first" "$(dirname {after})" {after} "$pass" || return 1
-    contents {data_dir} -print0 | into "$pass" || return 1
+    mkdir_like {aside}/"$first" "$(dirname {after})" {after} "$pass" || return 1
+    contents {data_dir} -print0 | move_into "$pass" || return 1
   fi
   mv -nT {aside}/"$first" {aside}/"$first.part" && first=$first.part || return 1
 fi
-made_like {aside}/"$first" {data_dir} || return 1
-find {aside}/"$first" -mindepth 1 -maxdepth 1 ! -name requorum.tmp -print0 | into {data_dir} || return 1
+mkdir_like {aside}/"$first" {data_dir} || return 1
+find {aside}/"$first" -mindepth 1 -maxdepth 1 ! -name requorum.tmp -print0 | move_into {data_dir} || return 1
 sync {data_dir}
 rm -rf {aside}/"$first"/requorum.tmp
 rmdir {aside}/"$first" || return 1
-for folder in {aside} "$(dirname {aside})"; do
-  [[ $folder != */openshift-backup-* ]] || rmdir "$folder" 2>/dev/null
+for directory in {aside} "$(dirname {aside})"; do
+  [[ $directory != */{BACKUP_PREFIX}* ]] || rmdir "$directory" 2>/dev/null
 done
-true  # other things of this recovery may lie there"""
+true  # the directories may contain other files of this recovery"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts

@@ -1,4 +1,4 @@
-"""Changes of files on the machine that runs this: what an operator keeps there names the members, too."""
+"""Change the operator's files on the control node, such as an Ansible inventory that lists the members."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from requorum.platforms.ansible.facts import hide_secrets
 
 @dataclass(frozen=True)
 class EditLocalFile(WriteFile):
-    """Write an operator's file whole, as `WriteFile` does; what looks like a secret is not shown.
+    """Like `WriteFile`, but the diff hides anything that looks like a secret.
 
-    Ansible passes over hidden files where the folder is an inventory: the temporary one is hidden.
+    The temporary file is a dotfile, which Ansible skips if the whole directory is an inventory.
     """
 
     _BESIDE: ClassVar[str] = '"$(dirname "$path")/.$(basename "$path")"'
@@ -26,22 +26,22 @@ class EditLocalFile(WriteFile):
 
 @dataclass(frozen=True)
 class RemoveUnfinishedLocalFile(Change):
-    """Remove what a kill in the middle of `EditHere` has left beside the file, with whatever secrets that holds."""
+    """Remove the temporary file of an interrupted `EditLocalFile`, which may contain secrets."""
 
     path: str
 
     def describe(self) -> str:
-        return f"rm …{UNFINISHED} beside {quote(self.path)}"
+        return f"rm …{UNFINISHED} next to {quote(self.path)}"
 
-    def _left(self) -> str:
-        return f"""path=$(readlink -f {quote(self.path)}) beside="$(dirname "$path")/.$(basename "$path")"
-left=$(compgen -G "$beside"{quote(UNFINISHED)})"""
+    def _find_leftovers(self) -> str:
+        return f"""path=$(readlink -f {quote(self.path)}) hidden="$(dirname "$path")/.$(basename "$path")"
+left=$(compgen -G "$hidden"{quote(UNFINISHED)})"""
 
     def test(self) -> str:
-        return f'{self._left()}\n[ -z "$left" ]'
+        return f'{self._find_leftovers()}\n[ -z "$left" ]'
 
     def act(self) -> str:
-        return f'{self._left()}\nrm -f "$beside"{UNFINISHED}'
+        return f'{self._find_leftovers()}\nrm -f "$hidden"{UNFINISHED}'
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts
@@ -49,7 +49,7 @@ left=$(compgen -G "$beside"{quote(UNFINISHED)})"""
 
 @dataclass(frozen=True)
 class WriteLocalCopy(WriteFile):
-    """Write a copy of an operator's file; all of it would be new, and nothing of it is to be read: it is not shown."""
+    """Write a copy of an operator's file without showing a diff, which would be the whole file."""
 
     def describe(self) -> str:
         return f"write {quote(self.path)}"
@@ -57,7 +57,7 @@ class WriteLocalCopy(WriteFile):
 
 @dataclass(frozen=True)
 class CopyLocalFile(Change):
-    """Copy a file with its owner and mode; `sha256` is that of the bytes that the copy must have."""
+    """Copy a file with its owner and mode. Fails unless the copy has the checksum `sha256`."""
 
     source: str
     to: str
@@ -74,7 +74,7 @@ class CopyLocalFile(Change):
 mkdir -p "$(dirname "$to")" || return 1
 cp -a -L -T {quote(self.source)} "$to.part" && sync "$to.part" || {{ rm -f "$to.part"; return 1; }}
 [ "$(sha256sum < "$to.part")" = {quote(self.sha256 + "  -")} ] || {{
-  echo {quote(self.source)}" is not what it was when it was read: somebody else edits it" >&2; rm -f "$to.part"; return 1; }}
+  echo {quote(self.source)}" was changed by something else after Requorum read it" >&2; rm -f "$to.part"; return 1; }}
 mv -fT "$to.part" "$to" && sync "$(dirname "$to")\""""
 
     def after(self, facts: HostFacts) -> HostFacts:

@@ -1,4 +1,4 @@
-"""Changes of the member list, asked of a running member."""
+"""Change the member list with etcdctl."""
 
 from __future__ import annotations
 
@@ -13,29 +13,30 @@ from requorum.facts.host import HostFacts
 
 @dataclass(frozen=True)
 class MemberChange(Change):
-    """A change of the member list, asked of `host`, a running member."""
+    """A change to the entry of one member. `host` is the running member on which etcdctl is called."""
 
     name: str
     peer_urls: tuple[str, ...]
 
     def listed(self) -> str:
-        """Shell: the line of the member with these peer URLs, `ID, status, name, peers, clients, learner`."""
+        """Return a command that prints this member's line: `ID, status, name, peer URLs, client URLs, learner`."""
         return f"ctl member list | grep -F -- {quote(', ' + ','.join(self.peer_urls) + ', ')}"
 
-    def asked_until(self, words: str, *passing: str) -> str:
-        """Shell: ask again while etcd refuses every change of the list, as it does for some seconds after a join.
+    def with_retries(self, command: str, *transient_errors: str) -> str:
+        """Return shell code that repeats a command while etcd refuses membership changes, as it does briefly after a join.
 
-        `passing`: what else may be said that is over soon.
+        `transient_errors` are further messages that cause a retry.
         """
-        soon = "|".join(f'*"{one}"*' for one in ("unhealthy cluster", "not enough started members", *passing))
+        errors = ("unhealthy cluster", "not enough started members", *transient_errors)
+        patterns = "|".join(f'*"{error}"*' for error in errors)
         return f"""end=$((SECONDS + {int(self.seconds)}))
 while :; do
-  said=$({words} 2>&1) && return 0
-  case $said in
-    {soon}) ;;
-    *) echo "$said" >&2; return 1;;
+  output=$({command} 2>&1) && return 0
+  case $output in
+    {patterns}) ;;
+    *) echo "$output" >&2; return 1;;
   esac
-  [ $SECONDS -lt $end ] || {{ echo "$said" >&2; return 1; }}
+  [ $SECONDS -lt $end ] || {{ echo "$output" >&2; return 1; }}
   sleep 0.1
 done"""
 
@@ -48,7 +49,7 @@ done"""
 
 @dataclass(frozen=True)
 class AddMember(MemberChange):
-    """Add a member that has not started yet. etcd refuses for some seconds after a join: that is waited for."""
+    """Add a member that has not started yet."""
 
     learner: bool = True
 
@@ -61,7 +62,7 @@ class AddMember(MemberChange):
 
     def act(self) -> str:
         flag = "--learner" if self.learner else ""
-        return self.asked_until(
+        return self.with_retries(
             f"ctl member add {quote(self.name)} {flag} --peer-urls={quote(','.join(self.peer_urls))}",
             "too many learner members",
         )
@@ -75,13 +76,15 @@ class AddMember(MemberChange):
 
 @dataclass(frozen=True)
 class PromoteMember(MemberChange):
-    """Make a learner a voter, once it is proven (`joining`), and still listens: a vote that does not answer can stop every write.
+    """Promote a learner to a voter. `engine.join.Learner` verifies its data first.
 
-    etcd refuses while its log is behind: that is waited for. Whether it lives etcd does not ask. One port will do: peers dial
-    out, too, where a firewall refuses theirs. `client_urls`: of the learner, none that mean another host's.
+    etcd refuses while the learner's WAL is behind, and this change waits for that. etcd does not check that the learner is
+    still running, although a dead voter can stop all writes, so this change requires one of its ports to be open. Any port
+    will do: a member whose peer port is firewalled still connects outwards.
     """
 
     client_urls: tuple[str, ...] = ()
+    """The learner's client URLs, without loopback addresses."""
 
     def describe(self) -> str:
         return f"etcdctl member promote <ID of {quote(self.name)}>"
@@ -92,18 +95,18 @@ class PromoteMember(MemberChange):
     def act(self) -> str:
         return f"""id=$({self.listed()} | cut -d, -f1)
 [ -n "$id" ] || {{ echo "no member has the peer URL "{quote(",".join(self.peer_urls))} >&2; return 1; }}
-listens() {{
+is_listening() {{
   local at
   for at in {" ".join(quote(f"{url.hostname}/{url.port}") for url in map(urlsplit, (*self.peer_urls, *self.client_urls)))}; do
     timeout 2 bash -c ': < "/dev/tcp/$0"' "$at" 2>/dev/null && return 0
   done
   return 1
 }}
-promoted() {{
-  listens || {{ echo "the learner does not listen"; return 1; }}
+promote() {{
+  is_listening || {{ echo "the learner is not listening"; return 1; }}
   ctl member promote "$id"
 }}
-{self.asked_until("promoted", "does not listen", "in sync with leader")}"""
+{self.with_retries("promote", "is not listening", "in sync with leader")}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         def promoted(member: Member) -> Member:
@@ -114,7 +117,7 @@ promoted() {{
 
 @dataclass(frozen=True)
 class RemoveMember(MemberChange):
-    """Remove a member by its ID; needs a quorum. etcd refuses while another voter has joined right now: that is waited for."""
+    """Remove a member by its ID. This needs quorum."""
 
     id: int
 
@@ -122,10 +125,10 @@ class RemoveMember(MemberChange):
         return f"etcdctl member remove {self.id:x}    ({self.name})"
 
     def test(self) -> str:
-        return f"said=$(ctl member list) && ! grep -q '^{self.id:x}, ' <<< \"$said\""
+        return f"output=$(ctl member list) && ! grep -q '^{self.id:x}, ' <<< \"$output\""
 
     def act(self) -> str:
-        return self.asked_until(f"ctl member remove {self.id:x}")
+        return self.with_retries(f"ctl member remove {self.id:x}")
 
     def after(self, facts: HostFacts) -> HostFacts:
         return self._members(facts, lambda members: tuple(m for m in members if m.id != self.id))
@@ -133,7 +136,7 @@ class RemoveMember(MemberChange):
 
 @dataclass(frozen=True)
 class UpdatePeerUrls(MemberChange):
-    """Have a member listed under the peer URLs that it advertises."""
+    """Set a member's peer URLs in the member list."""
 
     id: int
 

@@ -1,4 +1,4 @@
-"""Changes that undo others: what was found comes back, and nothing else is overwritten."""
+"""Restore the original WAL and settings, without overwriting anything that has changed since."""
 
 from __future__ import annotations
 
@@ -9,43 +9,42 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine import COMMITTED, RAN
 from requorum.facts.process import IS_RUNNING
 
-_WRITTEN = f"""
-written_since() {{  # the segments of the log $1 on which etcd has run since a record was appended; $2 holds the originals
-  local kept segment
-  for kept in "$2"/*.wal.*[0-9]; do
-    [ -f "$kept" ] || continue
-    segment=$1/${{kept##*/}} segment=${{segment%.*}}
-    [ -f "$segment" ] || {{ echo "${{segment##*/}} (it is gone)"; continue; }}
-    cmp -s "$kept" "$segment" || grep -qxF "$(stat -c '%i %y' "$segment")" "$2/{COMMITTED}" 2>/dev/null ||
+_WRITTEN_SINCE = f"""
+written_since() {{  # list the segments in $1 that etcd has written to since a record was appended; originals are in $2
+  local saved segment
+  for saved in "$2"/*.wal.*[0-9]; do
+    [ -f "$saved" ] || continue
+    segment=$1/${{saved##*/}} segment=${{segment%.*}}
+    [ -f "$segment" ] || {{ echo "${{segment##*/}} (missing)"; continue; }}
+    cmp -s "$saved" "$segment" || grep -qxF "$(stat -c '%i %y' "$segment")" "$2/{COMMITTED}" 2>/dev/null ||
       echo "${{segment##*/}}"
   done
 }}
 """
-"""Shell: `written_since LOG ORIGINALS`. A log that etcd has run on is not put back: what it promised since would be
-forgotten, and its database may hold what was committed. It writes to the newest segment at each start (zeros behind the
-records), so the file tells, even where no record came to it.
+"""Defines the shell function `written_since WAL_DIR ORIGINALS`.
+
+A WAL that etcd has run on must not be restored: the member would forget what it has acknowledged, and its database may
+contain the committed entries. etcd zeroes the end of the newest segment at every start, so the modification time reveals a
+start even if no record was added.
 """
 
 
 def wal_written_since(wal_dir: str, aside: str) -> str:
-    """Shell: names the segments that cannot be put back any more, those too whose originals `KeepTail` has moved aside."""
-    return f"""{_WRITTEN}
+    """Return a script that lists the segments that can no longer be restored, including those `CommitWal` found outdated."""
+    return f"""{_WRITTEN_SINCE}
 written_since {quote(wal_dir)} {quote(aside)}
-for kept in {quote(aside)}{RAN}*/*.wal.*[0-9]; do
-  [ ! -f "$kept" ] || {{ kept=${{kept##*/}}; echo "${{kept%.*}}"; }}
+for saved in {quote(aside)}{RAN}*/*.wal.*[0-9]; do
+  [ ! -f "$saved" ] || {{ saved=${{saved##*/}}; echo "${{saved%.*}}"; }}
 done"""
 
 
 @dataclass(frozen=True)
 class RestoreWal(Change):
-    """Give a stopped member's log the segments again that it had before a record was appended to one.
-
-    `aside` holds them, each under its name and the length of its records; where somebody has put them back by hand, it
-    merely goes.
-    """
+    """Restore the WAL segments of a stopped member to their state before `CommitWal`."""
 
     wal_dir: str
     aside: str
+    """The directory of the originals, named SEGMENT.LENGTH. If they were restored manually, it is just removed."""
 
     def describe(self) -> str:
         return f"mv {quote(self.aside)}/*.wal.* to their names in {quote(self.wal_dir)}/"
@@ -55,34 +54,34 @@ class RestoreWal(Change):
 
     def act(self) -> str:
         wal_dir, aside = quote(self.wal_dir), quote(self.aside)
-        return f"""{IS_RUNNING}{_WRITTEN}
+        return f"""{IS_RUNNING}{_WRITTEN_SINCE}
 new={quote(self.wal_dir + "/requorum.tmp")}  # a name that etcd does not read
 since=$(written_since {wal_dir} {aside}) || return 1
-first() {{  # $1 is the segment as it was before any record: of several originals, the shortest
-  local one
-  for one in "${{1%.*}}".*[0-9]; do [ "${{one##*.}}" -ge "${{1##*.}}" ] || return 1; done
+is_oldest() {{  # succeeds if $1 is the shortest original of its segment, the one without any appended record
+  local other
+  for other in "${{1%.*}}".*[0-9]; do [ "${{other##*.}}" -ge "${{1##*.}}" ] || return 1; done
 }}
-[ -z "$since" ] || {{ echo "etcd has written to its log since: $since" >&2; return 1; }}
-for kept in {aside}/*.wal.*[0-9]; do  # before anything is put back: a kill in between must not leave a later one
-  [ ! -f "$kept" ] || first "$kept" || etcd_lives || rm -f "$kept" || return 1
+[ -z "$since" ] || {{ echo "etcd has written to these WAL segments since they were committed: $since" >&2; return 1; }}
+for saved in {aside}/*.wal.*[0-9]; do  # drop later originals first, so that a kill cannot leave only one of those
+  [ ! -f "$saved" ] || is_oldest "$saved" || etcd_lives || rm -f "$saved" || return 1
 done
-for kept in {aside}/*.wal.*[0-9]; do
-  [ -f "$kept" ] || continue
-  segment={wal_dir}/${{kept##*/}} segment=${{segment%.*}}
-  if ! [ "$kept" -ef "$segment" ]; then
-    ! etcd_lives || {{ echo "etcd runs: its log is not touched" >&2; return 1; }}
-    # The log may have a disk of its own: there `mv` alone would remove the segment, and then copy the original.
-    rm -f "$new" && {{ ln "$kept" "$new" 2>/dev/null || cp -a --sparse=always "$kept" "$new"; }} && sync "$new" &&
+for saved in {aside}/*.wal.*[0-9]; do
+  [ -f "$saved" ] || continue
+  segment={wal_dir}/${{saved##*/}} segment=${{segment%.*}}
+  if ! [ "$saved" -ef "$segment" ]; then
+    ! etcd_lives || {{ echo "etcd is running, so its WAL was not changed" >&2; return 1; }}
+    # If the WAL is on another file system, a plain `mv` would delete the segment before copying the original.
+    rm -f "$new" && {{ ln "$saved" "$new" 2>/dev/null || cp -a --sparse=always "$saved" "$new"; }} && sync "$new" &&
       mv -fT "$new" "$segment" && sync {wal_dir} || {{ rm -f "$new"; return 1; }}
   fi
-  rm -f "$kept" || return 1
+  rm -f "$saved" || return 1
 done
 rm -f {aside}/{COMMITTED} {aside}/*.part "$new"
 rmdir {aside} && {{ rmdir "$(dirname {aside})" 2>/dev/null; return 0; }}"""
 
     @property
     def seconds(self) -> float:
-        """A segment of some hundred megabytes on a slow disk."""
+        """Allow for a segment of several hundred megabytes on a slow disk."""
         return 120
 
     def after(self, facts: HostFacts) -> HostFacts:
@@ -91,15 +90,14 @@ rmdir {aside} && {{ rmdir "$(dirname {aside})" 2>/dev/null; return 0; }}"""
 
 @dataclass(frozen=True)
 class RestoreFile(Change):
-    """Put a file back as a backup has it: its bytes, owner and mode. Its label stays that of the file it replaces.
-
-    `sha256` is that of the file in the backup, `instead` that of the one which may be replaced: no other is.
-    """
+    """Restore a file's content, owner and mode from a backup. It keeps its current SELinux label."""
 
     path: str
     backup: str
     sha256: str
+    """The checksum of the backup."""
     instead: str
+    """The checksum of the file to replace. A file with any other content is left alone."""
 
     def describe(self) -> str:
         return f"cp -a {quote(self.backup)} {quote(self.path)}"
@@ -111,10 +109,10 @@ class RestoreFile(Change):
 
     def act(self) -> str:
         return f"""path={quote(self.path)} backup={quote(self.backup)}
-is() {{ [ "$(sha256sum < "$1")" = "$2  -" ]; }}
-is "$backup" {self.sha256} || {{ echo "$backup is not what was copied" >&2; return 1; }}
-is "$path" {self.instead} || is "$path" {self.sha256} || {{
-  echo "$path is not what it was when it was read: somebody else edits it" >&2; return 1; }}
+has_sum() {{ [ "$(sha256sum < "$1")" = "$2  -" ]; }}
+has_sum "$backup" {self.sha256} || {{ echo "$backup has changed since the backup was made" >&2; return 1; }}
+has_sum "$path" {self.instead} || has_sum "$path" {self.sha256} || {{
+  echo "$path was changed by something else after Requorum read it" >&2; return 1; }}
 [ -L "$path" ] && path=$(readlink -f "$path")
 {atomic_copy('"$backup"', '"$path"')}"""
 

@@ -1,4 +1,4 @@
-"""Several changes of one host in one round trip."""
+"""Apply several changes to one host in one round trip."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from requorum.facts.client_host import Facts
 
 @dataclass(frozen=True)
 class ChangeSequence(ClientChange):
-    """One after the other, each begun only when the one before holds: cut off anywhere, it is made again from there.
+    """Apply changes in order, each only after the previous one has taken effect. After an interruption, resume there.
 
-    For changes without a wait of their own: no other may be made in between, and the journal has them as one.
+    Use it for changes that take effect immediately and must not be separated. The journal records them as one change.
     """
 
     changes: tuple[ClientChange, ...]
 
     def describe(self) -> str:
-        """The last one is what the others prepare."""
+        """Show the last change first, since the others only prepare for it."""
         *others, last = (change.describe() for change in self.changes)
         return "\n".join([last, *others])
 
@@ -28,8 +28,8 @@ class ChangeSequence(ClientChange):
     def act(self) -> str:
         parts = []
         for change in self.changes:
-            parts.append(f"there() {{\n{change.test()}\n}}\nmake() {{\n{change.act()}\n}}")
-            parts.append("there || { make && there; } || return 1")
+            parts.append(f"part_applied() {{\n{change.test()}\n}}\napply_part() {{\n{change.act()}\n}}")
+            parts.append("part_applied || { apply_part && part_applied; } || return 1")
         return "\n".join(parts)
 
     def after(self, facts: Facts) -> Facts:

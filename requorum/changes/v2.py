@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.changes import sandbox as scratch
+from requorum.changes import sandbox
 from requorum.changes.backup import SUMS
 from requorum.changes.base import Change, quote
 from requorum.etcd.storage.v2_keys import READ2
@@ -28,7 +28,7 @@ UNREAD = "unread"
 _ASK = f"""
 ask() {{
   ctl2() {{
-    env -i PATH="$PATH" ETCDCTL_API=2 "$etcdctl" --no-sync --endpoints={scratch.ENDPOINT} \
+    env -i PATH="$PATH" ETCDCTL_API=2 "$etcdctl" --no-sync --endpoints={sandbox.ENDPOINT} \
       --timeout="${{limit}}s" --total-timeout="${{limit}}s" "$@"  # the default of 5 s is too short for a large store
   }}
 {READ2}
@@ -54,7 +54,7 @@ optional() {  # REASONS WHAT COMMAND...: run a command; if it fails, add the rea
   return 1
 }
 """
-"""Shell: `optional`, for a part of the backup that the recovery can do without. Needs `part`, `scratch` and `drop`."""
+"""Defines the shell function `optional`, for a part that the backup can do without. Needs `$part`, `$scratch` and `drop`."""
 
 _CRASHED = """grep -qsE 'panic|"level":"fatal"| C \\|' "$scratch/log\""""
 
@@ -110,13 +110,13 @@ class BackUpV2(Change):
     """A snapshot to use instead of the database in `source`, which a running member writes to."""
 
     def describe(self) -> str:
-        sandbox, to = quote(self.scratch), quote(self.to)
+        directory, to = quote(self.scratch), quote(self.to)
         own_wal = f" and {quote(self.wal)}" if self.wal else ""
         lines = [
-            f"start a sandbox etcd in {sandbox} on a copy of {quote(self.source)}{own_wal}; list its v2 keys in {to}"
+            f"start a sandbox etcd in {directory} on a copy of {quote(self.source)}{own_wal}; list its v2 keys in {to}"
         ]
         if self.by_etcdctl:
-            lines.append(f"ETCDCTL_API=2 etcdctl backup --data-dir {sandbox}/data --backup-dir {to}/data")
+            lines.append(f"ETCDCTL_API=2 etcdctl backup --data-dir {directory}/data --backup-dir {to}/data")
             lines.append("start a sandbox etcd on that backup; list its v2 keys")
         return "\n".join(lines)
 
@@ -128,7 +128,7 @@ class BackUpV2(Change):
         wal = quote(self.wal) if self.wal else f"{source}/member/wal"
         lines = [
             "set -o pipefail",
-            *(CTL2, READ2, scratch.SAME, scratch.STOP, scratch.INSIDE, _ASK, OPTIONAL, _USES_SNAPSHOT, _ETCDCTL_BACKUP),
+            *(CTL2, READ2, sandbox.SAME, sandbox.STOP, sandbox.INSIDE, _ASK, OPTIONAL, _USES_SNAPSHOT, _ETCDCTL_BACKUP),
             f"to={quote(self.to)} part={quote(self.to + '.part')} scratch={quote(self.scratch)}",
             'drop() { rm -rf "$part"; return 1; }',
             'list_member() { read2 > "$part/$1" || { rm -f "$part/$1"; return 1; }; }',
@@ -173,16 +173,16 @@ drop""")
     def _sandbox(self, function: str, snap: str, wal: str, keys: str, database: str = "") -> str:
         """Return a shell function that starts the sandbox on a copy of `snap` and `wal`, and saves its v2 keys."""
         return f"""{function}() {{
-{scratch.prepare(quote(self.scratch), quote(self.owner), self.version, self.loading)}
-{scratch.copy(snap, wal, quote(database) if database else "")}
-{scratch.answer("--enable-v2")}
+{sandbox.prepare(quote(self.scratch), quote(self.owner), self.version, self.loading)}
+{sandbox.copy(snap, wal, quote(database) if database else "")}
+{sandbox.answer("--enable-v2")}
 cp "$scratch/answer" "$part/{keys}"
 }}"""
 
     @property
     def seconds(self) -> float:
         """Allow for several gigabytes on a slow disk, and two sandboxes."""
-        return 900 + 2 * (scratch.SECONDS + self.loading)
+        return 900 + 2 * (sandbox.SECONDS + self.loading)
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts

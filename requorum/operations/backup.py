@@ -1,4 +1,4 @@
-"""Operations that keep what there is: on the host, and away from it."""
+"""Back up configuration and data on the host, and fetch the copies to the control node."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from pathlib import Path, PurePosixPath
 
 from requorum.changes import BackUpV2, Change, CopyTree, FetchTree, RemovePartialCopies, RestoreFile, SaveSnapshot
 from requorum.diagnosis.capacity import seconds_to_load
-from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
 from requorum.platforms.openshift import api as master_api
@@ -19,145 +18,148 @@ CONFIGURATION = PurePosixPath("/etc/etcd")
 
 @dataclass(frozen=True)
 class BackupPaths:
-    """Where the backups of one recovery go: a directory on each host, and a folder here (None: not fetched)."""
+    """The locations of one recovery's backups."""
 
     directory: PurePosixPath
+    """The backup directory on each host."""
     recovery: str
+    """The recovery's id, which ends every backup's name."""
     fetched: Path | None
+    """The directory on the control node; None if backups are not fetched."""
 
     @property
     def configuration(self) -> PurePosixPath:
-        """The copy of /etc/etcd (38.1.1.1 says /backup/etcd-config-<YYYYMMDD>)."""
+        """The copy of /etc/etcd."""
         return self.directory / f"etcd-config-{self.recovery}"
 
     def data(self, facts: HostFacts) -> PurePosixPath:
-        """The copy of a member's data directory, as this survey found it: what was written since is no part of an older one."""
-        return self.directory / f"etcd-data-{_state(facts)}{self.recovery}"
+        """Return the copy of a member's data directory. It is named for the surveyed state, so newer data gets a new copy."""
+        return self.directory / f"etcd-data-{_raft_position(facts)}{self.recovery}"
 
     def log(self, facts: HostFacts) -> PurePosixPath:
-        """The copy of a member's write-ahead log: a folder in that of its data, or of its own where it lies outside."""
+        """Return the copy of a member's WAL: inside the data copy, or separate if the WAL is outside the data directory."""
         if facts.conf.own_wal_dir:
-            return self.directory / f"etcd-wal-{_state(facts)}{self.recovery}"
+            return self.directory / f"etcd-wal-{_raft_position(facts)}{self.recovery}"
         return PurePosixPath(f"{self.data(facts)}{facts.conf.wal_dir.removeprefix(facts.conf.data_dir)}")
 
     def database(self, facts: HostFacts) -> PurePosixPath:
-        """The database in the copy of the data directory."""
+        """Return the database in the copy of the data directory."""
         return self.data(facts) / "member/snap/db"
 
     def v2(self, facts: HostFacts) -> PurePosixPath:
-        """The backup of the v2 store, with its keys as read from it; of a member that goes on, one in a recovery."""
-        return self.directory / f"etcd-v2-{_end_of_log(facts)}{self.recovery}"
+        """Return the backup of the v2 store, with its key lists. For a member with quorum there is one per recovery."""
+        return self.directory / f"etcd-v2-{_wal_position(facts)}{self.recovery}"
 
     @property
     def scratch(self) -> PurePosixPath:
-        """Where a scratch etcd runs on a copy of the data, and is removed; the room for it is looked at here."""
+        """The temporary directory in which a sandbox etcd runs. It is here because this disk's free space is checked."""
         return self.directory / f"etcd-scratch-{self.recovery}"
 
-    def fetched_copy(self, host: str, what: str) -> Path | None:
-        """The archive here; None where copies are not fetched."""
-        return self.fetched / f"{host}-{what}.tar.gz" if self.fetched else None
+    def fetched_copy(self, host: str, label: str) -> Path | None:
+        """Return the archive on the control node; None if backups are not fetched."""
+        return self.fetched / f"{host}-{label}.tar.gz" if self.fetched else None
 
     @property
     def before_join_rollback(self) -> BackupPaths:
-        """For the survivor's data when it is forced once more; it stays on the host."""
+        """The locations for the survivor's data before a second forced start. These copies are not fetched."""
         return BackupPaths(self.directory, f"{self.recovery}-way-back", None)
 
     def snapshot(self, when: str, facts: HostFacts) -> PurePosixPath:
-        """The folder of a snapshot that etcd saved in a run which found the member so; `when` tells one from another."""
-        return self.directory / f"etcd-snapshot-{when}-{_state(facts)}{self.recovery}"
+        """Return the directory of a snapshot. `when` is a label, such as `before` or `after`."""
+        return self.directory / f"etcd-snapshot-{when}-{_raft_position(facts)}{self.recovery}"
 
 
-def _end_of_log(facts: HostFacts) -> str:
-    """Term and index of a log's last entry, for a name; empty where the log was not read.
+def _wal_position(facts: HostFacts) -> str:
+    """Return the term and index of the last WAL entry as part of a name; empty if the WAL was not read.
 
-    While quorum is lost they stay: whoever carries the recovery on finds the copy that was made. Had the member a leader
-    since, its log ends elsewhere, and an old copy is no backup of what a force begins with.
+    They do not change while quorum is lost, so a resumed recovery finds its copy. If the member has had a leader since, the
+    name differs: the old copy is then no backup of the data that will be forced.
     """
     last = facts.data.last if facts.data is not None else None
     return f"{last[0]}.{last[1]}-" if last is not None else ""
 
 
-def _state(facts: HostFacts) -> str:
-    """The same; of a member that answers, and whose log is not read, as it says them itself."""
+def _raft_position(facts: HostFacts) -> str:
+    """Return `_wal_position`, or the term and index that a healthy member reports: its WAL is not read."""
     status = facts.api.status
-    return _end_of_log(facts) or (f"{status.raft_term}.{status.raft_index}-" if status is not None else "")
+    return _wal_position(facts) or (f"{status.raft_term}.{status.raft_index}-" if status is not None else "")
 
 
-def _fetched(facts: HostFacts, copy: PurePosixPath, what: str, place: BackupPaths) -> list[Change]:
-    """38.1.1: external storage, here the machine that runs the runbook."""
-    archive = place.fetched_copy(facts.name, what)
+def _fetch(facts: HostFacts, copy: PurePosixPath, label: str, paths: BackupPaths) -> list[Change]:
+    """Fetch a copy to the control node, so that one backup is stored away from the host."""
+    archive = paths.fetched_copy(facts.name, label)
     return [FetchTree(facts.name, str(copy), str(archive))] if archive else []
 
 
-def back_up_configuration(facts: HostFacts, place: BackupPaths) -> list[Change]:
-    """38.1.1.1: /etc/etcd of a member, certificates and all, with owner and mode."""
-    copy = CopyTree(facts.name, str(CONFIGURATION), str(place.configuration))
-    return [copy, *_fetched(facts, place.configuration, "config", place)]
+def back_up_configuration(facts: HostFacts, paths: BackupPaths) -> list[Change]:
+    """Copy /etc/etcd, including certificates, with owners and modes."""
+    copy = CopyTree(facts.name, str(CONFIGURATION), str(paths.configuration))
+    return [copy, *_fetch(facts, paths.configuration, "config", paths)]
 
 
-def restore_configuration(facts: HostFacts, place: BackupPaths, kept: EtcdConfig) -> list[Change]:
-    """Undo what was edited: etcd.conf as the backup has it; `kept` is that one, as it was read a moment ago."""
-    if kept.sha256 == facts.conf.sha256:
+def restore_configuration(facts: HostFacts, paths: BackupPaths, saved: EtcdConfig) -> list[Change]:
+    """Restore the settings file from the backup. `saved` is the backup's content, as just read."""
+    if saved.sha256 == facts.conf.sha256:
         return []
-    copy = place.configuration / PurePosixPath(env_file.PATH).name
-    return [RestoreFile(facts.name, env_file.PATH, str(copy), kept.sha256, facts.conf.sha256)]
+    copy = paths.configuration / PurePosixPath(facts.conf.path).name
+    return [RestoreFile(facts.name, facts.conf.path, str(copy), saved.sha256, facts.conf.sha256)]
 
 
-def back_up_data(facts: HostFacts, place: BackupPaths) -> list[Change]:
-    """38.1.1.2: database and write-ahead log of a member; nothing to do where it has none."""
+def back_up_data(facts: HostFacts, paths: BackupPaths) -> list[Change]:
+    """Copy a member's database and WAL, if it has any."""
     if not facts.has_data:
         return []
-    copies = [("data", facts.conf.data_dir, place.data(facts))]
+    copies = [("data", facts.conf.data_dir, paths.data(facts))]
     if facts.conf.own_wal_dir:
-        copies.append(("wal", facts.conf.own_wal_dir, place.log(facts)))
+        copies.append(("wal", facts.conf.own_wal_dir, paths.log(facts)))
     changes: list[Change] = []
-    for what, source, copy in copies:
-        changes += [CopyTree(facts.name, source, str(copy)), *_fetched(facts, copy, what, place)]
+    for label, source, copy in copies:
+        changes += [CopyTree(facts.name, source, str(copy)), *_fetch(facts, copy, label, paths)]
     return changes
 
 
 def remove_partial_copies(facts: HostFacts) -> list[Change]:
-    """Those of the recovery that is under way here, at its end: nobody makes them whole any more. Whole ones stay.
+    """Remove the current recovery's incomplete copies when it ends. Complete copies stay.
 
-    A disk that takes no write any more is no reason to keep its mark: this is to be attempted, right before that is struck.
+    Use `Executor.attempt`, just before the marker is removed: a read-only backup disk must not keep the marker in paths.
     """
     if facts.marker is None:
         return []
-    own = re.compile(rf"/etcd-[^/]+-{re.escape(facts.marker.recovery)}(-way-back)?(\.part|/[^/]+)?$")
-    found = tuple(path for path in facts.machine.partial_copies if own.search(path))
-    return [RemovePartialCopies(facts.name, found)] if found else []
+    pattern = re.compile(rf"/etcd-[^/]+-{re.escape(facts.marker.recovery)}(-way-back)?(\.part|/[^/]+)?$")
+    partial = tuple(path for path in facts.machine.partial_copies if pattern.search(path))
+    return [RemovePartialCopies(facts.name, partial)] if partial else []
 
 
-def save_snapshot(facts: HostFacts, place: BackupPaths, when: str) -> list[Change]:
-    """38.1.1.2: a snapshot by etcd itself; of a static pod on a master, through the API, into what the pod can write to."""
-    folder = place.snapshot(when, facts)
-    saved = SaveSnapshot(facts.name, str(folder))
+def save_snapshot(facts: HostFacts, paths: BackupPaths, when: str) -> list[Change]:
+    """Have etcd save a snapshot. A platform on the host may supply its own way of doing that."""
+    directory = paths.snapshot(when, facts)
+    saved = SaveSnapshot(facts.name, str(directory))
     if facts.by_oc:
-        saved = SaveSnapshotByOc(facts.name, str(folder), master_api.server_of(facts), facts.conf.data_dir)
-    return [saved, *_fetched(facts, folder, f"snapshot-{when}", place)]
+        saved = SaveSnapshotByOc(facts.name, str(directory), master_api.server_of(facts), facts.conf.data_dir)
+    return [saved, *_fetch(facts, directory, f"snapshot-{when}", paths)]
 
 
-def back_up_v2(facts: HostFacts, place: BackupPaths, *, running: bool) -> list[Change]:
-    """`etcdctl backup` of the v2 API, and every key of each copy; nothing where etcd is not to serve that API here.
+def back_up_v2(facts: HostFacts, paths: BackupPaths, *, running: bool) -> list[Change]:
+    """Run the v2 API's `etcdctl backup`, and list the keys of each copy. Does nothing if the v2 API is disabled.
 
-    `running`: a quorum answers, and the member goes on; else the copy is read that `keep_data` made.
+    With `running`, the cluster has quorum and the member's own directory is read. Otherwise the copy from `back_up_data` is.
     """
     if not facts.enables_v2 or not facts.has_data:
         return []
-    data_dir, log = facts.conf.data_dir, facts.conf.wal_dir
-    source, wal = (data_dir, log) if running else (str(place.data(facts)), str(place.log(facts)))
-    kept = BackUpV2(
+    data_dir, wal_dir = facts.conf.data_dir, facts.conf.wal_dir
+    source, wal = (data_dir, wal_dir) if running else (str(paths.data(facts)), str(paths.log(facts)))
+    backup = BackUpV2(
         facts.name,
         source,
-        "" if log == f"{data_dir}/member/wal" else wal,
+        "" if wal_dir == f"{data_dir}/member/wal" else wal,
         data_dir,
-        str(place.v2(facts)),
-        str(place.scratch),
+        str(paths.v2(facts)),
+        str(paths.scratch),
         facts.machine.etcd_version,
         running=running,
         serves=facts.v2.served,
         by_etcdctl=facts.v2.backs_up,
         loading=seconds_to_load(facts),
-        database=str(place.snapshot("before", facts) / "snapshot.db") if running else "",
+        database=str(paths.snapshot("before", facts) / "snapshot.db") if running else "",
     )
-    return [kept, *_fetched(facts, place.v2(facts), "v2", place)]
+    return [backup, *_fetch(facts, paths.v2(facts), "v2", paths)]

@@ -1,4 +1,4 @@
-"""Operations on the certificates of a host that joins: requested there, signed where the CA lies, put in place."""
+"""Issue certificates for a joining host: request them there, sign them on the CA's host, and install them."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from requorum.facts.host import HostFacts
 
 
 def request(facts: HostFacts, order: CertificateOrder) -> list[Change]:
-    """A key and a request for each certificate, on the host that is to have it; the key never leaves it."""
+    """Create a key and a signing request for each certificate, on the host that needs it. The key never leaves that host."""
     return [MakeRequest(facts.name, kind, order.common_name, order.names) for kind in order.kinds]
 
 
 def sign(authority: HostFacts, joiner: HostFacts, order: CertificateOrder) -> list[Change]:
-    """Have the CA sign what the joiner requests; what it has signed already is not signed again."""
+    """Have the CA sign the joiner's requests. A request that is already signed is not signed again."""
     return [
         SignRequest(authority.name, kind, order.common_name, order.names, joiner.issuing.request(kind))
         for kind in order.kinds
@@ -32,7 +32,7 @@ def sign(authority: HostFacts, joiner: HostFacts, order: CertificateOrder) -> li
 
 
 def deliver(facts: HostFacts, order: CertificateOrder, signed: Mapping[str, str]) -> list[Change]:
-    """Lay what was signed, and the CA where the host has none, beside the keys; `signed` is PEM by kind."""
+    """Write the signed certificates (PEM, by kind) next to their keys, and the CA's certificate if the host lacks it."""
     changes: list[Change] = [
         WriteFile(facts.name, f"{FOLDER}/{kind}.crt", signed[kind], mode="0600") for kind in order.kinds
     ]
@@ -43,19 +43,19 @@ def deliver(facts: HostFacts, order: CertificateOrder, signed: Mapping[str, str]
 
 
 def install(facts: HostFacts, order: CertificateOrder, recovery: str) -> list[Change]:
-    """Put all of it where etcd.conf says, for etcd's user alone; what was there is kept."""
-    written = {path: _ca_name(number) for number, (path, _) in enumerate(order.trusted)}
-    pairs, proofs = list[tuple[str, str]](), list[tuple[str, str]]()
+    """Install the files at the paths in etcd's settings, readable by etcd's user only. Replaced files are saved."""
+    ca_files = {path: _ca_name(number) for number, (path, _) in enumerate(order.trusted)}
+    pairs, issuers = list[tuple[str, str]](), list[tuple[str, str]]()
     for kind, (cert, key, trusted) in zip(order.kinds, order.files, strict=True):
         pairs += [(f"{kind}.crt", cert), (f"{kind}.key", key)]
-        proofs.append((kind, f"{FOLDER}/{written[trusted]}" if trusted in written else trusted))
-    pairs += [(name, path) for path, name in written.items()]
+        issuers.append((kind, f"{FOLDER}/{ca_files[trusted]}" if trusted in ca_files else trusted))
+    pairs += [(name, path) for path, name in ca_files.items()]
     owner = facts.unit.user or "root"
-    return [InstallCertificates(facts.name, tuple(pairs), tuple(proofs), owner, replaced_directory(recovery))]
+    return [InstallCertificates(facts.name, tuple(pairs), tuple(issuers), owner, replaced_directory(recovery))]
 
 
 def roll_back(facts: HostFacts) -> list[Change]:
-    """Undo `place`, where it was begun. What the CA has issued stays in its database."""
+    """Undo `install`, if it was started. Issued certificates stay in the CA's database."""
     if not facts.issuing.there or facts.marker is None:
         return []
     return [
@@ -65,12 +65,12 @@ def roll_back(facts: HostFacts) -> list[Change]:
 
 
 def remove_requests(facts: HostFacts) -> list[Change]:
-    """The host has joined: the requests, and the second copy of its keys, go."""
+    """Remove the requests and the second copy of the keys, once the host has joined."""
     return [RemoveCertificateRequests(facts.name)]
 
 
 def replaced_directory(recovery: str) -> str:
-    """Where the certificates are kept that others took the place of."""
+    """Return the directory in which replaced certificates are saved."""
     return f"/etc/etcd/replaced-by-requorum-{recovery}"
 
 

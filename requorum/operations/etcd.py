@@ -1,4 +1,4 @@
-"""Operations on one etcd and its configuration."""
+"""Stop, start and force one etcd member, and change its settings, WAL and data directory."""
 
 from __future__ import annotations
 
@@ -17,228 +17,243 @@ from requorum.changes import (
     WriteFile,
 )
 from requorum.diagnosis.capacity import NOSPACE, has_alarm, seconds_to_load
-from requorum.etcd.config import env_file
 from requorum.etcd.config.model import ConfigError, EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.expected_state import ExpectedState
 from requorum.etcd.storage.wal.hard_state import state_record
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, MissingFactError
+from requorum.facts.machine import ASIDE_PREFIX
 from requorum.operations.backup import BackupPaths
 from requorum.runtimes.registry import runtime_of
 
 
 def stop(facts: HostFacts) -> list[Change]:
-    """Stop etcd, cleanly: it writes its commit index."""
+    """Stop etcd cleanly, so that it writes its commit index."""
     return runtime_of(facts).stop(facts)
 
 
 def start_without_quorum(facts: HostFacts) -> list[Change]:
-    """Start etcd, and wait until a process lives: without a quorum it serves nobody."""
+    """Start etcd and wait only for its process. Without quorum it never becomes ready."""
     return runtime_of(facts).run(facts)
 
 
 def commit_wal(
-    facts: HostFacts, data: DataDir, place: BackupPaths, *, whole: bool, proof: ExpectedState | None = None
+    facts: HostFacts, data: DataDir, paths: BackupPaths, *, whole: bool, proof: ExpectedState | None = None
 ) -> list[Change]:
-    """Raise the commit index on disk; a forced start cuts the log there, and it lags behind. Nothing where it is there.
+    """Raise the commit index on disk, unless it is high enough already.
 
-    `whole` (`keep_tail: true`): to where the tail ends, for acknowledged writes may be in it; first on a copy, which is
-    held against `proof` (None in a plan, where etcd still runs). Else only to what the database holds: those entries
-    were committed, and without them whoever joins lacks them (seen).
-    A fence comes before it, until the force: what this commits may be nothing that a peer has, and no reboot is to bring
-    the two together. Source: docs/tail.md; etcd issue 14009, PR 20055. Raises MissingFact where the data cannot be read.
+    A forced start truncates the WAL at that index, which lags behind what the member has acknowledged. The host is fenced
+    first: this may commit entries that no peer has, so a reboot must not bring it back to its old peers.
+    See docs/design/wal.md, etcd issue 14009 and etcd PR 20055.
+
+    Args:
+        facts: The stopped survivor.
+        data: Its data directory, as just read.
+        paths: The recovery's backup locations.
+        whole: Also commit the uncommitted entries (`keep_tail: true`), which may include acknowledged writes. This is
+            tried on a copy first. If false, commit only the entries that the database has applied: members that join
+            later would otherwise lack them.
+        proof: The state that the copy must reach. None under `--plan`, where etcd is still running.
+
+    Raises:
+        MissingFactError: The data cannot be read.
     """
     if data.error or data.log is None:
-        raise MissingFactError(facts.name, "a readable log and database", data.error)
+        raise MissingFactError(facts.name, "a readable WAL and database", data.error)
     log, conf = data.log, facts.conf
     commit = data.end_of_tail if whole else data.settled
     if commit <= log.commit:
         return []
-    # A forced start appends in this term. Where a power loss tore it off behind the first entry of a new one, it is the old.
+    # A forced start appends its entries in the hard state's term. That term is too old if a power loss tore off the hard
+    # state after the first entry of a new term.
     term, vote = (log.term, log.vote) if log.term >= log.last_term else (log.last_term, 0)
     record = state_record(term, vote, commit, log.end.crc)
     append = Append(log.end.segment, log.end.offset, log.end.size, proof.sha256 if proof else "", record)
-    kept = CommitWal(facts.name, conf.wal_dir, append, f"{conf.data_dir}/{aside_directory(place.recovery)}/wal")
-    made = [*runtime_of(facts).fence(facts), kept]
+    commit_change = CommitWal(
+        facts.name, conf.wal_dir, append, f"{conf.data_dir}/{aside_directory(paths.recovery)}/wal"
+    )
+    changes = [*runtime_of(facts).fence(facts), commit_change]
     if not whole:
-        return made
+        return changes
     prediction = proof.prediction if proof else None
-    scratch, version = str(place.scratch), facts.machine.etcd_version
+    scratch, version = str(paths.scratch), facts.machine.etcd_version
     load = seconds_to_load(facts)
-    return [VerifyOnCopy(facts.name, conf.data_dir, conf.wal_dir, append, scratch, version, prediction, load), *made]
+    return [VerifyOnCopy(facts.name, conf.data_dir, conf.wal_dir, append, scratch, version, prediction, load), *changes]
 
 
 def force_new_cluster(facts: HostFacts, loading: int = 0) -> list[Change]:
-    """38.1.3: start etcd so that it keeps its data and forgets the other members.
+    """Start etcd with `--force-new-cluster`: it keeps its data and drops the other members.
 
-    The force is for this boot alone, and beneath it lies a fence: a host that loses power before the election has the
-    removals in its log, and is not to meet its old peers with it. The command that starts etcd takes both away once it serves.
-    `loading`: seconds that its database may take (`space.seconds_to_load`).
+    The flag applies to this start only, and a fence lies beneath it. A host that loses power before the election has the
+    removals in its WAL, and must not meet its old peers with them. The start command lifts both once etcd is serving.
+    `loading` is the time in seconds that loading the database may take (`capacity.seconds_to_load`).
     """
-    way = runtime_of(facts)
-    return [*way.fence(facts), *way.force(facts), *way.start(facts, loading)]
+    runtime = runtime_of(facts)
+    return [*runtime.fence(facts), *runtime.force(facts), *runtime.start(facts, loading)]
 
 
 def clear_leftover_force(facts: HostFacts) -> list[Change]:
-    """Take a force away that a run has left on this host's start path; nothing to do where there is none."""
+    """Remove a `--force-new-cluster` that an earlier run left configured, if there is one."""
     return clear_start_path(facts) if facts.unit.forced else []
 
 
 def clear_force_and_fence(facts: HostFacts) -> list[Change]:
-    """The next start of a member that answers neither forces nor fails at a fence; nothing to do where none is left."""
+    """Remove any leftover `--force-new-cluster` or fence, so that a healthy member's next start is a normal one."""
     return [*clear_leftover_force(facts), *(runtime_of(facts).unfence(facts) if facts.unit.fenced else [])]
 
 
 def restart_without_force(facts: HostFacts, loading: int = 0) -> list[Change]:
     """Remove `--force-new-cluster` from every start path, and restart etcd if it runs with the flag."""
-    way = runtime_of(facts)
-    restart = way.stop(facts) if facts.forced else []
-    return [*way.unforce(facts), *way.unfence(facts), *restart, *way.start(facts, loading)]
+    runtime = runtime_of(facts)
+    restart = runtime.stop(facts) if facts.forced else []
+    return [*runtime.unforce(facts), *runtime.unfence(facts), *restart, *runtime.start(facts, loading)]
 
 
 def disarm_nospace(facts: HostFacts) -> list[Change]:
-    """Let a survivor take writes whose database had reached its quota before the loss; nothing where it had not."""
+    """Disarm the NOSPACE alarm, if the survivor's database had reached its quota before quorum was lost."""
     return [DisarmNoSpace(facts.name)] if has_alarm(facts, NOSPACE) else []
 
 
 def clear_start_path(facts: HostFacts) -> list[Change]:
-    """The next start of etcd does not force."""
+    """Make sure that the next start of etcd does not use `--force-new-cluster`."""
     return runtime_of(facts).unforce(facts)
 
 
 def list_only_itself(facts: HostFacts) -> list[Change]:
-    """38.1.2: ETCD_INITIAL_CLUSTER names this member alone, and its cluster exists already.
+    """Set `initial-cluster` to this member alone, and `initial-cluster-state` to `existing`.
 
-    Etcd with data heeds neither. Without (a disk that is not mounted after a reboot), `new` would have it found an empty
-    cluster that answers, and the masters write to it; `existing` ends it.
+    etcd ignores both while it has data. They matter if it starts without, for example when a disk is not mounted after a
+    reboot. With `new` it would bootstrap an empty cluster that clients then write to. With `existing` it exits.
     """
-    return _named(facts, [_itself(facts)], "existing")
+    return _set_initial_cluster(facts, [_itself(facts)], "existing")
 
 
 def list_members(facts: HostFacts, through: HostFacts) -> list[Change]:
-    """38.1.2: ETCD_INITIAL_CLUSTER names the members that `through` lists. Raises MissingFact where it lists none."""
-    return _named(facts, through.members, None)
+    """Set `initial-cluster` to the member list of `through`. Raises MissingFactError if that list is unknown."""
+    return _set_initial_cluster(facts, through.members, None)
 
 
 def list_members_for_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
-    """38.1.4: ETCD_INITIAL_CLUSTER names the members that `through` lists and this one, whose cluster exists already.
+    """Set `initial-cluster` to the member list of `through` plus this host, and `initial-cluster-state` to `existing`.
 
-    Raises MissingFact where `through` lists no members.
+    Raises MissingFactError if that list is unknown.
     """
-    return _named(facts, [*through.members, _itself(facts)], "existing")
+    return _set_initial_cluster(facts, [*through.members, _itself(facts)], "existing")
 
 
 def _itself(facts: HostFacts) -> Member:
     return Member(0, facts.conf.name, facts.conf.peer_urls, (), False)
 
 
-def _named(facts: HostFacts, members: Iterable[Member], state: str | None) -> list[Change]:
-    """The file's own order is kept; a member that has not started yet has no name, and is this one.
+def _set_initial_cluster(facts: HostFacts, members: Iterable[Member], state: str | None) -> list[Change]:
+    """Edit the settings, keeping the file's order of members. A member without a name has not started yet: it is this one.
 
-    Raises MissingFact where one has a name that the file cannot hold.
+    Raises MissingFactError if a member's name cannot be written to the file.
     """
     wanted = {url: name for m in members for url, name in ((url, m.name or facts.conf.name) for url in m.peer_urls)}
     order = [url for _, url in facts.conf.initial_cluster if url in wanted]
     order += [url for url in wanted if url not in order]
-    values = {"ETCD_INITIAL_CLUSTER": ",".join(f"{wanted[url]}={url}" for url in order)}
+    values = {"initial-cluster": ",".join(f"{wanted[url]}={url}" for url in order)}
     if state is not None:
-        values["ETCD_INITIAL_CLUSTER_STATE"] = state
-    if all(facts.conf.get(key) == value for key, value in values.items()):
+        values["initial-cluster-state"] = state
+    if all(facts.conf.get(setting) == value for setting, value in values.items()):
         return []
     try:
         content = facts.conf.edited(values)
     except ConfigError as error:
-        raise MissingFactError(facts.name, "names of members that need no quotes", str(error)) from None
-    return [WriteFile(facts.name, env_file.PATH, content, before=facts.conf.text)]
+        raise MissingFactError(facts.name, "member names that need no quoting", str(error)) from None
+    return [WriteFile(facts.name, facts.conf.path, content, before=facts.conf.text)]
 
 
-def has_only_our_edits(now: EtcdConfig, found: EtcdConfig) -> bool:
-    """The file is what `found` was with nothing but what the operations above write, whichever came last and named whom."""
-    keys = ("ETCD_INITIAL_CLUSTER", "ETCD_INITIAL_CLUSTER_STATE")
-    for edited in (keys[:1], keys):
+def has_only_our_edits(current: EtcdConfig, original: EtcdConfig) -> bool:
+    """Return whether `current` differs from `original` only by edits of the `list_*` operations, whichever came last."""
+    settings = ("initial-cluster", "initial-cluster-state")
+    for edited in (settings[:1], settings):
         try:
-            if found.edited({key: now.get(key) for key in edited}) == now.text:
+            if original.edited({setting: current.get(setting) for setting in edited}) == current.text:
                 return True
-        except ConfigError:  # a value that would need quotes is none of ours
+        except ConfigError:  # Requorum never writes a value that needs quoting
             continue
     return False
 
 
 def start_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
-    """Start etcd now and at boot. It serves once it has the database of the member `through`, and no sooner (seen)."""
-    way = runtime_of(facts)
-    return [*way.start_at_boot(facts), *way.start(facts, seconds_to_load(through))]
+    """Enable and start etcd. It is not ready until it has received the database of `through`, so the timeout allows for that."""
+    runtime = runtime_of(facts)
+    return [*runtime.start_at_boot(facts), *runtime.start(facts, seconds_to_load(through))]
 
 
 def enable_at_boot(facts: HostFacts) -> list[Change]:
-    """A member that is disabled, and runs all the same, is enabled as a joiner is; of no other state is that said to help.
+    """Enable the unit of a running member if it is `disabled`.
 
-    `static`, `linked` and the like may have nothing that could be enabled, and something else that starts them.
+    Other states are left alone. A `static` or `linked` unit may have nothing to enable, and be started by something else.
     """
     unit = facts.unit
     return runtime_of(facts).start_at_boot(facts) if unit.file_state == "disabled" and unit.runtime.runs_at_boot else []
 
 
 def restore_boot_state(facts: HostFacts) -> list[Change]:
-    """Undo `start_at_boot`."""
+    """Disable the unit again if the recovery has enabled it."""
     return [DisableEtcd(facts.name, facts.unit.runtime.unit)] if facts.enabled_since else []
 
 
 def restore_run_state(facts: HostFacts) -> list[Change]:
-    """Start etcd if it ran when the recovery came, on data of a member."""
-    found = facts.marker.found if facts.marker else None
-    return start_without_quorum(facts) if found and found.starts else []
+    """Start etcd if it was running, with a member's data, when the recovery began."""
+    baseline = facts.marker.found if facts.marker else None
+    return start_without_quorum(facts) if baseline and baseline.starts else []
 
 
 def restore_wal(facts: HostFacts) -> list[Change]:
-    """Undo `keep_tail`, where the original segment was kept beside the log."""
-    where = replaced_wal_directory(facts)
-    return [RestoreWal(facts.name, facts.conf.wal_dir, where)] if where else []
+    """Undo `commit_wal`, if it saved the original segment."""
+    directory = replaced_wal_directory(facts)
+    return [RestoreWal(facts.name, facts.conf.wal_dir, directory)] if directory else []
 
 
 def restore_wal_for_rejoin(facts: HostFacts) -> list[Change]:
-    """`put_log_back` for a member that is to start beside its old peers, where etcd has not run on the committed log."""
+    """Undo `commit_wal` for a member that rejoins its old peers, provided that etcd has not run on the committed WAL."""
     return restore_wal(facts) if facts.machine.kept_log else []
 
 
 def replaced_wal_directory(facts: HostFacts) -> str:
-    """Where the segments lie that a recovery replaced; empty where it can have replaced none."""
+    """Return the directory of the WAL segments that the recovery replaced; empty if it cannot have replaced any."""
     if facts.marker is None or aside_directory(facts.marker.recovery) not in facts.machine.data_entries:
         return ""
-    if not facts.has_data or facts.moved_aside:  # what lies there now is not the log that they are of
+    if not facts.has_data or facts.moved_aside:  # the saved segments do not belong to the WAL that is there now
         return ""
     return f"{facts.conf.data_dir}/{aside_directory(facts.marker.recovery)}/wal"
 
 
 def restore_data(facts: HostFacts) -> list[Change]:
-    """Undo `move_data_aside`, where it was done: fenced, for a removed learner's etcd may run on what lies there now."""
+    """Undo `move_data_aside`. The host is fenced first, because a removed learner may be running on the current data."""
     if facts.marker is None or not facts.moved_aside:
         return []
     recovery = facts.marker.recovery
-    kept = [to for _, to in _moved(facts, f"{recovery}-after")]
-    back = [
-        MoveBack(facts.name, place, to, after) for (place, to), after in zip(_moved(facts, recovery), kept, strict=True)
+    leftovers = [to for _, to in _moves(facts, f"{recovery}-after")]
+    moves = [
+        MoveBack(facts.name, source, to, after)
+        for (source, to), after in zip(_moves(facts, recovery), leftovers, strict=True)
     ]
-    return [*([] if facts.fenced else runtime_of(facts).fence(facts)), *back]
+    return [*([] if facts.fenced else runtime_of(facts).fence(facts)), *moves]
 
 
 def move_data_aside(facts: HostFacts, recovery: str) -> list[Change]:
-    """38.1.4, without its ``rm -Rf``: the old data goes into a folder beside it, which etcd does not look at.
+    """Move the old data into a subdirectory that etcd ignores. Nothing is deleted.
 
-    A log with a directory of its own goes there too: etcd removes that directory, with all in it, when it makes a log.
+    A separate WAL directory is emptied into the same place, because etcd deletes that directory when it creates a WAL.
     """
     return [
-        MoveAside(facts.name, place, to, needed=place == facts.conf.data_dir) for place, to in _moved(facts, recovery)
+        MoveAside(facts.name, source, to, needed=source == facts.conf.data_dir)
+        for source, to in _moves(facts, recovery)
     ]
 
 
-def _moved(facts: HostFacts, recovery: str) -> list[tuple[str, str]]:
-    """The directories whose contents are moved aside, and where to."""
-    to, own = f"{facts.conf.data_dir}/{aside_directory(recovery)}", facts.conf.own_wal_dir
-    return [(facts.conf.data_dir, to), *([(own, f"{to}/log")] if own else [])]
+def _moves(facts: HostFacts, recovery: str) -> list[tuple[str, str]]:
+    """Return each directory whose contents are moved aside, with its destination."""
+    to, wal_dir = f"{facts.conf.data_dir}/{aside_directory(recovery)}", facts.conf.own_wal_dir
+    return [(facts.conf.data_dir, to), *([(wal_dir, f"{to}/log")] if wal_dir else [])]
 
 
 def aside_directory(recovery: str) -> str:
-    """The folder in a data directory for what a recovery takes out of it."""
-    return f"openshift-backup-requorum-{recovery}"
+    """Return the name of the subdirectory of a data directory that receives what a recovery moves aside."""
+    return f"{ASIDE_PREFIX}{recovery}"

@@ -1,4 +1,4 @@
-"""The fence: etcd stopped so that it cannot come back by itself, not even by a reboot."""
+"""Fence a host: stop etcd so that nothing restarts it, not even a reboot."""
 
 from __future__ import annotations
 
@@ -8,24 +8,25 @@ from requorum.runtimes.registry import runtime_of
 
 
 def fence_host(facts: HostFacts) -> list[Change]:
-    """Stop etcd here for good. A force that a run has left on its start path goes first: it voids the fence."""
-    way = runtime_of(facts)
-    return [*(way.unforce(facts) if facts.unit.forced else []), *way.fence(facts)]
+    """Fence the host and stop etcd. A leftover `--force-new-cluster` is removed first, because it overrides the fence."""
+    runtime = runtime_of(facts)
+    return [*(runtime.unforce(facts) if facts.unit.forced else []), *runtime.fence(facts)]
 
 
 def unfence_host(facts: HostFacts) -> list[Change]:
-    """Let etcd start here again."""
+    """Allow etcd to start again."""
     return runtime_of(facts).unfence(facts)
 
 
 def restore_fence(facts: HostFacts) -> list[Change]:
-    """Undo `raise_fence` and `lift_fence`: a fence that the recovery found stays, or is raised again where etcd is down.
+    """Undo `fence_host` and `unfence_host`.
 
-    Not beside a member that lives: what was left there had no effect before its next start, and would have then.
+    A fence that was there before the recovery stays, or is put back if etcd is down. It is not put back under a running
+    member: there it had no effect so far, and would block the next start.
     """
-    found = facts.marker.found if facts.marker else None
-    if found is None:
+    baseline = facts.marker.found if facts.marker else None
+    if baseline is None:
         return []
-    if found.fenced:
+    if baseline.fenced:
         return runtime_of(facts).fence(facts) if facts.fence_lifted else []
-    return runtime_of(facts).unfence(facts) if found.starts else runtime_of(facts).unfence_only(facts)
+    return runtime_of(facts).unfence(facts) if baseline.starts else runtime_of(facts).unfence_only(facts)

@@ -1,4 +1,4 @@
-"""Operations on etcd and etcdctl of an image: the host may have none, or others."""
+"""Extract etcd and etcdctl from a container image. The host may have no binaries of its own, or other versions."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 
 
 def extract_tools(facts: HostFacts) -> list[Change]:
-    """Have them on the host while no container runs: they read its data, and tell the version once no container is left."""
-    return [] if facts.unit.runtime.kind == "service" else [ExtractTools(facts.name, facts.image)]
+    """Copy the binaries to the host, so that the data can be read and the version determined while no container runs."""
+    return [ExtractTools(facts.name, facts.image)] if facts.unit.runtime.uses_image else []
 
 
 def remove_tools(facts: HostFacts) -> list[Change]:
-    """Remove them, and what an interrupted snapshot has left beside the data."""
+    """Remove the extracted binaries, and what an interrupted snapshot has left in the data directory."""
     left = [RemoveSnapshotByOc(facts.name, facts.conf.data_dir)] if facts.by_oc else []
-    return [] if facts.unit.runtime.kind == "service" else [RemoveTools(facts.name), *left]
+    return [RemoveTools(facts.name), *left] if facts.unit.runtime.uses_image else []

@@ -1,4 +1,4 @@
-"""Operations on the mark that a recovery leaves on a host."""
+"""Write and remove the two markers: the recovery marker on each affected host, and the force marker on the survivor."""
 
 from __future__ import annotations
 
@@ -15,100 +15,112 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import Baseline, Marker, id_of, line_of
 
 
-def marker_for(facts: HostFacts, sign: Marker, *, removed: bool = False, lost: bool = False) -> Marker:
-    """The mark for one host. A host that bears one keeps what was found there first: what is there now is our work.
+def marker_for(facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False) -> Marker:
+    """Return the recovery's marker with this host's baseline, which is the state that `--abort` restores.
 
-    `removed`: its member was, and step 11 has fenced it since these facts were read. No abort starts the old cluster again.
-    `lost`: it bore one, and that is gone. What was found is not known then, and nothing can be undone.
+    A host that has a marker keeps its baseline, because its current state is the recovery's own work.
+
+    Args:
+        facts: The host, as surveyed.
+        template: The marker that all hosts of this recovery share.
+        removed: The host's member was removed, and the host has been fenced since the survey. Its baseline says fenced,
+            so that an abort does not restart the old cluster.
+        lost: The host had a marker, and it is gone. The baseline is then unknown, and nothing can be rolled back.
     """
     if facts.marker or lost:
-        return replace(sign, found=facts.marker.found if facts.marker else None)
+        return replace(template, found=facts.marker.found if facts.marker else None)
     unit, conf = facts.unit, facts.conf
     written = facts.has_data and not (facts.data and facts.data.unwritten)
     etcd, fenced = ("inactive", True) if removed else (unit.active, unit.fenced)
-    found = Baseline(etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256)
-    return replace(sign, found=found)
+    baseline = Baseline(etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256)
+    return replace(template, found=baseline)
 
 
-def write_marker(facts: HostFacts, sign: Marker, *, removed: bool = False, lost: bool = False) -> list[Change]:
-    """Say on the host which recovery is under way, and what it found; `removed` and `lost` as for `signed`."""
-    return [_write(facts, marker.PATH, marker_for(facts, sign, removed=removed, lost=lost))]
+def write_marker(facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False) -> list[Change]:
+    """Record on the host which recovery is in progress, and the host's baseline. The arguments are those of `marker_for`."""
+    return [_write(facts, marker.PATH, marker_for(facts, template, removed=removed, lost=lost))]
 
 
-def write_force_marker(facts: HostFacts, sign: Marker) -> list[Change]:
-    """Say on the survivor that it is forced, for as long as those that it removes may come back.
+def write_force_marker(facts: HostFacts, template: Marker) -> list[Change]:
+    """Record on the survivor that it is being forced. The record stays for as long as removed members may come back.
 
-    What an earlier recovery said there is kept within: this one may be undone before it has forced. Whom that one removed
-    is among the members here, too, who has joined since, and whom the data has seen removed, by whomever: each of them may
-    come back with old data, and this word counts against nobody else (`lineage.forced_apart`).
+    An earlier recovery's record is nested in it, since this recovery may still be aborted before the forced start.
+
+    The marker lists every member that may return with stale data: the current ones, those that an earlier forced start
+    removed, and those whose removal is in the survivor's data. The diagnosis uses it against these members only.
     """
     before = facts.forced_by
     removed = before.members if before is not None and before.forces else ()
-    named = {id_of(line) for line in (*sign.members, *removed)}
-    gone = {line_of(id_, (), learner=False) for id_ in dropped_by_force(facts.data) - named}
-    members = tuple(sorted({*sign.members, *removed, *member_lines(facts), *gone}))
+    listed_ids = {id_of(line) for line in (*template.members, *removed)}
+    dropped = {line_of(id_, (), learner=False) for id_ in dropped_by_force(facts.data) - listed_ids}
+    members = tuple(sorted({*template.members, *removed, *member_lines(facts), *dropped}))
     if before is not None:
-        before = before.earlier if before.recovery == sign.recovery else replace(before, earlier=None)
-    return [_write(facts, marker.FORCED_PATH, replace(sign, members=members, earlier=before))]
+        before = before.earlier if before.recovery == template.recovery else replace(before, earlier=None)
+    return [_write(facts, marker.FORCED_PATH, replace(template, members=members, earlier=before))]
 
 
 def remove_force_marker(facts: HostFacts, through: HostFacts) -> list[Change]:
-    """A host that was forced joins as another member: the data of that force is given up, and what is there now is not it.
+    """Remove the force marker from a former survivor that joins as a new member: it no longer describes the data there.
 
-    Nothing where `through` lists the member whose data was here: it starts again as it was. While hosts beside the cluster
-    wait to be seen, the note stays for them alone. Raises MissingFact where `through` lists no members.
+    Does nothing if `through` still lists the host's member, which then restarts with its data. If client-only hosts were
+    unreachable at the forced start and still are, the marker stays as a record of those hosts only.
+    Raises MissingFactError if the member list of `through` is unknown.
     """
     forced = facts.forced_by
-    own = facts.data.node_id if facts.data is not None else None
-    if forced is None or own in {member.id for member in through.members}:
+    own_id = facts.data.node_id if facts.data is not None else None
+    if forced is None or own_id in {member.id for member in through.members}:
         return []
     if forced.unseen:
         return [_write(facts, marker.FORCED_PATH, replace(forced, forces=False))]
     return [RemoveFile(facts.name, marker.FORCED_PATH)]
 
 
-def mark_join_rollback(facts: HostFacts, sign: Marker, dropped: Member) -> list[Change]:
-    """Say on the survivor that it is forced once more, and whom it drops: never twice in one recovery.
+def mark_join_rollback(facts: HostFacts, template: Marker, dropped: Member) -> list[Change]:
+    """Record that the survivor is forced a second time, and which voter that drops. This happens once per recovery.
 
-    A recovery that began beside a cluster of one forces from here on, too.
+    A recovery that began with a healthy single member counts as having forced from here on.
     """
-    return [_write(facts, marker.PATH, marker_for(facts, replace(sign, way_back=dropped.hex_id, forces=True)))]
+    return [_write(facts, marker.PATH, marker_for(facts, replace(template, way_back=dropped.hex_id, forces=True)))]
 
 
 def remove_marker_after_abort(facts: HostFacts) -> list[Change]:
-    """The recovery was undone before it forced: what it wrote down here goes, and what an earlier one did comes back."""
-    noted = facts.forced_by
+    """Remove this recovery's markers after an abort, and restore an earlier recovery's force marker."""
+    force_marker = facts.forced_by
     forced: list[Change] = []
-    if facts.marker and noted and noted.recovery == facts.marker.recovery:
-        earlier = noted.earlier
+    if facts.marker and force_marker and force_marker.recovery == facts.marker.recovery:
+        earlier = force_marker.earlier
         forced = [_write(facts, marker.FORCED_PATH, earlier) if earlier else RemoveFile(facts.name, marker.FORCED_PATH)]
     return [RemoveUnfinished(facts.name), *forced, RemoveFile(facts.name, marker.PATH)]
 
 
 def clear_unfinished(facts: AnyFacts) -> list[Change]:
-    """The same beside the cluster, where no mark is: what a kill in the middle of a write has left goes."""
+    """Remove the temporary files of interrupted writes from a client-only host, which has no marker."""
     return [RemoveUnfinished(facts.name)]
 
 
 def remove_marker(facts: HostFacts, *, whole: bool, reached: Collection[str]) -> list[Change]:
-    """The recovery owes nothing here any more.
+    """Remove the recovery marker, and the force marker too if it is no longer needed.
 
-    `whole`: nobody is missing who could come back with old data. `reached`: the hosts that this run
-    has reached. One that was silent at the force is forgotten only when it was: what watches etcd there was restarted then.
-    While somebody is missing, whom the way back has dropped is kept with the force.
+    The force marker stays while a member is missing, and then also records a voter that a join rollback dropped. It also
+    stays until each host that was unreachable at the forced start has been reached, and its etcd clients restarted.
+
+    Args:
+        facts: The host.
+        whole: No member is missing, so none can come back with stale data.
+        reached: The hosts that this run has reached.
     """
-    struck, forced, marked = RemoveFile(facts.name, marker.PATH), facts.forced_by, facts.marker
+    removal, forced, current = RemoveFile(facts.name, marker.PATH), facts.forced_by, facts.marker
     if forced is None:
-        return [struck]
-    left = tuple(name for name in forced.unseen if name not in reached)
-    if whole and not left:
-        return [struck, RemoveFile(facts.name, marker.FORCED_PATH)]
-    kept = replace(forced, unseen=left)
-    if marked is not None and marked.recovery == forced.recovery:
-        kept = replace(kept, way_back=marked.way_back)
-    # First: the mark alone says whom the way back has dropped.
-    return [*([_write(facts, marker.FORCED_PATH, kept)] if kept != forced else []), struck]
+        return [removal]
+    still_unreached = tuple(name for name in forced.unseen if name not in reached)
+    if whole and not still_unreached:
+        return [removal, RemoveFile(facts.name, marker.FORCED_PATH)]
+    updated = replace(forced, unseen=still_unreached)
+    if current is not None and current.recovery == forced.recovery:
+        updated = replace(updated, way_back=current.way_back)
+    # The force marker is written first: until then only the recovery marker records the dropped voter.
+    return [*([_write(facts, marker.FORCED_PATH, updated)] if updated != forced else []), removal]
 
 
-def _write(facts: HostFacts, path: str, sign: Marker) -> WriteFile:
-    return WriteFile(facts.name, path, sign.text(), mode="0600")
+def _write(facts: HostFacts, path: str, content: Marker) -> WriteFile:
+    return WriteFile(facts.name, path, content.text(), mode="0600")

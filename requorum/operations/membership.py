@@ -1,4 +1,4 @@
-"""Operations on the member list, asked of a running member."""
+"""Change the member list. `through` is the running member on whose host etcdctl is called."""
 
 from __future__ import annotations
 
@@ -13,31 +13,31 @@ from requorum.parsing.urls import THIS_MACHINE, host_of
 
 
 def has_learners(through: HostFacts, members: Iterable[HostFacts], since: tuple[int, ...] = LEARNERS_FORCED) -> bool:
-    """Whether members can be added as learners: etcdctl, and the etcd of each member, have to know them.
+    """Return whether learners can be used: etcdctl and every member's etcd must be at least version `since`.
 
-    An older etcd that is asked for a learner adds a voter, and says nothing. One that reads in its log that another has
-    added a learner panics, then and at each start: half upgraded, a cluster would lose its quorum. Not before 3.4.14: no
-    log that tells of a learner can be forced there (`fitness.cannot_be_forced`), by the way back or by the next recovery.
+    An older etcd that is asked to add a learner silently adds a voter. One that replicates the addition of a learner panics,
+    then and at every start, so a half-upgraded cluster would lose quorum. The default is 3.4.14, because earlier releases
+    cannot force a new cluster on a WAL that mentions a learner. A join rollback or the next recovery would fail.
     """
     versions = [numbers_of(through.machine.etcdctl_version), *map(_version, (through, *members))]
     return min(versions) >= since
 
 
 def _version(facts: HostFacts) -> tuple[int, ...]:
-    """That of the etcd which serves in a quorum, or of the one which is started next: the older one; empty if unknown."""
-    serves = facts.api.status.version if facts.api.is_healthy and facts.api.status else ""
-    return min((numbers_of(version) for version in (serves, facts.machine.etcd_version) if version), default=())
+    """Return the older of the serving version and the version that would start next; empty if neither is known."""
+    serving = facts.api.status.version if facts.api.is_healthy and facts.api.status else ""
+    return min((numbers_of(version) for version in (serving, facts.machine.etcd_version) if version), default=())
 
 
 def add_learner(through: HostFacts, joiner: HostFacts, members: Iterable[HostFacts]) -> list[Change]:
-    """38.1.4: add a host to the cluster of these members as a learner; nothing to do where there are none."""
+    """Add a host as a learner. Does nothing if these members do not support learners."""
     return [_add(through, joiner, learner=True)] if has_learners(through, members) else []
 
 
 def add_voter(through: HostFacts, joiner: HostFacts, members: Iterable[HostFacts]) -> list[Change]:
-    """38.1.4: add a host to the cluster as a voter, where there are no learners. It has to start at once.
+    """Add a host as a voter, if these members do not support learners.
 
-    A cluster of one takes no writes from then on until it runs.
+    Start it at once: a single-member cluster accepts no writes until the new voter is running.
     """
     return [] if has_learners(through, members) else [_add(through, joiner, learner=False)]
 
@@ -47,7 +47,7 @@ def _add(through: HostFacts, joiner: HostFacts, *, learner: bool) -> AddMember:
 
 
 def promote(through: HostFacts, joiner: HostFacts, members: Iterable[HostFacts]) -> list[Change]:
-    """Make a learner that has caught up a voting member; nothing to do where there are none, whoever has added them."""
+    """Promote a learner that has caught up, including one added manually. Does nothing before etcd 3.4."""
     if not has_learners(through, members, (3, 4)):
         return []
     conf = joiner.conf
@@ -56,30 +56,30 @@ def promote(through: HostFacts, joiner: HostFacts, members: Iterable[HostFacts])
 
 
 def remove(through: HostFacts, members: Iterable[Member]) -> list[Change]:
-    """38.1.2: remove members by ID, with a quorum."""
+    """Remove members by ID. This needs quorum."""
     return [RemoveMember(through.name, m.name, m.peer_urls, m.id) for m in members]
 
 
 def remove_joiner(through: HostFacts, before: HostFacts, joiner: HostFacts) -> list[Change]:
-    """The way back from a join: remove what it has added, by ID.
+    """Roll back a join by removing the member that it added.
 
-    `before`: what the same member listed before this run. Who voted then has data that counts, and stays. Raises
-    MissingFact without an answer.
+    `before` is `through` as surveyed. A member that was a started voter then has valid data, and stays.
+    Raises MissingFactError if the member list is unknown.
     """
-    voted = {m.id for m in before.api.members.voters if m.client_urls} if before.api.members else set()
-    added = [m for m in through.members if set(m.peer_urls) & set(joiner.conf.peer_urls) and m.id not in voted]
+    voter_ids = {m.id for m in before.api.members.voters if m.client_urls} if before.api.members else set()
+    added = [m for m in through.members if set(m.peer_urls) & set(joiner.conf.peer_urls) and m.id not in voter_ids]
     return remove(through, added)
 
 
 def remove_all_but_itself(facts: HostFacts) -> list[Change]:
-    """38.1.3: after a forced start, whoever is still listed beside this member. Raises MissingFact."""
+    """Remove the members that are still listed after a forced start. Raises MissingFactError if the list is unknown."""
     return remove(facts, [m for m in facts.members if m.id != facts.member_id])
 
 
 def update_peer_urls(facts: HostFacts) -> list[Change]:
-    """38.1.3: the listed peer URL becomes the advertised one; after a force it can read ``http://localhost:2380``.
+    """Set the member's listed peer URLs to the advertised ones. A forced start can leave `http://localhost:2380` there.
 
-    Raises MissingFact without an answer.
+    Raises MissingFactError if the member list is unknown.
     """
     own = [m for m in facts.members if m.id == facts.member_id]
     return [

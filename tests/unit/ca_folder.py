@@ -1,4 +1,4 @@
-"""A CA as the installer leaves it, and a joiner's folders, below a folder of the test's own; changes are made there."""
+"""A CA as the installer creates it, and a joiner's directories, below a temporary directory in which changes really run."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ POLICY = "[ policy_anything ]\ncommonName = supplied\n"
 
 
 @dataclass
-class Elsewhere(LocalShell):
-    """This machine, with a folder in the place of /etc/etcd and of /var/lib/requorum."""
+class RelocatedShell(LocalShell):
+    """A local shell that redirects /etc/etcd and /var/lib/requorum to below `root`."""
 
     root: Path = Path("/nonexistent")
 
@@ -41,9 +41,9 @@ class Elsewhere(LocalShell):
 
 @dataclass(frozen=True)
 class Place:
-    """Both hosts in one folder."""
+    """The CA's host and the joiner, in one directory."""
 
-    shell: Elsewhere
+    shell: RelocatedShell
 
     def path(self, path: str) -> Path:
         return Path(f"{self.shell.root}{path}")
@@ -60,7 +60,7 @@ class Place:
         return certificate_requests.parse(self.shell.run(certificate_requests.COMMAND, seconds=10).stdout)
 
     def requested(self, kind: str = "peer") -> SignRequest:
-        """A request is made; what signs it."""
+        """Create a signing request, and return the change that signs it."""
         MakeRequest(JOINER, kind, JOINER, NAMES).do(self.shell)
         return SignRequest(SIGNER, kind, JOINER, NAMES, self.issuing.request(kind))
 
@@ -70,12 +70,12 @@ class Place:
 
 
 def make(root: Path) -> Place:
-    """A CA that has signed nothing yet."""
-    place = Place(Elsewhere(root=root))
-    folder = place.path(ca.FOLDER)
-    pki.make_ca(folder)
-    (folder / "certs").mkdir()
-    (folder / "openssl.cnf").write_text(place.shell.moved(POLICY + authority.extensions()), encoding="ascii")
-    (folder / "index.txt").touch()
-    (folder / "serial").write_text("01\n", encoding="ascii")
+    """Create a CA that has signed nothing yet."""
+    place = Place(RelocatedShell(root=root))
+    directory = place.path(ca.FOLDER)
+    pki.make_ca(directory)
+    (directory / "certs").mkdir()
+    (directory / "openssl.cnf").write_text(place.shell.moved(POLICY + authority.extensions()), encoding="ascii")
+    (directory / "index.txt").touch()
+    (directory / "serial").write_text("01\n", encoding="ascii")
     return place

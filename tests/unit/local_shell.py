@@ -1,4 +1,4 @@
-"""A host that is this machine: what a change asks of a host, done by bash here, without a connection."""
+"""A fake host that runs scripts with the local bash, without SSH."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Said:
+    """A command's exit code and output."""
+
     exit: int
     stdout: str
     stderr: str
@@ -17,23 +19,23 @@ class Said:
 
 @dataclass
 class LocalShell:
-    """Runs scripts under bash; `stands_in` is a folder before all others in PATH. It keeps what it was asked.
-
-    `alone`: a script sees no process but its own, where root runs the tests; others may run an etcd on this machine.
-    """
+    """Run scripts with bash, and record them."""
 
     stands_in: Path | None = None
+    """A directory of fake commands, put first in PATH."""
     alone: bool = False
+    """If root runs the tests, hide other processes from the script: another test may be running an etcd."""
     asked: list[str] = field(default_factory=list)
+    """The scripts that were run."""
 
     def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
         self.asked.append(script)
         path = "/usr/sbin:/usr/bin:/sbin:/bin"
         if self.stands_in is not None:
             path = f"{self.stands_in}:{path}"
-        words = ["unshare", "--mount", "--pid", "--fork", "--mount-proc"] if self.alone and os.geteuid() == 0 else []
+        prefix = ["unshare", "--mount", "--pid", "--fork", "--mount-proc"] if self.alone and os.geteuid() == 0 else []
         done = subprocess.run(
-            [*words, "bash"], input=script, capture_output=True, text=True, timeout=seconds, check=False,
+            [*prefix, "bash"], input=script, capture_output=True, text=True, timeout=seconds, check=False,
             env={"PATH": path, "LC_ALL": "C"},
         )  # fmt: skip
         return Said(done.returncode, done.stdout, done.stderr)
@@ -45,10 +47,10 @@ class LocalShell:
         return ""
 
 
-def stand_in(folder: Path, name: str, script: str) -> Path:
-    """A command of our own in `folder`, for a PATH."""
-    folder.mkdir(exist_ok=True)
-    path = folder / name
+def stand_in(directory: Path, name: str, script: str) -> Path:
+    """Create a fake command in `directory`, and return the directory for use in PATH."""
+    directory.mkdir(exist_ok=True)
+    path = directory / name
     path.write_text(f"#!/bin/bash\n{script}\n")
     path.chmod(0o755)
-    return folder
+    return directory

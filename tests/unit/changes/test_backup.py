@@ -1,4 +1,4 @@
-"""Copies, really made under bash in a folder of the test's own."""
+"""Copies, snapshots and fetches, really run with bash in a temporary directory."""
 
 from __future__ import annotations
 
@@ -31,29 +31,29 @@ def shell() -> LocalShell:
 
 @pytest.fixture
 def source(tmp_path: Path) -> Path:
-    """A data directory, with names and modes that a careless copy loses."""
-    folder = tmp_path / "etcd data"
-    (folder / "member" / "wal").mkdir(parents=True)
-    (folder / "member" / "snap").mkdir()
-    (folder / "member" / "snap" / "db").write_bytes(b"database" * 1000)
-    (folder / "member" / "wal" / "0.wal").write_bytes(b"log")
-    (folder / ".hidden").write_text("y")
-    (folder / "it's a \\ name").write_text("x")
-    (folder / "two\nlines").write_text("z")
-    os.link(folder / ".hidden", folder / "hard link")
-    (folder / "member" / "snap" / "db").chmod(0o600)
-    (folder / "link").symlink_to("member/snap/db")
-    (folder / "openshift-backup-20261105").mkdir()
-    (folder / "openshift-backup-20261105" / "old").write_text("not again")
-    return folder
+    """Return a data directory with names and modes that a careless copy would lose."""
+    directory = tmp_path / "etcd data"
+    (directory / "member" / "wal").mkdir(parents=True)
+    (directory / "member" / "snap").mkdir()
+    (directory / "member" / "snap" / "db").write_bytes(b"database" * 1000)
+    (directory / "member" / "wal" / "0.wal").write_bytes(b"log")
+    (directory / ".hidden").write_text("y")
+    (directory / "it's a \\ name").write_text("x")
+    (directory / "two\nlines").write_text("z")
+    os.link(directory / ".hidden", directory / "hard link")
+    (directory / "member" / "snap" / "db").chmod(0o600)
+    (directory / "link").symlink_to("member/snap/db")
+    (directory / "openshift-backup-20261105").mkdir()
+    (directory / "openshift-backup-20261105" / "old").write_text("not again")
+    return directory
 
 
-def proven(copy: Path) -> bool:
-    """What an operator types to check a copy."""
+def is_intact(copy: Path) -> bool:
+    """Check a copy in the way an operator would."""
     return subprocess.run(["sha256sum", "-c", "--quiet", SUMS], cwd=copy, check=False).returncode == 0
 
 
-def test_copy_is_whole_and_has_its_checksums(tmp_path: Path, source: Path, shell: LocalShell) -> None:
+def test_a_copy_is_complete_and_has_checksums(tmp_path: Path, source: Path, shell: LocalShell) -> None:
     to = tmp_path / "backup" / "etcd-data-r1"
     change = CopyTree(HOST, str(source), str(to))
     assert change.do(shell)
@@ -62,14 +62,14 @@ def test_copy_is_whole_and_has_its_checksums(tmp_path: Path, source: Path, shell
     )
     assert (to / "member" / "snap" / "db").stat().st_mode & 0o7777 == 0o600
     assert (to / "link").is_symlink()
-    assert to.stat().st_mode & 0o7777 == 0o700  # keys and secrets lie in it
-    assert proven(to)
+    assert to.stat().st_mode & 0o7777 == 0o700  # it contains keys and secrets
+    assert is_intact(to)
     assert os.listdir(to.parent) == [to.name]
     assert not change.do(shell)
 
 
-def test_what_a_link_leads_to_elsewhere_is_copied(tmp_path: Path, source: Path, shell: LocalShell) -> None:
-    """A log on a disk of its own, a file that is kept elsewhere: a link alone would be no backup. Within the tree it stays."""
+def test_symlinks_that_leave_the_tree_are_followed(tmp_path: Path, source: Path, shell: LocalShell) -> None:
+    """A symlink to a WAL on another disk would be no backup. A symlink within the tree stays a symlink."""
     disk = tmp_path / "disk"
     shutil.move(source / "member", disk / "member")
     shutil.move(disk / "member" / "wal", tmp_path / "fast disk")
@@ -93,7 +93,7 @@ def test_what_a_link_leads_to_elsewhere_is_copied(tmp_path: Path, source: Path, 
     assert {"./member/wal/0.wal", "./member/snap/db", "./etcd.conf"} <= {
         line.partition("  ")[2] for line in (to / SUMS).read_text().splitlines()
     }
-    assert proven(to)
+    assert is_intact(to)
 
 
 SEGMENT = f"{'a' * 64}  ./member/wal/0000000000000000-0000000000000000.wal\n"
@@ -112,20 +112,20 @@ DATABASE = f"{'b' * 64}  ./member/snap/db\n"
         ("", False, False),
     ],
     ids=[
-        "whole",
-        "the log is a link",
+        "complete",
+        "the WAL is a symlink",
         "the database is gone",
-        "a log of its own",
-        "a log beside `member`",
+        "a separate WAL",
+        "a WAL next to `member`",
         "an old copy",
         "nothing",
     ],
 )
-def test_what_a_copy_of_the_data_has_to_hold(sums: str, log: bool, database: bool) -> None:
+def test_wal_and_database_are_recognized_in_the_checksum_file(sums: str, log: bool, database: bool) -> None:
     assert (has_wal(sums), has_database(sums)) == (log, database)
 
 
-def test_a_database_behind_a_link_that_changes_meanwhile_is_copied_again(tmp_path: Path, source: Path) -> None:
+def test_a_changing_database_behind_a_symlink_is_copied_again(tmp_path: Path, source: Path) -> None:
     shutil.move(source / "member", tmp_path / "member")
     (source / "member").symlink_to(tmp_path / "member")
     db, to = tmp_path / "member" / "snap" / "db", tmp_path / "copy"
@@ -133,8 +133,8 @@ def test_a_database_behind_a_link_that_changes_meanwhile_is_copied_again(tmp_pat
     assert (to / "member" / "snap" / "db").read_bytes() == db.read_bytes()
 
 
-def test_copy_leaves_out_what_is_only_room(tmp_path: Path, source: Path, shell: LocalShell) -> None:
-    """etcd keeps 64 MB ready for its next segment; and most of a segment is zeros, which take no room in a copy."""
+def test_preallocated_space_is_not_copied(tmp_path: Path, source: Path, shell: LocalShell) -> None:
+    """etcd preallocates 64 MB for its next segment, and most of a segment is zeros, which become holes in the copy."""
     wal = source / "member" / "wal"
     (wal / "0.tmp").write_bytes(bytes(1 << 20))
     (wal / "0.wal").write_bytes(b"log" + bytes(1 << 20))
@@ -143,7 +143,7 @@ def test_copy_leaves_out_what_is_only_room(tmp_path: Path, source: Path, shell: 
     assert os.listdir(to / "member" / "wal") == ["0.wal"]
     assert (to / "member" / "wal" / "0.wal").read_bytes() == b"log" + bytes(1 << 20)
     assert (to / "member" / "wal" / "0.wal").stat().st_blocks * 512 < 1 << 20
-    assert proven(to)
+    assert is_intact(to)
 
 
 def test_copy_keeps_owners(tmp_path: Path, source: Path, shell: LocalShell) -> None:
@@ -156,7 +156,7 @@ def test_copy_keeps_owners(tmp_path: Path, source: Path, shell: LocalShell) -> N
     assert (found.st_uid, found.st_gid) == (1234, 2345)
 
 
-def test_an_interrupted_copy_is_begun_again(tmp_path: Path, source: Path, shell: LocalShell) -> None:
+def test_an_interrupted_copy_starts_again(tmp_path: Path, source: Path, shell: LocalShell) -> None:
     to = tmp_path / "copy"
     part = tmp_path / "copy.part"
     (part / "member").mkdir(parents=True)
@@ -164,11 +164,11 @@ def test_an_interrupted_copy_is_begun_again(tmp_path: Path, source: Path, shell:
     assert CopyTree(HOST, str(source), str(to)).do(shell)
     assert not part.exists()
     assert not (to / "member" / "half").exists()
-    assert proven(to)
+    assert is_intact(to)
 
 
-def test_a_folder_without_checksums_is_no_copy(tmp_path: Path, source: Path, shell: LocalShell) -> None:
-    """Somebody's folder of that name is neither believed nor overwritten."""
+def test_a_directory_without_checksums_is_not_a_copy(tmp_path: Path, source: Path, shell: LocalShell) -> None:
+    """An unrelated directory of the same name is neither trusted nor overwritten."""
     to = tmp_path / "copy"
     to.mkdir()
     (to / "theirs").write_text("x")
@@ -177,14 +177,14 @@ def test_a_folder_without_checksums_is_no_copy(tmp_path: Path, source: Path, she
     assert os.listdir(to) == ["theirs"]
 
 
-def writing(bin_folder: Path, path: Path, times: int) -> LocalShell:
-    """A shell whose `cp` is followed, a number of times, by a write to the original."""
-    counter = bin_folder.parent / "copies"
+def writing(bin_directory: Path, path: Path, times: int) -> LocalShell:
+    """Return a shell that appends to the original after each of the first `times` calls of `cp`."""
+    counter = bin_directory.parent / "copies"
     stand_in(
-        bin_folder, "cp",
+        bin_directory, "cp",
         f'/bin/cp "$@" || exit; echo >> {counter}; [ $(wc -l < {counter}) -gt {times} ] || echo more >> "{path}"',
     )  # fmt: skip
-    return LocalShell(bin_folder)
+    return LocalShell(bin_directory)
 
 
 def test_a_database_that_changes_meanwhile_is_copied_again(tmp_path: Path, source: Path) -> None:
@@ -195,23 +195,23 @@ def test_a_database_that_changes_meanwhile_is_copied_again(tmp_path: Path, sourc
     assert (tmp_path / "copies").read_text() == "\n\n\n"
 
 
-def test_a_database_that_never_rests_is_no_backup(tmp_path: Path, source: Path) -> None:
+def test_a_database_that_keeps_changing_fails_the_copy(tmp_path: Path, source: Path) -> None:
     db = source / "member" / "snap" / "db"
-    with pytest.raises(ChangeFailedError, match="went on changing while it was copied"):
+    with pytest.raises(ChangeFailedError, match="changed or could not be copied"):
         CopyTree(HOST, str(source), str(tmp_path / "copy")).do(writing(tmp_path / "bin", db, 99))
     assert not (tmp_path / "copy").exists()
 
 
-def test_a_log_may_grow_meanwhile(tmp_path: Path, source: Path) -> None:
-    """A member without quorum votes, and writes that into its log; the reader of the log proves that copy."""
+def test_the_wal_may_grow_during_the_copy(tmp_path: Path, source: Path) -> None:
+    """A member without quorum keeps voting, and writes that to its WAL."""
     log = source / "member" / "wal" / "0.wal"
     to = tmp_path / "copy"
     assert CopyTree(HOST, str(source), str(to)).do(writing(tmp_path / "bin", log, 99))
     assert (tmp_path / "copies").read_text() == "\n"
-    assert proven(to)
+    assert is_intact(to)
 
 
-def test_a_copy_that_finds_no_room_is_tried_once_and_takes_none(tmp_path: Path, source: Path) -> None:
+def test_a_full_disk_is_not_retried_and_leaves_no_partial_copy(tmp_path: Path, source: Path) -> None:
     tried = tmp_path / "tried"
     script = f'/bin/cp "$@"; echo >> {tried}; echo "cp: error writing: No space left on device" >&2; exit 1'
     with pytest.raises(ChangeFailedError, match="No space left"):
@@ -220,22 +220,24 @@ def test_a_copy_that_finds_no_room_is_tried_once_and_takes_none(tmp_path: Path, 
     assert not list(tmp_path.glob("copy*"))
 
 
-def test_what_keeps_a_copy_from_being_made_is_told(tmp_path: Path, source: Path) -> None:
+def test_the_error_of_a_failed_copy_is_reported(tmp_path: Path, source: Path) -> None:
     shell = LocalShell(stand_in(tmp_path / "bin", "cp", 'echo "cp: Input/output error" >&2; exit 1'))
-    with pytest.raises(ChangeFailedError, match="five times: cp: Input/output error"):
+    with pytest.raises(ChangeFailedError, match="five attempts: cp: Input/output error"):
         CopyTree(HOST, str(source), str(tmp_path / "copy")).do(shell)
 
 
-def test_a_file_that_cannot_be_written_here_is_told(tmp_path: Path, copy: Path) -> None:
+def test_a_full_disk_on_the_control_node_is_reported(tmp_path: Path, copy: Path) -> None:
     class Full(LocalShell):
         def fetch(self, script: str, to: Path, *, seconds: float) -> str:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
-    with pytest.raises(ChangeFailedError, match=r"data\.tar\.gz\.part cannot be written here: No space left on device"):
+    with pytest.raises(
+        ChangeFailedError, match=r"data\.tar\.gz\.part cannot be written on the control node: No space left on device"
+    ):
         FetchTree(HOST, str(copy), str(tmp_path / "run" / "data.tar.gz")).do(Full())
 
 
-def test_a_source_that_is_not_there_is_no_backup(tmp_path: Path, shell: LocalShell) -> None:
+def test_a_missing_source_fails_the_copy(tmp_path: Path, shell: LocalShell) -> None:
     with pytest.raises(ChangeFailedError):
         CopyTree(HOST, str(tmp_path / "gone"), str(tmp_path / "copy")).do(shell)
     assert not (tmp_path / "copy").exists()
@@ -260,27 +262,27 @@ def test_fetch_is_checked_file_by_file(tmp_path: Path, copy: Path, shell: LocalS
     assert os.listdir(to.parent) == [to.name]
 
 
-def test_what_differs_from_the_checksums_is_no_backup(tmp_path: Path, copy: Path, shell: LocalShell) -> None:
+def test_a_changed_file_fails_the_fetch(tmp_path: Path, copy: Path, shell: LocalShell) -> None:
     (copy / "member" / "snap" / "db").write_bytes(b"rotten")
-    with pytest.raises(ChangeFailedError, match=r"not what the host copied: member/snap/db"):
+    with pytest.raises(ChangeFailedError, match=r"does not match the host's checksums: member/snap/db"):
         FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz")).do(shell)
     assert not (tmp_path / "it.tar.gz").exists()
 
 
-def test_what_is_missing_is_no_backup(tmp_path: Path, copy: Path, shell: LocalShell) -> None:
+def test_a_missing_file_fails_the_fetch(tmp_path: Path, copy: Path, shell: LocalShell) -> None:
     (copy / ".hidden").unlink()
     with pytest.raises(ChangeFailedError, match=r"[.]hidden"):
         FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz")).do(shell)
 
 
-def test_what_was_put_beside_it_is_no_backup(tmp_path: Path, copy: Path, shell: LocalShell) -> None:
+def test_an_extra_file_fails_the_fetch(tmp_path: Path, copy: Path, shell: LocalShell) -> None:
     (copy / "more").touch()
     with pytest.raises(ChangeFailedError, match="more"):
         FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz")).do(shell)
 
 
-class Cut(LocalShell):
-    """A fetch that ends too early and says nothing."""
+class Truncating(LocalShell):
+    """A host whose download is truncated without an error."""
 
     def fetch(self, script: str, to: Path, *, seconds: float) -> str:
         super().fetch(script, to, seconds=seconds)
@@ -289,9 +291,9 @@ class Cut(LocalShell):
         return ""
 
 
-def test_an_archive_that_was_cut_off_is_no_backup(tmp_path: Path, copy: Path) -> None:
-    with pytest.raises(ChangeFailedError, match="no whole archive"):
-        FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz")).do(Cut())
+def test_a_truncated_archive_fails_the_fetch(tmp_path: Path, copy: Path) -> None:
+    with pytest.raises(ChangeFailedError, match="truncated or damaged"):
+        FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz")).do(Truncating())
     assert not (tmp_path / "it.tar.gz").exists()
 
 
@@ -307,16 +309,16 @@ class Garbled(LocalShell):
         return ""
 
 
-def test_an_archive_that_was_damaged_on_the_way_is_told_without_a_traceback(tmp_path: Path, shell: LocalShell) -> None:
+def test_an_archive_damaged_in_transit_is_reported_without_a_traceback(tmp_path: Path, shell: LocalShell) -> None:
     (tmp_path / "source").mkdir()
     (tmp_path / "source" / "db").write_bytes(bytes(random.Random(1).choices(b"abcdefgh", k=300_000)))
     copy = tmp_path / "copy"
     CopyTree(HOST, str(tmp_path / "source"), str(copy)).do(shell)
-    with pytest.raises(ChangeFailedError, match="no whole archive|not what the host copied"):
+    with pytest.raises(ChangeFailedError, match=r"truncated or damaged|does not match the host's checksums"):
         FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz")).do(Garbled())
 
 
-def test_a_fetched_archive_that_rotted_is_fetched_again(tmp_path: Path, copy: Path, shell: LocalShell) -> None:
+def test_a_damaged_local_archive_is_fetched_again(tmp_path: Path, copy: Path, shell: LocalShell) -> None:
     to = tmp_path / "it.tar.gz"
     to.write_bytes(b"half of an archive")
     assert FetchTree(HOST, str(copy), str(to)).do(shell)
@@ -324,15 +326,15 @@ def test_a_fetched_archive_that_rotted_is_fetched_again(tmp_path: Path, copy: Pa
         assert f"./{SUMS}" in tar.getnames()
 
 
-def test_an_archive_without_checksums_proves_nothing(tmp_path: Path, shell: LocalShell) -> None:
-    folder = tmp_path / "bare"
-    folder.mkdir()
-    (folder / "file").write_text("x")
+def test_an_archive_without_checksums_fails_the_fetch(tmp_path: Path, shell: LocalShell) -> None:
+    directory = tmp_path / "bare"
+    directory.mkdir()
+    (directory / "file").write_text("x")
     with pytest.raises(ChangeFailedError):
-        FetchTree(HOST, str(folder), str(tmp_path / "it.tar.gz")).do(shell)
+        FetchTree(HOST, str(directory), str(tmp_path / "it.tar.gz")).do(shell)
 
 
-def test_an_archive_of_nothing_proves_nothing(tmp_path: Path) -> None:
+def test_an_empty_archive_fails_the_fetch(tmp_path: Path) -> None:
     class Empty(LocalShell):
         def fetch(self, script: str, to: Path, *, seconds: float) -> str:
             buffer = io.BytesIO()
@@ -355,7 +357,7 @@ def test_snapshot_is_saved_with_its_checksum(tmp_path: Path) -> None:
     change = SaveSnapshot(HOST, str(to))
     assert change.do(shell)
     assert (to / SUMS).read_text() == f"{hashlib.sha256(b'snapshot').hexdigest()}  ./snapshot.db\n"
-    assert proven(to)
+    assert is_intact(to)
     assert not change.do(shell)
     assert FetchTree(HOST, str(to), str(tmp_path / "snapshot.tar.gz")).do(shell)
 
@@ -371,7 +373,7 @@ def test_snapshot_after_an_interruption_is_saved_again(tmp_path: Path) -> None:
     assert (to / "snapshot.db").read_text() == "snapshot"
 
 
-def test_snapshot_that_etcd_refuses_is_told_and_takes_no_room(tmp_path: Path) -> None:
+def test_a_failed_snapshot_is_reported_and_leaves_no_file(tmp_path: Path) -> None:
     script = "echo half > snapshot.db.part; echo 'context deadline exceeded' >&2; exit 1"
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", script))
     with pytest.raises(ChangeFailedError, match="context deadline exceeded"):

@@ -1,4 +1,4 @@
-"""Certificates really made with openssl, by a CA in a folder of the test's own."""
+"""Certificates really issued with openssl, by a CA in a temporary directory."""
 
 from __future__ import annotations
 
@@ -33,20 +33,20 @@ def place(tmp_path: Path) -> Place:
     return make(tmp_path)
 
 
-def placing() -> InstallCertificates:
+def install() -> InstallCertificates:
     files = (("peer.crt", CERT), ("peer.key", KEY), ("ca-0.crt", CA_FILE))
     return InstallCertificates(JOINER, files, (("peer", f"{FOLDER}/ca-0.crt"),), ME, ASIDE)
 
 
-def signed(place: Place) -> None:
-    """Everything but the last change is made."""
+def prepare_signed(place: Place) -> None:
+    """Apply every change up to the installation."""
     place.requested().do(place.shell)
     (serial,) = place.serials
     for name, text in (("peer.crt", place.read(f"{ca.ISSUED}/{serial}.pem")), ("ca-0.crt", place.read(ca.CERTIFICATE))):
         WriteFile(JOINER, f"{FOLDER}/{name}", text, mode="0600").do(place.shell)
 
 
-def test_a_request_is_made_once_and_its_key_is_roots_alone(place: Place) -> None:
+def test_a_request_is_created_once_and_only_root_can_read_its_key(place: Place) -> None:
     change = MakeRequest(JOINER, "peer", JOINER, NAMES)
     assert change.do(place.shell)
     key = place.path(f"{FOLDER}/peer.key")
@@ -61,12 +61,12 @@ def test_a_request_is_made_once_and_its_key_is_roots_alone(place: Place) -> None
     assert not any("PRIVATE" in asked or made.splitlines()[1] in asked for asked in place.shell.asked)
 
 
-def test_a_request_for_other_names_is_made_anew(place: Place) -> None:
+def test_a_request_is_recreated_for_other_names(place: Place) -> None:
     MakeRequest(JOINER, "peer", JOINER, NAMES).do(place.shell)
     assert MakeRequest(JOINER, "peer", JOINER, ("DNS:other",)).do(place.shell)
 
 
-def test_it_is_signed_once_as_the_installer_does_it(place: Place) -> None:
+def test_a_request_is_signed_once_with_the_installers_settings(place: Place) -> None:
     change = place.requested()
     assert change.do(place.shell)
     assert not change.do(place.shell)
@@ -78,8 +78,8 @@ def test_it_is_signed_once_as_the_installer_does_it(place: Place) -> None:
     assert sorted(map(str, (one.value for one in names))) == ["10.0.0.12", JOINER]
 
 
-def test_two_for_one_host_have_two_serials(place: Place) -> None:
-    """The installer's CA says unique_subject = no."""
+def test_two_certificates_of_one_host_get_two_serials(place: Place) -> None:
+    """The installer's CA sets `unique_subject = no`."""
     for kind in ("server", "peer"):
         place.requested(kind).do(place.shell)
     assert place.serials == ["01", "02"]
@@ -93,8 +93,8 @@ def test_two_for_one_host_have_two_serials(place: Place) -> None:
         "cp certs/01.pem certs/02.pem",
     ],
 )
-def test_openssl_was_killed_between_its_renames(place: Place, killed: str) -> None:
-    """What it was about to write is taken; a number that a certificate has is not given again."""
+def test_signing_recovers_from_an_openssl_killed_between_renames(place: Place, killed: str) -> None:
+    """The files it was about to rename are used, and a serial that a certificate has is not reused."""
     place.requested("server").do(place.shell)
     script = "cd /etc/etcd/ca && printf '03\\n' > serial.new && cp index.txt index.txt.new && " + killed
     assert place.shell.run(script, seconds=5).exit == 0
@@ -102,45 +102,45 @@ def test_openssl_was_killed_between_its_renames(place: Place, killed: str) -> No
     assert place.serials == ["01", "03"]
 
 
-def test_a_number_that_the_database_has_is_not_given_again(place: Place) -> None:
-    """A folder of the CA that was put back from a backup, but for its database."""
+def test_a_serial_in_the_database_is_not_reused(place: Place) -> None:
+    """The CA's directory was restored from a backup, except for its database."""
     place.requested("server").do(place.shell)
     place.path(ca.SERIAL).write_text("01\n")
     place.requested("peer").do(place.shell)
     assert place.serials == ["01", "02"]
 
 
-@pytest.mark.parametrize(("text", "says"), [("many\n", "expected a serial"), ("FF" * 20 + "\n", None)])
-def test_a_serial_of_another_shape(place: Place, text: str, says: str | None) -> None:
+@pytest.mark.parametrize(("text", "error"), [("many\n", "expected a serial"), ("FF" * 20 + "\n", None)])
+def test_unusual_serial_files(place: Place, text: str, error: str | None) -> None:
     place.path(ca.SERIAL).write_text(text)
     change = place.requested()
-    if says is None:
+    if error is None:
         assert change.do(place.shell)
         return
-    with pytest.raises(ChangeFailedError, match=says):
+    with pytest.raises(ChangeFailedError, match=error):
         change.do(place.shell)
     assert place.serials == []
 
 
-def test_what_openssl_says_is_told(place: Place) -> None:
+def test_an_openssl_error_is_reported(place: Place) -> None:
     place.path(ca.KEY).write_text("no key\n")
     with pytest.raises(ChangeFailedError, match="CA private key"):
         place.requested().do(place.shell)
     assert place.serials == []
 
 
-def test_a_full_disk_does_not_meet_the_database(place: Place, tmp_path: Path) -> None:
+def test_nothing_is_signed_on_a_full_disk(place: Place, tmp_path: Path) -> None:
     change = place.requested()
     place.shell.stands_in = stand_in(tmp_path / "bin", "df", "echo; echo x 1 1 10 1% /")
-    with pytest.raises(ChangeFailedError, match="10 KiB of room"):
+    with pytest.raises(ChangeFailedError, match="10 KiB free"):
         change.do(place.shell)
 
 
-def test_they_are_put_in_place_and_what_was_there_is_kept(place: Place) -> None:
-    signed(place)
+def test_installing_saves_the_replaced_files(place: Place) -> None:
+    prepare_signed(place)
     place.path(CERT).write_text("old\n")
-    assert placing().do(place.shell)
-    assert not placing().do(place.shell)
+    assert install().do(place.shell)
+    assert not install().do(place.shell)
     assert place.read(CERT) == place.read(f"{FOLDER}/peer.crt")
     assert place.read(KEY) == place.read(f"{FOLDER}/peer.key")
     assert place.path(KEY).stat().st_mode & 0o777 == 0o600
@@ -148,63 +148,63 @@ def test_they_are_put_in_place_and_what_was_there_is_kept(place: Place) -> None:
     assert place.issuing == CertificateRequests(True, place.issuing.requests, True)
 
 
-def test_a_folder_that_is_missing_is_made_so_that_etcds_user_may_pass_it(place: Place) -> None:
-    signed(place)
+def test_a_missing_directory_is_created_so_that_etcd_can_enter_it(place: Place) -> None:
+    prepare_signed(place)
     key = "/etc/etcd/ssl/own/peer.key"
-    replace(placing(), files=(("peer.key", key),)).do(place.shell)
+    replace(install(), files=(("peer.key", key),)).do(place.shell)
     own = place.path(key).parent
     assert [at.stat().st_mode & 0o777 for at in (own.parent, own, place.path(key))] == [0o755, 0o755, 0o600]
 
 
-def test_half_of_them_in_place_is_carried_on(place: Place) -> None:
-    """What is kept is what was there first, not what the first attempt had put there."""
-    signed(place)
+def test_an_interrupted_installation_is_resumed(place: Place) -> None:
+    """The saved file is the original, not the one that the first attempt installed."""
+    prepare_signed(place)
     place.path(CERT).write_text("old\n")
     place.path(CA_FILE).mkdir()
     (place.path(CA_FILE) / "in-the-way").touch()
     with pytest.raises(ChangeFailedError):
-        placing().do(place.shell)
+        install().do(place.shell)
     assert not place.path(PLACED).exists()
     (place.path(CA_FILE) / "in-the-way").unlink()
     place.path(CA_FILE).rmdir()
-    assert placing().do(place.shell)
+    assert install().do(place.shell)
     assert place.read(f"{ASIDE}{place.path(CERT)}") == "old\n"
 
 
-def test_what_a_kill_left_beside_a_key_goes(place: Place) -> None:
-    """It may be a second copy of the key; it goes when the change is made again, and when it is undone."""
-    signed(place)
+def test_a_temporary_file_next_to_a_key_is_removed(place: Place) -> None:
+    """It may be a second copy of the key. Both repeating and undoing the change remove it."""
+    prepare_signed(place)
     left = place.path(f"{KEY}.requorum.new-Ab12Cd")
     left.write_text("PRIVATE\n")
-    placing().do(place.shell)
+    install().do(place.shell)
     assert not left.exists()
     left.write_text("PRIVATE\n")
     RestoreCertificates(JOINER, ASIDE).do(place.shell)
     assert not left.exists()
 
 
-def test_nothing_is_put_in_place_that_does_not_fit(place: Place) -> None:
-    signed(place)
+def test_nothing_is_installed_if_a_key_does_not_match(place: Place) -> None:
+    prepare_signed(place)
     MakeRequest(JOINER, "server", JOINER, NAMES).do(place.shell)
     place.path(f"{FOLDER}/peer.key").write_text(place.read(f"{FOLDER}/server.key"))
     with pytest.raises(ChangeFailedError, match="is not the key of"):
-        placing().do(place.shell)
+        install().do(place.shell)
     assert not place.path(KEY).exists()
 
 
-def test_a_certificate_of_another_ca_is_not_put_in_place(place: Place, tmp_path: Path) -> None:
-    signed(place)
+def test_a_certificate_of_another_ca_is_not_installed(place: Place, tmp_path: Path) -> None:
+    prepare_signed(place)
     place.path(f"{FOLDER}/ca-0.crt").write_text(make(tmp_path / "other").read(ca.CERTIFICATE))
     with pytest.raises(ChangeFailedError, match="unable to get"):
-        placing().do(place.shell)
+        install().do(place.shell)
     assert not place.path(CERT).exists()
 
 
-def test_they_are_taken_back(place: Place) -> None:
-    """What was there comes back, what was not goes; what somebody has changed since stays."""
-    signed(place)
+def test_an_installation_is_rolled_back(place: Place) -> None:
+    """Replaced files come back and added files are removed, except those that were changed since."""
+    prepare_signed(place)
     place.path(CERT).write_text("old\n")
-    placing().do(place.shell)
+    install().do(place.shell)
     place.path(CA_FILE).write_text("mine\n")
     undo = RestoreCertificates(JOINER, ASIDE)
     assert undo.do(place.shell)
@@ -216,24 +216,24 @@ def test_they_are_taken_back(place: Place) -> None:
     assert place.issuing == CertificateRequests()
 
 
-def test_what_an_attempt_before_has_replaced_is_taken_back_too(place: Place) -> None:
-    """It was cut off at its end. The next run finds the CA in order, and has none to put there."""
-    signed(place)
+def test_files_replaced_by_an_earlier_attempt_are_rolled_back_too(place: Place) -> None:
+    """That attempt was interrupted at its very end, so the next run finds the CA's certificate in place and skips it."""
+    prepare_signed(place)
     place.path(CA_FILE).write_text("old\n")
-    placing().do(place.shell)
+    install().do(place.shell)
     place.path(PLACED).unlink()
-    again = replace(placing(), files=placing().files[:2], proofs=(("peer", CA_FILE),))
+    again = replace(install(), files=install().files[:2], proofs=(("peer", CA_FILE),))
     assert again.do(place.shell)
     assert RestoreCertificates(JOINER, ASIDE).do(place.shell)
     assert (place.read(CA_FILE), place.path(CERT).exists(), place.path(KEY).exists()) == ("old\n", False, False)
 
 
-def test_what_a_plan_believes() -> None:
+def test_simulated_facts() -> None:
     host = facts(2)
     for change in (MakeRequest(JOINER, "server", JOINER, NAMES), MakeRequest(JOINER, "peer", JOINER, NAMES)):
         host = change.after(host)
     assert host.issuing == CertificateRequests(True, (("server", ""), ("peer", "")))
     assert SignRequest(SIGNER, "peer", JOINER, NAMES, "").after(host) == host
-    host = placing().after(host)
+    host = install().after(host)
     assert host.issuing.placed
     assert RemoveCertificateRequests(JOINER).after(host) == replace(host, issuing=CertificateRequests())

@@ -1,4 +1,4 @@
-"""What a change shows can be pasted into a shell: a path with a space or a quote in it stays one word."""
+"""A change's description can be pasted into a shell: a path with a space or a quote stays one argument."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def changes(path: str) -> list[Change]:
 
 
 @pytest.mark.parametrize("number", range(len(changes(PLAIN))), ids=[type(one).__name__ for one in changes(PLAIN)])
-def test_a_path_that_a_shell_would_misread_is_quoted_and_no_other(number: int) -> None:
+def test_paths_are_quoted_only_if_needed(number: int) -> None:
     plain, odd = changes(PLAIN)[number].describe(), changes(ODD)[number].describe()
     assert "'" not in plain
     assert odd == plain.replace(PLAIN, shlex.quote(ODD))
@@ -57,7 +57,9 @@ def test_a_path_that_a_shell_would_misread_is_quoted_and_no_other(number: int) -
     [MoveAside(HOST, "/nowhere/$(touch PWN)", "/nowhere/to"), CopyLocalFile(HOST, "`touch PWN`", "copy", "0" * 64)],
     ids=lambda change: type(change).__name__,
 )
-def test_a_path_in_an_error_is_not_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: Change) -> None:
+def test_a_path_in_an_error_message_is_not_executed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: Change
+) -> None:
     monkeypatch.chdir(tmp_path)
     Path("`touch PWN`").touch()
     with pytest.raises(ChangeFailedError):

@@ -1,4 +1,4 @@
-"""The only writer: intent, change, outcome; and what it does when one does not come to its end."""
+"""The executor journals intent and outcome around each change, and stops when one does not finish."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ STEP = "test_step[etcd-0.example.com]"
 
 @pytest.fixture
 def journal(tmp_path: Path) -> Journal:
-    folder = tmp_path / "run"
-    folder.mkdir()
-    return Journal(folder / "journal.jsonl")
+    directory = tmp_path / "run"
+    directory.mkdir()
+    return Journal(directory / "journal.jsonl")
 
 
 def executor(journal: Journal, *, model: Model | None = None, alive: bool = True) -> Executor:
@@ -32,15 +32,15 @@ def executor(journal: Journal, *, model: Model | None = None, alive: bool = True
     return Executor(shells, journal, STEP, model=model, alive=lambda: alive)
 
 
-def told(journal: Journal) -> list[str]:
-    """What the journal says of changes, in short."""
-    words = []
+def journaled(journal: Journal) -> list[str]:
+    """Return one short line for each change record in the journal."""
+    lines = []
     for entry in journal.entries():
         if isinstance(entry.record, ChangeIntended):
-            words.append(f"intended {entry.record.shown}")
+            lines.append(f"intended {entry.record.shown}")
         elif isinstance(entry.record, ChangeEnded):
-            words.append(f"{entry.record.result} {entry.record.shown}")
-    return words
+            lines.append(f"{entry.record.result} {entry.record.shown}")
+    return lines
 
 
 @dataclass(frozen=True)
@@ -56,25 +56,32 @@ def test_intent_then_outcome(tmp_path: Path, journal: Journal) -> None:
     changes = [RemoveFile(name(0), f"{tmp_path}/{file}") for file in ("a", "b")]
     executor(journal).apply(changes)
     a, b = (change.describe() for change in changes)
-    assert told(journal) == [f"intended {a}", f"done {a}", f"intended {b}", f"held {b}"]
+    assert journaled(journal) == [f"intended {a}", f"done {a}", f"intended {b}", f"held {b}"]
 
 
-def test_what_fails_stops_the_rest(tmp_path: Path, journal: Journal) -> None:
+def test_the_outcome_names_the_file_that_was_written_or_removed(tmp_path: Path, journal: Journal) -> None:
+    path = f"{tmp_path}/a"
+    executor(journal).apply([WriteFile(name(0), path, "x"), RemoveFile(name(0), path)])
+    outcomes = [entry.record for entry in journal.entries() if isinstance(entry.record, ChangeEnded)]
+    assert [(outcome.writes, outcome.removes) for outcome in outcomes] == [(path, ""), ("", path)]
+
+
+def test_a_failed_change_stops_the_rest(tmp_path: Path, journal: Journal) -> None:
     bad = WriteFile(name(0), f"{tmp_path}/a", "x", before="other")
     with pytest.raises(ChangeStoppedError) as stopped:
         executor(journal).apply([bad, WriteFile(name(0), f"{tmp_path}/b", "x")])
     assert stopped.value.change == bad
-    assert [words.split()[0] for words in told(journal)] == ["intended", "failed"]
+    assert [line.split()[0] for line in journaled(journal)] == ["intended", "failed"]
     assert not (tmp_path / "b").exists()
 
 
 def test_a_lost_connection_is_unknown_and_never_repeated(tmp_path: Path, journal: Journal) -> None:
     with pytest.raises(ChangeStoppedError):
         executor(journal).apply([Breaks(name(0), f"{tmp_path}/a")])
-    assert [words.split()[0] for words in told(journal)] == ["intended", "unknown"]
+    assert [line.split()[0] for line in journaled(journal)] == ["intended", "unknown"]
 
 
-def test_what_is_only_wanted_does_not_stop_what_follows(tmp_path: Path, journal: Journal) -> None:
+def test_a_failed_attempt_does_not_stop_later_changes(tmp_path: Path, journal: Journal) -> None:
     (tmp_path / "b").touch()
     writer = executor(journal)
     assert writer.attempt([Breaks(name(0), f"{tmp_path}/a")]).endswith("the connection was lost. Next: run again")
@@ -89,7 +96,7 @@ def test_without_a_journal_there_is_no_change(tmp_path: Path) -> None:
     assert (tmp_path / "a").exists()
 
 
-def test_an_orphan_changes_nothing(tmp_path: Path, journal: Journal) -> None:
+def test_a_worker_without_a_controller_changes_nothing(tmp_path: Path, journal: Journal) -> None:
     (tmp_path / "a").touch()
     with pytest.raises(OrphanedError):
         executor(journal, alive=False).apply([RemoveFile(name(0), f"{tmp_path}/a")])
@@ -97,19 +104,19 @@ def test_an_orphan_changes_nothing(tmp_path: Path, journal: Journal) -> None:
     assert not journal.path.exists()
 
 
-def test_a_plan_believes_and_touches_nothing(tmp_path: Path, journal: Journal) -> None:
+def test_a_plan_simulates_and_changes_nothing(tmp_path: Path, journal: Journal) -> None:
     path = tmp_path / "a"
     path.touch()
     model = Model({name(0): facts(0)})
     changes: list[Change] = [RemoveFile(name(0), str(path)), RemoveFile(name(0), marks.PATH)]
     executor(journal, model=model).apply(changes)
     assert path.exists()
-    assert [words.split()[0] for words in told(journal)] == ["planned", "planned"]
+    assert [line.split()[0] for line in journaled(journal)] == ["planned", "planned"]
     assert model.facts == {name(0): facts(0)}
 
 
-def test_what_lies_in_the_run_s_folder_is_named_from_there(journal: Journal) -> None:
-    """The report lies there too, and is read elsewhere."""
+def test_paths_in_the_run_directory_are_journaled_as_relative(journal: Journal) -> None:
+    """The report is in that directory too, and may be read on another machine."""
     copy = journal.path.parent / "backup" / "etcd-0.tar.gz"
     executor(journal, model=Model({name(0): facts(0)})).apply([FetchTree(name(0), "/backup/x", str(copy))])
-    assert told(journal) == ["planned fetch /backup/x to backup/etcd-0.tar.gz"]
+    assert journaled(journal) == ["planned fetch /backup/x to backup/etcd-0.tar.gz"]

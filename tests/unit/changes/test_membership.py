@@ -1,4 +1,4 @@
-"""Changes of the member list: their scripts against a stand-in for etcdctl, and what they set in the facts."""
+"""Membership changes: their scripts against a fake etcdctl, and their simulated effect on the facts."""
 
 from __future__ import annotations
 
@@ -17,31 +17,31 @@ LINE = "{id:x}, {state}, {name}, {peer}, {client}, {learner}\n"
 
 
 def line(n: int, *, started: bool = True, learner: bool = False) -> str:
-    """As `etcdctl member list` of 3.4 writes it."""
+    """Return a line of `etcdctl member list` in 3.4."""
     return LINE.format(
         id=node(n), state="started" if started else "unstarted", name=f"m{n}" if started else "", peer=peer(n),
         client=client(n) if started else "", learner=str(learner).lower(),
     )  # fmt: skip
 
 
-def etcdctl(folder: Path, script: str, *listed: str) -> LocalShell:
-    """A host whose etcdctl lists the file `list`, and answers every other `member` command by `script`."""
-    (folder / "list").write_text("".join(listed))
-    (folder / "asked").touch()
+def etcdctl(directory: Path, script: str, *listed: str) -> LocalShell:
+    """Return a host whose etcdctl prints the file `list` for `member list`, and runs `script` for other `member` commands."""
+    (directory / "list").write_text("".join(listed))
+    (directory / "asked").touch()
     stand_in(
-        folder / "bin", "etcdctl",
-        f"""cd {folder}; [ "$ETCDCTL_API" = 3 ] || exit 9
+        directory / "bin", "etcdctl",
+        f"""cd {directory}; [ "$ETCDCTL_API" = 3 ] || exit 9
 while [ "$1" != member ]; do shift; done
 [ "$2" = list ] && {{ cat list; exit; }}
 echo "$*" >> asked; n=$(wc -l < asked)
 {script}""",
     )  # fmt: skip
-    stand_in(folder / "bin", "timeout", f"[ ! -e {folder}/silent ]")  # whoever is called listens
-    return LocalShell(folder / "bin")
+    stand_in(directory / "bin", "timeout", f"[ ! -e {directory}/down ]")  # every port is open unless this file exists
+    return LocalShell(directory / "bin")
 
 
-def asked(folder: Path) -> list[str]:
-    return (folder / "asked").read_text().splitlines()
+def asked(directory: Path) -> list[str]:
+    return (directory / "asked").read_text().splitlines()
 
 
 @pytest.mark.parametrize("learner", [True, False])
@@ -56,10 +56,10 @@ def test_add(tmp_path: Path, learner: bool) -> None:
     assert change.describe() == f"etcdctl member add m1 {flag}--peer-urls={peer(1)}"
 
 
-def test_a_member_with_two_peer_urls_is_found_whatever_their_order_in_etcd_conf(tmp_path: Path) -> None:
-    """etcd lists them sorted, whatever it was told."""
-    said, listed = "https://10.0.0.9:2380,https://10.0.0.11:2380", "https://10.0.0.11:2380,https://10.0.0.9:2380"
-    joiner = facts(1, conf=conf(1, ETCD_INITIAL_ADVERTISE_PEER_URLS=said))
+def test_a_member_with_two_peer_urls_is_found_in_any_order(tmp_path: Path) -> None:
+    """etcd lists them sorted, whatever their configured order."""
+    configured, listed = "https://10.0.0.9:2380,https://10.0.0.11:2380", "https://10.0.0.11:2380,https://10.0.0.9:2380"
+    joiner = facts(1, conf=conf(1, ETCD_INITIAL_ADVERTISE_PEER_URLS=configured))
     [change] = operations.membership.add_learner(healthy(0, members(0)), joiner, [])
     added = LINE.format(id=node(1), state="unstarted", name="", peer=listed, client="", learner="true").strip()
     shell = etcdctl(tmp_path, f"echo '{added}' >> list", line(0))
@@ -69,7 +69,7 @@ def test_a_member_with_two_peer_urls_is_found_whatever_their_order_in_etcd_conf(
 
 
 @pytest.mark.parametrize("refusal", ["unhealthy cluster", "not enough started members", "too many learner members"])
-def test_add_waits_for_what_passes(tmp_path: Path, refusal: str) -> None:
+def test_add_retries_after_a_transient_refusal(tmp_path: Path, refusal: str) -> None:
     added = line(1, started=False, learner=True).strip()
     refuse = f"[ $n -gt 2 ] || {{ echo 'Error: etcdserver: {refusal} in cluster' >&2; exit 1; }}"
     shell = etcdctl(tmp_path, f"{refuse}\necho '{added}' >> list", line(0))
@@ -77,29 +77,29 @@ def test_add_waits_for_what_passes(tmp_path: Path, refusal: str) -> None:
     assert len(asked(tmp_path)) == 3
 
 
-def test_add_tells_every_other_refusal_at_once(tmp_path: Path) -> None:
+def test_add_reports_any_other_refusal_at_once(tmp_path: Path) -> None:
     shell = etcdctl(tmp_path, "echo 'Error: Peer URLs already exists' >&2; exit 1", line(0))
     with pytest.raises(ChangeFailedError, match="Peer URLs already exists"):
         AddMember(HOST, "m1", (peer(1),)).do(shell)
     assert len(asked(tmp_path)) == 1
 
 
-def test_add_whose_answer_got_lost_is_not_done_twice(tmp_path: Path) -> None:
-    """The proposal was carried out, and the command timed out."""
+def test_add_is_not_repeated_if_only_its_response_was_lost(tmp_path: Path) -> None:
+    """The proposal was applied, but the command timed out."""
     added = line(1, started=False, learner=True).strip()
     shell = etcdctl(tmp_path, f"echo '{added}' >> list; echo 'context deadline exceeded' >&2; exit 1", line(0))
     assert AddMember(HOST, "m1", (peer(1),)).do(shell)
     assert len(asked(tmp_path)) == 1
 
 
-def test_a_peer_url_that_begins_like_another_is_another(tmp_path: Path) -> None:
+def test_a_peer_url_does_not_match_by_prefix(tmp_path: Path) -> None:
     longer = line(0).replace(peer(0), peer(1) + "0")
     added = line(1, started=False, learner=True).strip()
     shell = etcdctl(tmp_path, f"echo '{added}' >> list", longer)
     assert AddMember(HOST, "m1", (peer(1),)).do(shell)
 
 
-def test_promote_waits_until_it_has_caught_up(tmp_path: Path) -> None:
+def test_promote_waits_until_the_learner_has_caught_up(tmp_path: Path) -> None:
     refuse = "[ $n -gt 3 ] || { echo 'can only promote a learner member which is in sync with leader' >&2; exit 1; }"
     shell = etcdctl(tmp_path, f"{refuse}\nsed -i 's/true$/false/' list", line(0), line(1, learner=True))
     change = PromoteMember(HOST, "m1", (peer(1),))
@@ -108,19 +108,19 @@ def test_promote_waits_until_it_has_caught_up(tmp_path: Path) -> None:
     assert set(asked(tmp_path)) == {f"member promote {node(1):x}"}
 
 
-def test_a_learner_that_has_died_since_it_was_proven_is_not_promoted(
+def test_a_learner_that_died_after_verification_is_not_promoted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """etcd itself would promote it."""
     monkeypatch.setattr(PromoteMember, "seconds", 1)
     shell = etcdctl(tmp_path, "exit 0", line(0), line(1, learner=True))
-    (tmp_path / "silent").touch()
-    with pytest.raises(ChangeFailedError, match="the learner does not listen"):
+    (tmp_path / "down").touch()
+    with pytest.raises(ChangeFailedError, match="the learner is not listening"):
         PromoteMember(HOST, "m1", (peer(1),)).do(shell)
     assert asked(tmp_path) == []
 
 
-def test_promote_of_nobody_is_told(tmp_path: Path) -> None:
+def test_promoting_an_unknown_member_fails(tmp_path: Path) -> None:
     with pytest.raises(ChangeFailedError, match="no member has the peer URL"):
         PromoteMember(HOST, "m1", (peer(1),)).do(etcdctl(tmp_path, "exit 1", line(0)))
     assert asked(tmp_path) == []
@@ -134,8 +134,8 @@ def test_remove(tmp_path: Path) -> None:
     assert asked(tmp_path) == [f"member remove {node(1):x}"]
 
 
-def test_remove_without_an_answer_has_not_removed(tmp_path: Path) -> None:
-    """No list is not a list without the member."""
+def test_remove_fails_if_the_member_list_cannot_be_read(tmp_path: Path) -> None:
+    """A missing list does not show that the member is gone."""
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", "echo 'context deadline exceeded' >&2; exit 1"))
     with pytest.raises(ChangeFailedError, match="context deadline exceeded"):
         RemoveMember(HOST, "m1", (peer(1),), node(1)).do(shell)
@@ -194,7 +194,7 @@ def test_after_update_the_member_has_the_urls() -> None:
     assert found.members[0].peer_urls == (peer(5),)
 
 
-def test_nothing_is_believed_of_a_member_list_that_nobody_gave() -> None:
+def test_an_unknown_member_list_stays_unknown_in_a_plan() -> None:
     deaf = facts(0)
     for change in (AddMember(HOST, "m1", (peer(1),)), RemoveMember(HOST, "m1", (peer(1),), 1)):
         assert change.after(deaf) == deaf
@@ -202,8 +202,8 @@ def test_nothing_is_believed_of_a_member_list_that_nobody_gave() -> None:
 
 
 @pytest.mark.parametrize(("version", "learners"), [("3.3.25", 0), ("3.4.13", 0), ("3.4.14", 1), ("3.5.0", 1), ("", 0)])
-def test_no_learner_where_its_log_could_not_be_forced_later(version: str, learners: int) -> None:
-    """etcd issue 12285: the way back, or the next recovery, would find an etcd that dies."""
+def test_no_learner_is_added_if_the_wal_could_not_be_forced_later(version: str, learners: int) -> None:
+    """etcd issue 12285: etcd would crash in a join rollback or in the next recovery."""
     through = replace(healthy(0, members(0)), machine=machine(0, etcd_version=version))
     through = replace(through, api=replace(through.api, status=None))
     assert len(operations.membership.add_learner(through, facts(1), [])) == learners

@@ -1,4 +1,4 @@
-"""One recovery commits its survivor's log twice, and etcd has run in between: what it has acknowledged since stays."""
+"""One recovery commits the survivor's WAL twice, and etcd runs in between. What it acknowledged meanwhile must survive."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def seen(disk: Disk, shell: LocalShell) -> Machine:
 
 
 def etcd_runs(disk: Disk) -> None:
-    """Forced, then beside the hosts that have joined: the log goes on, and lags behind with its commit index."""
+    """Simulate etcd running after a forced start and some joins: the WAL grows, and its commit index lags behind."""
     writer = log()
     writer.state(5, 9)
     for index in range(10, 31):
@@ -50,12 +50,12 @@ def etcd_runs_into_its_next_segment(disk: Disk) -> None:
 
 
 def second_record(disk: Disk, first: CommitWal) -> CommitWal:
-    if (disk.wal.parent / NEXT).exists():  # which is not read here: it is no real one
+    if (disk.wal.parent / NEXT).exists():  # not a valid segment, so it cannot be read
         return replace(first, append=replace(first.append, segment=NEXT, offset=SIZE // 2, size=SIZE, sha256=""))
     return record_of(disk)
 
 
-def put_back_as_printed(disk: Disk, shell: LocalShell, aside: Path) -> None:
+def restore_with_printed_command(disk: Disk, shell: LocalShell, aside: Path) -> None:
     here = replace(disk.facts.machine, kept_log=seen(disk, shell).kept_log)
     printed = start_command(replace(disk.facts, unit=unit(STOPPED), machine=here))
     command, _, why = printed.partition(" && systemctl start etcd ")
@@ -63,19 +63,19 @@ def put_back_as_printed(disk: Disk, shell: LocalShell, aside: Path) -> None:
     assert shell.run(command, seconds=10).exit == 0
 
 
-def put_back_to_meet(disk: Disk, shell: LocalShell, aside: Path) -> None:
+def restore_with_change(disk: Disk, shell: LocalShell, aside: Path) -> None:
     assert RestoreWal("etcd-0", str(disk.wal.parent), str(aside)).do(shell)
 
 
-@pytest.mark.parametrize("back", [put_back_as_printed, put_back_to_meet])
+@pytest.mark.parametrize("back", [restore_with_printed_command, restore_with_change])
 @pytest.mark.parametrize("runs", [etcd_runs, etcd_runs_into_its_next_segment])
-def test_the_log_as_it_was_is_the_one_before_the_last_record(
+def test_a_rollback_restores_the_wal_from_before_the_last_commit(
     disk: Disk,
     shell: LocalShell,
     runs: Callable[[Disk], None],
     back: Callable[[Disk, LocalShell, Path], None],
 ) -> None:
-    """Rolled back to before the first force, it would forget what its new peers have acknowledged with it."""
+    """Rolling back to before the first forced start would lose what the member and its new peers have acknowledged."""
     first, aside = record_of(disk), disk.folder / "openshift-backup-requorum-r1/wal"
     assert first.do(shell)
     runs(disk)
@@ -89,37 +89,37 @@ def test_the_log_as_it_was_is_the_one_before_the_last_record(
     assert before_first.name == f"{FIRST}.{first.append.offset}"
 
 
-def test_a_former_survivor_joins_with_its_log_moved_aside(
+def test_a_former_survivor_joins_with_its_wal_moved_aside(
     disk: Disk, shell: LocalShell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Step 42 refused, for a host with more data was back: that one is the next run's survivor, and this one a newcomer."""
+    """The forced start was refused because a host with more data came back. That host is the next run's survivor."""
     assert record_of(disk).do(shell)
     surveyed = replace(
         disk.facts, unit=unit(STOPPED), marker=replace(mark(1), recovery="r1"), machine=seen(disk, shell)
     )
     for change in move_data_aside(surveyed, "r1"):
         assert change.do(shell)
-    made: list[list[Change]] = []
+    applied: list[list[Change]] = []
 
-    class FirstMade(Exception):
+    class FirstChangeError(Exception):
         """The rest of the step needs a cluster."""
 
-    def make(changes: list[Change]) -> None:
-        made.append(changes)
-        raise FirstMade
+    def apply(changes: list[Change]) -> None:
+        applied.append(changes)
+        raise FirstChangeError
 
-    for word in ("precondition", "action"):
-        monkeypatch.setattr(test_5_rejoin, word, lambda *_, **__: nullcontext(SimpleNamespace(make=make)))
+    for phase in ("precondition", "action"):
+        monkeypatch.setattr(test_5_rejoin, phase, lambda *_, **__: nullcontext(SimpleNamespace(apply=apply)))
     etcd = SimpleNamespace(surveyed=surveyed, read_facts=lambda _: replace(surveyed, machine=seen(disk, shell)))
-    authority = SimpleNamespace(problems_now=lambda _: [], check_accepted_by=lambda *_: "")
+    authority = SimpleNamespace(problems_now=lambda _: [], check_accepted_by=lambda *_: [])
     cluster = SimpleNamespace(survivor=SimpleNamespace(processes=(1,)), diagnosis=SimpleNamespace(members=()))
-    with pytest.raises(FirstMade):
+    with pytest.raises(FirstChangeError):
         test_5_rejoin.test_join(etcd, cluster, authority)  # type: ignore[arg-type]
-    assert made == [[]]
+    assert applied == [[]]
 
 
-def test_no_abort_takes_back_what_etcd_has_run_on(disk: Disk, shell: LocalShell) -> None:
-    """Somebody has started it between the two, without a force."""
+def test_a_wal_that_etcd_has_run_on_cannot_be_rolled_back(disk: Disk, shell: LocalShell) -> None:
+    """etcd was started without the force flag between the two commits."""
     aside = disk.folder / "openshift-backup-requorum-r1/wal"
     asked = wal_written_since(str(disk.wal.parent), str(aside))
     assert record_of(disk).do(shell)
@@ -132,9 +132,9 @@ def test_no_abort_takes_back_what_etcd_has_run_on(disk: Disk, shell: LocalShell)
 CUTS = ("mv -T", "mkdir -p", 'rm -f "$new" &&', "ln ", "mv -fT", "stat -c '%i %y' \"$new\"", 'mv -fT "$new"')
 
 
-@pytest.mark.parametrize("links", [True, False], ids=["one disk", "a disk of its own"])
+@pytest.mark.parametrize("links", [True, False], ids=["one disk", "a separate disk"])
 @pytest.mark.parametrize("cut", CUTS)
-def test_killed_in_the_second_record_and_made_again(disk: Disk, shell: LocalShell, cut: str, links: bool) -> None:
+def test_an_interrupted_second_commit_can_be_repeated(disk: Disk, shell: LocalShell, cut: str, links: bool) -> None:
     assert record_of(disk).do(shell)
     etcd_runs(disk)
     written, second = disk.wal.read_bytes(), record_of(disk)
@@ -152,30 +152,28 @@ def test_killed_in_the_second_record_and_made_again(disk: Disk, shell: LocalShel
     assert disk.wal.read_bytes() == written
 
 
-def test_an_original_that_was_kept_by_a_run_that_was_cut_off_is_not_put_back_over_what_etcd_wrote(
-    disk: Disk, shell: LocalShell
-) -> None:
-    """On a disk of the log's own it is another file, and nothing says yet what took its place."""
+def test_an_original_saved_by_an_interrupted_run_does_not_overwrite_later_writes(disk: Disk, shell: LocalShell) -> None:
+    """With the WAL on a separate disk the original is another file, and nothing records yet what replaced it."""
     script = record_of(disk).script().replace("ln ", "false ")
     killed = script.replace("stat -c '%i %y' \"$new\"", "kill -9 $$; ", 1)
     assert shell.run(f"bash -c {shlex.quote(killed)}", seconds=30).exit == 137
     etcd_runs(disk)
     written = disk.wal.read_bytes()
     aside = disk.folder / "openshift-backup-requorum-r1/wal"
-    with pytest.raises(ChangeFailedError, match="etcd has written to its log since"):
-        put_back_to_meet(disk, shell, aside)
+    with pytest.raises(ChangeFailedError, match="etcd has written to these WAL segments"):
+        restore_with_change(disk, shell, aside)
     assert record_of(disk).do(shell)
-    put_back_as_printed(disk, shell, aside)
+    restore_with_printed_command(disk, shell, aside)
     assert disk.wal.read_bytes() == written
 
 
 @pytest.mark.parametrize("runs", [False, True], ids=["etcd has not run", "etcd has run since"])
-@pytest.mark.parametrize("links", [True, False], ids=["one disk", "a disk of its own"])
+@pytest.mark.parametrize("links", [True, False], ids=["one disk", "a separate disk"])
 @pytest.mark.parametrize("cut", CUTS[-2:])
-def test_killed_in_a_second_record_of_another_length(
+def test_an_interrupted_second_commit_of_another_length(
     disk: Disk, shell: LocalShell, cut: str, links: bool, runs: bool
 ) -> None:
-    """`keep_tail` was changed between two runs: what lies in the log is still the first record's, whatever is noted down."""
+    """`keep_tail` changed between two runs. The WAL still has only the first record, whatever has been recorded."""
     original, first = disk.wal.read_bytes(), record_of(disk)
     assert first.do(shell)
     longer = replace(first.append, offset=first.append.offset + len(first.append.record), sha256="")

@@ -1,4 +1,4 @@
-"""Where the scratch etcd runs, with a stand-in for etcd: what real ones do there is in tests/tail."""
+"""The sandbox's mounts, tested with a fake etcd. tests/tail runs real ones."""
 
 from __future__ import annotations
 
@@ -40,21 +40,21 @@ exit $code
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the scratch etcd gets namespaces of its own")
-@pytest.mark.parametrize("place", ["/mnt/backup/etcd-scratch-r1", "/mnt/etcd-scratch-r1"])
-def test_a_backup_directory_below_mnt_on_a_host_that_shares_its_mounts(tmp_path: Path, place: str) -> None:
-    """As systemd has them: unshare of util-linux 2.23, in RHEL 7, leaves them so, and a mount in there is one on the host."""
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the sandbox etcd gets its own namespaces")
+@pytest.mark.parametrize("directory", ["/mnt/backup/etcd-scratch-r1", "/mnt/etcd-scratch-r1"])
+def test_a_backup_directory_below_mnt_on_a_host_with_shared_mounts(tmp_path: Path, directory: str) -> None:
+    """systemd makes mounts shared, and unshare of util-linux 2.23 (RHEL 7) leaves them so. A mount must not leak to the host."""
     tools = stand_in(tmp_path / "bin", "etcd", f"{VERSION}\n{ETCD}")
     stand_in(tools, "systemctl", "")
     stand_in(tools, "etcdctl", "")
     stand_in(tools, "unshare", 'exec /usr/bin/unshare --propagation unchanged "$@"')
     data = "/mnt/data"
     script = SCRIPT.format(
-        same=sandbox.SAME, stop=sandbox.STOP, inside=sandbox.INSIDE, prepare=sandbox.prepare(place, data, "3.4.23", 0),
-        copy=sandbox.copy(f"{data}/member/snap", f"{data}/member/wal"), answer=sandbox.answer(), scratch=place,
+        same=sandbox.SAME, stop=sandbox.STOP, inside=sandbox.INSIDE, prepare=sandbox.prepare(directory, data, "3.4.23", 0),
+        copy=sandbox.copy(f"{data}/member/snap", f"{data}/member/wal"), answer=sandbox.answer(), scratch=directory,
     )  # fmt: skip
-    said = subprocess.run(
+    result = subprocess.run(
         ["/usr/bin/unshare", "--mount", "bash", "-c", script],
         capture_output=True, text=True, check=False, timeout=60, env={"PATH": f"{tools}:/usr/sbin:/usr/bin:/sbin:/bin"},
     )  # fmt: skip
-    assert (said.returncode, said.stdout) == (0, "db\n1\n"), said.stderr
+    assert (result.returncode, result.stdout) == (0, "db\n1\n"), result.stderr

@@ -1,4 +1,4 @@
-"""The rules for the record that keeps the tail, each by a log that asks for it, changed for real in a folder."""
+"""The rules for the record that commits the WAL, each tested by really changing a WAL in a temporary directory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from requorum.changes import Change, ChangeFailedError, CommitWal, CopyTree, Res
 from requorum.diagnosis.preflight import SCRATCH_ROOM, check_host
 from requorum.diagnosis.start_failures import start_command
 from requorum.diagnosis.survivor import candidates, describe_loss, describe_uncommitted
-from requorum.engine.cluster import TAIL_REMEDY
+from requorum.engine.cluster import commit_wal_advice
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -82,7 +82,7 @@ def record_of(disk: Disk, **more: object) -> CommitWal:
     return change
 
 
-def test_rule_1_the_commit_is_raised_to_the_end_of_the_log_and_never_lowered(disk: Disk, shell: LocalShell) -> None:
+def test_the_commit_index_is_raised_to_the_last_entry_and_never_lowered(disk: Disk, shell: LocalShell) -> None:
     assert record_of(disk).do(shell)
     assert (disk.read().commit, disk.read().tail.count if disk.read().tail else None) == (9, 0)
     assert disk.changes() == []
@@ -94,7 +94,7 @@ def test_rule_1_the_commit_is_raised_to_the_end_of_the_log_and_never_lowered(dis
     assert disk.changes() == []
 
 
-def test_rule_2_stale_entries_above_a_received_snapshot_are_refused(disk: Disk) -> None:
+def test_stale_entries_above_a_received_snapshot_are_refused(disk: Disk) -> None:
     stale = log(entries=30, commit=6)
     stale.snapshot(20, 5)
     stale.state(5, 20)
@@ -106,14 +106,14 @@ def test_rule_2_stale_entries_above_a_received_snapshot_are_refused(disk: Disk) 
     assert "stale entries" in candidate.refusal
 
 
-def test_rule_3_a_damaged_record_is_no_end_of_the_log(disk: Disk) -> None:
+def test_a_damaged_record_is_not_taken_for_the_end_of_the_wal(disk: Disk) -> None:
     content = bytearray(disk.wal.read_bytes())
     content[len(log().content) - 100] ^= 1
     disk.wal.write_bytes(content)
     assert "damaged, not half written" in disk.read().error
 
 
-def test_rule_4_what_lies_behind_becomes_zeros_and_the_segment_is_kept(disk: Disk, shell: LocalShell) -> None:
+def test_a_torn_record_is_zeroed_and_the_original_segment_is_saved(disk: Disk, shell: LocalShell) -> None:
     whole = log().content
     torn = whole + struct.pack("<Q", 2000) + b"x" * 20
     before = torn.ljust(SIZE, b"\0")
@@ -125,13 +125,13 @@ def test_rule_4_what_lies_behind_becomes_zeros_and_the_segment_is_kept(disk: Dis
     assert after[: len(whole)] == whole
     assert after == (whole + change.append.record).ljust(SIZE, b"\0")
     assert disk.wal.stat().st_mode & 0o777 == 0o600
-    [kept] = (disk.folder / "openshift-backup-requorum-r1/wal").glob("*.wal.*")
-    assert kept.read_bytes() == before
+    [saved] = (disk.folder / "openshift-backup-requorum-r1/wal").glob("*.wal.*")
+    assert saved.read_bytes() == before
 
 
-def test_rule_5_the_tail_ends_before_what_removes_the_survivor(disk: Disk, shell: LocalShell) -> None:
+def test_the_commit_stops_before_an_entry_that_removes_the_survivor(disk: Disk, shell: LocalShell) -> None:
     writer = log(entries=8)
-    removal = field(2, 1) + field(3, 7)  # of the member 7, which this log belongs to
+    removal = field(2, 1) + field(3, 7)  # removes member 7, the owner of this WAL
     writer.record(2, field(1, 1) + field(2, 5) + field(3, 9) + b"\x22" + number(len(removal)) + removal)
     writer.entry(10, 5, b"behind it")
     writer.state(5, 6)
@@ -147,7 +147,7 @@ def test_rule_5_the_tail_ends_before_what_removes_the_survivor(disk: Disk, shell
     assert "not in its own member list" in candidate.refusal
 
 
-def test_rule_6_what_the_database_holds_is_committed_even_without_the_tail(disk: Disk, shell: LocalShell) -> None:
+def test_applied_entries_are_committed_even_without_keep_tail(disk: Disk, shell: LocalShell) -> None:
     assert VerifyOnCopy not in map(type, disk.changes(whole=False, held=8))
     assert record_of(disk, whole=False, held=8).do(shell)
     assert disk.read().commit == 8
@@ -158,7 +158,7 @@ def test_rule_6_what_the_database_holds_is_committed_even_without_the_tail(disk:
     assert candidates([facts(0, data=ahead)], keep_tail=False) == []
 
 
-def test_rule_7_first_on_a_copy_and_room_and_tools_for_it_are_looked_for(disk: Disk) -> None:
+def test_the_commit_is_tested_on_a_copy_which_needs_space_and_tools(disk: Disk) -> None:
     kinds = [type(change) for change in disk.changes()]
     assert (kinds[0], kinds[-1]) == (VerifyOnCopy, CommitWal)
     with_tail = facts(0, data=disk.read())
@@ -177,20 +177,20 @@ def test_rule_7_first_on_a_copy_and_room_and_tools_for_it_are_looked_for(disk: D
 
 
 @pytest.mark.parametrize("whole", [True, False])
-def test_the_fence_comes_before_the_record(disk: Disk, whole: bool) -> None:
-    """What one member alone has committed may be nothing that its peers have: no reboot is to bring them together."""
+def test_the_host_is_fenced_before_the_commit(disk: Disk, whole: bool) -> None:
+    """Its peers may lack what this member commits alone, so a reboot must not bring them together."""
     assert disk.changes(whole=whole, held=8)[-4:] == [*fence_host(disk.facts), record_of(disk, whole=whole, held=8)]
 
 
-def test_rule_8_term_and_vote_stay(disk: Disk, shell: LocalShell) -> None:
+def test_term_and_vote_are_kept(disk: Disk, shell: LocalShell) -> None:
     assert record_of(disk).do(shell)
     found = disk.read().log
     assert found is not None
     assert (found.term, found.vote, found.last_index) == (5, 7, 9)
 
 
-def test_rule_8_but_for_a_term_whose_hard_state_was_torn_off(disk: Disk, shell: LocalShell) -> None:
-    """A forced start appends in the term of the hard state: behind an entry of a later one nobody reads the log again."""
+def test_the_term_is_raised_if_its_hard_state_was_torn_off(disk: Disk, shell: LocalShell) -> None:
+    """A forced start appends in the hard state's term. After an entry of a later term, that would make the WAL unreadable."""
     writer = log()
     writer.entry(10, 6, b"the first of a new leader")
     disk.wal.write_bytes(writer.content.ljust(SIZE, b"\0"))
@@ -200,16 +200,18 @@ def test_rule_8_but_for_a_term_whose_hard_state_was_torn_off(disk: Disk, shell: 
     assert (found.term, found.vote, found.commit) == (6, 0, 10)
 
 
-def test_rule_8_a_log_elsewhere(disk: Disk, shell: LocalShell, tmp_path: Path) -> None:
+def test_a_separate_wal_directory_is_backed_up_committed_and_moved_aside(
+    disk: Disk, shell: LocalShell, tmp_path: Path
+) -> None:
     elsewhere = tmp_path / "wal"
     elsewhere.mkdir()
     moved = facts(0, conf=conf(0, ETCD_DATA_DIR=str(disk.folder), ETCD_WAL_DIR=f"{elsewhere}/"))
-    place = BackupPaths(PurePosixPath("/backup"), "r1", None)
-    assert [c.source for c in back_up_data(moved, place) if isinstance(c, CopyTree)] == [
+    paths = BackupPaths(PurePosixPath("/backup"), "r1", None)
+    assert [c.source for c in back_up_data(moved, paths) if isinstance(c, CopyTree)] == [
         str(disk.folder),
         str(elsewhere),
     ]
-    change = commit_wal(moved, disk.read(), place, whole=True)[-1]
+    change = commit_wal(moved, disk.read(), paths, whole=True)[-1]
     disk.wal.rename(elsewhere / FIRST)
     assert change.do(shell)
     disk = Disk(disk.folder)
@@ -224,16 +226,16 @@ def test_rule_8_a_log_elsewhere(disk: Disk, shell: LocalShell, tmp_path: Path) -
     assert list((disk.folder / "openshift-backup-requorum-r1").glob(f"log/1/{FIRST}"))
 
 
-def test_rule_8_a_log_that_etcd_conf_does_not_name_is_refused() -> None:
-    living = replace(process(), environ={"ETCD_WAL_DIR": "/elsewhere"})
+def test_a_wal_directory_that_is_not_in_the_settings_is_refused() -> None:
+    running = replace(process(), environ={"ETCD_WAL_DIR": "/elsewhere"})
     flagged = replace(process(), argv=("etcd", "--wal-dir=/elsewhere"))
-    for one in (living, flagged):
+    for one in (running, flagged):
         assert "set it there (ETCD_WAL_DIR), and no flag" in "".join(check_host(facts(0, processes=(one,)), BACKUP))
     named = conf(0, ETCD_WAL_DIR="/elsewhere")
-    assert check_host(facts(0, conf=named, processes=(living,)), BACKUP) == []
+    assert check_host(facts(0, conf=named, processes=(running,)), BACKUP) == []
 
 
-def test_a_second_time_changes_nothing(disk: Disk, shell: LocalShell) -> None:
+def test_repeating_the_change_does_nothing(disk: Disk, shell: LocalShell) -> None:
     change = record_of(disk)
     assert change.do(shell)
     after = disk.wal.read_bytes()
@@ -242,35 +244,35 @@ def test_a_second_time_changes_nothing(disk: Disk, shell: LocalShell) -> None:
 
 
 @pytest.mark.parametrize("change", ["the size", "a byte"])
-def test_a_segment_that_is_not_as_it_was_read_is_left_alone(disk: Disk, shell: LocalShell, change: str) -> None:
+def test_a_segment_that_changed_since_it_was_read_is_left_alone(disk: Disk, shell: LocalShell, change: str) -> None:
     content = disk.wal.read_bytes()
     keep = record_of(disk)
     keep = replace(keep, append=replace(keep.append, sha256="0" * 64)) if change == "a byte" else keep
     if change == "the size":
         content = content + b"\0"
         disk.wal.write_bytes(content)
-    with pytest.raises(ChangeFailedError, match="not what it was when it was read"):
+    with pytest.raises(ChangeFailedError, match="has changed since it was read"):
         keep.do(shell)
     assert disk.wal.read_bytes() == content
 
 
-def test_never_while_etcd_runs(disk: Disk, shell: LocalShell, tmp_path: Path) -> None:
+def test_the_wal_is_not_changed_while_etcd_runs(disk: Disk, shell: LocalShell, tmp_path: Path) -> None:
     before = disk.wal.read_bytes()
     etcd = stand_in(tmp_path / "bin", "never", "") / "etcd"
     etcd.write_bytes(Path("/bin/sleep").read_bytes())
     etcd.chmod(0o755)
-    with subprocess.Popen([etcd, "60"]) as living:
+    with subprocess.Popen([etcd, "60"]) as running:
         try:
-            with pytest.raises(ChangeFailedError, match="etcd runs"):
+            with pytest.raises(ChangeFailedError, match="etcd is running"):
                 record_of(disk).do(LocalShell())
         finally:
-            living.kill()
+            running.kill()
     assert disk.wal.read_bytes() == before
 
 
 @pytest.fixture
 def tiny(tmp_path: Path) -> Iterator[Path]:
-    """A file system with room for the segment, and not for another one. Needs root."""
+    """Yield a file system with space for one segment but not for two. Needs root."""
     folder = tmp_path / "tiny"
     folder.mkdir()
     done = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=96k", "tiny", folder], capture_output=True, check=False)
@@ -280,7 +282,7 @@ def tiny(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", folder], check=True)
 
 
-def test_on_a_full_disk_the_log_stays_as_it_was(tiny: Path, shell: LocalShell) -> None:
+def test_a_full_disk_leaves_the_wal_unchanged(tiny: Path, shell: LocalShell) -> None:
     disk = Disk(tiny / "etcd")
     disk.wal.parent.mkdir(parents=True)
     writer = log()
@@ -293,19 +295,19 @@ def test_on_a_full_disk_the_log_stays_as_it_was(tiny: Path, shell: LocalShell) -
     assert [path.name for path in disk.wal.parent.iterdir()] == [FIRST]
 
 
-def test_until_etcd_runs_the_log_can_be_put_back(disk: Disk, shell: LocalShell) -> None:
-    """The peers came back before the force: what one member alone has committed may be nothing that they have."""
+def test_the_wal_can_be_restored_until_etcd_runs(disk: Disk, shell: LocalShell) -> None:
+    """The peers came back before the forced start, and may lack what this member has committed alone."""
     before = disk.wal.read_bytes()
     assert record_of(disk).do(shell)
 
     def seen() -> Machine:
-        conf_of_disk = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
-        return machine.parse(shell.run(conf_of_disk, seconds=30).stdout)
+        script = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
+        return machine.parse(shell.run(script, seconds=30).stdout)
 
-    kept, ran = seen().kept_log, seen().ran_logs
+    saved, ran = seen().kept_log, seen().ran_logs
     assert ran == ()
-    assert kept.startswith(str(disk.folder / "openshift-backup-requorum-r1/wal" / FIRST))
-    stopped = replace(disk.facts, unit=unit(STOPPED), machine=replace(disk.facts.machine, kept_log=kept))
+    assert saved.startswith(str(disk.folder / "openshift-backup-requorum-r1/wal" / FIRST))
+    stopped = replace(disk.facts, unit=unit(STOPPED), machine=replace(disk.facts.machine, kept_log=saved))
     command, _, why = start_command(stopped).partition(" && systemctl start etcd ")
     assert "a recovery had committed its log" in why
     with disk.wal.open("ab") as log_of_etcd:
@@ -316,26 +318,26 @@ def test_until_etcd_runs_the_log_can_be_put_back(disk: Disk, shell: LocalShell) 
     assert (seen().kept_log, seen().ran_logs) == ("", ())
 
 
-def test_of_two_originals_the_first_one_counts(disk: Disk, shell: LocalShell) -> None:
-    """`keep_tail` was switched on in the middle of a recovery: two records were appended, two segments kept."""
+def test_the_first_of_two_originals_is_restored(disk: Disk, shell: LocalShell) -> None:
+    """`keep_tail` was switched on during a recovery, so two records were appended and two originals saved."""
     before = disk.wal.read_bytes()
     first, aside = record_of(disk), disk.folder / "openshift-backup-requorum-r1/wal"
     assert first.do(shell)
     offset = first.append.offset + len(first.append.record)
-    assert first.append.offset < 1000 <= offset + 1000, "as text the longer one comes first"
+    assert first.append.offset < 1000 <= offset + 1000, "sorted as text, the longer one would come first"
     second = replace(first, append=replace(first.append, offset=offset + 1000, size=disk.wal.stat().st_size, sha256=""))
     assert second.do(shell)
     assert len(list(aside.glob("*.wal.*"))) == 2
-    conf_of_disk = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
-    seen = machine.parse(shell.run(conf_of_disk, seconds=30).stdout)
+    script = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
+    seen = machine.parse(shell.run(script, seconds=30).stdout)
     assert seen.kept_log == f"{aside}/{FIRST}.{first.append.offset}"
     assert RestoreWal(first.host, first.wal_dir, str(aside)).do(shell)
     assert disk.wal.read_bytes() == before
     assert not aside.exists()
 
 
-def test_interrupted_and_made_again(disk: Disk, shell: LocalShell) -> None:
-    """Killed after each of its commands: made again, it ends as if it had not been."""
+def test_an_interrupted_commit_can_be_repeated(disk: Disk, shell: LocalShell) -> None:
+    """The script is killed before each of its commands in turn. Repeating it gives the normal result."""
     change = record_of(disk)
     before = disk.wal.read_bytes()
     script = change.script()
@@ -346,14 +348,14 @@ def test_interrupted_and_made_again(disk: Disk, shell: LocalShell) -> None:
         assert disk.wal.read_bytes() == before, command
     assert change.do(shell)
     assert disk.read().commit == 9
-    [kept] = (disk.folder / "openshift-backup-requorum-r1/wal").glob("*.wal.*")
-    assert kept.read_bytes() == before
+    [saved] = (disk.folder / "openshift-backup-requorum-r1/wal").glob("*.wal.*")
+    assert saved.read_bytes() == before
 
 
-def test_the_words_of_the_loss() -> None:
+def test_the_description_of_the_loss() -> None:
     [one] = candidates([facts(0, data=replace(data(0, commit=98), leader_lost=1764062000.0))], keep_tail=True)
     assert describe_loss(one) == (
-        "nothing that the valid log of etcd-0.example.com holds: every acknowledged write in it is kept; what only "
+        "nothing that the valid log of etcd-0.example.com holds: every acknowledged write in it is saved; what only "
         "lost members held is unknown (etcd-0.example.com lost its leader at 2025-11-25 09:13:20 UTC)"
     )
     assert "writes that clients saw time out, or that a lost majority overwrote, may appear" in describe_uncommitted(
@@ -364,7 +366,7 @@ def test_the_words_of_the_loss() -> None:
     assert "when etcd-0.example.com last heard of its leader is not known" in describe_loss(other)
 
 
-def test_the_tail_is_not_given_up_for_a_disk_that_was_full() -> None:
-    """The first way out of a failed trial loses nothing, and the other one says that it may."""
-    assert TAIL_REMEDY.startswith("correct the cause")
-    assert TAIL_REMEDY.endswith("`etcd.keep_tail: false`, which may lose acknowledged writes")
+def test_the_advice_offers_the_lossless_options_first() -> None:
+    """The option that can lose writes comes last, and says so."""
+    assert commit_wal_advice().startswith("Correct the cause")
+    assert commit_wal_advice().endswith("`etcd.keep_tail: false`, which may lose acknowledged writes.")

@@ -1,4 +1,4 @@
-"""Facts → exact changes, as values; and what a plan believes of them."""
+"""The exact changes that each operation returns for given facts, and their simulated effect under `--plan`."""
 
 from __future__ import annotations
 
@@ -54,12 +54,12 @@ from tests.unit.builders import (  # fmt: skip
 )
 
 ONE = name(0)
-PLACE = BackupPaths(PurePosixPath("/backup"), "r1", Path("/run/backup"))
+PATHS = BackupPaths(PurePosixPath("/backup"), "r1", Path("/run/backup"))
 DATA_DIR = "/var/lib/etcd"
 
 
 def applied(changes: list[Change], to: HostFacts) -> HostFacts:
-    """The facts once all changes are made, as a plan believes them."""
+    """Return the facts after simulating all changes."""
     for change in changes:
         to = change.after(to)
     return to
@@ -70,7 +70,7 @@ def written(change: Change) -> str:
     return change.content
 
 
-def test_the_fence_stands_before_etcd_stops() -> None:
+def test_the_fence_is_in_place_before_etcd_stops() -> None:
     drop_in, *rest = operations.fence.fence_host(deaf(0, marker=mark()))
     assert rest == [ReloadUnits(ONE, FENCE, True), StopEtcd(ONE)]
     assert "[Unit]\nAssertPathExists=/" in written(drop_in)
@@ -78,16 +78,16 @@ def test_the_fence_stands_before_etcd_stops() -> None:
     assert applied([drop_in, *rest], deaf(0)).fenced
 
 
-def test_no_force_that_a_run_has_left_voids_the_fence() -> None:
-    """Cut off right before the forced start, it goes on with another survivor: by hand, or by Puppet, etcd started forced."""
+def test_fencing_removes_a_leftover_force_flag() -> None:
+    """Regression: a run died before the forced start, the next chose another survivor, and Puppet started this etcd forced."""
     left = facts(0, unit=unit(STOPPED, fenced=True, forced=True), processes=(), marker=mark())
     assert not left.fenced
-    made = operations.fence.fence_host(left)
-    assert made == [*UNFORCED, *operations.fence.fence_host(stopped(0, marker=mark()))]
-    assert applied(made, left).fenced
+    changes = operations.fence.fence_host(left)
+    assert changes == [*UNFORCED, *operations.fence.fence_host(stopped(0, marker=mark()))]
+    assert applied(changes, left).fenced
 
 
-def test_the_fence_is_lifted() -> None:
+def test_unfencing_removes_the_drop_in() -> None:
     assert operations.fence.unfence_host(deaf(0)) == [RemoveFile(ONE, FENCE), ReloadUnits(ONE, FENCE, False)]
 
 
@@ -96,8 +96,8 @@ def test_stop_and_start() -> None:
     assert operations.etcd.start_joiner(deaf(0), healthy(1)) == [EnableEtcd(ONE), StartEtcd(ONE)]
 
 
-def test_a_joiner_is_given_the_time_to_get_a_large_database() -> None:
-    """etcd is ready once it has the whole of it; 60 s were too short for some gigabytes, in every run again."""
+def test_a_joiner_gets_time_to_receive_a_large_database() -> None:
+    """Regression: etcd is ready only once it has the whole database, and 60 s were never enough for several gigabytes."""
     through = healthy(1)
     assert through.api.status is not None
     large = replace(through, api=replace(through.api, status=replace(through.api.status, db_bytes=8 << 30)))
@@ -106,14 +106,14 @@ def test_a_joiner_is_given_the_time_to_get_a_large_database() -> None:
 
 
 UNFORCED = [RemoveFile(ONE, FORCE), ReloadUnits(ONE, FORCE, False), RemoveFile(ONE, FORCE_ENVIRONMENT)]
-"""The force leaves the start path."""
+"""The changes that remove `--force-new-cluster`."""
 
 
-def test_force_by_environment_with_short_timers() -> None:
-    """With a fence beneath it, which holds after a reboot: the force lies under /run, and voids it."""
-    made = operations.etcd.force_new_cluster(stopped(0))
-    assert made[:3] == operations.fence.fence_host(stopped(0))
-    environment, drop_in, *rest = made[3:]
+def test_the_force_flag_is_set_in_the_environment_with_short_timers() -> None:
+    """The flag is under /run and overrides a fence, which takes effect again after a reboot."""
+    changes = operations.etcd.force_new_cluster(stopped(0))
+    assert changes[:3] == operations.fence.fence_host(stopped(0))
+    environment, drop_in, *rest = changes[3:]
     assert environment == WriteFile(
         ONE,
         FORCE_ENVIRONMENT,
@@ -124,8 +124,8 @@ def test_force_by_environment_with_short_timers() -> None:
 
 
 @pytest.mark.parametrize("flag", ["--heartbeat-interval=100", "--election-timeout 1000", "-election-timeout=1000"])
-def test_force_sets_no_timer_beside_a_flag(flag: str) -> None:
-    """etcd 3.4 and later refuses to start where a flag shadows a variable."""
+def test_forcing_sets_no_timer_that_a_flag_already_sets(flag: str) -> None:
+    """etcd 3.4 and later refuse to start if a flag shadows a variable."""
     old = stopped(0)
     old = replace(old, unit=replace(old.unit, exec_start=f"/usr/bin/etcd {flag}"))
     assert written(operations.etcd.force_new_cluster(old)[3]) == "ETCD_FORCE_NEW_CLUSTER=true\n"
@@ -133,23 +133,23 @@ def test_force_sets_no_timer_beside_a_flag(flag: str) -> None:
     assert written(operations.etcd.force_new_cluster(wrapped)[3]) == "ETCD_FORCE_NEW_CLUSTER=true\n"
 
 
-def test_the_force_is_taken_away_with_a_restart_only_where_it_is_in_force() -> None:
+def test_removing_the_force_flag_restarts_only_a_forced_process() -> None:
     forced = replace(healthy(0, members(0)), processes=(process(forced=True),))
     plain = [*UNFORCED, *operations.fence.unfence_host(forced)]
     assert operations.etcd.restart_without_force(forced) == [*plain, StopEtcd(ONE), StartEtcd(ONE)]
     assert operations.etcd.restart_without_force(healthy(0, members(0))) == [*plain, StartEtcd(ONE)]
 
 
-def test_forced_and_unforced_again_leaves_nothing_on_the_start_path() -> None:
+def test_forcing_and_restarting_leaves_no_force_flag() -> None:
     forced = applied(operations.etcd.force_new_cluster(stopped(0)), stopped(0))
-    assert (forced.forced, forced.unit.forced) == (True, False)  # a crash starts it plainly
+    assert (forced.forced, forced.unit.forced) == (True, False)  # after a crash it restarts without the flag
     assert forced.members == members(0)
     plain = applied(operations.etcd.restart_without_force(forced), forced)
     assert (plain.forced, plain.unit.forced, plain.unit.active) == (False, False, "active")
 
 
 def value(changes: list[Change], key: str) -> str:
-    """What the one change writes into etcd.conf."""
+    """Return the value of a setting in the file that the single change writes."""
     [change] = changes
     assert isinstance(change, WriteFile)
     assert change.path == env_file.PATH
@@ -157,57 +157,57 @@ def value(changes: list[Change], key: str) -> str:
     return env_file.parse(change.content).get(key)
 
 
-def test_the_survivor_names_only_itself() -> None:
-    """It founds no empty cluster when its host boots without its data, also where an earlier version has named it alone."""
+def test_the_survivor_lists_only_itself() -> None:
+    """With `existing` it cannot bootstrap an empty cluster if it boots without its data, even if it was listed alone before."""
     for found in (deaf(0), facts(0, conf=conf(0, (0,)))):
         changes = operations.etcd.list_only_itself(found)
-        assert value(changes, "ETCD_INITIAL_CLUSTER") == f"m0={peer(0)}"
-        assert value(changes, "ETCD_INITIAL_CLUSTER_STATE") == "existing"
+        assert value(changes, "initial-cluster") == f"m0={peer(0)}"
+        assert value(changes, "initial-cluster-state") == "existing"
         assert operations.etcd.list_only_itself(applied(changes, found)) == []
 
 
-def test_a_name_that_would_need_quotes_is_told_like_a_fact_that_is_missing() -> None:
-    """A step tells those, and takes its way back: the learner that it has added goes."""
+def test_a_name_that_needs_quoting_raises_missing_fact_error() -> None:
+    """A step reports that error and rolls back, which removes the learner it has added."""
     listed = (replace(member(0), name="etcd 0"), member(2, started=False, learner=True))
     with pytest.raises(
-        MissingFactError, match="names of members that need no quotes, found ETCD_INITIAL_CLUSTER cannot be"
+        MissingFactError, match="member names that need no quoting, found ETCD_INITIAL_CLUSTER cannot be"
     ):
         operations.etcd.list_members_for_joiner(emptied(2), healthy(0, listed))
 
 
-def test_a_joiner_names_the_living_and_itself() -> None:
-    """The joiner has no name in the list yet; the chapter's example forgets it."""
+def test_a_joiner_lists_the_current_members_and_itself() -> None:
+    """The joiner has no name in the member list yet, or is not in it at all."""
     for listed in ((member(0), member(2, started=False, learner=True)), (member(0),)):
         changes = operations.etcd.list_members_for_joiner(emptied(2), healthy(0, listed))
-        assert value(changes, "ETCD_INITIAL_CLUSTER") == f"m0={peer(0)},m2={peer(2)}"
-        assert value(changes, "ETCD_INITIAL_CLUSTER_STATE") == "existing"
+        assert value(changes, "initial-cluster") == f"m0={peer(0)},m2={peer(2)}"
+        assert value(changes, "initial-cluster-state") == "existing"
 
 
 def test_members_keep_the_order_of_the_file() -> None:
     old = facts(1, conf=conf(1, (2, 0, 1)))
     assert operations.etcd.list_members(old, healthy(0)) == []
     changes = operations.etcd.list_members(old, healthy(0, members(0, 1, 2, 3)))
-    assert value(changes, "ETCD_INITIAL_CLUSTER") == ",".join(f"m{n}={peer(n)}" for n in (2, 0, 1, 3))
+    assert value(changes, "initial-cluster") == ",".join(f"m{n}={peer(n)}" for n in (2, 0, 1, 3))
 
 
-def test_a_member_that_took_another_name_gets_it() -> None:
+def test_a_renamed_member_is_listed_under_its_new_name() -> None:
     renamed = replace(member(1), name="new")
     changes = operations.etcd.list_members(facts(0), healthy(0, (member(0), renamed, member(2))))
-    assert f"new={peer(1)}" in value(changes, "ETCD_INITIAL_CLUSTER")
+    assert f"new={peer(1)}" in value(changes, "initial-cluster")
 
 
-def test_no_list_no_change() -> None:
+def test_an_unknown_member_list_is_an_error() -> None:
     with pytest.raises(MissingFactError, match="expected a member list, found etcd is not active"):
         operations.etcd.list_members(facts(0), deaf(1))
 
 
-def test_data_goes_aside_where_etcd_does_not_look() -> None:
+def test_data_is_moved_to_a_directory_that_etcd_ignores() -> None:
     to = f"{DATA_DIR}/openshift-backup-requorum-r1"
     assert operations.etcd.move_data_aside(stopped(0), "r1") == [MoveAside(ONE, DATA_DIR, to)]
 
 
 @pytest.mark.parametrize("version", ["3.4.23", "3.5.16", "3.10.0"])
-def test_added_as_a_learner_where_there_are_learners(version: str) -> None:
+def test_a_learner_is_added_if_learners_are_supported(version: str) -> None:
     through = replace(healthy(0), machine=machine(0, etcd_version=version))
     assert operations.membership.add_learner(through, emptied(1), [through]) == [AddMember(ONE, "m1", (peer(1),), True)]
     assert operations.membership.add_voter(through, emptied(1), [through]) == []
@@ -217,29 +217,29 @@ def test_added_as_a_learner_where_there_are_learners(version: str) -> None:
     ("version", "etcdctl"),
     [("3.3.25", "3.3.25"), ("3.4.23", "3.3.25"), ("3.3.25", "3.4.23"), ("3.4.23", "")],
 )
-def test_added_as_a_voter_where_there_are_none(version: str, etcdctl: str) -> None:
+def test_a_voter_is_added_if_learners_are_not_supported(version: str, etcdctl: str) -> None:
     through = replace(healthy(0), machine=machine(0, etcd_version=version, etcdctl_version=etcdctl))
     assert_voter(through, through)
 
 
 def assert_voter(through: HostFacts, *members: HostFacts) -> None:
-    """Beside these members a host is added as a voter."""
+    """Assert that a host joins these members as a voter."""
     assert operations.membership.add_learner(through, emptied(1), members) == []
     assert operations.membership.add_voter(through, emptied(1), members) == [AddMember(ONE, "m1", (peer(1),), False)]
     assert operations.membership.promote(through, emptied(1), members) == []
 
 
 @pytest.mark.parametrize(("serves", "installed"), [("3.3.25", "3.3.25"), ("3.3.25", "3.4.23")])
-def test_added_as_a_voter_where_one_member_is_not_upgraded_yet(serves: str, installed: str) -> None:
-    """It would panic at the entry that adds a learner, and the quorum of two would be gone (seen: 3.4.23 beside 3.3.25)."""
+def test_a_voter_is_added_if_one_member_is_not_upgraded_yet(serves: str, installed: str) -> None:
+    """It would panic at the entry that adds a learner, which breaks a quorum of two (observed with 3.4.23 and 3.3.25)."""
     old = replace(healthy(2), machine=machine(2, etcd_version=installed))
     assert old.api.status
     old = replace(old, api=replace(old.api, status=replace(old.api.status, version=serves)))
     assert_voter(healthy(0), healthy(0), old)
 
 
-def test_added_as_a_learner_where_the_survivor_is_started_again_as_a_newer_one() -> None:
-    """It was upgraded, not restarted, and has lost its quorum."""
+def test_a_learner_is_added_if_the_survivor_restarts_as_a_newer_version() -> None:
+    """Its package was upgraded without a restart, and then quorum was lost."""
     running = healthy(0).api.status
     assert running
     lost = stopped(0)
@@ -261,7 +261,7 @@ def test_promote_and_remove() -> None:
         operations.membership.remove_all_but_itself(deaf(0))
 
 
-def test_a_peer_url_is_updated_only_where_it_differs() -> None:
+def test_a_peer_url_is_updated_only_if_it_differs() -> None:
     assert operations.membership.update_peer_urls(healthy(0)) == []
     wrong = replace(member(0), peer_urls=("http://localhost:2380",))
     changes = operations.membership.update_peer_urls(healthy(0, (wrong,)))
@@ -271,13 +271,13 @@ def test_a_peer_url_is_updated_only_where_it_differs() -> None:
         operations.membership.update_peer_urls(deaf(0))
 
 
-def test_marking() -> None:
+def test_the_marker_is_written_and_removed() -> None:
     [change] = operations.marker.write_marker(facts(0), mark())
     assert change == WriteFile(ONE, marks.PATH, operations.marker.marker_for(facts(0), mark()).text(), mode="0600")
     assert operations.marker.remove_marker(facts(0), whole=True, reached=()) == [RemoveFile(ONE, marks.PATH)]
 
 
-def test_that_a_survivor_was_forced_is_forgotten_when_nobody_is_missing() -> None:
+def test_the_force_marker_is_removed_when_no_member_is_missing() -> None:
     [change] = operations.marker.write_force_marker(facts(0), mark())
     remembering = change.after(facts(0))
     assert remembering.forced_by == mark()
@@ -287,20 +287,20 @@ def test_that_a_survivor_was_forced_is_forgotten_when_nobody_is_missing() -> Non
     assert applied(both, remembering) == facts(0)
 
 
-def test_the_way_back_is_written_down_before_it_is_taken() -> None:
+def test_a_join_rollback_is_recorded_in_the_marker() -> None:
     [change] = operations.marker.mark_join_rollback(facts(0), replace(mark(), forces=False), members(1)[0])
     wanted = replace(mark(), way_back=f"{node(1):x}")
     assert change.after(facts(0)).marker == operations.marker.marker_for(facts(0), wanted)
 
 
-def test_what_was_undone_is_not_remembered_as_forced() -> None:
+def test_an_abort_removes_only_its_own_force_marker() -> None:
     both = replace(facts(0, marker=mark()), forced_by=mark())
     assert applied(operations.marker.remove_marker_after_abort(both), both) == facts(0)
     earlier = replace(both, forced_by=replace(mark(), recovery="20250101-0000"))
     assert applied(operations.marker.remove_marker_after_abort(earlier), earlier).forced_by is not None
 
 
-def test_what_a_join_has_added_is_taken_out_by_its_id() -> None:
+def test_a_failed_joiner_is_removed_by_its_id() -> None:
     now = healthy(0, (*members(0), member(1, learner=True, started=False)))
     assert operations.membership.remove_joiner(now, healthy(0, members(0)), facts(1)) == [
         RemoveMember(ONE, "", (peer(1),), node(1))
@@ -308,12 +308,12 @@ def test_what_a_join_has_added_is_taken_out_by_its_id() -> None:
     assert operations.membership.remove_joiner(healthy(0, members(0)), healthy(0, members(0)), facts(1)) == []
 
 
-def test_who_voted_before_the_run_is_not_taken_out() -> None:
+def test_a_member_that_voted_before_the_run_is_not_removed() -> None:
     both = healthy(0, members(0, 1))
     assert operations.membership.remove_joiner(both, both, facts(1)) == []
 
 
-def test_a_force_that_was_left_on_a_start_path_is_taken_away() -> None:
+def test_a_leftover_force_flag_is_removed() -> None:
     assert operations.etcd.clear_leftover_force(facts(0)) == []
     left = facts(0, unit=unit(forced=True))
     assert not applied(operations.etcd.clear_leftover_force(left), left).unit.forced
@@ -321,45 +321,45 @@ def test_a_force_that_was_left_on_a_start_path_is_taken_away() -> None:
     assert not applied(operations.etcd.clear_leftover_force(unread), unread).unit.forced
 
 
-def test_a_fence_that_was_left_on_a_member_that_answers_is_taken_away() -> None:
-    """Whether systemd has read it or not: the next boot would."""
+def test_a_leftover_fence_is_removed_from_a_healthy_member() -> None:
+    """This applies even if systemd has not loaded the fence, because the next boot would."""
     assert operations.etcd.clear_force_and_fence(healthy(0)) == []
     for left in (unit(fenced=True), replace(unit(), fence_file=True), unit(fenced=True, forced=True)):
         found = applied(operations.etcd.clear_force_and_fence(healthy(0, unit=left)), healthy(0, unit=left)).unit
         assert (found.fenced, found.forced) == (False, False)
 
 
-def test_backups_and_where_they_go() -> None:
+def test_backups_and_their_paths() -> None:
     copy = CopyTree(ONE, DATA_DIR, "/backup/etcd-data-2.100-r1")
     fetched = FetchTree(ONE, "/backup/etcd-data-2.100-r1", f"/run/backup/{ONE}-data.tar.gz")
-    assert operations.backup.back_up_data(deaf(0), PLACE) == [copy, fetched]
-    assert operations.backup.back_up_data(deaf(0), replace(PLACE, fetched=None)) == [copy]
-    assert operations.backup.back_up_data(emptied(0), PLACE) == []
-    assert operations.backup.back_up_configuration(emptied(0), replace(PLACE, fetched=None)) == [
+    assert operations.backup.back_up_data(deaf(0), PATHS) == [copy, fetched]
+    assert operations.backup.back_up_data(deaf(0), replace(PATHS, fetched=None)) == [copy]
+    assert operations.backup.back_up_data(emptied(0), PATHS) == []
+    assert operations.backup.back_up_configuration(emptied(0), replace(PATHS, fetched=None)) == [
         CopyTree(ONE, "/etc/etcd", "/backup/etcd-config-r1")
     ]
-    saved, _ = operations.backup.save_snapshot(healthy(0), PLACE, "end")
+    saved, _ = operations.backup.save_snapshot(healthy(0), PATHS, "end")
     assert saved == SaveSnapshot(ONE, "/backup/etcd-snapshot-end-2.100-r1")
-    assert PLACE.database(deaf(0)) == PurePosixPath("/backup/etcd-data-2.100-r1/member/snap/db")
+    assert PATHS.database(deaf(0)) == PurePosixPath("/backup/etcd-data-2.100-r1/member/snap/db")
 
 
-def test_an_old_copy_is_no_backup_of_data_that_has_moved_on() -> None:
-    """The recovery was interrupted, its members ran on for weeks, and quorum is lost again: the mark is the same."""
-    first = PLACE.data(deaf(0))
-    assert PLACE.data(deaf(0, data(0, last=(3, 9000)))) != first
-    assert PLACE.data(deaf(0, data(0, last=(3, 100)))) != first, "overwritten by another leader"
-    assert PLACE.log(deaf(0, data(0, last=(3, 9000)))) != PLACE.log(deaf(0))
-    assert PLACE.v2(deaf(0, data(0, last=(3, 9000)))) != PLACE.v2(deaf(0))
+def test_newer_data_gets_a_new_backup() -> None:
+    """The recovery was interrupted, the members ran for weeks, and quorum is lost again under the same marker."""
+    first = PATHS.data(deaf(0))
+    assert PATHS.data(deaf(0, data(0, last=(3, 9000)))) != first
+    assert PATHS.data(deaf(0, data(0, last=(3, 100)))) != first, "overwritten by another leader"
+    assert PATHS.log(deaf(0, data(0, last=(3, 9000)))) != PATHS.log(deaf(0))
+    assert PATHS.v2(deaf(0, data(0, last=(3, 9000)))) != PATHS.v2(deaf(0))
     later = healthy(0)
     assert later.api.status is not None
     later = replace(later, api=replace(later.api, status=replace(later.api.status, raft_index=9000)))
-    assert PLACE.snapshot("before", later) != PLACE.snapshot("before", healthy(0))
+    assert PATHS.snapshot("before", later) != PATHS.snapshot("before", healthy(0))
 
 
-def test_a_recovery_that_is_carried_on_finds_its_copy() -> None:
-    """An election without a winner raises the term, a stop writes the commit index and the database: nothing new is held."""
-    assert PLACE.data(stopped(0, data(0, commit=100, consistent=100, revision=51))) == PLACE.data(deaf(0))
-    assert PLACE.v2(healthy(0)) == PurePosixPath("/backup/etcd-v2-r1"), "of a member that goes on: once"
+def test_a_resumed_recovery_finds_its_backup() -> None:
+    """A failed election raises the term, and a stop writes the commit index and the database, but neither adds data."""
+    assert PATHS.data(stopped(0, data(0, commit=100, consistent=100, revision=51))) == PATHS.data(deaf(0))
+    assert PATHS.v2(healthy(0)) == PurePosixPath("/backup/etcd-v2-r1"), "one per recovery for a member with quorum"
 
 
 SEQUENCES: list[tuple[HostFacts, list[Change]]] = [
@@ -385,14 +385,14 @@ SEQUENCES: list[tuple[HostFacts, list[Change]]] = [
         operations.membership.add_learner(old, facts(4), [old]),
         operations.membership.promote(old, facts(1), [old]),
         operations.membership.remove(old, members(1)),
-        operations.backup.back_up_configuration(old, PLACE),
+        operations.backup.back_up_configuration(old, PATHS),
     )
 ]  # fmt: skip
 
 
 @pytest.mark.parametrize(("old", "changes"), SEQUENCES)
-def test_what_a_plan_believes_is_believed_once(old: HostFacts, changes: list[Change]) -> None:
-    """A change that holds already changes no facts; and a sequence made twice ends where it ended."""
+def test_simulated_changes_are_idempotent(old: HostFacts, changes: list[Change]) -> None:
+    """Repeating one change, or the whole sequence, leaves the facts as they are."""
     facts = old
     for change in changes:
         facts = change.after(facts)

@@ -1,4 +1,4 @@
-"""The backup of a v2 store as an operation, the room and the tools that it wants, and a quorum that only v2 knows of."""
+"""The v2 backup operation, the space and tools it needs, and a quorum that only the v2 API reports."""
 
 from __future__ import annotations
 
@@ -19,63 +19,63 @@ from requorum.operations.backup import BackupPaths
 from tests.unit.builders import answers, conf, deaf, facts, healthy, inventory, machine, members, name, survey
 
 BACKUP = PurePosixPath("/backup")
-HERE = BackupPaths(BACKUP, "r1", Path("/reports/backup"))
+PATHS = BackupPaths(BACKUP, "r1", Path("/reports/backup"))
 ON = {"ETCD_ENABLE_V2": "true"}
-SPEAKS = V2(there=True, speaks=True, backs_up=True, asked=True, served=True)
+SERVED = V2(there=True, speaks=True, backs_up=True, asked=True, served=True)
 
 
-def on(n: int = 0, said: V2 = SPEAKS, **more: str) -> HostFacts:
-    """A host whose etcd does not run, and is to serve the v2 API."""
+def on(n: int = 0, v2_facts: V2 = SERVED, **more: str) -> HostFacts:
+    """Return a host with the v2 API enabled and no etcd process."""
     found = facts(n, conf=conf(n, **ON, **more), processes=())
-    return replace(found, v2=said)
+    return replace(found, v2=v2_facts)
 
 
-def test_the_copy_is_read_where_no_quorum_answers() -> None:
-    kept, fetched = operations.backup.back_up_v2(on(), HERE, running=False)
-    assert isinstance(kept, BackUpV2)
-    assert (kept.source, kept.wal, kept.to) == ("/backup/etcd-data-r1", "", "/backup/etcd-v2-r1")
-    assert (kept.running, kept.serves, kept.by_etcdctl) == (False, True, True)
+def test_without_quorum_the_copy_is_read() -> None:
+    backup, fetched = operations.backup.back_up_v2(on(), PATHS, running=False)
+    assert isinstance(backup, BackUpV2)
+    assert (backup.source, backup.wal, backup.to) == ("/backup/etcd-data-r1", "", "/backup/etcd-v2-r1")
+    assert (backup.running, backup.serves, backup.by_etcdctl) == (False, True, True)
     assert fetched == FetchTree(name(0), "/backup/etcd-v2-r1", f"/reports/backup/{name(0)}-v2.tar.gz")
 
 
-def test_the_member_itself_is_backed_up_where_a_quorum_answers() -> None:
-    kept, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), HERE, running=True)
-    assert isinstance(kept, BackUpV2)
-    assert (kept.source, kept.wal, kept.running) == ("/var/lib/etcd", "/wal", True)
+def test_with_quorum_the_members_own_directory_is_read() -> None:
+    backup, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), PATHS, running=True)
+    assert isinstance(backup, BackUpV2)
+    assert (backup.source, backup.wal, backup.running) == ("/var/lib/etcd", "/wal", True)
 
 
-def test_a_log_of_its_own_is_read_from_its_own_copy() -> None:
-    kept, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), HERE, running=False)
-    assert isinstance(kept, BackUpV2)
-    assert kept.wal == "/backup/etcd-wal-r1"
+def test_a_separate_wal_is_read_from_its_own_copy() -> None:
+    backup, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/wal"), PATHS, running=False)
+    assert isinstance(backup, BackUpV2)
+    assert backup.wal == "/backup/etcd-wal-r1"
 
 
 @pytest.mark.parametrize(("running", "wal"), [(True, "/var/lib/etcd/log"), (False, "/backup/etcd-data-r1/log")])
-def test_a_log_beside_member_is_read_with_its_data(running: bool, wal: str) -> None:
-    kept, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/var/lib/etcd/log"), HERE, running=running)
-    assert isinstance(kept, BackUpV2)
-    assert kept.wal == wal
+def test_a_wal_inside_the_data_directory_is_read_with_the_data(running: bool, wal: str) -> None:
+    backup, _ = operations.backup.back_up_v2(on(ETCD_WAL_DIR="/var/lib/etcd/log"), PATHS, running=running)
+    assert isinstance(backup, BackUpV2)
+    assert backup.wal == wal
 
 
-def test_nothing_where_the_api_is_off_or_no_data_is_there() -> None:
-    assert operations.backup.back_up_v2(facts(0), HERE, running=False) == []
+def test_nothing_is_done_without_the_v2_api_or_without_data() -> None:
+    assert operations.backup.back_up_v2(facts(0), PATHS, running=False) == []
     emptied = replace(on(), machine=machine(0, has_wal=False))
-    assert operations.backup.back_up_v2(emptied, HERE, running=False) == []
+    assert operations.backup.back_up_v2(emptied, PATHS, running=False) == []
 
 
 @pytest.mark.parametrize("running", [False, True])
 @pytest.mark.parametrize("backs_up", [False, True])
 @pytest.mark.parametrize("wal", [{}, {"ETCD_WAL_DIR": "/wal"}])
-def test_the_script_is_bash(running: bool, backs_up: bool, wal: dict[str, str]) -> None:
-    said = replace(SPEAKS, backs_up=backs_up)
-    kept = operations.backup.back_up_v2(on(said=said, **wal), HERE, running=running)[0]
-    done = subprocess.run(["bash", "-n"], input=kept.script(), capture_output=True, text=True, check=False)
+def test_the_script_is_valid_bash(running: bool, backs_up: bool, wal: dict[str, str]) -> None:
+    v2_facts = replace(SERVED, backs_up=backs_up)
+    backup = operations.backup.back_up_v2(on(v2_facts=v2_facts, **wal), PATHS, running=running)[0]
+    done = subprocess.run(["bash", "-n"], input=backup.script(), capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
-    assert ('"etcdctl backup failed" etcdctl_backup' in kept.script()) == backs_up
-    assert ("etcdctl backup" in kept.describe()) == backs_up
+    assert ('"etcdctl backup failed" etcdctl_backup' in backup.script()) == backs_up
+    assert ("etcdctl backup" in backup.describe()) == backs_up
 
 
-def test_room_and_tools_for_it_are_looked_for() -> None:
+def test_space_and_tools_are_checked() -> None:
     here = on()
     need = 3 * here.machine.data_used + SCRATCH_ROOM
 
@@ -87,12 +87,12 @@ def test_room_and_tools_for_it_are_looked_for() -> None:
     assert "not installed: unshare" in problems(missing=("unshare",))[0]
 
 
-def test_an_etcdctl_that_does_not_speak_it_is_refused() -> None:
-    assert "does not speak it" in check_host(on(said=V2(there=True)), BACKUP)[0]
-    assert check_host(on(said=V2()), BACKUP) == []  # of an image whose container does not run there is none to ask
+def test_an_etcdctl_without_the_v2_api_is_refused() -> None:
+    assert "does not speak it" in check_host(on(v2_facts=V2(there=True)), BACKUP)[0]
+    assert check_host(on(v2_facts=V2()), BACKUP) == []  # an image's etcdctl cannot be asked while its container is down
 
 
-def test_etcd_2_is_refused_and_its_own_member_commands_are_told() -> None:
+def test_etcd_2_is_refused_with_its_own_member_commands() -> None:
     old = replace(on(), machine=machine(0, etcd_version="2.3.8"))
     found = diagnose(inventory(lost=(1, 2)), survey(old, *(replace(deaf(n), data=None) for n in (1, 2))))
     assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
@@ -103,20 +103,20 @@ def test_etcd_2_is_refused_and_its_own_member_commands_are_told() -> None:
     ]
 
 
-def test_a_quorum_that_only_v2_knows_of_is_never_forced() -> None:
-    spoken = replace(deaf(0), v2=replace(SPEAKS, health=("member a0 is healthy: got healthy result from x",)))
+def test_a_quorum_that_only_the_v2_api_reports_is_never_forced() -> None:
+    spoken = replace(deaf(0), v2=replace(SERVED, health=("member a0 is healthy: got healthy result from x",)))
     found = diagnose(inventory(lost=(1, 2)), survey(spoken, *(replace(deaf(n), data=None) for n in (1, 2))))
     assert (found.verdict, found.path, found.settling) == (Verdict.UNPROVEN, False, True)
     assert "the v2 API of etcd-0.example.com says that a member is healthy" in found.proof[0]
     assert "nothing may be forced" in found.advice[0]
 
 
-def test_member_lists_that_disagree_are_named() -> None:
+def test_member_lists_that_disagree_are_reported() -> None:
     listed = members(0, 1, 2)
     same = tuple(V2Member(m.id, m.name, m.peer_urls) for m in listed)
-    hosts = [replace(healthy(n), v2=replace(SPEAKS, members=same)) for n in (0, 1, 2)]
+    hosts = [replace(healthy(n), v2=replace(SERVED, members=same)) for n in (0, 1, 2)]
     assert not [line for line in diagnose(inventory(), survey(*hosts)).proof if "v2" in line]
-    hosts[1] = replace(hosts[1], api=answers(1, listed), v2=replace(SPEAKS, members=same[:2]))
+    hosts[1] = replace(hosts[1], api=answers(1, listed), v2=replace(SERVED, members=same[:2]))
     [line] = [line for line in diagnose(inventory(), survey(*hosts)).proof if "v2" in line]
     assert line.startswith("etcd-1.example.com: the member a2: the v2 API says nothing")
 
@@ -127,7 +127,7 @@ def test_member_lists_that_disagree_are_named() -> None:
         ("panic: missing log entry", "", True),
         ("Error: 110: The request requires user authentication", "", True),
         ("cp: No space left on device", "", False),
-        ("the scratch etcd ended:", "create wal error: no space left on device", False),
+        ("the sandbox etcd exited:", "create wal error: no space left on device", False),
     ],
 )
 def test_an_optional_part_may_fail_unless_the_disk_is_full(
