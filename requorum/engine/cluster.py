@@ -1,4 +1,7 @@
-"""What a step may ask: one member, and the cluster. Reads only; in a plan what is read `now` is the model's."""
+"""The objects behind the `etcd` and `cluster` fixtures.
+
+They read from hosts and change nothing, except for the test key of `EtcdMember.writes`.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +19,9 @@ from requorum.changes.rollback import wal_written_since
 from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.verdict import Diagnosis, diagnose
 from requorum.engine.fetch import compute_expected_state
+from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
@@ -33,21 +36,45 @@ from requorum.facts.runtime import NO_TOOLS
 from requorum.facts.service import Unit
 from requorum.facts.shell import CTL, PROBE
 from requorum.operations.backup import BackupPaths
+from requorum.problems import Problem
 from requorum.remote import as_file
+from requorum.runtimes.registry import parse_unit
 
-Found = TypeVar("Found")
+Parsed = TypeVar("Parsed")
 
-_BETWEEN = "--- and ---"
-_LIVING = f"{process.COMMAND}\necho '{_BETWEEN}'\n{machine.PORTS_COMMAND}"
+_SEPARATOR = "--- and ---"
+_PROCESSES_AND_PORTS = f"{process.COMMAND}\necho '{_SEPARATOR}'\n{machine.PORTS_COMMAND}"
 
-TAIL_REMEDY = (
-    "correct the cause shown above, or choose another member with `etcd.survivor`, and rerun. As a last resort set "
-    "`etcd.keep_tail: false`, which may lose acknowledged writes"
-)
+_BACKUP_STEM = machine.BACKUP_PREFIX.rstrip("-")
+
+
+def commit_wal_advice() -> str:
+    """Return what to do if the survivor's uncommitted WAL entries cannot be committed. The lossless options come first."""
+    return (
+        "Correct the cause shown above, or choose another member with `etcd.survivor`. Then rerun.\n"
+        "As a last resort set `etcd.keep_tail: false`, which may lose acknowledged writes."
+    )
+
+
+TAIL_REMEDY = commit_wal_advice()
+
+
+def discard_advice(copy: PurePosixPath) -> str:
+    """Return the advice for a finished copy that fails its check: a rerun would find the same copy."""
+    path = shlex.quote(str(copy))
+    move = f"mv -T {path} {path}.rejected-$(date +%s)"
+    return f"Check the disk (dmesg, df -h). Move the copy aside, then rerun to make a new one:\n{move}"
 
 
 class EtcdMember:
-    """One host's etcd."""
+    """etcd on one host.
+
+    `surveyed` contains the facts from the start of the run. The other properties read the host at every access, and raise
+    RemoteError if that fails.
+
+    Example:
+        assert etcd.member_names() == [etcd.surveyed.conf.name]
+    """
 
     def __init__(self, run: Run, name: str) -> None:
         self._run, self.name = run, name
@@ -56,155 +83,178 @@ class EtcdMember:
     def __repr__(self) -> str:
         return self.name
 
-    def read_facts(self, *nouns: FactName) -> HostFacts:
-        """This host with these facts read now, the others as surveyed; in a plan, as the changes so far leave it."""
+    def read_facts(self, *names: FactName) -> HostFacts:
+        """Return the host's facts, with the named ones read again and the others as surveyed.
+
+        Under `--plan`, return the simulated facts instead.
+        """
         if self._run.model is not None:
             return self._run.model.facts[self.name]
-        return self._run.surveyor.again(self.surveyed, *nouns)
+        return self._run.surveyor.again(self.surveyed, *names)
 
     @property
     def surveyed(self) -> HostFacts:
-        """What the survey at the start of this run read. Raises ValueError for a host that was silent."""
+        """The facts that the survey read at the start of this run. Raises ValueError if the host was unreachable."""
         facts = self._run.survey[self.name]
         if not isinstance(facts, HostFacts):
-            raise ValueError(f"{self.name} was silent in the survey")
+            raise ValueError(f"{self.name} was unreachable in the survey")
         return facts
 
     def _read(
-        self, command: str, parse: Callable[[str], Found], *, seconds: float = 30, is_file: bool = False
-    ) -> Found:
-        answer = self._remote.run(command, seconds=seconds)
+        self, command: str, parse: Callable[[str], Parsed], *, seconds: float = 30, is_file: bool = False
+    ) -> Parsed:
+        result = self._remote.run(command, seconds=seconds)
         try:
-            if answer.exit != 0:
-                raise ValueError(answer.stderr.strip() or f"exit {answer.exit}")
-            return parse(as_file(answer) if is_file else answer.stdout)
+            if result.exit != 0:
+                raise ValueError(result.stderr.strip() or f"exit {result.exit}")
+            return parse(as_file(result) if is_file else result.stdout)
         except ValueError as error:
-            advice = f"look at etcd's log: {self.log_command}"
-            raise UnexpectedOutputError(self.name, expected="an answer", found=str(error), advice=advice) from None
+            raise UnexpectedOutputError(
+                self.name, expected="a valid response", found=str(error), advice=self.log_advice
+            ) from None
+
+    def _read_settings(self, path: str) -> EtcdConfig:
+        """Return the settings that the member would have with this file in place of its settings file."""
+        conf = self.surveyed.conf
+        return self._read(
+            f"cat {shlex.quote(path)}", lambda text: conf.source.parse({**conf.texts, conf.path: text}), is_file=True
+        )
+
+    @property
+    def log_advice(self) -> str:
+        """The advice to read etcd's service log, with the command."""
+        return f"Check etcd's service log on {self.name}:\n{self.log_command}"
 
     @property
     def log_command(self) -> str:
-        """What shows etcd's log there, by what runs it."""
+        """The command that shows etcd's service log on this host."""
         facts = self._run.survey[self.name]
         return facts.unit.runtime.log_command if isinstance(facts, HostFacts) else "journalctl -u etcd"
 
     @property
     def unit(self) -> Unit:
-        """What runs etcd, now."""
-        return self._read(service.COMMAND, service.parse)
+        """The current state of the service, container or pod that runs etcd."""
+        return self._read(service.COMMAND, parse_unit)
 
     @property
     def conf(self) -> EtcdConfig:
-        """etcd.conf, now."""
-        return self._read(env_file.COMMAND, env_file.parse, is_file=True)
+        """The current settings."""
+        return self._read_settings(self.surveyed.conf.path)
 
     @property
     def marker(self) -> Marker | None:
-        """The mark of a recovery on this host, now."""
+        """The current recovery marker, if there is one."""
         return self._read(marker.COMMAND, marker.parse)
 
     @property
     def forced_by(self) -> Marker | None:
-        """The recovery that forced this member, as the host remembers it now."""
+        """The current marker of the recovery that forced a new cluster on this member, if there is one."""
         return self._read(marker.BOTH_COMMAND, marker.parse_both)[1]
 
     @property
     def processes(self) -> tuple[Process, ...]:
-        """The etcd processes, now."""
+        """The running etcd processes."""
         return self._read(process.COMMAND, process.parse)
 
     @property
     def members(self) -> MemberList:
-        """The member list as this member sees it."""
+        """The member list as this member reports it."""
         return self._read(members.LIST_COMMAND, members.parse_list)
 
     @property
     def status(self) -> Status:
-        """What this member says of itself."""
+        """The member's endpoint status."""
         return self._read(members.STATUS_COMMAND, members.parse_status)
 
     @property
     def clock(self) -> datetime:
-        """The time, as the host has it."""
+        """The host's current time."""
         return datetime.fromtimestamp(self._read("date +%s.%N", float), timezone.utc)
 
     @property
     def data(self) -> DataDir:
-        """What its data directory holds, read from the disk."""
+        """The contents of the data directory, read from disk."""
         return self._run.surveyor.data(self.surveyed)
 
     def forced(self) -> bool:
-        """A process here forces a new cluster."""
+        """Return whether a running etcd process has `--force-new-cluster`."""
         return any(p.forced for p in self.processes)
 
     def member_names(self) -> list[str]:
-        """The names in its member list."""
+        """Return the names in this member's member list."""
         return [m.name for m in self.members.members]
 
     def voter_names(self) -> list[str]:
-        """The names of the voting members in its member list."""
+        """Return the names of the voting members in this member's member list."""
         return [m.name for m in self.members.voters]
 
     def left_in_data_directory(self) -> list[str]:
-        """What the data directory, and one of the log's own, holds, our own folders apart."""
-        folders = [folder for folder in (self.surveyed.conf.data_dir, self.surveyed.conf.own_wal_dir) if folder]
-        entries = self._read(
-            "\n".join(f"! [ -d {shlex.quote(f)} ] || ls -A {shlex.quote(f)}" for f in folders), str.splitlines
-        )
-        return [name for name in entries if not name.startswith("openshift-backup")]
+        """Return the entries of the data directory and of a separate WAL directory, except for backups."""
+        conf = self.surveyed.conf
+        directories = [shlex.quote(path) for path in (conf.data_dir, conf.own_wal_dir) if path]
+        entries = self._read("\n".join(f"! [ -d {path} ] || ls -A {path}" for path in directories), str.splitlines)
+        return [name for name in entries if not name.startswith(_BACKUP_STEM)]
 
     def log_written_since(self, aside: str) -> list[str]:
-        """The segments of its log to which etcd has written since the ones in `aside` were replaced."""
+        """Return the WAL segments that etcd has written to since their originals were saved in `aside`."""
         return self._read(wal_written_since(self.surveyed.conf.wal_dir, aside), str.splitlines, seconds=120)
 
     def conf_in(self, copy: PurePosixPath) -> EtcdConfig:
-        """The etcd.conf in a copy of /etc/etcd."""
-        return self._read(f"cat {shlex.quote(str(copy / 'etcd.conf'))}", env_file.parse, is_file=True)
+        """Return the settings in a backup of the configuration directory."""
+        return self._read_settings(str(copy / PurePosixPath(self.surveyed.conf.path).name))
 
     def damaged_files_in(self, copy: PurePosixPath) -> list[str]:
-        """What a copied folder no longer holds as it was copied, by its checksums; empty where all is well."""
+        """Return the output of `sha256sum` for the files of a backup that fail their checksum; empty if all are intact."""
         script = f"cd {shlex.quote(str(copy))} && {{ sha256sum --quiet --check {SUMS} 2>&1 || [ $? -eq 1 ]; }}"
         return self._read(script, str.splitlines, seconds=300)
 
+    def check_copy_intact(self, copy: PurePosixPath) -> list[Problem]:
+        """Return a problem if any file of a backup on this host fails its checksum."""
+        damaged = self.damaged_files_in(copy)
+        summary = "\n".join([f"The backup {copy} does not match its checksums.", *damaged])
+        return [Problem("backup-damaged", self.name, summary, discard_advice(copy))] if damaged else []
+
     def peer_urls(self) -> set[str]:
-        """The peer URLs that the member list has for this member."""
+        """Return this member's peer URLs according to the member list."""
         own = self.status.member_id
         return {url for m in self.members.members if m.id == own for url in m.peer_urls}
 
     def leftover_processes(self) -> list[str]:
-        """What is left here of an etcd that was stopped, or runs again: its processes, else who listens on its ports."""
+        """Describe the etcd processes on this host or, if there are none, the etcd ports that are in use."""
         processes, ports = self._processes_and_ports()
-        return [*map(str, processes)] or [f"somebody listens on port {port}" for port in sorted(ports)]
+        return [*map(str, processes)] or [f"port {port} is in use" for port in sorted(ports)]
 
     def _processes_and_ports(self) -> tuple[tuple[Process, ...], frozenset[int]]:
-        """The etcd processes, and then which of etcd's ports somebody listens on."""
-        return self._read(_LIVING, self._living)
+        """Return the etcd processes and the etcd ports that are in use, read in this order."""
+        return self._read(_PROCESSES_AND_PORTS, self._parse_processes_and_ports)
 
-    def _living(self, output: str) -> tuple[tuple[Process, ...], frozenset[int]]:
-        conf, (living, _, ports) = self.surveyed.conf, output.partition(_BETWEEN)
-        return process.parse(living), machine.parse_ports(ports) & (conf.client_ports | conf.peer_ports)
+    def _parse_processes_and_ports(self, output: str) -> tuple[tuple[Process, ...], frozenset[int]]:
+        conf, (processes, _, ports) = self.surveyed.conf, output.partition(_SEPARATOR)
+        return process.parse(processes), machine.parse_ports(ports) & (conf.client_ports | conf.peer_ports)
 
     def is_fenced(self) -> bool:
-        """Down, and no reboot brings it up: no process, ports closed, the fence read by systemd."""
+        """Return whether etcd is stopped, its ports are closed, and a fence keeps it from starting at boot."""
 
-        def fenced(output: str) -> bool:
-            shown, _, living = output.partition(f"{_BETWEEN}\n")
-            found = service.parse(shown)
-            return found.fence_active and not found.is_running and self._living(living) == ((), frozenset())
+        def parse(output: str) -> bool:
+            unit_output, _, rest = output.partition(f"{_SEPARATOR}\n")
+            unit = parse_unit(unit_output)
+            return (
+                unit.fence_active and not unit.is_running and self._parse_processes_and_ports(rest) == ((), frozenset())
+            )
 
-        return self._read(f"{service.COMMAND}\necho '{_BETWEEN}'\n{_LIVING}", fenced)
+        return self._read(f"{service.COMMAND}\necho '{_SEPARATOR}'\n{_PROCESSES_AND_PORTS}", parse)
 
     def is_healthy(self) -> bool:
-        """It answers a linearizable read."""
+        """Return whether the member responds to a linearizable read."""
         return self._read(members.API_COMMAND, lambda output: members.parse_api(output, "")).is_healthy
 
     def writes(self) -> str:
-        """Write a key through this member, read it back, delete it; what was read.
+        """Write the host's name to a test key, read it back, delete the key, and return the value that was read.
 
-        Raises RuntimeError in a mode that changes nothing: this is the one write that is no change.
+        This is the only write that bypasses the executor. Raises RuntimeError unless the run is a recovery.
         """
         if self._run.mode != "recovery":
-            raise RuntimeError(f"a write in a run that changes nothing ({self._run.mode})")
+            raise RuntimeError(f"A test key cannot be written in mode {self._run.mode!r}.")
         script = (
             CTL
             + f"""set -e
@@ -217,73 +267,78 @@ ctl del "$key" >&2
         return self._read(script, str.strip)
 
     def revision(self) -> int:
-        """The revision of the key-value store."""
+        """Return the revision of the key-value store."""
         return self.status.revision
 
     def hash_at(self, revision: int) -> Hash:
-        """The hash of everything this member holds up to a revision, and of which cluster it is.
+        """Return the hash of the member's data up to a revision, with its cluster ID.
 
-        All members are asked for one kind of hash: of every key, where one of them has no other (etcd 3.2).
+        All members must use the same kind of hash. If one lacks `endpoint hashkv` (etcd 3.2), all hash a list of their keys.
         """
         of_keys = not all(facts.supports_hash for facts in self._run.reached.values())
         command = members.hash_command(revision, of_keys=of_keys)
         return self._read(command, members.parse_hash, seconds=600 if of_keys else 90)
 
     def keys_at(self, revision: int) -> dict[bytes, int]:
-        """Every key at a revision (0: the current one), with the revision that wrote it."""
+        """Return every key at a revision (0 for the current one), with its modification revision."""
         script = f"{CTL}PATIENCE=600s ctl get '' --prefix --keys-only --rev={revision} -w json | {PACKED}"
         return self._read(f"set -o pipefail\n{script}", lambda output: mod_revisions(unpacked(output)), seconds=630)
 
     def uses_host_binary(self) -> bool:
-        """The image's etcd could not be had when this run tried, and the host's own is tried instead."""
+        """Return whether the host's etcd binary is used because the image's binary could not be extracted."""
         return bool(self._read(f"[ ! -e {NO_TOOLS} ] || echo yes", str.strip))
 
     def snapshot_revision(self, path: str) -> int:
-        """The revision of a snapshot, or of a copied database, as etcd's own tool reads it."""
+        """Return the revision of a snapshot or a copied database, according to `snapshot status`."""
         return self._read(snapshot_status(path), _snapshot_revision, seconds=300)
 
     def listeners(self) -> tuple[Process, ...]:
-        """The etcd processes, while somebody listens on the peer port; none where nobody does."""
-        found, ports = self._processes_and_ports()  # in this order: who is still there later has listened all the while
-        return found if ports & self.surveyed.conf.peer_ports else ()
+        """Return the etcd processes if the peer port is open; otherwise nothing."""
+        # Processes are read before ports, so a process that a later call still finds has been listening in between.
+        processes, ports = self._processes_and_ports()
+        return processes if ports & self.surveyed.conf.peer_ports else ()
 
     def unreachable_peer_urls(self, other: EtcdMember) -> list[str]:
-        """The peer URLs of another host that cannot be reached from this one.
+        """Return the peer addresses (host:port) of another member that this host cannot reach.
 
-        A refused connection is reached: an etcd without data comes and goes there. Where the same etcd listens before
-        and after, a firewall has refused it.
+        A refused connection normally counts as reachable, because an etcd without data keeps exiting and restarting. If the
+        same etcd process listens before and after the attempt, the refusal came from a firewall.
         """
         before = other.listeners()
-        found = self._dial([url.rpartition("//")[2] for url in other.surveyed.conf.peer_urls])
-        refused = [place for place, answer in found.items() if answer == "refused"]
-        unanswered = [place for place, answer in found.items() if answer == "unanswered"]
+        results = self._dial([url.rpartition("//")[2] for url in other.surveyed.conf.peer_urls])
+        refused = [address for address, result in results.items() if result == "refused"]
+        unanswered = [address for address, result in results.items() if result == "unanswered"]
         return unanswered + (refused if refused and before and before == other.listeners() else [])
 
-    def _dial(self, places: Iterable[str]) -> dict[str, str]:
-        """Whether a connection to each place (host:port) is `open`, `refused` or `unanswered`."""
+    def _dial(self, addresses: Iterable[str]) -> dict[str, str]:
+        """Connect to each address (host:port), and return `open`, `refused` or `unanswered` for it."""
         lines = [
-            f"if said=$(timeout 3 bash -c '</dev/tcp/{host.strip('[]')}/{port}' 2>&1); then echo {place} open\n"
-            f"elif [[ $said == *refused* ]]; then echo {place} refused; else echo {place} unanswered; fi"
-            for place in places
-            for host, _, port in (place.rpartition(":"),)
+            f"if output=$(timeout 3 bash -c '</dev/tcp/{host.strip('[]')}/{port}' 2>&1); then echo {address} open\n"
+            f"elif [[ $output == *refused* ]]; then echo {address} refused; else echo {address} unanswered; fi"
+            for address in addresses
+            for host, _, port in (address.rpartition(":"),)
         ]
         return self._read("\n".join(lines), lambda output: dict(line.split() for line in output.splitlines()))
 
-    def certificate_problems(self) -> tuple[str, ...]:
-        """What keeps this host from being trusted as a member, and private keys that everybody may read."""
+    def certificate_problems(self) -> list[Problem]:
+        """Return why peers or clients would reject this member's certificates, and any world-readable private keys."""
         facts = self.surveyed
         now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
-        return facts.certificates.problems(facts.conf, now) + facts.certificates.exposed
+        return facts.certificates.problems(facts.conf, now, host=self.name) + facts.certificates.exposed_keys(self.name)
 
-    def certificates_ending(self, days: float) -> tuple[str, ...]:
-        """The certificates of etcd.conf that end within these days, by this host's clock."""
+    def certificates_ending(self, days: float) -> list[Problem]:
+        """Return a problem for each configured certificate that expires within `days`, by this host's clock."""
         facts = self.surveyed
         now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
-        return facts.certificates.ending(now, now + timedelta(days=days))
+        return facts.certificates.ending(now, now + timedelta(days=days), host=self.name)
 
 
 class Cluster:
-    """Every host at once."""
+    """The cluster as a whole: its diagnosis, its backup paths, and questions that involve several members.
+
+    Example:
+        assert cluster.unfenced() == []
+    """
 
     def __init__(self, run: Run) -> None:
         self.run = run
@@ -297,71 +352,72 @@ class Cluster:
         return self.run.inventory.cluster
 
     def member(self, name: str) -> EtcdMember:
-        """One host's etcd."""
+        """Return etcd on the host with this inventory name."""
         return EtcdMember(self.run, name)
 
     @property
     def survivor(self) -> EtcdMember:
-        """The member whose data is the cluster's."""
+        """The member whose data the recovered cluster starts from."""
         return self.member(self.diagnosis.survivor)
 
     @property
     def reached(self) -> list[HostFacts]:
-        """The facts of every host that the survey reached."""
+        """The facts of every etcd host that the survey reached."""
         return list(self.run.reached.values())
 
     def declared_lost(self, name: str) -> bool:
-        """The inventory gives the member of this host up."""
+        """Return whether the inventory declares this host lost."""
         return self.run.inventory.host(name).lost
 
-    def _each(self, names: Iterable[str], read: Callable[[EtcdMember], Found]) -> dict[str, Found]:
-        found = [self.member(name) for name in names]
-        with ThreadPoolExecutor(max_workers=max(1, len(found))) as pool:
-            return dict(zip([m.name for m in found], pool.map(read, found), strict=True))
+    def _each(self, names: Iterable[str], read: Callable[[EtcdMember], Parsed]) -> dict[str, Parsed]:
+        """Read from these members concurrently, and return the results by host."""
+        chosen = [self.member(name) for name in names]
+        with ThreadPoolExecutor(max_workers=max(1, len(chosen))) as pool:
+            return dict(zip([m.name for m in chosen], pool.map(read, chosen), strict=True))
 
     def unfenced(self) -> list[str]:
-        """The other hosts that are reached and not proven to be down for good."""
+        """Return the reachable hosts that have to be fenced and are not."""
         fenced = self._each(self.diagnosis.others, EtcdMember.is_fenced)
-        return [name for name, proven in fenced.items() if not proven]
+        return [name for name, is_fenced in fenced.items() if not is_fenced]
 
     @property
     def ends_complete(self) -> bool:
-        """Every host of the inventory is a member, or will be when this run has ended."""
+        """Whether every etcd host in the inventory is a member when this run has finished."""
         return not self.diagnosis.missing
 
     def diagnose_again(self) -> Diagnosis:
-        """The diagnosis from a survey made now, of what can have changed since the first one."""
+        """Survey again whatever can have changed, and return the new diagnosis."""
         return diagnose(self.run.inventory, self.run.surveyor.all(self.run.survey))
 
     def differing_members(self) -> list[str]:
-        """`differing` among all members.
-
-        Those of the survey that answered; once the others have joined, all of them.
-        """
-        names = [n for n, joined in self._each(self.run.hosts("whole"), EtcdMember.is_healthy).items() if joined]
-        heard = self.diagnosis.survivor in names
-        # An old quorum is no part of the cluster, whatever it answers.
-        return self.differing(
-            [n for n in names if n not in self.diagnosis.stale_members or (heard and self.lists(self.member(n)))]
-        )
+        """Return `differing` for the final members that are healthy now, which includes the hosts that have joined."""
+        health = self._each(self.run.hosts(Role.FINAL_MEMBERS), EtcdMember.is_healthy)
+        healthy = [name for name, is_healthy in health.items() if is_healthy]
+        has_survivor, stale = self.diagnosis.survivor in healthy, self.diagnosis.stale_members
+        # Removed members may be healthy in a quorum of their own. They count only once they have rejoined.
+        return self.differing([n for n in healthy if n not in stale or (has_survivor and self.lists(self.member(n)))])
 
     def differing(self, names: Sequence[str]) -> list[str]:
-        """Which of these members hold something else than the survivor at one common revision, with their hashes.
+        """Compare these members with the survivor at a common revision, and describe those whose hash differs.
 
-        To be asked again where there are any: a compaction in between changes the hash of a revision.
+        Repeat the call if there are differences: a compaction between two reads changes the hash of a revision.
         """
         revision = min(self._each(names, EtcdMember.revision).values(), default=0)
         hashes = self._each(names, lambda member: member.hash_at(revision))
         expected = hashes.get(self.diagnosis.survivor)
-        return [f"{name} has {found} at revision {revision}" for name, found in hashes.items() if found != expected]
+        return [f"{name} has {hash_} at revision {revision}" for name, hash_ in hashes.items() if hash_ != expected]
 
     @property
     def keeps_tail(self) -> bool:
-        """The survivor's log entries above its commit index are to be kept."""
+        """Whether the survivor's uncommitted WAL entries (those above its commit index) are to be kept."""
         return self.run.inventory.etcd.keep_tail
 
     def expected_state(self, data: DataDir) -> ExpectedState | None:
-        """What the survivor will hold with its log committed; None before it is stopped, and where that is so already."""
+        """Predict the stopped survivor's keys after its uncommitted WAL entries have been committed.
+
+        Return None if there is nothing to commit, or if the run is not a recovery (etcd is then still running).
+        Raises UnexpectedOutputError if no prediction is possible.
+        """
         survivor = self.survivor
         if self.run.mode != "recovery" or not self.keeps_tail or not data.has_tail:
             return None
@@ -370,36 +426,36 @@ class Cluster:
         except DataError as error:
             raise UnexpectedOutputError(
                 survivor.name,
-                expected="a log whose effect can be predicted",
+                expected="a WAL whose effect can be predicted",
                 found=str(error),
-                advice=TAIL_REMEDY,
+                advice=commit_wal_advice(),
             ) from None
 
     def lists(self, member: EtcdMember) -> bool:
-        """The survivor's member list has this host."""
+        """Return whether the survivor's member list contains this host."""
         return self.survivor.members.of(member.surveyed.conf.peer_urls) is not None
 
-    def survivor_refusal(self) -> str:
-        """Why the survivor's data, as it lies on the disk now, must not be forced; empty where it may."""
+    def survivor_refusal(self) -> list[Problem]:
+        """Return why a new cluster must not be forced from the data that is on the survivor's disk now."""
         facts = replace(self.survivor.surveyed, data=self.survivor.data)
-        found = candidates([facts], keep_tail=self.keeps_tail)
-        return found[0].refusal if found else f"its data cannot be used: {facts.data.error if facts.data else ''}"
+        usable = candidates([facts], keep_tail=self.keeps_tail)
+        if usable and not usable[0].refusal:
+            return []
+        reason = usable[0].refusal if usable else (facts.data.error if facts.data else "")
+        summary = f"A new cluster cannot be forced from this member's data: {reason}"
+        remedy = "Rerun. Requorum surveys the hosts again and reports which member can be the survivor."
+        return [Problem("survivor-data-unusable", facts.name, summary, remedy)]
 
     def surveyed_revision(self, member: EtcdMember) -> int:
-        """The revision in a member's database, as the survey read it; 0 where it has no readable data."""
+        """Return the revision of a member's database as surveyed; 0 if it has no readable data."""
         data = member.surveyed.data
         return data.db.revision if data is not None and data.db is not None and not data.error else 0
 
-    def copied_revision(self, member: EtcdMember) -> int:
-        """The revision in the copy of a member's database, as etcd's own tool reads it; 0 where there is none."""
-        database = str(self.backup.database(member.surveyed))
-        return member.snapshot_revision(database) if self.surveyed_revision(member) else 0
-
     def snapshot_revision(self, member: EtcdMember, when: str) -> int:
-        """The revision of a saved snapshot, as etcd's own tool reads it."""
+        """Return the revision of a saved snapshot, according to `snapshot status`."""
         return member.snapshot_revision(str(self.backup.snapshot(when, member.surveyed) / "snapshot.db"))
 
 
 def _snapshot_revision(output: str) -> int:
-    """etcdctl says 0 of an empty store, where a member says 1."""
+    """Parse `snapshot status`. For an empty store it reports revision 0, while a running member reports 1."""
     return max(1, int(json.loads(output)["revision"]))

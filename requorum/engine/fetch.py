@@ -1,4 +1,4 @@
-"""A member's log and database, brought here: into files that are mapped, so that neither has to fit into the memory."""
+"""Fetch a member's WAL and database to the control node. They are memory-mapped, so neither has to fit in memory."""
 
 from __future__ import annotations
 
@@ -30,198 +30,199 @@ from requorum.facts import wal_files
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote, RemoteError, temp_directory
 
-Found = TypeVar("Found")
+Value = TypeVar("Value")
 
 SEGMENTS = 2
-"""So many of the newest segments are read first: one that was just begun may hold no entry yet."""
+"""How many of the newest WAL segments are fetched first. The very newest may not contain an entry yet."""
 SEGMENT_SECONDS = 300
-"""So long a segment of 64 MB may take: what comes later was not read, and stops the run."""
+"""The time allowed for fetching one 64 MB segment. Exceeding it stops the run."""
 LIMIT = 1 << 30
-"""No older segments are fetched once so many bytes of them are here."""
+"""No older segments are fetched once this many bytes have arrived."""
 
 
-def read_database(remote: Remote, snap: str, reader: Generator[list[Range], list[bytes], Found]) -> Found:
-    """What `reader` finds in the database below this folder; of that only the blocks that it asks for are sent.
+def read_database(remote: Remote, snap: str, reader: Generator[list[Range], list[bytes], Value]) -> Value:
+    """Run `reader` on the database in a host's `snap` directory, transferring only the blocks it asks for.
 
-    Raises DataError where the database cannot be read, RemoteError where the host does not answer.
+    Raises DataError if the database cannot be read, and RemoteError if the host does not respond.
     """
     path = f"{snap}/db"
     flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
     wanted = next(reader)
     while True:
         lines = [f"dd if={shlex.quote(path)} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
-        answer = remote.run("set -e -o pipefail\n" + "\n".join(lines), seconds=60, clients_data=True)
-        if answer.exit != 0:
-            raise DataError(f"{path} cannot be read: {answer.stderr.strip()}")
-        blocks = [base64.b64decode(line) for line in answer.stdout.split("\n")[: len(wanted)]]
+        result = remote.run("set -e -o pipefail\n" + "\n".join(lines), seconds=60, clients_data=True)
+        if result.exit != 0:
+            raise DataError(f"{path} cannot be read: {result.stderr.strip()}")
+        blocks = [base64.b64decode(line) for line in result.stdout.split("\n")[: len(wanted)]]
         try:
             wanted = reader.send(blocks)
         except StopIteration as end:
-            found: Found = end.value
-            return found
+            value: Value = end.value
+            return value
 
 
 def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError) -> DataDir:
-    """A member's data: its database as it was read, and as much of its log as the database does not hold.
+    """Return a member's data: the database that was already read, and the part of the WAL that it has not applied.
 
-    `wal` and `snap` are the folders of its log, and of its database and Raft's snapshots.
-    Raises RemoteError where the log cannot be brought here.
+    `wal` is the WAL directory. `snap` is the directory of the database and the Raft snapshots.
+    Raises RemoteError if the WAL cannot be fetched.
     """
     newest = SEGMENTS
     while True:
-        with _fetched_log(remote, wal, newest) as segments:
+        with _fetch_wal(remote, wal, newest) as segments:
             data = inspect_data(segments, db)
-            whole = len(segments) < newest or sum(len(content) for _, content in segments) >= LIMIT
+            is_exhausted = len(segments) < newest or sum(len(content) for _, content in segments) >= LIMIT
         if data.log is not None and data.db is not None and not data.begins_at_founders:
-            data = replace(data, raft=_raft_list(remote, snap, data.settled))
-        if whole or data.log is None or not (data.log.needs_more or data.unseen or data.lacks_changes):
-            return replace(data, error=data.error or _cannot_start(remote, snap, data))
+            data = replace(data, raft=_raft_membership(remote, snap, data.settled))
+        if is_exhausted or data.log is None or not (data.log.needs_more or data.unseen or data.lacks_changes):
+            return replace(data, error=data.error or _describe_missing_snapshot(remote, snap, data))
         newest *= 2
 
 
-def _raft_list(remote: Remote, snap: str, settled: int) -> ConfState | None:
-    """Raft's own member list in its newest snapshot; None where there is none. Raises RemoteError."""
-    answer = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
-    return raft_snapshot.newest(answer.stdout, settled)
+def _raft_membership(remote: Remote, snap: str, settled: int) -> ConfState | None:
+    """Return the membership in the newest Raft snapshot; None if there is no snapshot. Raises RemoteError."""
+    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
+    return raft_snapshot.newest(result.stdout, settled)
 
 
-def _cannot_start(remote: Remote, snap: str, data: DataDir) -> str:
-    """Why etcd cannot start on a database that is behind its log's newest snapshot; empty where it can.
+def _describe_missing_snapshot(remote: Remote, snap: str, data: DataDir) -> str:
+    """Return why etcd cannot start on a database that is behind the WAL's newest snapshot; empty if it can.
 
-    An older copy of the database was put back; or etcd before 3.3.21 and 3.4.8 has died between the record of a snapshot that
-    it had received and the snapshot's file. Raises RemoteError.
+    This happens if an older copy of the database was restored. It also happens if etcd before 3.3.21 or 3.4.8 died after
+    recording a received snapshot in the WAL and before writing the snapshot's file. Raises RemoteError.
     """
-    log, held = data.log, data.consistent_index
-    if log is None or held is None or log.snapshot_index <= held:
+    log, applied = data.log, data.consistent_index
+    if log is None or applied is None or log.snapshot_index <= applied:
         return ""
-    answer = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
+    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
     received = log.snapshot_index + 1 == (log.first_index or log.last_index + 1)
-    missing = raft_snapshot.missing(answer.stdout, log.snapshot_term, log.snapshot_index, received=received)
-    if answer.exit or not missing:
+    missing = raft_snapshot.missing(result.stdout, log.snapshot_term, log.snapshot_index, received=received)
+    if result.exit or not missing:
         return ""
-    try:  # A living etcd may have made this snapshot, or taken that file, since its database was read.
-        held = read_database(remote, snap, read_db()).consistent_index or 0
+    try:  # A running etcd may have created or installed this snapshot since its database was read.
+        applied = read_database(remote, snap, read_db()).consistent_index or 0
     except DataError:
         return ""
-    if held >= log.snapshot_index:
+    if applied >= log.snapshot_index:
         return ""
     return (
-        f"its database (member/snap/db) ends at entry {held}, and its log goes on from the snapshot {log.snapshot_index}: "
-        f"expected {missing} in {snap}, found none that can be read; etcd cannot start"
+        f"its database (member/snap/db) ends at entry {applied}, but its WAL continues from snapshot {log.snapshot_index}; "
+        f"etcd cannot start, because {missing} in {snap} is missing or unreadable"
     )
 
 
 def compute_expected_state(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> ExpectedState:
-    """Read the log and the database of a member that is stopped, and say what it holds with its log committed.
+    """Predict a stopped member's keys after its WAL has been committed up to index `commit`.
 
-    Raises DataError where that cannot be said, RemoteError where they cannot be brought here.
+    Raises DataError if no prediction is possible, and RemoteError if the WAL or the database cannot be fetched.
     """
     log = data.log
     if log is None or data.consistent_index is None:
-        raise DataError(data.error or "expected a log and a database, found none")
+        raise DataError(data.error or "expected a WAL and a database, found none")
     snap = facts.conf.snap_dir
-    _require_snapshot_held(remote, snap, log, data.consistent_index, commit)
-    received = log.snapshot_index > data.consistent_index  # etcd takes this one at its start, in place of the other
+    _require_snapshot_applied(remote, snap, log, data.consistent_index, commit)
+    received = log.snapshot_index > data.consistent_index  # at its next start etcd replaces its database with this one
     path = f"{snap}/{log.snapshot_index:016x}.snap.db" if received else f"{snap}/db"
-    with temp_directory() as folder, ExitStack() as opened:
-        image = fetch_database(remote, path, folder, snapshot=log.snapshot_index if received else 0)
+    with temp_directory() as directory, ExitStack() as opened:
+        image = fetch_database(remote, path, directory, snapshot=log.snapshot_index if received else 0)
         database = opened.enter_context(_mapped(image))
         newest = SEGMENTS
         while True:
-            with _fetched_log(remote, facts.conf.wal_dir, newest) as segments:
-                again, entries = read_entries(segments, data.consistent_index)
-                if again.end != log.end or again.commit != log.commit:
-                    raise DataError("the log has changed since it was read: is etcd running?")
-                if (again.needs_more or again.first_index is None or again.first_index > entries_from(data)) and len(
-                    segments
-                ) == newest:
+            with _fetch_wal(remote, facts.conf.wal_dir, newest) as segments:
+                reread, entries = read_entries(segments, data.consistent_index)
+                if reread.end != log.end or reread.commit != log.commit:
+                    raise DataError("the WAL has changed since it was read: is etcd running?")
+                is_short = reread.needs_more or reread.first_index is None or reread.first_index > entries_from(data)
+                if is_short and len(segments) == newest:
                     newest *= 2
                     continue
                 content = dict(segments)[log.end.segment]
                 return ExpectedState(_sha256(content, log.end.offset), predict(database, entries, commit))
 
 
-def _require_snapshot_held(remote: Remote, snap: str, log: Log, held: int, commit: int) -> None:
-    """Raise DataError where `commit` would confirm a snapshot beyond `held`, the database's last entry: etcd would panic."""
+def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int, commit: int) -> None:
+    """Raise DataError if `commit` would confirm a snapshot beyond the database's last applied entry: etcd would panic."""
     index, term = max((one for one in log.unconfirmed if one[0] <= commit), default=(0, 0))
-    if index <= held:
+    if index <= applied:
         return
-    answer = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
-    if raft_snapshot.missing(answer.stdout, term, index, received=False):
+    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
+    if raft_snapshot.missing(result.stdout, term, index, received=False):
         raise DataError(
-            f"its database (member/snap/db) ends at entry {held}, and its tail holds the snapshot {index}: with the tail "
-            "committed etcd cannot start. If an older database was put there, put the log's own back"
+            f"its database (member/snap/db) ends at entry {applied}, but its uncommitted WAL entries include snapshot {index}. "
+            "etcd could not start if they were committed. If the database was replaced by an older one, restore the original."
         )
 
 
-def fetch_database(remote: Remote, path: str, folder: Path, *, snapshot: int = 0) -> Path:
-    """Bring a whole database here, into a folder: packed, as its backup was, for on a slow line nothing else gets through.
+def fetch_database(remote: Remote, path: str, directory: Path, *, snapshot: int = 0) -> Path:
+    """Download a whole database into a local directory, and return its path.
 
-    `snapshot`: as for `_database_command`. Raises RemoteError, and DataError where it cannot be unpacked.
+    It is sent compressed, like its backup, so that it also gets through a slow link. `snapshot` is the index of the received
+    snapshot that the file belongs to, or 0. Raises RemoteError, and DataError if the file cannot be decompressed.
     """
-    sent, image = folder / "db.gz", folder / "db"
+    sent, image = directory / "db.gz", directory / "db"
     remote.fetch(_database_command(path, snapshot), sent, seconds=1800)
     try:
         with gzip.open(sent) as packed, image.open("wb") as file:
             shutil.copyfileobj(packed, file, 1 << 20)
     except (gzip.BadGzipFile, EOFError, zlib.error) as error:
-        raise DataError(f"{path} was fetched, and cannot be unpacked here: {error}") from None
+        raise DataError(f"{path} was fetched but cannot be decompressed: {error}") from None
     return image
 
 
 def _database_command(path: str, snapshot: int) -> str:
-    """Sends a database; without the one of a received snapshot (its index, else 0) etcd would not start."""
-    missing = f"the database is behind the snapshot {snapshot} of the log, and {path} is not there: etcd cannot start"
+    """Return the command that sends a database. For a received snapshot it explains that etcd needs the file."""
+    missing = f"etcd cannot start: the database is behind snapshot {snapshot} of the WAL, and {path} is missing"
     guard = f"[ -f {shlex.quote(path)} ] || {{ echo {shlex.quote(missing)} >&2; exit 1; }}\n" if snapshot else ""
     return f"{guard}gzip -1 < {shlex.quote(path)}"
 
 
 def entries_from(data: DataDir) -> int:
-    """The first log entry that a prediction needs."""
+    """Return the index of the first WAL entry that a prediction needs."""
     return max(data.consistent_index or 0, data.log.snapshot_index if data.log else 0) + 1
 
 
-def unpack(stream: BinaryIO | gzip.GzipFile, folder: Path) -> list[tuple[Path, int]]:
-    """The file of each segment in what `wal_files.command` printed, its zeros put back; and from which byte on they were.
+def unpack(stream: BinaryIO | gzip.GzipFile, directory: Path) -> list[tuple[Path, int]]:
+    """Write the segments in the output of `wal_files.command` to files, restoring their trailing zeros.
 
-    Raises ValueError for anything else, OSError where there is no room.
+    Return each file with the offset at which those zeros begin. Raises ValueError for malformed output, and OSError if the
+    disk is full.
     """
-    found: list[tuple[Path, int]] = []
+    files: list[tuple[Path, int]] = []
     while line := stream.readline(wal_files.LINE):
-        name, size, kept = wal_files.parse_line(line)
-        path = folder / name
-        with path.open("w+b") as file:  # where a file system cannot allot room (NFS), glibc does it, and reads for that
-            left = kept
+        name, size, used = wal_files.parse_line(line)
+        path = directory / name
+        with path.open("w+b") as file:  # readable, because glibc emulates fallocate on NFS by reading and writing
+            left = used
             while left and (block := stream.read(min(left, 1 << 20))):
                 file.write(block)
                 left -= len(block)
             if left:
-                raise ValueError(f"expected {kept} of {size} bytes of {name}, found {kept - left}")
+                raise ValueError(f"expected {used} of {size} bytes of {name}, found {used - left}")
             file.truncate(size)
-            if kept < size and sys.platform == "linux":
-                # No hole: read through a mapping, in a full tmpfs, it ends Python (SIGBUS).
-                os.posix_fallocate(file.fileno(), kept, size - kept)
-        found.append((path, kept))
-    return found
+            if used < size and sys.platform == "linux":
+                # Leave no hole: reading one through mmap on a full tmpfs kills Python with SIGBUS.
+                os.posix_fallocate(file.fileno(), used, size - used)
+        files.append((path, used))
+    return files
 
 
 @contextmanager
-def _fetched_log(remote: Remote, wal_dir: str, newest: int) -> Iterator[list[tuple[str, Content]]]:
-    """The newest segments of a log, mapped for as long as this lasts. Raises RemoteError."""
-    with temp_directory() as folder, ExitStack() as opened:
-        sent = folder / "wal.gz"
+def _fetch_wal(remote: Remote, wal_dir: str, newest: int) -> Iterator[list[tuple[str, Content]]]:
+    """Fetch the newest WAL segments, and keep them memory-mapped inside the `with` block. Raises RemoteError."""
+    with temp_directory() as directory, ExitStack() as opened:
+        sent = directory / "wal.gz"
         remote.fetch(wal_files.command(wal_dir, newest), sent, seconds=SEGMENT_SECONDS * newest)
         try:
             with gzip.open(sent) as stream:
-                paths = unpack(stream, folder)
+                paths = unpack(stream, directory)
         except (gzip.BadGzipFile, EOFError, ValueError, zlib.error) as error:
             raise RemoteError(
                 remote.name,
-                expected=f"the newest {newest} segments of the log in {wal_dir}",
+                expected=f"the newest {newest} WAL segments in {wal_dir}",
                 found=str(error),
-                advice="check that the WAL can be read (dmesg), and that no login script prints anything; then rerun",
+                advice="Check that the WAL can be read (dmesg), and that no login script prints anything. Then rerun.",
             ) from None
-        yield [(path.name, opened.enter_context(_mapped(path, kept))) for path, kept in paths]
+        yield [(path.name, opened.enter_context(_mapped(path, used))) for path, used in paths]
 
 
 @contextmanager

@@ -1,64 +1,77 @@
-"""Whether a learner may vote, and a member be restarted: a vote that does not answer can stop every write."""
+"""Checks before a learner is promoted or a member is restarted. A voter that does not respond can stop all writes."""
 
 from __future__ import annotations
 
 import json
 
+from requorum.diagnosis.preflight import LEAVE_OUT
 from requorum.engine.cluster import Cluster, EtcdMember
+from requorum.engine.roles import Role
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.facts.shell import CTL
+from requorum.problems import Problem
 
 
 class Learner:
-    """A host that was added as a learner, and has started.
+    """A host that was added as a learner and has started.
 
-    It is asked on its own host: others may not reach the URL that it tells its clients (a closed port, localhost).
+    It is ready for promotion if it responds under the learner's ID, has no alarm, has reached a revision that the survivor
+    has just written, and has as many keys. etcd itself only checks that the learner's WAL has caught up. It does not notice
+    writes that are in the survivor's database but missing from a truncated WAL (etcd issue 14009).
 
-    It answers now, as this learner, without an alarm; it holds what the survivor has written this moment, and as many keys.
-    etcd refuses to promote it only while its log is behind; what a log that was cut does not hold, no learner replays, and
-    etcd does not notice (etcd issue 14009).
+    The learner is queried on its own host, because its advertised client URL may be firewalled or point to localhost.
     """
 
     def __init__(self, cluster: Cluster, etcd: EtcdMember) -> None:
-        self._cluster, self._etcd, self._written = cluster, etcd, 0
+        self._cluster, self._etcd = cluster, etcd
+        self._revision = 0
+        """The survivor's revision after a test write, which the learner has to reach; 0 before that write."""
 
-    def lacks(self) -> str:
-        """What keeps it from voting; empty where nothing does, where it votes already, and in a plan."""
+    def lacks(self) -> list[Problem]:
+        """Return why the learner must not be promoted yet. Empty also if it is a voter already, and under `--plan`."""
+        reason = self._obstacle() if self._cluster.run.mode == "recovery" else ""
+        if not reason:
+            return []
+        remedy = f"{self._etcd.log_advice}\nFix the cause and rerun.\n{LEAVE_OUT}"
+        return [Problem("learner-not-ready", self._etcd.name, reason, remedy)]
+
+    def _obstacle(self) -> str:
         survivor, conf = self._cluster.survivor, self._etcd.surveyed.conf
-        if self._cluster.run.mode != "recovery":
-            return ""
         listed = survivor.members.of(conf.peer_urls)
         if listed is None:
-            return f"no member has its peer URL {', '.join(conf.peer_urls)}"
+            return f"No member has the peer URL {', '.join(conf.peer_urls)}."
         if not listed.is_learner:
             return ""
-        if not self._written:
+        if not self._revision:
             survivor.writes()
-            self._written = survivor.revision()
+            self._revision = survivor.revision()
         status = self._etcd.status
         if status.member_id != listed.id:
-            return f"another member answers there: {status.member_id:x}"
+            return f"Member {status.member_id:x} responds on this host, instead of the learner {listed.id:x}."
         if status.errors:
-            return f"it has an alarm: {', '.join(status.errors)}"
-        if status.revision < self._written:
-            return f"it holds revision {status.revision}, the survivor {self._written}"
-        held, there = self._keys(self._etcd), self._keys(survivor)
-        return "" if held == there else f"it holds {held} keys at revision {self._written}, the survivor {there}"
+            return f"The learner has an alarm: {', '.join(status.errors)}."
+        if status.revision < self._revision:
+            return f"The learner is at revision {status.revision}. The survivor is at {self._revision}."
+        count, expected = self._count_keys(self._etcd), self._count_keys(survivor)
+        if count != expected:
+            return f"The learner has {count} keys at revision {self._revision}. The survivor has {expected}."
+        return ""
 
-    def _keys(self, etcd: EtcdMember) -> int:
-        """How many keys a member holds at the revision; a learner answers no linearizable read."""
-        script = f"{CTL}ctl get '' --prefix --keys-only --limit=1 --consistency=s --rev={self._written} -w json"
-        answer = self._cluster.run.remotes[etcd.name].run(script, seconds=30)
+    def _count_keys(self, etcd: EtcdMember) -> int:
+        """Count a member's keys at the test revision, with a serializable read: a learner refuses linearizable ones."""
+        script = f"{CTL}ctl get '' --prefix --keys-only --limit=1 --consistency=s --rev={self._revision} -w json"
+        result = self._cluster.run.remotes[etcd.name].run(script, seconds=30)
         try:
-            return int(json.loads(answer.stdout).get("count", 0))  # of all; where there are none it is left out
+            return int(json.loads(result.stdout).get("count", 0))  # not limited by --limit; omitted if it is 0
         except (ValueError, AttributeError):
-            self._written = 0  # it may be compacted by now, and is never told again: the next look writes anew
-            found = answer.stderr.strip() or answer.stdout[:200]
+            self._revision = 0  # it may have been compacted, so the next check writes again and uses a new revision
+            found = result.stderr.strip() or result.stdout[:200]
             raise UnexpectedOutputError(
-                etcd.name, expected="a count of keys", found=found, advice="look at etcd's log"
+                etcd.name, expected="a count of keys", found=found, advice=etcd.log_advice
             ) from None
 
 
 def unhealthy_peers(cluster: Cluster, etcd: EtcdMember) -> list[str]:
-    """The other members that do not answer now: one that restarts beside them may take the quorum away."""
-    return [one for one in cluster.run.hosts("whole") if one != etcd.name and not cluster.member(one).is_healthy()]
+    """Return the other members that are unhealthy now. Restarting `etcd` while there are any may lose quorum."""
+    others = [name for name in cluster.run.hosts(Role.FINAL_MEMBERS) if name != etcd.name]
+    return [name for name in others if not cluster.member(name).is_healthy()]

@@ -1,6 +1,7 @@
-"""One run at a time: every process of a run shares a lock, and a new run needs it alone.
+"""The lock on the control node that allows one run per cluster at a time.
 
-So a run whose controller was killed still holds it through its workers, until they have ended their action.
+A new run needs the lock exclusively, and then shares it with its workers. If the controller is killed, the workers keep
+the lock until they have finished their current action.
 """
 
 from __future__ import annotations
@@ -15,75 +16,77 @@ from typing import IO
 
 
 class LockedError(Exception):
-    """Another run is under way; `advice` says what to do."""
+    """Another run is in progress, or the lock cannot be taken. `advice` says what to do."""
 
-    def __init__(self, why: str, advice: str) -> None:
-        super().__init__(why)
+    def __init__(self, reason: str, advice: str) -> None:
+        super().__init__(reason)
         self.advice = advice
 
 
 @dataclass(frozen=True)
 class Lock:
-    """The lock of one cluster's runs in one folder for reports; the file names the owner, and its machine."""
+    """The lock for one cluster in one reports directory. The file names the owner and the owner's machine."""
 
     path: Path
 
     def take(self, owner: str, *, seconds: float) -> IO[str]:
-        """Become the one run; the lock lives as long as the returned file, and workers may then share it.
+        """Take the lock for a new run, and return the open file that holds it. Workers may then share it.
 
-        A living owner is refused at once. Where only its workers are left, they are waited for, at most `seconds`.
-        Raises Locked, also where the file cannot be written.
+        If the owner is still running, fail at once. If only its workers are left, wait up to `seconds` for them.
+        Raises LockedError, also if the file cannot be written.
         """
         try:
-            return self._taken(owner, seconds)
+            return self._acquire(owner, seconds)
         except OSError as error:
             raise LockedError(
-                f"the lock {self.path} cannot be written: {error.strerror or error}",
-                "make room on the disk (df, df -i), or see to it that the file may be written by you",
+                f"The lock {self.path} cannot be written: {error.strerror or error}.",
+                "Free space on the disk (df, df -i), or give your user write access to the file.",
             ) from None
 
-    def _taken(self, owner: str, seconds: float) -> IO[str]:
+    def _acquire(self, owner: str, seconds: float) -> IO[str]:
         self.path.parent.mkdir(parents=True, exist_ok=True)
         file = self.path.open("a+", encoding="utf-8")
-        end = time.monotonic() + seconds
-        while not _tried(file, fcntl.LOCK_EX):
+        deadline = time.monotonic() + seconds
+        while not _try_lock(file, fcntl.LOCK_EX):
             file.seek(0)
-            said = file.read().strip()
-            process, _, rest = said.partition(" ")
-            started, _, who = rest.partition(" ")
+            content = file.read().strip()
+            process, _, rest = content.partition(" ")
+            started, _, holder = rest.partition(" ")
             pid, _, machine = process.partition("@")
-            if machine and machine != socket.gethostname():  # a shared folder: its processes cannot be seen from here
+            if (
+                machine and machine != socket.gethostname()
+            ):  # a shared directory: that process cannot be checked from here
                 raise LockedError(
-                    f"another run is under way: {who}, process {pid} on {machine}",
-                    f"wait until it has ended, or stop it there; if {machine} is down, name another folder: --reports",
+                    f"Another run is in progress: {holder}, process {pid} on {machine}.",
+                    f"Wait until it has ended, or stop it there.\nIf {machine} is down, choose another directory with --reports.",
                 )
-            if pid.isdigit() and _start_of(int(pid)) == started:
+            if pid.isdigit() and _start_time(int(pid)) == started:
                 raise LockedError(
-                    f"another run is under way: {who}, process {pid} on this machine",
-                    f"wait until it has ended, or stop it with Ctrl-C; kill {pid} where nobody sees its terminal",
+                    f"Another run is in progress: {holder}, process {pid} on this machine.",
+                    f"Wait until it has ended, or stop it with Ctrl-C. If you cannot reach its terminal, run:\nkill {pid}",
                 )
-            if time.monotonic() > end:
+            if time.monotonic() > deadline:
                 raise LockedError(
-                    f"workers of a killed run ({who}) did not end within {seconds:.0f} s",
-                    f"look for them with `lslocks -u | grep {self.path}`; they end with the change that they are at",
+                    f"The workers of a killed run ({holder}) did not exit within {seconds:.0f} s.",
+                    f"They exit when their current change has finished. To list them, run:\nlslocks -u | grep {self.path}",
                 )
             time.sleep(0.1)
         file.truncate(0)
-        file.write(f"{os.getpid()}@{socket.gethostname()} {_start_of(os.getpid())} {owner}\n")
+        file.write(f"{os.getpid()}@{socket.gethostname()} {_start_time(os.getpid())} {owner}\n")
         file.flush()
-        if not _tried(file, fcntl.LOCK_SH):
-            raise LockedError("another run began at the same moment", "try again")
+        if not _try_lock(file, fcntl.LOCK_SH):
+            raise LockedError("Another run started at the same moment.", "Try again.")
         return file
 
     def share(self) -> IO[str]:
-        """Hold the lock beside the run's controller. Raises Locked where a new run has taken it."""
+        """Hold the lock together with the run's controller. Raises LockedError if a new run has taken it."""
         file = self.path.open("a+", encoding="utf-8")
-        if not _tried(file, fcntl.LOCK_SH):
-            raise LockedError("this run has ended, and another has begun", "leave it to that one")
+        if not _try_lock(file, fcntl.LOCK_SH):
+            raise LockedError("This run has ended, and another one has started.", "Let the other run continue.")
         return file
 
 
-def _tried(file: IO[str], kind: int) -> bool:
+def _try_lock(file: IO[str], kind: int) -> bool:
     try:
         fcntl.flock(file, kind | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -91,10 +94,10 @@ def _tried(file: IO[str], kind: int) -> bool:
     return True
 
 
-def _start_of(pid: int) -> str:
-    """When a living process started, in ticks since boot; empty where it is gone, or a zombie."""
+def _start_time(pid: int) -> str:
+    """Return when a process started, in clock ticks since boot; empty if it is gone or a zombie."""
     try:
-        words = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
+        fields = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
     except OSError:
         return ""
-    return "" if words[0] == "Z" else words[19]
+    return "" if fields[0] == "Z" else fields[19]

@@ -1,4 +1,4 @@
-"""Whether databases on several hosts are of one history, by a record that each would have. Reads only."""
+"""Find out whether the databases of several hosts share one history, from a record that both must contain."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ from requorum.remote import Remote, RemoteError
 
 
 def have_common_record(copy: tuple[Remote, str], revision: int, other: tuple[Remote, str]) -> bool | None:
-    """The newest record up to a revision that the `other` database still has is in the one that is at that revision, too.
+    """Return whether the newest record of `other` up to `revision` is also in `copy`, which is at that revision.
 
-    Each is a host and the folder of its database. None where there is no such record, or one of them cannot be read.
+    Each database is given as a host and its `snap` directory. Return None if `other` has no such record, or if either
+    database cannot be read.
     """
     try:
         record = read_database(*other, read_record((revision + 1).to_bytes(8, "big")))
@@ -26,19 +27,22 @@ def have_common_record(copy: tuple[Remote, str], revision: int, other: tuple[Rem
 
 
 def find_unrelated(remotes: Mapping[str, Remote], hosts: Sequence[HostFacts]) -> dict[str, HostFacts]:
-    """Those of the hosts whose data is not of one history with that of others, with these others (`HostFacts.apart_from`).
+    """Return the hosts whose data does not share a history with another host's, with `unrelated_to` filled in.
 
-    Only logs that have no entry in common need it: of a long log but the end is read, and a snapshot may have cut it.
+    Databases are compared only if the two WALs have no sampled index in common. That happens because only the end of a long
+    WAL is read, and a snapshot may have truncated it.
     """
-    held = [(f, f.data, f.data.db) for f in hosts if f.data and f.data.db and not f.data.error and not f.data.unwritten]
-    held.sort(key=lambda one: one[2].revision)
-    found: dict[str, HostFacts] = {}
-    for (one, less, db), (other, more, _) in combinations(held, 2):
-        if less.cluster_id != more.cluster_id or less.samples.keys() & more.samples.keys():
+    readable = [
+        (f, f.data, f.data.db) for f in hosts if f.data and f.data.db and not f.data.error and not f.data.unwritten
+    ]
+    readable.sort(key=lambda entry: entry[2].revision)
+    updated: dict[str, HostFacts] = {}
+    for (older, older_data, older_db), (newer, newer_data, _) in combinations(readable, 2):
+        if older_data.cluster_id != newer_data.cluster_id or older_data.samples.keys() & newer_data.samples.keys():
             continue
-        first, second = ((remotes[f.name], f.conf.snap_dir) for f in (one, other))
-        if have_common_record(first, db.revision, second) is False:
-            for facts, apart in ((one, other), (other, one)):
-                now = found.get(facts.name, facts)
-                found[now.name] = replace(now, unrelated_to=now.unrelated_to | {apart.name})
-    return found
+        first, second = ((remotes[f.name], f.conf.snap_dir) for f in (older, newer))
+        if have_common_record(first, older_db.revision, second) is False:
+            for facts, other in ((older, newer), (newer, older)):
+                current = updated.get(facts.name, facts)
+                updated[current.name] = replace(current, unrelated_to=current.unrelated_to | {other.name})
+    return updated

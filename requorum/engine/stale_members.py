@@ -1,4 +1,7 @@
-"""Hosts that come back with their old data: noticed before the force; fenced, and told of, after it."""
+"""Handle hosts that were unreachable in the survey and come back with their old data.
+
+Before the forced start, such a host stops the run. After it, the host is fenced and its data is compared with the survivor's.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +10,12 @@ import hashlib
 import json
 import shlex
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from mmap import ACCESS_READ, mmap
+from typing import TypeVar
 from urllib.parse import urlsplit
 
 from requorum.diagnosis.lineage import is_freshly_bootstrapped
@@ -28,110 +32,145 @@ from requorum.facts import ports
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.shell import CTL, PROBE
 from requorum.inventory import EtcdHost
+from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, temp_directory
 from requorum.remote.connection import connect
 from requorum.remote.endpoint import resolve
 
-Look = Callable[[], list[str]]
-"""One question to a host or a port; it returns what it saw, in words."""
+Seen = TypeVar("Seen")
 
-START_THEM = "do as is said above, and do not force by hand; `--abort` undoes what was done until here"
-
-STOP_THEM = (
-    "make sure that the address is still that host's; stop and disable etcd there by hand, or take the host's power: with "
-    "others of its kind it makes the old quorum, and takes writes that the cluster will never have. Then mend what is named, "
-    "and run the same command again"
-)
-
-LOOK_SECONDS = 2.0
-"""What each part of a look may take: it comes right before the force, while nothing serves."""
+PROBE_SECONDS = 2.0
+"""The timeout of one connection attempt. It is short, because the cluster is down while these run."""
 
 
-def check_none_returned(cluster: Cluster) -> list[str]:
-    """Which hosts that were silent are there again, and what that means; empty where none is.
+def do_not_force_advice() -> str:
+    """Return the warning for a recovery that stops before the forced start because the situation has changed."""
+    return "Do not force a new cluster manually. To undo the changes so far, rerun with `--abort`."
 
-    Asked over SSH, and at etcd's ports from here and from every host that is reached; all at once. A connection that is
-    refused is no sign: a host that was given up may well be on, without etcd.
+
+def stop_manually_advice() -> str:
+    """Return what to do about a removed member that Requorum cannot fence."""
+    return (
+        "Removed members can form their old quorum and accept writes that the recovered cluster will never have.\n"
+        "Confirm that the address still belongs to that host.\n"
+        "Stop and disable etcd there, or power the host off.\n"
+        "Then fix the error shown above and rerun."
+    )
+
+
+START_THEM, STOP_THEM = do_not_force_advice(), stop_manually_advice()
+
+
+@dataclass(frozen=True)
+class _OpenPort:
+    """An etcd URL that accepted a connection."""
+
+    url: str
+    seen_from: str
+
+    def __str__(self) -> str:
+        return f"{self.url} accepts connections from {self.seen_from}."
+
+
+# Before the forced start
+
+
+def check_none_returned(cluster: Cluster) -> list[Problem]:
+    """Return a problem if a host that was unreachable in the survey shows signs of life now.
+
+    SSH is tried from the control node, and etcd's ports from the control node and every reachable host, all concurrently.
+    A refused connection is not a sign of life: a host that was declared lost may well be running without etcd.
     """
     run, reached = cluster.run, cluster.reached
-    quiet = _quiet(run)
-    if not quiet:
+    unreachable = _unreachable_hosts(run)
+    if not unreachable:
         return []
-    urls = foreign_urls(reached)
-    looks: list[Look] = [partial(_over_ssh, host, run.surveyor) for host in quiet]
-    seen = _at_once([*looks, *_at_ports(urls, [run.remotes[facts.name] for facts in reached])])
-    return [*seen, *_meaning(cluster)] if seen else []
+    probes: list[Callable[[], Sequence[object]]] = [
+        *(partial(_probe_ssh, host, run.surveyor) for host in unreachable),
+        *_port_probes(foreign_urls(reached), [run.remotes[facts.name] for facts in reached]),
+    ]
+    signs = [str(sign) for sign in _run_concurrently(probes)]
+    if not signs:
+        return []
+    lines = ["A host that was unreachable in the survey is back.", *signs]
+    diagnosis = cluster.diagnose_again()
+    if diagnosis.verdict is not Verdict.LOST:
+        return [_verdict_changed(diagnosis, lines)]
+    remedy = f"Rerun. Requorum fences the hosts that are back, and then continues.\n{do_not_force_advice()}"
+    return [Problem("host-returned", "", "\n".join([*lines, "Quorum is still lost."]), remedy)]
 
 
-def check_unreachable_stopped(cluster: Cluster) -> list[str]:
-    """Where the etcd of a host that was silent in the survey listens now, and what SSH finds; empty where none does.
+def check_quorum_still_lost(cluster: Cluster) -> list[Problem]:
+    """Return a problem if the verdict is no longer `lost`. Surveys again only if some host was unreachable."""
+    if not _unreachable_hosts(cluster.run):
+        return []
+    diagnosis = cluster.diagnose_again()
+    return [] if diagnosis.verdict is Verdict.LOST else [_verdict_changed(diagnosis)]
 
-    For when none of them is a member any more. Asked at etcd's ports, from here and from the survivor: SSH may be all
-    that is broken there. Raises RemoteError where the survivor cannot be asked.
+
+def check_no_data_returned(cluster: Cluster) -> list[Problem]:
+    """Return a problem if a fenced host has gained a WAL since the survey: a disk was mounted, or data was restored.
+
+    A WAL that changes neither the verdict nor the survivor is ignored. An emptied host's etcd may have created one just
+    before it was fenced.
+    """
+
+    def has_wal(facts: HostFacts) -> bool:
+        script = f"ls {shlex.quote(facts.conf.wal_dir)} 2>/dev/null | grep '[.]wal$' || true"
+        return bool(cluster.run.remotes[facts.name].run(script, seconds=30).stdout.strip())
+
+    emptied = [facts for facts in cluster.reached if facts.name in cluster.diagnosis.others and not facts.has_data]
+    lines = [f"{facts.name} has data again." for facts in emptied if has_wal(facts)]
+    diagnosis = cluster.diagnose_again() if lines else cluster.diagnosis
+    if (diagnosis.verdict, diagnosis.survivor) == (Verdict.LOST, cluster.diagnosis.survivor):
+        return []
+    if diagnosis.verdict is not Verdict.LOST:
+        return [_verdict_changed(diagnosis, lines)]
+    summary = "\n".join([*lines, f"{diagnosis.survivor} now has the most recent data."])
+    remedy = f"Rerun. Requorum then uses {diagnosis.survivor} as the survivor.\n{do_not_force_advice()}"
+    return [Problem("data-returned", "", summary, remedy)]
+
+
+def _verdict_changed(diagnosis: Diagnosis, cause: Sequence[str] = ()) -> Problem:
+    lines = [*cause, f"The verdict is now: {diagnosis.verdict.value}.", *(() if diagnosis.advice else diagnosis.proof)]
+    return Problem("verdict-changed", "", "\n".join(lines), "\n".join([*diagnosis.advice, do_not_force_advice()]))
+
+
+# After the forced start
+
+
+def check_unreachable_stopped(cluster: Cluster) -> list[Problem]:
+    """Return a problem if etcd listens on a host that was unreachable in the survey.
+
+    Call this once those hosts are no longer members. etcd's ports are probed from the control node and from the survivor,
+    because SSH may be the only thing that is broken there. Raises RemoteError if the survivor cannot be reached.
     """
     run, survivor = cluster.run, cluster.survivor
-    urls = likely_urls(survivor.surveyed, run.inventory, run.survey)
-    seen = _at_once(_at_ports(list(urls), [run.remotes[survivor.name]]))
-    first = {line.partition(" ")[0]: line for line in reversed(seen)}  # by URL: one witness is enough
-    listening = [f"{name or 'where a removed member was'}: {first[url]}" for url, name in urls.items() if url in first]
-    return [*listening, *_at_once([partial(_why_unfenced, host, run) for host in _quiet(run)])] if listening else []
+    hosts_by_url = likely_urls(survivor.surveyed, run.inventory, run.survey)
+    open_ports = _run_concurrently(_port_probes(list(hosts_by_url), [run.remotes[survivor.name]]))
+    first_by_url = {port.url: port for port in reversed(open_ports)}
+    listening = [
+        f"{name or 'Former address of a removed member'}: {first_by_url[url]}"
+        for url, name in hosts_by_url.items()
+        if url in first_by_url
+    ]
+    if not listening:
+        return []
+    reasons = _run_concurrently([partial(_explain_unfenced, host, run) for host in _unreachable_hosts(run)])
+    lines = ["etcd is listening on a host that is no longer a member.", *listening, *reasons]
+    return [Problem("stale-member-listening", "", "\n".join(lines), stop_manually_advice())]
 
 
-def _why_unfenced(host: EtcdHost, run: Run) -> list[str]:
+def _explain_unfenced(host: EtcdHost, run: Run) -> list[str]:
     try:
         facts = run.surveyor.one(host.name)
     except RemoteError as error:
-        return [f"{host.name} cannot be read: {error.found}; {error.advice}"]
-    return [] if facts.fenced else [f"{host.name} can be read: the same command says what it is a member of"]
-
-
-def _at_ports(urls: list[str], remotes: list[Remote]) -> list[Look]:
-    return [*(partial(_from_here, url) for url in urls), *(partial(_from_there, one, urls) for one in remotes)]
-
-
-def _at_once(looks: list[Look]) -> list[str]:
-    with ThreadPoolExecutor(max_workers=max(1, len(looks))) as pool:
-        return [line for lines in pool.map(lambda look: look(), looks) for line in lines]
-
-
-def check_quorum_still_lost(cluster: Cluster) -> list[str]:
-    """What the verdict is now, if quorum is lost no more; empty where it is. Nobody looks where no host was silent."""
-    if not _quiet(cluster.run):
-        return []
-    found = cluster.diagnose_again()
-    return [] if found.verdict is Verdict.LOST else _told(found)
-
-
-def _meaning(cluster: Cluster) -> list[str]:
-    found = cluster.diagnose_again()
-    if found.verdict is Verdict.LOST:
-        return ["quorum is lost all the same: run the same command again, it fences who is back before it goes on"]
-    return _told(found)
-
-
-def _told(found: Diagnosis) -> list[str]:
-    return [f"the verdict is now: {found.verdict.value}", *(found.advice or found.proof)]
-
-
-def check_no_data_returned(cluster: Cluster) -> list[str]:
-    """Which fenced hosts have a log now, and had none in the survey, and what that means: a disk was mounted, data put back.
-
-    Empty also where that changes nothing: an emptied host's etcd may have made one before its fence.
-    """
-    bare = [f for f in cluster.reached if f.name in cluster.diagnosis.others and not f.has_data]
-    looks = [(f.name, f"ls {shlex.quote(f.conf.wal_dir)} 2>/dev/null | grep '[.]wal$' || true") for f in bare]
-    back = [name for name, look in looks if cluster.run.remotes[name].run(look, seconds=30).stdout.strip()]
-    found = cluster.diagnose_again() if back else cluster.diagnosis
-    if (found.verdict, found.survivor) == (Verdict.LOST, cluster.diagnosis.survivor):
-        return []
-    again = [f"{name} has data again" for name in back]
-    if found.verdict is Verdict.LOST:
-        return [*again, f"{found.survivor} holds the most now: run the same command again, it forces that one"]
-    return [*again, *_told(found)]
+        return [f"{host.name} cannot be inspected: {error.found}", error.advice]
+    return [] if facts.fenced else [f"{host.name} is reachable now. A rerun reports which cluster it belongs to."]
 
 
 class ReturnedMember(EtcdMember):
-    """The etcd of a host that was silent in the survey, and has been read since."""
+    """etcd on a host that was unreachable in the survey and has been surveyed since."""
 
     def __init__(self, run: Run, facts: HostFacts) -> None:
         super().__init__(run, facts.name)
@@ -139,74 +178,81 @@ class ReturnedMember(EtcdMember):
 
     @property
     def surveyed(self) -> HostFacts:
-        """What was read when it was back."""
+        """The facts that were read when the host came back."""
         return self._facts
 
 
 def returned_stale_members(cluster: Cluster) -> list[ReturnedMember]:
-    """The hosts of removed members that were silent in the survey, and that SSH reaches now; each is locked for this run.
+    """Lock and return the hosts of removed members that were unreachable in the survey and are reachable now.
 
-    None in a run that changes nothing, and none where the verdict is now one under which step 11 would not fence either.
-    One that cannot be understood stays silent: the others are fenced all the same. Raises RemoteError, also where another
-    run holds such a host.
+    The result is empty in a read-only run, and if the new verdict does not allow any change. A host whose output cannot be
+    parsed counts as still unreachable, so that the others get fenced. Raises RemoteError, also if another run has locked
+    one of these hosts.
     """
     run = cluster.run
     if not run.changes:
         return []
-    if not _at_once([partial(_over_ssh, host, run.surveyor) for host in _quiet(run)]):
+    if not _run_concurrently([partial(_probe_ssh, host, run.surveyor) for host in _unreachable_hosts(run)]):
         return []
-    survey = _of_those_understood(run)
-    found = diagnose(run.inventory, survey)
-    late = set(found.stale_members if found.acts else ()) - set(run.reached)
-    back = [facts for name, facts in survey.items() if name in late and isinstance(facts, HostFacts)]
-    for facts in back:
+    survey = _survey_again(run)
+    diagnosis = diagnose(run.inventory, survey)
+    names = set(diagnosis.stale_members if diagnosis.acts else ()) - set(run.reached)
+    returned = [facts for name, facts in survey.items() if name in names and isinstance(facts, HostFacts)]
+    for facts in returned:
         _lock(run, facts)
-    return [ReturnedMember(run, facts) for facts in back]
+    return [ReturnedMember(run, facts) for facts in returned]
 
 
-def _of_those_understood(run: Run) -> Survey:
-    odd: dict[str, UnreachableHost] = {}
+def _survey_again(run: Run) -> Survey:
+    """Survey again. A newly reachable host whose output cannot be parsed counts as unreachable."""
+    unparsed: dict[str, UnreachableHost] = {}
     while True:
-        remotes = {name: remote for name, remote in run.surveyor.remotes.items() if name not in odd}
+        remotes = {name: remote for name, remote in run.surveyor.remotes.items() if name not in unparsed}
         try:
-            return {**replace(run.surveyor, remotes=remotes).all(run.survey), **odd}
+            return {**replace(run.surveyor, remotes=remotes).all(run.survey), **unparsed}
         except UnexpectedOutputError as error:
             if error.host not in remotes.keys() - run.reached.keys():
                 raise
-            odd[error.host] = as_unreachable(error.host, error)
+            unparsed[error.host] = as_unreachable(error.host, error)
 
 
 def _lock(run: Run, facts: HostFacts) -> None:
-    found, advice = (
-        f"it is of {facts.lock.description}",
-        "wait until that run has ended, then run the same command again",
-    )
+    found, advice = f"a lock held by {facts.lock.description}", "Wait until that run has ended, then rerun."
     if not facts.lock.alive:
         try:
             return run.lock_hosts({facts.name: facts})
         except LockedError as error:
             found, advice = str(error), error.advice
-    raise RemoteError(facts.name, expected="a host whose lock is free", found=found, advice=advice)
+    raise RemoteError(facts.name, expected="a host that is not locked", found=found, advice=advice)
 
 
-def _quiet(run: Run) -> list[EtcdHost]:
+# Probes
+
+
+def _unreachable_hosts(run: Run) -> list[EtcdHost]:
     return [run.inventory.host(name) for name, facts in run.survey.items() if isinstance(facts, UnreachableHost)]
 
 
-def _over_ssh(host: EtcdHost, surveyor: Surveyor) -> list[str]:
+def _run_concurrently(probes: Sequence[Callable[[], Sequence[Seen]]]) -> list[Seen]:
+    with ThreadPoolExecutor(max_workers=max(1, len(probes))) as pool:
+        return [seen for results in pool.map(lambda probe: probe(), probes) for seen in results]
+
+
+def _probe_ssh(host: EtcdHost, surveyor: Surveyor) -> list[str]:
+    """Describe the host's response to SSH; nothing if it shows no sign of life."""
     try:
-        connect(resolve(host), LOOK_SECONDS, login_seconds=LOOK_SECONDS).close()
-        seen = f"{host.name} is reached by SSH"
+        connect(resolve(host), PROBE_SECONDS, login_seconds=PROBE_SECONDS).close()
+        sign = f"{host.name} is reachable over SSH."
     except RemoteError as error:
-        silent = as_unreachable(host.name, error)
-        if not silent.alive:
+        failure = as_unreachable(host.name, error)
+        if not failure.alive:
             return []
-        seen = f"{host.name} {silent.answers} SSH: {silent.reason}"  # a login may take longer than a look
-    return [] if host.lost and _made_anew(host.name, surveyor) else [seen]
+        sign = f"{host.name} {failure.answers} SSH: {failure.reason}"  # a login may take longer than the probe allows
+    return [] if host.lost and _is_reprovisioned(host.name, surveyor) else [sign]
 
 
-def _made_anew(name: str, surveyor: Surveyor) -> bool:
-    """It was there all the time, with nothing to say of the cluster. What cannot be read now may be a host that boots."""
+def _is_reprovisioned(name: str, surveyor: Surveyor) -> bool:
+    """Return whether the host is up but has no trace of the cluster. Any other error may come from a host that is booting."""
     try:
         surveyor.one(name)
     except RemoteError as error:
@@ -214,64 +260,75 @@ def _made_anew(name: str, surveyor: Surveyor) -> bool:
     return False
 
 
-def _from_here(url: str) -> list[str]:
-    place = urlsplit(url)
+def _port_probes(urls: list[str], remotes: list[Remote]) -> list[Callable[[], list[_OpenPort]]]:
+    return [
+        *(partial(_probe_from_control_node, url) for url in urls),
+        *(partial(_probe_from_host, remote, urls) for remote in remotes),
+    ]
+
+
+def _probe_from_control_node(url: str) -> list[_OpenPort]:
+    parts = urlsplit(url)
     try:
-        socket.create_connection((place.hostname or "", place.port or 0), timeout=LOOK_SECONDS).close()
+        socket.create_connection((parts.hostname or "", parts.port or 0), timeout=PROBE_SECONDS).close()
     except OSError:
         return []
-    return [f"{url} listens, as seen from here"]
+    return [_OpenPort(url, "the control node")]
 
 
-def _from_there(remote: Remote, urls: list[str]) -> list[str]:
-    answer = remote.run(ports.command(urls), seconds=30)
-    return [f"{url} listens, as seen from {remote.name}" for url in ports.parse(answer.stdout)]
+def _probe_from_host(remote: Remote, urls: list[str]) -> list[_OpenPort]:
+    result = remote.run(ports.command(urls), seconds=30)
+    return [_OpenPort(url, remote.name) for url in ports.parse(result.stdout)]
+
+
+# Comparing a removed member's data
 
 
 def compare_stale_member(cluster: Cluster, old: EtcdMember) -> str:
-    """What an old peer holds against the survivor, in words: its revision, and the keys that differ, counted.
+    """Describe how a removed member's data differs from the survivor's: both revisions, and counts of differing keys.
 
-    Compared at the older of the two revisions, or, where the old peer is ahead, its last state with the survivor's.
+    The removed member's last state is compared with the survivor's state at the lower of the two revisions.
     """
     survivor, data = cluster.survivor, old.surveyed.data
+    set_aside = "Its data is kept in a separate directory."
     if is_freshly_bootstrapped(old.surveyed):
-        return "it holds nothing: it was emptied, and its etcd had started by itself"
+        return "The removed member contains no data. Its data directory was emptied, and etcd then started by itself."
     if data is None or data.db is None:
-        return "it has no database that can be read; its data is kept aside"
+        return f"The removed member has no readable database. {set_aside}"
     try:
-        theirs, revision = _in_database(cluster, old)
-        now = survivor.revision()
-        ours = _on_survivor(cluster, survivor, min(revision, now))
+        old_keys, revision = _digests_on_disk(cluster, old)
+        current = survivor.revision()
+        survivor_keys = _digests_on_survivor(cluster, survivor, min(revision, current))
     except (DataError, UnexpectedOutputError) as error:
-        found = error.found if isinstance(error, UnexpectedOutputError) else str(error)
-        return f"what it holds cannot be compared with {survivor.name}: {found}; its data is kept aside"
-    keys = {key for key in theirs.keys() | ours.keys() if not key.startswith(PROBE.encode())}
-    differ = [key for key in keys if theirs.get(key) != ours.get(key)]
-    said = f"it is at revision {revision}, the survivor at {now}: "
-    if not differ:
-        return said + f"no key differs at revision {min(revision, now)}"
-    here, there = len(set(differ) - ours.keys()), len(set(differ) - theirs.keys())
-    return said + (
-        f"{len(differ)} keys differ, {here} of them only here, {there} only on {survivor.name}, "
-        f"{len(differ) - here - there} with another value; nothing is merged, its data is kept aside"
+        reason = error.found if isinstance(error, UnexpectedOutputError) else str(error)
+        return f"The removed member cannot be compared with {survivor.name}: {reason.rstrip('.')}. {set_aside}"
+    keys = {key for key in old_keys.keys() | survivor_keys.keys() if not key.startswith(PROBE.encode())}
+    differing = {key for key in keys if old_keys.get(key) != survivor_keys.get(key)}
+    revisions = f"The removed member is at revision {revision}, the survivor at {current}."
+    if not differing:
+        return f"{revisions} No key differs at revision {min(revision, current)}."
+    only_old, only_survivor = len(differing - survivor_keys.keys()), len(differing - old_keys.keys())
+    return (
+        f"{revisions} {len(differing)} keys differ: {only_old} only on {old.name}, {only_survivor} only on {survivor.name}, "
+        f"{len(differing) - only_old - only_survivor} with different values. Nothing is merged. {set_aside}"
     )
 
 
-def _in_database(cluster: Cluster, old: EtcdMember) -> tuple[dict[bytes, KeyDigest], int]:
+def _digests_on_disk(cluster: Cluster, old: EtcdMember) -> tuple[dict[bytes, KeyDigest], int]:
     database = f"{old.surveyed.conf.data_dir}/member/snap/db"
-    with temp_directory() as folder:
-        image = fetch_database(cluster.run.remotes[old.name], database, folder)
+    with temp_directory() as directory:
+        image = fetch_database(cluster.run.remotes[old.name], database, directory)
         with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
             return key_digests(content)
 
 
-def _on_survivor(cluster: Cluster, survivor: EtcdMember, revision: int) -> dict[bytes, KeyDigest]:
+def _digests_on_survivor(cluster: Cluster, survivor: EtcdMember, revision: int) -> dict[bytes, KeyDigest]:
     script = f"{CTL}PATIENCE=600s ctl get '' --prefix --rev={revision} -w json"
-    with temp_directory() as folder:
-        answer = folder / "keys"
+    with temp_directory() as directory:
+        output = directory / "keys"
         try:
-            cluster.run.remotes[survivor.name].fetch(script, answer, seconds=1800)
-            listed = json.loads(answer.read_bytes()).get("kvs", [])
+            cluster.run.remotes[survivor.name].fetch(script, output, seconds=1800)
+            listed = json.loads(output.read_bytes()).get("kvs", [])
             return {
                 base64.b64decode(kv["key"]): (
                     int(kv["mod_revision"]),
@@ -284,10 +341,10 @@ def _on_survivor(cluster: Cluster, survivor: EtcdMember, revision: int) -> dict[
                 survivor.name,
                 expected="keys in JSON",
                 found=repr(error),
-                advice=f"look at etcd's log: {survivor.log_command}",
+                advice=survivor.log_advice,
             ) from None
         except RemoteError as error:
             if "compacted" not in error.found:
                 raise
-            found = f"revision {revision} was compacted away there"
+            found = f"revision {revision} has been compacted on the survivor"
             raise UnexpectedOutputError(survivor.name, expected="its keys", found=found, advice="") from None

@@ -1,4 +1,4 @@
-"""Whether the copy of a member's data holds what the member has. Reads only."""
+"""Verify that the backup of a member's data is complete and readable. Changes nothing."""
 
 from __future__ import annotations
 
@@ -8,12 +8,15 @@ from mmap import ACCESS_READ, mmap
 from pathlib import PurePosixPath
 
 from requorum.changes.backup import SUMS
-from requorum.engine.cluster import Cluster, EtcdMember
+from requorum.engine.cluster import Cluster, EtcdMember, discard_advice
 from requorum.engine.fetch import fetch_database
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.backend import check_all_buckets, keys_at, read_image
 from requorum.etcd.storage.errors import DataError
+from requorum.problems import Problem
 from requorum.remote import temp_directory
+
+__all__ = ["check_copy_complete", "discard_advice", "has_database", "has_wal", "verified_revision"]
 
 _DATABASE = re.compile(r"^\w+  \./member/snap/db$", re.MULTILINE)
 _DAMAGE = re.compile(r"integrity check failed|freepages|\bpage\b|invalid database|checksum")
@@ -21,47 +24,45 @@ _SEGMENT = re.compile(r"^\w+  \./(.*/)?[0-9a-f]+-[0-9a-f]+\.wal$", re.MULTILINE)
 
 
 def has_wal(sums: str) -> bool:
-    """A segment of a log is among these checksums, in whatever folder `ETCD_WAL_DIR` or a link says.
+    """Return whether a checksum file lists a WAL segment of the member, in any directory (`wal-dir` or a symlink may move it).
 
-    They are of regular files: a link that leads out of a copy has none. An old copy beside `member` has a database beside
-    its log, and is not the member's.
+    Only regular files have checksums, so a symlink that leaves the copy does not count. A WAL with a database next to it,
+    outside `member`, belongs to an old copy and does not count either.
     """
-    owners = {str(PurePosixPath(folder).parent) for folder in _SEGMENT.findall(sums)}
-    return any(owner == "member" or f"  ./{owner}/snap/db\n" not in sums for owner in owners)
+    parents = {str(PurePosixPath(directory).parent) for directory in _SEGMENT.findall(sums)}
+    return any(parent == "member" or f"  ./{parent}/snap/db\n" not in sums for parent in parents)
 
 
 def has_database(sums: str) -> bool:
-    """The same of the database."""
+    """Return whether a checksum file lists the member's database."""
     return bool(_DATABASE.search(sums))
 
 
-def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[str]:
-    """Which of its log and its database a member has, and the copies of this recovery do not; empty where they are whole."""
-    facts, place = etcd.surveyed, cluster.backup
-    log = place.log(facts) if facts.conf.own_wal_dir else place.data(facts)
-    wanted = [(log, has_wal, "log")] if facts.machine.data_has_wal else []
+def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[Problem]:
+    """Return a problem if the member has a WAL or a database that is missing from this recovery's backup."""
+    facts, paths = etcd.surveyed, cluster.backup
+    wal_copy = paths.log(facts) if facts.conf.own_wal_dir else paths.data(facts)
+    required = [(wal_copy, has_wal, "WAL")] if facts.machine.data_has_wal else []
     if cluster.surveyed_revision(etcd):
-        wanted.append((place.data(facts), has_database, "database"))
+        required.append((paths.data(facts), has_database, "database"))
     remote = cluster.run.remotes[etcd.name]
     return [
-        f"{copy} on {etcd.name} holds no {what}, and the member has one"
-        for copy, held, what in wanted
-        if not held(remote.run(f"cat {shlex.quote(f'{copy}/{SUMS}')}", seconds=30).stdout)
+        Problem(
+            "backup-incomplete",
+            etcd.name,
+            f"The backup {copy} contains no {part}, although the member has one.",
+            f"If part of the data is on a disk that is not mounted, mount it.\n{discard_advice(copy)}",
+        )
+        for copy, is_listed, part in required
+        if not is_listed(remote.run(f"cat {shlex.quote(f'{copy}/{SUMS}')}", seconds=30).stdout)
     ]
-
-
-def discard_advice(copy: PurePosixPath) -> str:
-    """Return the advice for a finished copy that fails its check: a rerun would find the same copy."""
-    path = shlex.quote(str(copy))
-    move = f"mv -T {path} {path}.rejected-$(date +%s)"
-    return f"Check the disk (dmesg, df -h). Move the copy aside, then rerun to make a new one:\n{move}"
 
 
 def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPath) -> tuple[int, str]:
     """Return the revision of a copied database or a snapshot, and a note if `snapshot status` could not read it.
 
-    The file has been verified by its checksum. If etcd's tool fails without reporting damage, every record is read here
-    instead. Raises Unexpected for a damaged file.
+    The file has been verified by its checksum. If etcd's tool fails without reporting damage, Requorum reads every
+    record instead. Raises UnexpectedOutputError for a damaged file.
     """
     try:
         return etcd.snapshot_revision(str(database)), ""
@@ -69,13 +70,14 @@ def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPat
         failure = error.found
     advice = (
         f"{discard_advice(database.parents[2] if database.name == 'db' else database.parent)}\n"
-        "If the new copy fails too, the member's own database is damaged: move its data aside and use another member."
+        "If the new copy fails too, the member's own database is damaged.\n"
+        "In that case move its data aside and use another member."
     )
     if _reports_damage(failure):
         raise UnexpectedOutputError(etcd.name, expected=f"an intact {database}", found=failure, advice=advice)
     try:
-        with temp_directory() as folder:
-            image = fetch_database(cluster.run.remotes[etcd.name], str(database), folder)
+        with temp_directory() as directory:
+            image = fetch_database(cluster.run.remotes[etcd.name], str(database), directory)
             with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
                 check_all_buckets(content)
                 count, revision = len(keys_at(content)), read_image(content).revision

@@ -1,10 +1,10 @@
-"""What the survivor holds once it was forced, against the copy of its data from before: the proof of step 45. Reads only."""
+"""Compare the survivor's data after a forced start with the backup made before it. Changes nothing."""
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from mmap import ACCESS_READ, mmap
 from typing import Literal, TypeVar
 
@@ -14,70 +14,92 @@ from requorum.engine.fetch import fetch_database, read_database
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.backend import keys_at, read_db
 from requorum.etcd.storage.errors import DataError
+from requorum.problems import Problem
 from requorum.remote import RemoteError, temp_directory
 
 Result = TypeVar("Result")
 
-LOOK = (
-    "look at these keys in the copy on the survivor (in the directory for backups: etcd-data-*, of v2 keys etcd-v2-*); to go on "
-    "without this proof, move that copy away: the same command then says that the proof was not made"
-)
 _COMPACTED = "revision has been compacted"
 _FUTURE = "required revision is a future revision"
+_KEYS_SHOWN = 10
 
 
-def compare_with_backup(cluster: Cluster) -> tuple[list[str], str]:
-    """Return the keys that differ at the copy's revision, and what could not be compared (empty if everything was).
-
-    A resumed recovery compares with the copy that was made before the forced start.
-    """
-    forces = cluster.diagnosis.verdict is Verdict.LOST
-    database = (
-        str(cluster.backup.database(cluster.survivor.surveyed))
-        if forces
-        else in_last_copy(cluster, "data", "member/snap/db")
+def inspect_copy_advice() -> str:
+    """Return what to do if the survivor differs from its backup, or the backup cannot be read."""
+    return (
+        "Inspect the backup in the survivor's backup directory: etcd-data-* for v3 keys, etcd-v2-* for v2 keys.\n"
+        "To continue without this comparison, move that backup away and rerun.\n"
+        "The report then says that the data was not compared."
     )
+
+
+LOOK = inspect_copy_advice()
+
+
+def compare_with_backup(cluster: Cluster) -> tuple[list[Problem], str]:
+    """Compare the survivor's keys with its backup, at the backup's revision.
+
+    A resumed recovery compares with the backup that was made before the forced start.
+
+    Returns:
+        A problem if keys differ, and the reason if the comparison is missing or incomplete (otherwise empty).
+    """
+    if cluster.diagnosis.verdict is Verdict.LOST:
+        database = str(cluster.backup.database(cluster.survivor.surveyed))
+    else:
+        database = find_in_last_copy(cluster, "data", "member/snap/db")
     if not database:
-        return [], no_copy(cluster, "data")
-    return _compare(cluster, database)
+        return [], describe_missing_copy(cluster, "data")
+    differing, skipped = _compare(cluster, database)
+    if len(differing) > _KEYS_SHOWN:
+        differing = [*differing[:_KEYS_SHOWN], f"and {len(differing) - _KEYS_SHOWN} more"]
+    return difference_problems(cluster.survivor.name, database, differing), skipped
 
 
-def not_compared_note(why: str) -> str:
+def difference_problems(host: str, copy: str, differences: Sequence[str]) -> list[Problem]:
+    """Return one problem that lists the differences between the survivor and a backup; none if there are none."""
+    summary = "\n".join([f"The survivor's keys differ from the backup {copy}:", *differences])
+    return [Problem("survivor-differs-from-backup", host, summary, inspect_copy_advice())] if differences else []
+
+
+def not_compared_note(reason: str) -> str:
     """Return the note for a comparison that is missing or incomplete."""
-    return f"The survivor's data was not fully compared with the backup: {why}"
+    return f"The survivor's data was not fully compared with the backup: {reason}"
 
 
-def no_copy(cluster: Cluster, what: str) -> str:
-    """That the proof cannot be made, since nobody has the copy."""
-    return f"{cluster.backup.directory} on {cluster.survivor.name} holds no copy of its {what} from before the force"
+def describe_missing_copy(cluster: Cluster, content: str) -> str:
+    """Return the reason for skipping a comparison whose backup is gone."""
+    location = f"{cluster.backup.directory} on {cluster.survivor.name}"
+    return f"{location} contains no copy of its {content} from before the forced start"
 
 
-def in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) -> str:
-    """A file in the copy that the force of this recovery began with, the last one from before it; empty where there is none."""
-    place, survivor = cluster.backup, cluster.survivor
-    folder, files = shlex.quote(str(place.directory)), f"etcd-{kind}-*{shlex.quote(place.recovery)}/{file}"
-    said = cluster.run.remotes[survivor.name].run(f"cd {folder} && ls -d {files} 2>/dev/null || true", seconds=30)
-    named = re.compile(rf"etcd-{kind}-(?:(\d+)\.(\d+)-)?{re.escape(place.recovery)}/{file}")
-    found = [match for line in said.stdout.splitlines() if (match := named.fullmatch(line.strip()))]
-    last = max(found, key=lambda match: (int(match[1] or 0), int(match[2] or 0)), default=None)
-    return str(place.directory / last[0]) if last else ""
+def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) -> str:
+    """Return the path of a file in this recovery's last backup before the forced start; empty if there is none."""
+    paths, remote = cluster.backup, cluster.run.remotes[cluster.survivor.name]
+    directory, glob = shlex.quote(str(paths.directory)), f"etcd-{kind}-*{shlex.quote(paths.recovery)}/{file}"
+    listing = remote.run(f"cd {directory} && ls -d {glob} 2>/dev/null || true", seconds=30)
+    pattern = re.compile(rf"etcd-{kind}-(?:(\d+)\.(\d+)-)?{re.escape(paths.recovery)}/{file}")
+    copies = [match for line in listing.stdout.splitlines() if (match := pattern.fullmatch(line.strip()))]
+    last = max(copies, key=lambda match: (int(match[1] or 0), int(match[2] or 0)), default=None)  # by term and index
+    return str(paths.directory / last[0]) if last else ""
 
 
 def _compare(cluster: Cluster, database: str) -> tuple[list[str], str]:
+    """Return the keys that differ from a copied database, and what could not be compared."""
     survivor = cluster.survivor
     remote = cluster.run.remotes[survivor.name]
     try:
         # Not `snapshot status`: it reports the last record, which a compaction at a deletion removes.
         revision = read_database(remote, database.removesuffix("/db"), read_db()).revision
-        # Before the copy is fetched: the API servers compact every five minutes, and a large copy can take longer.
-        held, compacted = retry_once(lambda: _keys_since(survivor, revision))
-        with temp_directory() as folder:
-            image = fetch_database(remote, database, folder)
+        # Before the copy is fetched: Kubernetes compacts every five minutes, and a large copy can take longer.
+        served, was_compacted = retry_once(lambda: _keys_since(survivor, revision))
+        with temp_directory() as directory:
+            image = fetch_database(remote, database, directory)
             with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
-                kept = keys_at(content, revision)
+                saved = keys_at(content, revision)
     except DataError as error:
         raise UnexpectedOutputError(
-            survivor.name, expected=f"a readable {database}", found=str(error), advice=LOOK
+            survivor.name, expected=f"a readable {database}", found=str(error), advice=inspect_copy_advice()
         ) from None
     except UnexpectedOutputError as error:
         if _FUTURE in error.found:
@@ -85,9 +107,9 @@ def _compare(cluster: Cluster, database: str) -> tuple[list[str], str]:
         if not survivor.is_healthy():
             raise
         return [], f"etcdctl could not list the survivor's keys: {error.found}"
-    if not compacted:
-        return _text(key for key in kept.keys() | held.keys() if kept.get(key) != held.get(key)), ""
-    differing = _text(key for key, changed in held.items() if changed <= revision and kept.get(key) != changed)
+    if not was_compacted:
+        return _decode(key for key in saved.keys() | served.keys() if saved.get(key) != served.get(key)), ""
+    differing = _decode(key for key, modified in served.items() if modified <= revision and saved.get(key) != modified)
     return (
         differing,
         f"revision {revision} has been compacted, so only the keys that still exist and were not written since were compared",
@@ -95,7 +117,7 @@ def _compare(cluster: Cluster, database: str) -> tuple[list[str], str]:
 
 
 def retry_once(read: Callable[[], Result]) -> Result:
-    """Call `read`, and once more if it fails: a comparison is not skipped for a passing error."""
+    """Call `read`, and once more if it fails: a comparison is not skipped for a transient error."""
     try:
         return read()
     except RemoteError:
@@ -112,5 +134,5 @@ def _keys_since(survivor: EtcdMember, revision: int) -> tuple[dict[bytes, int], 
         return survivor.keys_at(0), True
 
 
-def _text(keys: Iterable[bytes]) -> list[str]:
+def _decode(keys: Iterable[bytes]) -> list[str]:
     return sorted(key.decode(errors="replace") for key in keys)

@@ -1,4 +1,4 @@
-"""A learner is proven before it votes, and who has joined is compared with the survivor."""
+"""A learner is verified before it is promoted, and a joined member is compared with the survivor."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.unit.local_shell import Said
 
 
 class Etcd:
-    """One member, as it answers on its own host. `compacted`: it tells nothing of older revisions."""
+    """A fake member on its own host. It returns nothing for revisions below `compacted`."""
 
     def __init__(self, n: int, *, votes: bool = False, revision: int = 7, keys: int = 3, **other: object) -> None:
         self.n, self.votes, self.revision, self.keys = n, votes, revision, keys
@@ -29,9 +29,9 @@ class Etcd:
 
     def run(self, script: str, *, seconds: float) -> Said:
         self.asked.append(script)
-        return Said(0, self.says(script), "")
+        return Said(0, self.respond(script), "")
 
-    def says(self, script: str) -> str:
+    def respond(self, script: str) -> str:
         if script == LIST_COMMAND:
             listed = [
                 {"ID": node(0), "peerURLs": [peer_of(0)]},
@@ -55,7 +55,7 @@ def peer_of(n: int) -> str:
 
 
 def cluster(survivor: Etcd, joiner: Etcd, mode: str = "recovery") -> Cluster:
-    """The joiner tells its clients a URL that leads nobody else to it."""
+    """Return a cluster whose joiner advertises a client URL that other hosts cannot use."""
     local = conf(1, ETCD_ADVERTISE_CLIENT_URLS="http://localhost:2379")
     survey = {name(0): facts(0), name(1): facts(1, conf=local)}
     run = SimpleNamespace(
@@ -67,53 +67,55 @@ def cluster(survivor: Etcd, joiner: Etcd, mode: str = "recovery") -> Cluster:
 
 
 def lacks(joiner: Etcd, *, votes: bool = False, mode: str = "recovery") -> str:
-    made = cluster(Etcd(0, votes=votes), joiner, mode)
-    return Learner(made, made.member(name(1))).lacks()
+    fixture = cluster(Etcd(0, votes=votes), joiner, mode)
+    problems = Learner(fixture, fixture.member(name(1))).lacks()
+    assert {(problem.code, problem.host) for problem in problems} <= {("learner-not-ready", name(1))}
+    return "".join(problem.summary for problem in problems)
 
 
-def test_a_learner_is_asked_on_its_own_host() -> None:
-    """Its client URL may be closed to other members, or lead each of them to itself."""
+def test_a_learner_is_queried_on_its_own_host() -> None:
+    """Its client URL may be firewalled, or point to localhost."""
     joiner = Etcd(1)
     assert lacks(joiner) == ""
     assert len(joiner.asked) == 2
 
 
 @pytest.mark.parametrize(
-    ("joiner", "why"),
+    ("joiner", "summary"),
     [
-        (Etcd(1, revision=6), "it holds revision 6, the survivor 7"),
-        (Etcd(1, id=node(2)), f"another member answers there: {node(2):x}"),
-        (Etcd(1, errors=["memberID:1 alarm:NOSPACE"]), "it has an alarm: memberID:1 alarm:NOSPACE"),
-        (Etcd(1, keys=2), "it holds 2 keys at revision 7, the survivor 3"),
-        (Etcd(1, keys=0), "it holds 0 keys at revision 7, the survivor 3"),
+        (Etcd(1, revision=6), "The learner is at revision 6. The survivor is at 7."),
+        (Etcd(1, id=node(2)), f"Member {node(2):x} responds on this host, instead of the learner {node(1):x}."),
+        (Etcd(1, errors=["memberID:1 alarm:NOSPACE"]), "The learner has an alarm: memberID:1 alarm:NOSPACE."),
+        (Etcd(1, keys=2), "The learner has 2 keys at revision 7. The survivor has 3."),
+        (Etcd(1, keys=0), "The learner has 0 keys at revision 7. The survivor has 3."),
     ],
 )
-def test_a_learner_that_is_not_proven_does_not_vote(joiner: Etcd, why: str) -> None:
-    assert lacks(joiner) == why
+def test_a_learner_that_is_not_ready_is_reported(joiner: Etcd, summary: str) -> None:
+    assert lacks(joiner) == summary
 
 
-def test_a_learner_is_asked_anew_where_its_revision_was_compacted_meanwhile() -> None:
-    """It was asked for the same one until the time was up, and taken out."""
+def test_a_new_revision_is_used_after_a_compaction() -> None:
+    """Regression: the compacted revision was requested until the timeout, and the learner was removed."""
     survivor, joiner = Etcd(0), Etcd(1)
-    made = cluster(survivor, joiner)
-    learner = Learner(made, made.member(name(1)))
+    fixture = cluster(survivor, joiner)
+    learner = Learner(fixture, fixture.member(name(1)))
     survivor.compacted = joiner.compacted = 8
     with pytest.raises(UnexpectedOutputError):
         learner.lacks()
     survivor.revision = joiner.revision = 9
-    assert learner.lacks() == ""
+    assert learner.lacks() == []
 
 
-def test_nothing_is_asked_of_a_voter_or_in_a_plan() -> None:
+def test_nothing_is_checked_for_a_voter_or_in_a_plan() -> None:
     assert lacks(Etcd(1, revision=1), votes=True) == ""
     assert lacks(Etcd(1, revision=1), mode="plan") == ""
 
 
-def test_a_compaction_between_two_hashes_is_no_difference() -> None:
-    """The masters compact every five minutes, and a revision has another hash from then on."""
+def test_a_compaction_between_two_hashes_is_only_a_transient_difference() -> None:
+    """Kubernetes compacts every five minutes, which changes the hash of a revision."""
     survivor, joiner = Etcd(0), Etcd(1)
     survivor.hashes, joiner.hashes = iter((1, 2)), iter((2, 2))
-    made = cluster(survivor, joiner)
+    fixture = cluster(survivor, joiner)
     both = [name(0), name(1)]
-    assert made.differing(both) == [f"{name(1)} has hash 2 of cluster 1 at revision 7"]
-    assert made.differing(both) == []
+    assert fixture.differing(both) == [f"{name(1)} has hash 2 of cluster 1 at revision 7"]
+    assert fixture.differing(both) == []

@@ -1,4 +1,4 @@
-"""Which joiner comes first: etcd adds nobody beside one that was added and is no running voter yet."""
+"""The order of hosts within a step. etcd adds no member while another one is added but not yet a running voter."""
 
 from __future__ import annotations
 
@@ -17,17 +17,15 @@ from tests.unit.builders import data, emptied, healthy, inventory, mark, members
 
 @dataclass(frozen=True)
 class Item:
-    """As much of a step on a host as its place needs."""
+    """The parts of a pytest item that ordering needs."""
 
     name: str
     nodeid: str = ""
     location: tuple[str, int, str] = ("", 0, "")
 
 
-def test_a_learner_that_an_interrupted_run_has_left_joins_first(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Killed between the add of host 2 and its promotion; meanwhile host 1, which was given up, is back, emptied."""
+def test_a_learner_left_by_an_interrupted_run_joins_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The run was killed between adding and promoting host 2. Since then host 1, declared lost, is back without data."""
     listed = members(0, 2, learners=[2], unstarted=[2])
     run = Run("recovery", inventory(lost=[1]), tmp_path, "r3", "eve@desk", 1, ())
     run.survey = survey(healthy(0, listed, marker=mark()), emptied(1), emptied(2, marker=mark()))
@@ -40,25 +38,27 @@ def test_a_learner_that_an_interrupted_run_has_left_joins_first(
             "step_of",
             lambda item: Step(51, "", on, frozenset(), parallel=False, destructive=False, blocks=True),
         )
-        laid_out = runner.Steps(cast("pytest.Config", None), run)
+        steps = runner.Steps(cast("pytest.Config", None), run)
         items = cast("list[pytest.Item]", [Item(f"test_x[{host}]") for host in names(1, 2)])
-        return [placed.place.host for placed in ordering.put_in_order(items, laid_out.place_of)]
+        return [placed.place.host for placed in ordering.put_in_order(items, steps.place_of)]
 
     assert hosts("joiners") == [name(2), name(1)]
     assert hosts("whole") == [name(1), name(2)]
 
 
 @pytest.mark.parametrize("survivor_first", [True, False])
-def test_the_survivor_is_signed_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, survivor_first: bool) -> None:
-    """Killed before it was, with its etcd down, its mark would pass for lost: no abort would start the others."""
+def test_the_survivor_gets_its_marker_first(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, survivor_first: bool
+) -> None:
+    """Otherwise a kill in between, with its etcd down, would look like a lost marker, and no abort would start the others."""
     run = Run("recovery", inventory(lost=[2]), tmp_path, "r3", "eve@desk", 1, ())
     run.survey = survey(emptied(0, marker=mark(1)), stopped(1, data(1)), silent(2))
     run.diagnosis = diagnose(run.inventory, run.survey)
     assert (run.current_diagnosis.survivor, run.hosts("touched")) == (name(1), names(0, 1))
-    signs = Step(20, "", "touched", frozenset(), True, False, True, survivor_first)
-    monkeypatch.setattr(runner, "step_of", lambda _: signs)
-    laid_out = runner.Steps(cast("pytest.Config", None), run)
+    write_marker = Step(20, "", "touched", frozenset(), True, False, True, survivor_first)
+    monkeypatch.setattr(runner, "step_of", lambda _: write_marker)
+    steps = runner.Steps(cast("pytest.Config", None), run)
     items = cast("list[pytest.Item]", [Item(f"test_sign[{host}]") for host in names(0, 1)])
-    plan = ordering.put_in_order(items, laid_out.place_of)
+    plan = ordering.put_in_order(items, steps.place_of)
     assert [placed.place.host for placed in plan] == [name(n) for n in ((1, 0) if survivor_first else (0, 1))]
     assert ordering.groups_of(plan) == (((0,), (1,)) if survivor_first else ((0, 1),))

@@ -1,4 +1,4 @@
-"""One run at a time: living owners, killed owners with living workers, zombies."""
+"""One run at a time: running owners, killed owners with running workers, and zombies."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from requorum.remote.client import GRACE_SECONDS
 OWNER = """
 import sys
 from pathlib import Path
-from requorum.locking import Lock
+from requorum.engine.lock import Lock
 held = Lock(Path(sys.argv[1])).{how}
 print("has it", flush=True)
 sys.stdin.readline()
@@ -35,12 +35,12 @@ def path(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def start(path: Path) -> Iterator[Start]:
-    """Starts a process that takes or shares the lock, and holds it until it is told to end."""
+    """Yield a function that starts a process, which takes or shares the lock and keeps it until told to exit."""
     started: list[subprocess.Popen[str]] = []
 
     def begin(how: str) -> subprocess.Popen[str]:
-        words = [sys.executable, "-c", OWNER.format(how=how), str(path)]
-        process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        argv = [sys.executable, "-c", OWNER.format(how=how), str(path)]
+        process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         started.append(process)
         assert process.stdout
         assert process.stdout.readline() == "has it\n"
@@ -55,7 +55,7 @@ def start(path: Path) -> Iterator[Start]:
 TAKE = 'take("bob@desk", seconds=1)'
 
 
-def test_taken_shared_and_given_back(path: Path) -> None:
+def test_the_lock_is_taken_shared_and_released(path: Path) -> None:
     lock = Lock(path)
     held = lock.take("ada@desk", seconds=1)
     shared = lock.share()
@@ -67,12 +67,12 @@ def test_taken_shared_and_given_back(path: Path) -> None:
     assert len(path.read_text().splitlines()) == 1
 
 
-def test_a_living_owner_is_refused_at_once(path: Path, start: Start) -> None:
+def test_a_running_owner_blocks_a_new_run_at_once(path: Path, start: Start) -> None:
     owner = start(TAKE)
-    begun = time.monotonic()
+    started_at = time.monotonic()
     with pytest.raises(LockedError, match=f"bob@desk, process {owner.pid}"):
         Lock(path).take("ada@desk", seconds=30)
-    assert time.monotonic() - begun < 5
+    assert time.monotonic() - started_at < 5
     assert "bob@desk" in path.read_text()
 
 
@@ -87,14 +87,14 @@ def test_workers_of_a_killed_owner_are_waited_for(path: Path, start: Start) -> N
     owner, worker = start(TAKE), start("share()")
     owner.kill()
     owner.wait()
-    with pytest.raises(LockedError, match=r"workers of a killed run \(bob@desk\) did not end within 0 s"):
+    with pytest.raises(LockedError, match=r"workers of a killed run \(bob@desk\) did not exit within 0 s"):
         Lock(path).take("ada@desk", seconds=0.3)
     worker.communicate("\n")
     Lock(path).take("ada@desk", seconds=5).close()
 
 
-def test_a_zombie_is_no_living_owner(path: Path, start: Start) -> None:
-    """Killed, and its parent has not looked yet."""
+def test_a_zombie_does_not_count_as_a_running_owner(path: Path, start: Start) -> None:
+    """The owner was killed, and its parent has not reaped it yet."""
     owner, worker = start(TAKE), start("share()")
     owner.kill()
     os.waitid(os.P_PID, owner.pid, os.WEXITED | os.WNOWAIT)
@@ -104,7 +104,7 @@ def test_a_zombie_is_no_living_owner(path: Path, start: Start) -> None:
     Lock(path).take("ada@desk", seconds=5).close()
 
 
-def test_another_process_with_the_owners_number_is_not_the_owner(path: Path, start: Start) -> None:
+def test_a_reused_pid_is_not_the_owner(path: Path, start: Start) -> None:
     path.parent.mkdir()
     start("share()")
     path.write_text(f"{os.getpid()} 1 bob@desk\n")
@@ -112,21 +112,21 @@ def test_another_process_with_the_owners_number_is_not_the_owner(path: Path, sta
         Lock(path).take("ada@desk", seconds=0.2)
 
 
-def test_a_run_on_another_machine_is_refused_at_once(path: Path, start: Start) -> None:
-    """The folder for reports is shared: the owner's process is none of this machine's, and lives."""
+def test_an_owner_on_another_machine_blocks_a_new_run_at_once(path: Path, start: Start) -> None:
+    """The reports directory is shared, so the owner's process cannot be checked from this machine."""
     path.parent.mkdir()
     start("share()")
     path.write_text("4242424@other-desk 123 run r1 by bob@other-desk\n")
-    begun = time.monotonic()
+    started_at = time.monotonic()
     with pytest.raises(LockedError, match="run r1 by bob@other-desk, process 4242424 on other-desk"):
         Lock(path).take("ada@desk", seconds=30)
-    assert time.monotonic() - begun < 5
+    assert time.monotonic() - started_at < 5
 
 
 def test_a_worker_that_comes_too_late_is_refused(path: Path, start: Start) -> None:
     path.parent.mkdir()
     start("path.open('a'); import fcntl; fcntl.flock(held, fcntl.LOCK_EX)")
-    with pytest.raises(LockedError, match="another has begun"):
+    with pytest.raises(LockedError, match="another one has started"):
         Lock(path).share()
 
 
@@ -136,8 +136,8 @@ def test_a_new_run_waits_longer_than_a_worker_can_start_or_stop_etcd() -> None:
         assert on_the_host + wire.LOCK_SECONDS + GRACE_SECONDS <= LOCK_SECONDS
 
 
-def test_a_lock_that_cannot_be_written_is_told(path: Path) -> None:
-    """A full disk, or a file of another operator; here a folder, which root cannot write either."""
+def test_an_unwritable_lock_is_reported(path: Path) -> None:
+    """In practice a full disk or another operator's file. Here it is a directory, which root cannot write either."""
     path.mkdir(parents=True)
     with pytest.raises(LockedError, match=r"prod\.lock cannot be written: Is a directory"):
         Lock(path).take("ada@desk", seconds=1)

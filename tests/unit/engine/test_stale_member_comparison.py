@@ -1,4 +1,4 @@
-"""What an old peer holds against the survivor, in words: both revisions, and the keys that differ, counted."""
+"""Compare a removed member with the survivor: both revisions, and counts of differing keys."""
 
 from __future__ import annotations
 
@@ -22,13 +22,14 @@ from requorum.remote import RemoteError
 from tests.unit.builders import data, emptied, name, stopped
 from tests.unit.facts.samples import Sample
 
+KEPT = "Its data is kept in a separate directory."
 OLD = stopped(1, data(1))
 Keys = dict[str, tuple[int, str]]
-"""Key → the revision of its last change, and its value."""
+"""Each key with its modification revision and its value."""
 
 
 class Host:
-    """A remote from which one file, or one answer, is fetched."""
+    """A host from which one prepared file or error is fetched."""
 
     def __init__(self, content: bytes = b"", error: RemoteError | None = None) -> None:
         self.content, self.error, self.asked = content, error, list[str]()
@@ -42,78 +43,79 @@ class Host:
 
 
 def listed(keys: Keys) -> bytes:
-    """As the survivor lists them."""
+    """Return the keys as `etcdctl get -w json` prints them."""
     coded = {key: [base64.b64encode(one.encode()).decode() for one in (key, value)] for key, (_, value) in keys.items()}
     kvs = [{"key": coded[key][0], "mod_revision": keys[key][0], "value": coded[key][1]} for key in keys]
     return json.dumps({"kvs": kvs} if kvs else {}).encode()
 
 
-def apart(old: HostFacts, survivor: Host, *, now: int, database: bytes = b"") -> str:
-    """What is told of an old peer on host 1, whose survivor is on host 0, at this revision."""
+def compare(old: HostFacts, survivor: Host, *, now: int, database: bytes = b"") -> str:
+    """Return the comparison of a removed member on host 1 with the survivor on host 0, which is at revision `now`."""
     remotes = {name(0): survivor, name(1): Host(gzip.compress(database))}
     run, member = SimpleNamespace(remotes=remotes), SimpleNamespace(name=name(1), surveyed=old)
-    forced = SimpleNamespace(name=name(0), revision=lambda: now, log_command="journalctl -u etcd")
+    forced = SimpleNamespace(name=name(0), revision=lambda: now, log_advice="Check the log.")
     return compare_stale_member(cast("Cluster", SimpleNamespace(survivor=forced, run=run)), cast("EtcdMember", member))
 
 
 @pytest.fixture
 def theirs(monkeypatch: pytest.MonkeyPatch) -> Keys:
-    """What the old peer's database holds, at revision 50."""
+    """Return the keys in the removed member's database, which is at revision 50."""
     keys: Keys = {"a": (2, "1"), "b": (3, "2"), f"{PROBE}/etcd-1": (4, "x")}
 
     def read(*_: object) -> tuple[dict[bytes, KeyDigest], int]:
         return {key.encode(): (at, sha256(value.encode()).digest()) for key, (at, value) in keys.items()}, 50
 
-    monkeypatch.setattr(stale_members, "_in_database", read)
+    monkeypatch.setattr(stale_members, "_digests_on_disk", read)
     return keys
 
 
-def test_an_old_peer_that_took_no_writes_of_its_own(theirs: Keys) -> None:
-    """The survivor went on: it is asked what it held at the old peer's revision. The probes of a run are nobody's keys."""
+def test_a_member_without_writes_of_its_own_does_not_differ(theirs: Keys) -> None:
+    """The survivor has moved on, so it is read at the removed member's revision. Requorum's test keys are ignored."""
     survivor = Host(listed({"a": (2, "1"), "b": (3, "2")}))
-    said = apart(OLD, survivor, now=70)
-    assert said == "it is at revision 50, the survivor at 70: no key differs at revision 50"
+    report = compare(OLD, survivor, now=70)
+    assert report == "The removed member is at revision 50, the survivor at 70. No key differs at revision 50."
     assert "--rev=50 " in survivor.asked[0]
 
 
-def test_an_old_peer_that_is_ahead_is_compared_at_the_survivors_revision(theirs: Keys) -> None:
+def test_a_member_that_is_ahead_is_compared_at_the_survivors_revision(theirs: Keys) -> None:
     theirs.update({"only here": (49, "3"), "d": (50, "new")})
     survivor = Host(listed({"a": (2, "1"), "b": (3, "2"), "d": (40, "old"), "only there": (41, "4")}))
-    assert apart(OLD, survivor, now=41) == (
-        "it is at revision 50, the survivor at 41: 3 keys differ, 1 of them only here, 1 only on etcd-0.example.com, "
-        "1 with another value; nothing is merged, its data is kept aside"
+    assert compare(OLD, survivor, now=41) == (
+        "The removed member is at revision 50, the survivor at 41. 3 keys differ: 1 only on etcd-1.example.com, "
+        f"1 only on etcd-0.example.com, 1 with different values. Nothing is merged. {KEPT}"
     )
     assert "--rev=41 " in survivor.asked[0]
 
 
-def test_a_value_that_differs_under_one_revision_is_another(theirs: Keys) -> None:
-    said = apart(OLD, Host(listed({"a": (2, "1"), "b": (3, "another")})), now=50)
-    assert "1 keys differ, 0 of them only here, 0 only on etcd-0.example.com, 1 with another value" in said
+def test_different_values_at_the_same_revision_differ(theirs: Keys) -> None:
+    report = compare(OLD, Host(listed({"a": (2, "1"), "b": (3, "another")})), now=50)
+    assert "0 only on etcd-1.example.com, 0 only on etcd-0.example.com, 1 with different values" in report
 
 
 def test_the_database_of_a_real_member_is_read() -> None:
     database = Sample("3.4.23").db("m0")
-    held, revision = key_digests(database)
-    said = apart(OLD, Host(listed({})), now=7, database=database)
-    assert said.startswith(
-        f"it is at revision {revision}, the survivor at 7: {len(held)} keys differ, {len(held)} of them"
+    keys, revision = key_digests(database)
+    report = compare(OLD, Host(listed({})), now=7, database=database)
+    assert report.startswith(
+        f"The removed member is at revision {revision}, the survivor at 7. {len(keys)} keys differ: {len(keys)} only"
     )
 
 
-def test_what_cannot_be_compared_is_said(theirs: Keys) -> None:
+def test_a_failed_comparison_is_reported(theirs: Keys) -> None:
     gone = RemoteError(name(0), expected="its keys", found="mvcc: required revision has been compacted", advice="")
-    assert apart(OLD, Host(error=gone), now=70) == (
-        "what it holds cannot be compared with etcd-0.example.com: revision 50 was compacted away there; its data is kept aside"
+    assert compare(OLD, Host(error=gone), now=70) == (
+        "The removed member cannot be compared with etcd-0.example.com: "
+        f"revision 50 has been compacted on the survivor. {KEPT}"
     )
-    assert "cannot be compared with" in apart(OLD, Host(b"no JSON"), now=70)
+    assert "cannot be compared with" in compare(OLD, Host(b"no JSON"), now=70)
 
 
-def test_a_database_that_is_damaged_is_said() -> None:
-    said = apart(OLD, Host(), now=70, database=b"nothing of bbolt's" * 1000)
-    assert said.startswith("what it holds cannot be compared with etcd-0.example.com: ")
+def test_a_damaged_database_is_reported() -> None:
+    report = compare(OLD, Host(), now=70, database=b"nothing of bbolt's" * 1000)
+    assert report.startswith("The removed member cannot be compared with etcd-0.example.com: ")
 
 
-def test_one_without_data_has_nothing_to_compare() -> None:
-    assert apart(emptied(1), Host(), now=70) == "it has no database that can be read; its data is kept aside"
+def test_a_member_without_data_has_nothing_to_compare() -> None:
+    assert compare(emptied(1), Host(), now=70) == f"The removed member has no readable database. {KEPT}"
     unwritten = stopped(1, data(1, unwritten=True))
-    assert apart(unwritten, Host(), now=70) == "it holds nothing: it was emptied, and its etcd had started by itself"
+    assert compare(unwritten, Host(), now=70).startswith("The removed member contains no data.")

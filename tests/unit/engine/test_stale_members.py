@@ -1,4 +1,4 @@
-"""The look at silent hosts right before the force: what is a sign of life, and what it means."""
+"""Probing unreachable hosts just before the forced start: what counts as a sign of life, and what follows from it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,12 @@ import pytest
 from requorum.diagnosis.unreachable import likely_urls
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine.cluster import Cluster
-from requorum.engine.stale_members import check_no_data_returned, check_none_returned, check_quorum_still_lost
+from requorum.engine.stale_members import (
+    check_no_data_returned,
+    check_none_returned,
+    check_quorum_still_lost,
+    do_not_force_advice,
+)
 from requorum.engine.survey import ReprovisionedError, Surveyor, foreign_urls
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
@@ -41,7 +46,7 @@ STILL_LOST = Diagnosis(Verdict.LOST, (), survivor=name(0))
 
 
 def closed() -> int:
-    """A port of the loopback on which nobody listens."""
+    """Return a loopback port on which nothing listens."""
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         port: int = taken.getsockname()[1]
@@ -53,12 +58,12 @@ def cluster(
     *,
     ssh: int | None = None,
     now: Diagnosis = RESTARTABLE,
-    quiet: bool = True,
+    unreachable: bool = True,
     read: type[RemoteError] = UnreachableError,
 ) -> Cluster:
-    """Member 0 is reached, and knows member 1 at this port of the loopback; host 1 was silent in the survey.
+    """Return a cluster in which member 0 knows member 1 at this loopback port, and host 1 was unreachable in the survey.
 
-    `read` is what reading it ends in where SSH reaches it now.
+    `read` is the error that surveying host 1 raises if SSH reaches it now.
     """
 
     def batch(*_: object, **__: object) -> None:
@@ -67,7 +72,7 @@ def cluster(
     known = conf(0, ETCD_INITIAL_CLUSTER=f"m1=https://127.0.0.1:{peer_port}")
     survey: dict[str, HostFacts | UnreachableHost] = {
         name(0): facts(0, conf=known),
-        name(1): silent(1) if quiet else deaf(1),
+        name(1): silent(1) if unreachable else deaf(1),
     }
     reached = [found for found in survey.values() if isinstance(found, HostFacts)]
     host = EtcdHost(name(1), "127.0.0.1", True, replace(Ssh(), port=ssh or closed()))
@@ -82,101 +87,105 @@ class Shell(LocalShell):
     name = name(0)
 
 
-def test_nobody_is_looked_for_where_nobody_was_silent() -> None:
-    assert check_none_returned(cluster(closed(), quiet=False)) == []
+def test_nothing_is_probed_if_every_host_was_reachable() -> None:
+    assert check_none_returned(cluster(closed(), unreachable=False)) == []
 
 
-def test_a_quorum_that_is_back_is_looked_for_where_somebody_was_silent() -> None:
-    assert check_quorum_still_lost(cluster(closed()))[0] == "the verdict is now: restartable"
+def test_the_verdict_is_checked_again_only_if_a_host_was_unreachable() -> None:
+    [problem] = check_quorum_still_lost(cluster(closed()))
+    assert (problem.code, problem.summary) == ("verdict-changed", "The verdict is now: restartable.")
     assert check_quorum_still_lost(cluster(closed(), now=STILL_LOST)) == []
-    assert check_quorum_still_lost(cluster(closed(), quiet=False)) == []
+    assert check_quorum_still_lost(cluster(closed(), unreachable=False)) == []
 
 
-def test_a_refused_connection_is_no_sign_of_life() -> None:
+def test_a_refused_connection_is_not_a_sign_of_life() -> None:
     assert check_none_returned(cluster(closed())) == []
 
 
-def test_a_host_that_hangs_up_is_there_again() -> None:
+def test_a_host_that_closes_the_ssh_connection_is_back() -> None:
     with hanging_up() as (port, _):
-        found = check_none_returned(cluster(closed(), ssh=port))
-    assert found[0].startswith(f"{name(1)} answers SSH: 127.0.0.1 port {port} takes the connection")
+        [problem] = check_none_returned(cluster(closed(), ssh=port))
+    sign = problem.summary.splitlines()[1]
+    assert sign.startswith(name(1))
+    assert f"127.0.0.1 port {port}" in sign
 
 
-def test_a_host_that_was_made_anew_has_not_come_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It was there all the time, declared lost, and no run got past it."""
+def test_a_reprovisioned_host_does_not_count_as_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Regression: it was reachable all along and declared lost, and no run got past this check."""
     monkeypatch.setattr("requorum.engine.stale_members.connect", lambda *_, **__: SimpleNamespace(close=lambda: None))
     assert check_none_returned(cluster(closed(), read=ReprovisionedError)) == []
     monkeypatch.undo()
-    with hanging_up() as (port, _):  # as a login that takes longer than the look; the survey's connection still stands
+    with hanging_up() as (port, _):  # like a login that outlasts the probe, while the survey's connection works
         assert check_none_returned(cluster(closed(), ssh=port, read=ReprovisionedError)) == []
 
 
 @pytest.mark.parametrize("kind", [UnreachableError, ConnectionLostError])
-def test_a_host_that_let_us_in_and_is_gone_again_has_come_back(
+def test_a_host_that_accepted_a_login_and_vanished_counts_as_back(
     kind: type[RemoteError], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It has its data, and boots once more, or its network comes and goes."""
+    """It has its data, and is rebooting or has an unstable network."""
     monkeypatch.setattr("requorum.engine.stale_members.connect", lambda *_, **__: SimpleNamespace(close=lambda: None))
-    assert check_none_returned(cluster(closed(), read=kind))[0] == f"{name(1)} is reached by SSH"
+    [problem] = check_none_returned(cluster(closed(), read=kind))
+    assert f"{name(1)} is reachable over SSH." in problem.summary
 
 
-def test_a_port_of_etcd_that_listens_is_seen_from_here_and_from_the_others() -> None:
+def test_an_open_etcd_port_is_seen_from_the_control_node_and_other_hosts() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}"
-        found = check_none_returned(cluster(server.getsockname()[1]))
-    assert found == [
-        f"{url} listens, as seen from here",
-        f"{url} listens, as seen from {name(0)}",
-        "the verdict is now: restartable",
-        "etcd-0: systemctl start etcd",
+        [problem] = check_none_returned(cluster(server.getsockname()[1]))
+    assert problem.summary.splitlines()[1:] == [
+        f"{url} accepts connections from the control node.",
+        f"{url} accepts connections from {name(0)}.",
+        "The verdict is now: restartable.",
     ]
+    assert problem.remedy.splitlines() == ["etcd-0: systemctl start etcd", do_not_force_advice()]
 
 
 @pytest.mark.parametrize("verdict", [Verdict.LOST, Verdict.UNFINISHED])
-def test_what_it_means_is_said(verdict: Verdict) -> None:
+def test_the_problem_depends_on_the_new_verdict(verdict: Verdict) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        now = STILL_LOST if verdict is Verdict.LOST else Diagnosis(verdict, ("a quorum answers",))
-        found = check_none_returned(cluster(server.getsockname()[1], now=now))
-    assert found[-1] == (
-        "quorum is lost all the same: run the same command again, it fences who is back before it goes on"
+        now = STILL_LOST if verdict is Verdict.LOST else Diagnosis(verdict, ("The cluster has quorum.",))
+        [problem] = check_none_returned(cluster(server.getsockname()[1], now=now))
+    assert (problem.code, problem.summary.splitlines()[-1]) == (
+        ("host-returned", "Quorum is still lost.")
         if verdict is Verdict.LOST
-        else "a quorum answers"
+        else ("verdict-changed", "The cluster has quorum.")
     )
 
 
 @pytest.mark.parametrize(
-    ("file", "now", "says"),
+    ("file", "now", "expected"),
     [
-        ("0-0.wal", RESTARTABLE, [f"{name(1)} has data again", "the verdict is now: restartable"]),
+        ("0-0.wal", RESTARTABLE, [("verdict-changed", f"{name(1)} has data again.\nThe verdict is now: restartable.")]),
         (
             "0-0.wal",
             replace(STILL_LOST, survivor=name(1), proof=("at most 1",)),
-            [
-                f"{name(1)} has data again",
-                f"{name(1)} holds the most now: run the same command again, it forces that one",
-            ],
+            [("data-returned", f"{name(1)} has data again.\n{name(1)} now has the most recent data.")],
         ),
         ("0-0.wal", STILL_LOST, []),
         ("0.tmp", RESTARTABLE, []),
         ("", RESTARTABLE, []),
     ],
-    ids=["mounted", "with more", "of an emptied host's etcd", "no log", "nothing"],
+    ids=["mounted", "newer than the survivor", "created by an emptied etcd", "no WAL", "nothing"],
 )
-def test_data_that_comes_back_on_a_fenced_host(tmp_path: Path, file: str, now: Diagnosis, says: list[str]) -> None:
-    """While the tail is tried on a copy, which may take minutes."""
+def test_data_that_returns_to_a_fenced_host(
+    tmp_path: Path, file: str, now: Diagnosis, expected: list[tuple[str, str]]
+) -> None:
+    """This can happen while the WAL commit is tested on a copy, which may take minutes."""
     (tmp_path / "member/wal").mkdir(parents=True)
     if file:
         (tmp_path / "member/wal" / file).touch()
     found = cluster(closed(), now=now)
-    bare = replace(emptied(1), conf=conf(1, ETCD_DATA_DIR=str(tmp_path)))
-    begun = SimpleNamespace(
-        **{**vars(found), "reached": [facts(0), bare], "diagnosis": replace(STILL_LOST, others=(name(1),))}
+    without_data = replace(emptied(1), conf=conf(1, ETCD_DATA_DIR=str(tmp_path)))
+    recovering = SimpleNamespace(
+        **{**vars(found), "reached": [facts(0), without_data], "diagnosis": replace(STILL_LOST, others=(name(1),))}
     )
-    assert check_no_data_returned(cast("Cluster", begun))[: len(says) or 1] == says
+    problems = check_no_data_returned(cast("Cluster", recovering))
+    assert [(problem.code, problem.summary) for problem in problems] == expected
 
 
-def test_members_are_looked_for_also_where_a_force_that_did_not_elect_has_taken_them_out() -> None:
-    """Neither etcd.conf nor the database lists them any more; they may be a quorum again."""
+def test_members_dropped_by_an_interrupted_forced_start_are_probed_too() -> None:
+    """Neither the settings nor the database list them any more, but they may form a quorum again."""
     sign = replace(mark(), members=tuple(f"{0xA0 + n:x} {peer(n)}" for n in range(3)))
     alone = replace(stopped(0, data(0, members(0)), marker=sign), conf=conf(0, among=[0]))
     assert foreign_urls([alone]) == [peer(1), peer(2)]
@@ -192,15 +201,15 @@ def test_members_are_looked_for_also_where_a_force_that_did_not_elect_has_taken_
     ],
     ids=["its own", "IPv6", "SSH is forwarded", "the survivor's"],
 )
-def test_a_removed_member_is_looked_for_at_its_address_and_the_survivors_ports(address: str, urls: list[str]) -> None:
+def test_a_removed_member_is_probed_at_its_address_on_the_survivors_ports(address: str, urls: list[str]) -> None:
     whole, alone = inventory(2), facts(0, conf=conf(0, among=[0]))
     first, second = whole.etcd.hosts
     moved = replace(whole, etcd=replace(whole.etcd, hosts=(first, replace(second, address=address))))
     assert likely_urls(alone, moved, {name(0): alone, name(1): silent(1)}) == dict.fromkeys(urls, name(1))
 
 
-def test_and_where_it_was_before_the_force() -> None:
-    """The inventory's address may be one for SSH alone."""
+def test_a_removed_member_is_also_probed_at_its_former_peer_url() -> None:
+    """The address in the inventory may be for SSH only."""
     sign = replace(mark(), members=(f"a0 {peer(0)}", "a1 http://192.168.0.1:2380", "a2 "))
     alone = replace(facts(0, conf=conf(0, among=[0])), forced_by=sign)
     assert likely_urls(alone, inventory(2), {name(0): alone, name(1): silent(1)}) == {

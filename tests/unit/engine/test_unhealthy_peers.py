@@ -1,4 +1,4 @@
-"""A pod gets its liveness probe back, and restarts for it, only while every other member answers."""
+"""Restoring a pod's liveness probe restarts it, so that is done only while every other member is healthy."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from tests.unit.builders import name, names
 from tests.unit.plugin.test_serial_steps import RUNBOOK
 
 
-def cluster(*answering: int, whole: bool = True) -> Cluster:
+def cluster(*healthy: int, whole: bool = True) -> Cluster:
     def member(host: str) -> SimpleNamespace:
-        return SimpleNamespace(name=host, is_healthy=lambda: host in names(*answering))
+        return SimpleNamespace(name=host, is_healthy=lambda: host in names(*healthy))
 
     run = SimpleNamespace(hosts={"whole": names(0, 1, 2)}.__getitem__)
     return cast("Cluster", SimpleNamespace(run=run, member=member, ends_complete=whole))
 
 
-def test_who_is_silent_beside_a_member() -> None:
+def test_only_other_members_count_as_unhealthy_peers() -> None:
     one = cast("EtcdMember", SimpleNamespace(name=name(0)))
-    assert unhealthy_peers(cluster(1, 2), one) == [], "it may restart itself"
+    assert unhealthy_peers(cluster(1, 2), one) == [], "its own health does not matter"
     assert unhealthy_peers(cluster(0, 1), one) == [name(2)]
 
 
-def test_no_probe_returns_beside_a_silent_member(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With two of three answering, the restart of one would stop all writes; and the probe kills the two, from etcdctl 3.3 on."""
+def test_no_probe_is_restored_while_a_member_is_unhealthy(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With two of three members healthy, restarting one would stop all writes. Since etcdctl 3.3 the probe would kill both."""
     from importlib.util import module_from_spec, spec_from_file_location
 
     spec = spec_from_file_location("test_6_close", RUNBOOK / "test_6_close.py")
@@ -38,18 +38,18 @@ def test_no_probe_returns_beside_a_silent_member(monkeypatch: pytest.MonkeyPatch
     close = module_from_spec(spec)
     spec.loader.exec_module(close)
 
-    def word(*_: object, **__: object) -> AbstractContextManager[None]:
+    def phase(*_: object, **__: object) -> AbstractContextManager[None]:
         return nullcontext()
 
     def changed(*_: object, **__: object) -> AbstractContextManager[None]:
         raise RuntimeError("a change is made")
 
-    for one, stand_in in (("precondition", word), ("action", changed), ("note", word)):
-        monkeypatch.setattr(close, one, stand_in)
+    for one, fake in (("precondition", phase), ("action", changed), ("note", phase)):
+        monkeypatch.setattr(close, one, fake)
     monkeypatch.setattr(close, "eventually", lambda read, within: read())
     one = SimpleNamespace(name=name(0))
     with pytest.raises(AssertionError):
         close.test_return_probe(one, cluster(0, 1))
-    for may in (cluster(0, 1, 2), cluster(0, 1, whole=False)):
+    for allowed in (cluster(0, 1, 2), cluster(0, 1, whole=False)):
         with pytest.raises(RuntimeError, match="a change is made"):
-            close.test_return_probe(one, may)
+            close.test_return_probe(one, allowed)

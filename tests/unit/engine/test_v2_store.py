@@ -1,4 +1,4 @@
-"""The v2 keys of a survivor that was forced, against the copy from before: also by the run that carries on."""
+"""Compare the forced survivor's v2 keys with the earlier backup, also in a resumed run."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LOST = replace(deaf(0), conf=SERVES, processes=())
 
 
 def keys(**values: str) -> str:
-    """A reading: each key was changed by an entry of its own."""
+    """Return a key list in which each key has its own modification index."""
     nodes = [
         {"key": f"/{key}", "value": value, "modifiedIndex": at}
         for at, (key, value) in enumerate(values.items(), start=5)
@@ -34,7 +34,7 @@ def keys(**values: str) -> str:
 
 @pytest.fixture
 def now(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """What the survivor serves."""
+    """Return the keys that the survivor serves."""
     values = {"net": "10.1.0.0/16", "app": "new"}
 
     def read(*_: object) -> V2Keys:
@@ -44,44 +44,45 @@ def now(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     return values
 
 
-def store(folder: Path, *, carries_on: bool) -> V2Store:
+def store(directory: Path, *, resumed: bool) -> V2Store:
     run = Run(
         "recovery",
-        replace(inventory(), backup=Backup(PurePosixPath(folder), fetch=False)),
-        folder,
+        replace(inventory(), backup=Backup(PurePosixPath(directory), fetch=False)),
+        directory,
         "r3",
         "eve@desk",
         1,
         (),
     )
-    run.survey = survey(FORCED if carries_on else LOST, emptied(1), emptied(2))
+    run.survey = survey(FORCED if resumed else LOST, emptied(1), emptied(2))
     run.recovery, run.diagnosis = mark().recovery, diagnose(run.inventory, run.survey)
     run.remotes = {name(0): LocalShell()}  # type: ignore[dict-item]
     return V2Store(run)
 
 
-def test_the_run_that_carries_on_compares_them_too(tmp_path: Path, now: dict[str, str]) -> None:
-    """Of two copies the one with the later end of the log is from right before the force."""
+def test_a_resumed_run_compares_with_the_latest_backup(tmp_path: Path, now: dict[str, str]) -> None:
+    """Of two backups, the one with the later WAL position was made just before the forced start."""
     for copy, value in (("2.99-", "old"), ("2.100-", "new")):
-        folder = tmp_path / f"etcd-v2-{copy}{mark().recovery}"
-        folder.mkdir()
-        (folder / "copy.keys").write_text(keys(net="10.1.0.0/16", app=value))
-    asked = store(tmp_path, carries_on=True)
-    etcd = Cluster(asked._run).survivor
-    assert asked.compare_with_backup(etcd) == ([], "")
+        directory = tmp_path / f"etcd-v2-{copy}{mark().recovery}"
+        directory.mkdir()
+        (directory / "copy.keys").write_text(keys(net="10.1.0.0/16", app=value))
+    v2 = store(tmp_path, resumed=True)
+    etcd = Cluster(v2._run).survivor
+    assert v2.compare_with_backup(etcd) == ([], "")
     now["net"] = "10.9.0.0/16"
-    differing, why = asked.compare_with_backup(etcd)
-    assert why == ""
-    assert len(differing) == 1
-    assert differing[0].startswith("/net: ")
+    differing, note = v2.compare_with_backup(etcd)
+    assert note == ""
+    [problem] = differing
+    [_, difference] = problem.summary.splitlines()
+    assert (problem.code, difference.startswith("/net: ")) == ("survivor-differs-from-backup", True)
 
 
-def test_where_there_is_no_copy_only_the_run_that_forces_stops(tmp_path: Path, now: dict[str, str]) -> None:
+def test_a_missing_backup_stops_only_the_run_that_forces(tmp_path: Path, now: dict[str, str]) -> None:
     assert now
-    asked = store(tmp_path, carries_on=True)
-    differing, why = asked.compare_with_backup(Cluster(asked._run).survivor)
-    assert (differing, "holds no copy of its v2 keys from before the force" in why) == ([], True)
-    asked = store(tmp_path, carries_on=False)
-    differing, why = asked.compare_with_backup(Cluster(asked._run).survivor)
-    assert why == ""
-    assert "copy.keys is not there" in differing[0]
+    v2 = store(tmp_path, resumed=True)
+    differing, note = v2.compare_with_backup(Cluster(v2._run).survivor)
+    assert (differing, "contains no copy of its v2 keys" in note) == ([], True)
+    v2 = store(tmp_path, resumed=False)
+    differing, note = v2.compare_with_backup(Cluster(v2._run).survivor)
+    assert note == ""
+    assert "copy.keys does not exist" in differing[0].summary

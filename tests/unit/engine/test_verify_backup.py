@@ -16,8 +16,8 @@ from tests.unit.local_shell import LocalShell
 CHECK = "Error: snapshot file integrity check failed. 2 errors found.\npage 4: unreachable unfreed\n"
 
 
-def verify(folder: Path, content: bytes, failure: str) -> tuple[int, str]:
-    database = folder / "copy/member/snap/db"
+def verify(directory: Path, content: bytes, failure: str) -> tuple[int, str]:
+    database = directory / "copy/member/snap/db"
     database.parent.mkdir(parents=True)
     database.write_bytes(content)
 
