@@ -25,19 +25,19 @@ DATABASE = Db(4096, 1, 1, None, 1 << 20, 0, (), (), None, False, None, ())
 """A placeholder database. Only its consistent index matters here."""
 
 
-def main(words: Sequence[str]) -> int:
+def main(argv: Sequence[str]) -> int:
     """Measure and print. Returns 1 if a WAL was not read back as written, otherwise 0."""
-    arguments = _parser().parse_args(words)
+    arguments = _parser().parse_args(argv)
     if arguments.read:
         return _read(*arguments.read)
     if arguments.make:
         return _make(*arguments.make)
-    print(f"two segments of {arguments.mib} MiB, and the processor's seconds; of the log the database holds ...")
+    print(f"Two segments of {arguments.mib} MiB, timed in CPU seconds. Columns: value size, entries in the database.")
     for value, commits in ((value, commits) for value in SIZES for commits in (True, False)):
         with TemporaryDirectory(prefix="rq-bench-") as folder:
             last = _child("--make", folder, str(arguments.mib), str(value), "commits" * commits)
-            for held, what in ((last, "all"), ("1", "1, committed")) if commits else (("1", "1, all is tail"),):
-                print(f"{value:>6} bytes, {what:>14}: {_child('--read', folder, last, held)}", flush=True)
+            for applied, what in ((last, "all"), ("1", "1, committed")) if commits else (("1", "1, uncommitted"),):
+                print(f"{value:>6} bytes, {what:>14}: {_child('--read', folder, last, applied)}", flush=True)
     return 0
 
 
@@ -49,10 +49,10 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _child(*words: str) -> str:
+def _child(*argv: str) -> str:
     """Return this program's output for these arguments. A new process keeps earlier allocations out of the measurement."""
     script = Path(__file__).with_name("log.py")
-    done = subprocess.run([sys.executable, str(script), *words], stdout=subprocess.PIPE, encoding="utf-8", check=True)
+    done = subprocess.run([sys.executable, str(script), *argv], stdout=subprocess.PIPE, encoding="utf-8", check=True)
     return done.stdout.rstrip("\n")
 
 
@@ -62,7 +62,7 @@ def _make(folder: str, mib: str, value: str, commits: str) -> int:
     return 0
 
 
-def _read(folder: str, last: str, held: str) -> int:
+def _read(folder: str, last: str, applied: str) -> int:
     paths = sorted(Path(folder).iterdir())
     size = sum(path.stat().st_size for path in paths)
     with ExitStack() as opened:
@@ -71,13 +71,13 @@ def _read(folder: str, last: str, held: str) -> int:
         segments = [(path.name, content) for path, content in zip(paths, maps, strict=True)]
         with Peak() as peak:
             began = time.process_time()
-            data = inspect_data(segments, replace(DATABASE, consistent_index=int(held)))
+            data = inspect_data(segments, replace(DATABASE, consistent_index=int(applied)))
             seconds = time.process_time() - began
     if data.error or data.log is None or data.log.last_index != int(last):
         print(f"expected {last} entries, found {data.error or data.log}")
         return 1
     entries = f"{int(last) / seconds / 1000:6.1f} thousand entries"
-    print(f"{size / 1e6 / seconds:6.1f} MB, {entries} in a second; {peak.kib >> 10:4} MiB for {last} entries")
+    print(f"{size / 1e6 / seconds:6.1f} MB, {entries} per second; {peak.kib >> 10:4} MiB for {last} entries")
     return 0
 
 

@@ -178,7 +178,7 @@ def test_existing_bundle_of_another_ca_is_replaced_only_on_request() -> None:
 
 
 @pytest.mark.parametrize(
-    ("survivor", "words"),
+    ("survivor", "expected"),
     [
         (host(0, leaf(0)), "No reachable host has the CA's key, /etc/etcd/ca/ca.key"),
         (host(0, leaf(0), ca=replace(SIGNS, public=public("other"))), "ca.key is not the key of /etc/etcd/ca/ca.crt"),
@@ -191,9 +191,9 @@ def test_existing_bundle_of_another_ca_is_replaced_only_on_request() -> None:
         (host(0, leaf(0, "other"), OTHER, ca=SIGNS), "This CA is not the one that etcd-0.example.com trusts"),
     ],
 )
-def test_no_host_can_sign(survivor: HostFacts, words: str) -> None:
+def test_no_host_can_sign(survivor: HostFacts, expected: str) -> None:
     found = problem(survivor, NEW)
-    assert words in found
+    assert expected in found
     assert "To recover without etcd-2.example.com, list only the other hosts under `rejoin:`" in found
 
 
@@ -219,7 +219,7 @@ def test_lost_ca_is_reported_with_the_consequence() -> None:
 
 
 @pytest.mark.parametrize(
-    ("usages", "words"),
+    ("usages", "expected"),
     [
         ((ExtendedKeyUsageOID.CLIENT_AUTH,), ["server.crt lacks serverAuth", "peer.crt lacks serverAuth"]),
         ((ExtendedKeyUsageOID.SERVER_AUTH,), ["peer.crt lacks clientAuth"]),
@@ -227,11 +227,11 @@ def test_lost_ca_is_reported_with_the_consequence() -> None:
         (None, []),
     ],
 )
-def test_usages(usages: tuple[object, ...] | None, words: list[str]) -> None:
+def test_usages(usages: tuple[object, ...] | None, expected: list[str]) -> None:
     made = certificate("leaf", "ca", [WHERE[0]], usages=usages)  # type: ignore[arg-type]
     problems = host(0, made).certificates.problems(host(0, made).conf, NOW)
-    assert len(problems) == len(words)
-    assert all(said in found.summary for said, found in zip(words, problems, strict=True))
+    assert len(problems) == len(expected)
+    assert all(part in found.summary for part, found in zip(expected, problems, strict=True))
 
 
 def test_a_ca_that_is_not_valid_yet() -> None:

@@ -58,18 +58,18 @@ def rounds(image: bytes) -> tuple[Db, int, int]:
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("member", MEMBERS)
 def test_database_matches_what_etcd_reported(version: str, member: str) -> None:
-    said = Sample(version).said
+    reported = Sample(version).said
     db = read_image(recorded(version, member))
-    status = said["members"][member]["status"]
+    status = reported["members"][member]["status"]
     assert db.revision == status["header"]["revision"]
-    assert db.compact_revision == said["compacted"]
+    assert db.compact_revision == reported["compacted"]
     assert db.consistent_index is not None
     assert db.consistent_index <= status["raftIndex"]
     assert db.term == (status["raftTerm"] if version == "3.5.16" else None)
 
     assert not db.auth_enabled
     assert db.alarms == ()
-    listed = {m["ID"]: m for m in said["list"]["members"]}
+    listed = {m["ID"]: m for m in reported["list"]["members"]}
     assert {m.id for m in db.members} == set(listed)
     for found in db.members:
         assert found.name == listed[found.id].get("name", "")
@@ -129,16 +129,16 @@ def test_future_or_compacted_revision_is_refused() -> None:
 
 
 def test_wide_tree() -> None:
-    said = json.loads((WIDE / "said.json").read_text())
+    reported = json.loads((WIDE / "said.json").read_text())
     begin = time.monotonic()
-    keys = keys_at(wide(), said["at"])
+    keys = keys_at(wide(), reported["at"])
     assert time.monotonic() - begin < 3  # 0.1 s on a quiet machine
-    assert len(keys) == said["count"] == 10_000
+    assert len(keys) == reported["count"] == 10_000
     lines = (f"{key.decode()} {changed}" for key, changed in keys.items())
-    assert hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest() == said["sha256"]
+    assert hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest() == reported["sha256"]
     db = read_image(wide())
-    assert db.revision == said["status"]["header"]["revision"]
-    assert db.alarms == (Alarm(said["status"]["header"]["member_id"], "NOSPACE"),)
+    assert db.revision == reported["status"]["header"]["revision"]
+    assert db.alarms == (Alarm(reported["status"]["header"]["member_id"], "NOSPACE"),)
     assert db.auth_enabled
 
 
@@ -200,17 +200,17 @@ def refusal(image: bytes) -> str:
 def test_damage_raises_only_data_error() -> None:
     """Pages have no checksums, so damage may go unnoticed. Any error that is raised must be a DataError."""
     image = recorded("3.4.23", "m0")
-    chance = random.Random(11)
+    rng = random.Random(11)
     refused = 0
     for _ in range(300):
         bad = bytearray(image)
         for _ in range(20):
-            bad[chance.randrange(8192, len(bad))] = chance.randrange(256)
+            bad[rng.randrange(8192, len(bad))] = rng.randrange(256)
         refused += "expected" in refusal(bytes(bad))
     assert refused > 50
     for size in (0, 100, 5000, 70_000):
         with pytest.raises(DataError):
-            read_image(chance.randbytes(size))
+            read_image(rng.randbytes(size))
         with pytest.raises(DataError):
             keys_at(image[: min(size, 20_000)])
 

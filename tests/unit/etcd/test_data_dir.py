@@ -190,8 +190,8 @@ def test_contradictory_member_list_is_doubtful_without_other_evidence() -> None:
     assert DataDir(BEHIND, both, "").doubtful == "lists 2 as a member and also as removed"
     assert DataDir(BEHIND, DB, "").doubtful == ""
     for db in (twice, both):
-        told = DataDir(BEHIND, db, "", raft=RAFT)
-        assert (told.doubtful, [m.id for m in told.members]) == ("", [1, 2])
+        with_snapshot = DataDir(BEHIND, db, "", raft=RAFT)
+        assert (with_snapshot.doubtful, [m.id for m in with_snapshot.members]) == ("", [1, 2])
         founders = replace(LOG, conf_changes=tuple(ConfChange(n, "add", n, "", (f"http://{n}",)) for n in (1, 2)))
         assert DataDir(founders, db, "").doubtful == ""
         # The entries between the Raft snapshot and the given segments were not read.

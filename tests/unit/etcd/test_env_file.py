@@ -106,9 +106,9 @@ def test_quotes_are_removed_and_the_last_assignment_counts() -> None:
     assert parse("").name == "default"
 
 
-@pytest.mark.parametrize(("said", "read"), [("/", "/"), ("//", "/"), ("", ""), ("/srv/etcd//", "/srv/etcd")])
-def test_data_directory_has_no_trailing_slash(said: str, read: str) -> None:
-    assert parse(f"ETCD_DATA_DIR={said}\n").data_dir == read
+@pytest.mark.parametrize(("written", "read"), [("/", "/"), ("//", "/"), ("", ""), ("/srv/etcd//", "/srv/etcd")])
+def test_data_directory_has_no_trailing_slash(written: str, read: str) -> None:
+    assert parse(f"ETCD_DATA_DIR={written}\n").data_dir == read
 
 
 def test_urls_are_compared_without_spaces_and_slashes() -> None:
@@ -117,7 +117,7 @@ def test_urls_are_compared_without_spaces_and_slashes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("ETCD_NAME=a\nnonsense\n", "line 2: expected NAME=VALUE"),
         ("export ETCD_NAME=a\n", "line 1: expected NAME=VALUE"),
@@ -129,21 +129,21 @@ def test_urls_are_compared_without_spaces_and_slashes() -> None:
         ("ETCD_NAME=a\\\r\nETCD_X=b\r\n", "line 1: the line ends in a backslash"),
     ],
 )
-def test_malformed_line_is_reported_with_its_number(text: str, words: str) -> None:
-    with pytest.raises(ConfigError, match=words):
+def test_malformed_line_is_reported_with_its_number(text: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
         parse(text)
 
 
 @pytest.mark.parametrize("which", FILES)
 def test_an_edit_changes_its_lines_and_no_other_byte(which: str) -> None:
     old = FILES[which]
-    key = "ETCD_INITIAL_CLUSTER"
-    new = parse(old).edited({key: "m1=https://192.0.2.1:2380,m3=https://[2001:db8::3]:2380"})
-    assert parse(new).get(key) == "m1=https://192.0.2.1:2380,m3=https://[2001:db8::3]:2380"
+    key, setting = "ETCD_INITIAL_CLUSTER", "initial-cluster"
+    new = parse(old).edited({setting: "m1=https://192.0.2.1:2380,m3=https://[2001:db8::3]:2380"})
+    assert parse(new).get(setting) == "m1=https://192.0.2.1:2380,m3=https://[2001:db8::3]:2380"
     assert [line for line in new.splitlines(True) if key + "=" not in line] == [
         line for line in ended(old, key) if key + "=" not in line
     ]
-    assert parse(new).edited({key: parse(new).get(key)}) == new
+    assert parse(new).edited({setting: parse(new).get(setting)}) == new
 
 
 def ended(text: str, key: str) -> list[str]:
@@ -189,7 +189,7 @@ def test_shell_parser_reads_the_same_values(which: str, tmp_path: Path) -> None:
     keys = [*conf.environment, "ETCD_NOT_THERE", "ETCD_WAL_DIR"]
     script = CONF.replace(PATH, str(path)) + "".join(f"conf {key}; printf '\\0'\n" for key in keys)
     done = subprocess.run(["bash", "-c", script], capture_output=True, check=True)
-    assert done.stdout.decode().split("\0")[:-1] == [conf.get(key) for key in keys]
+    assert done.stdout.decode().split("\0")[:-1] == [conf.environment.get(key, "") for key in keys]
     assert done.stderr == b""
 
 
@@ -202,10 +202,10 @@ def test_bash_and_the_parser_agree_on_edited_values(tmp_path: Path) -> None:
     """The static pod sources the file in a shell."""
     path = tmp_path / "etcd.conf"
     path.write_text(parse(INSTALLED).edited({"initial-cluster": "a=https://[::1]:2380,b=https://x:1"}))
-    said = subprocess.run(
+    output = subprocess.run(
         ["bash", "-c", f". {path}; printf %s $ETCD_INITIAL_CLUSTER"], capture_output=True, check=True, text=True
     )
-    assert said.stdout == env_file.parse(path.read_text()).get("initial-cluster")
+    assert output.stdout == env_file.parse(path.read_text()).get("initial-cluster")
 
 
 def test_value_that_is_not_utf8_is_escaped() -> None:
@@ -246,8 +246,8 @@ def test_sourced_file_is_refused_unless_the_shell_reads_it_identically(text: str
     path.write_bytes(text.encode())
     conf = parse(text)
     script = f". {path} 2>/dev/null\n" + "".join(f'printf "%s\\0" "${key}"\n' for key in conf.environment)
-    said = subprocess.run(["bash", "-c", script], capture_output=True, check=False, text=True).stdout.split("\0")[:-1]
-    read = said == list(conf.environment.values())
+    output = subprocess.run(["bash", "-c", script], capture_output=True, check=False, text=True).stdout.split("\0")[:-1]
+    read = output == list(conf.environment.values())
     if refused:
         with pytest.raises(ConfigError, match=f"{PATH}, {refused}: a shell may read"):
             parse_sourced(text)

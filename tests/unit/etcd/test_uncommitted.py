@@ -70,11 +70,11 @@ def test_prediction_matches_what_etcd_contained(version: str, member: str) -> No
     """All entries of the WAL are passed in. Those already in the database must not be applied twice."""
     sample = Sample(version)
     image = sample.db(member)
-    held = read_image(image).consistent_index or 0
+    stored = read_image(image).consistent_index or 0
     log, above = read_entries(sample.segments(member), 0)
     commit = sample.said["members"][member]["status"]["raftIndex"]
     prediction = predict(image, above, min(commit, log.last_index))
-    assert held <= commit
+    assert stored <= commit
     revision, keys = max(sample.keys().items())
     assert prediction.revision == revision
     assert {name: key.changed for name, key in prediction.keys.items()} == keys
@@ -111,18 +111,18 @@ def test_a_received_snapshot_counts_once_a_hard_state_confirms_it() -> None:
 
 def test_a_gap_between_database_and_log_is_an_error() -> None:
     image = Sample("3.4.23").db("m0")
-    held = read_image(image).consistent_index or 0
+    stored = read_image(image).consistent_index or 0
     with pytest.raises(DataError, match="older segments are needed"):
-        predict(image, entries(put(b"a"), first=held + 2), held + 2)
-    with pytest.raises(DataError, match=f"to reach entry {held + 2}"):
-        predict(image, entries(put(b"a"), first=held + 1), held + 2)
+        predict(image, entries(put(b"a"), first=stored + 2), stored + 2)
+    with pytest.raises(DataError, match=f"to reach entry {stored + 2}"):
+        predict(image, entries(put(b"a"), first=stored + 1), stored + 2)
 
 
 A, B, C = Key(2, 2, 1, 0), Key(3, 3, 1, 7), Key(4, 4, 1, 7)
 
 
 @pytest.mark.parametrize(
-    ("revision", "held", "expected"),
+    ("revision", "stored", "expected"),
     [
         (5, {b"a": A, b"b": B, b"c": C}, ""),
         (6, {b"a": A}, ""),  # one lease expired
@@ -135,8 +135,8 @@ A, B, C = Key(2, 2, 1, 0), Key(3, 3, 1, 7), Key(4, 4, 1, 7)
         (5, {b"a": Key(2, 5, 2, 0), b"b": B, b"c": C}, "the key a has"),
     ],
 )
-def test_differences_from_a_prediction(revision: int, held: dict[bytes, Key], expected: str) -> None:
-    found = Prediction(5, {b"a": A, b"b": B, b"c": C}).differences(revision, held)
+def test_differences_from_a_prediction(revision: int, stored: dict[bytes, Key], expected: str) -> None:
+    found = Prediction(5, {b"a": A, b"b": B, b"c": C}).differences(revision, stored)
     assert expected in "\n".join(found)
     assert bool(found) is bool(expected)
 

@@ -12,14 +12,14 @@ from requorum.etcd.storage.wal.samples import Samples
 
 @pytest.mark.parametrize("seed", range(5))
 def test_behaves_like_a_dict(seed: int) -> None:
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     found, expected = Samples(), {}
     at = 0
     for _ in range(400):
         # Indexes mostly rise. They go back when a new leader overwrites entries, and jump after a received snapshot.
-        at = chance.choice((at + 1, at + 1, at + 1, max(0, at - chance.randrange(9)), chance.randrange(1 << 64)))
+        at = rng.choice((at + 1, at + 1, at + 1, max(0, at - rng.randrange(9)), rng.randrange(1 << 64)))
         at %= 1 << 64
-        found[at] = expected[at] = (chance.randrange(1 << 64), chance.randrange(1 << 32))
+        found[at] = expected[at] = (rng.randrange(1 << 64), rng.randrange(1 << 32))
     assert found == expected
     assert expected == found
     assert len(found) == len(expected)

@@ -26,10 +26,10 @@ RECORDED = Path(__file__).parent / "recorded" / "hosts"
 ETCDCTL = Path(__file__).parent / "recorded" / "etcdctl"
 
 
-def save(lab: Lab, state: str, host: str, *nouns: str) -> None:
+def save(lab: Lab, state: str, host: str, *facts: str) -> None:
     """Save the output of these facts' commands on a host; all facts if none is given."""
-    wanted = {noun: command for noun, command in commands("/backup").items() if not nouns or noun in nouns}
-    save_output(state, {noun: output_of(lab, host, command) for noun, command in wanted.items()})
+    wanted = {fact: command for fact, command in commands("/backup").items() if not facts or fact in facts}
+    save_output(state, {fact: output_of(lab, host, command) for fact, command in wanted.items()})
 
 
 def output_of(lab: Lab, host: str, command: str) -> dict[str, int | str]:
@@ -37,9 +37,9 @@ def output_of(lab: Lab, host: str, command: str) -> dict[str, int | str]:
     return {"exit": done.returncode, "stdout": done.stdout, "stderr": done.stderr}
 
 
-def save_output(state: str, said: Mapping[str, object]) -> None:
+def save_output(state: str, outputs: Mapping[str, object]) -> None:
     RECORDED.mkdir(parents=True, exist_ok=True)
-    (RECORDED / f"{state}.json").write_text(json.dumps(said, indent=1) + "\n", encoding="utf-8")
+    (RECORDED / f"{state}.json").write_text(json.dumps(outputs, indent=1) + "\n", encoding="utf-8")
     print(state, "recorded")
 
 
@@ -73,28 +73,28 @@ def record_hosts(name: str) -> None:
 def record_generation(name: str) -> None:
     """Record a healthy member, and its service log and API responses once it is alone."""
     lab = Lab.attach(name)
-    wanted = {noun: commands("/backup")[noun] for noun in ("machine", "unit", "process", "api")}
-    said = {noun: output_of(lab, "etcd-0", command) for noun, command in wanted.items()}
+    wanted = {fact: commands("/backup")[fact] for fact in ("machine", "unit", "process", "api")}
+    outputs = {fact: output_of(lab, "etcd-0", command) for fact, command in wanted.items()}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
     alone = lambda: "lost leader" in lab.run("etcd-0", leader_loss.COMMAND).stdout  # noqa: E731
     until("the leader to be lost", alone)
-    said |= {
+    outputs |= {
         "contact": output_of(lab, "etcd-0", leader_loss.COMMAND),
         "api-alone": output_of(lab, "etcd-0", wanted["api"]),
     }
-    save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2], said)
+    save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2], outputs)
 
 
 def record_alarm(name: str) -> None:
     """Record a member's responses while an alarm is active, with and without quorum."""
     lab = Lab.attach(name)
-    said = {"api": output_of(lab, "etcd-0", API_COMMAND)}
+    outputs = {"api": output_of(lab, "etcd-0", API_COMMAND)}
     lab.run("etcd-1", "systemctl stop etcd")
     lab.run("etcd-2", "systemctl stop etcd")
     until("the leader to be lost", lambda: "lost leader" in lab.run("etcd-0", leader_loss.COMMAND).stdout)
-    said["api-alone"] = output_of(lab, "etcd-0", API_COMMAND)
-    save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2] + "-nospace", said)
+    outputs["api-alone"] = output_of(lab, "etcd-0", API_COMMAND)
+    save_output(lab.run("etcd-0", "etcd --version").stdout.split()[2] + "-nospace", outputs)
 
 
 def record_etcdctl(version: str, binaries: Path) -> None:
@@ -105,12 +105,12 @@ def record_etcdctl(version: str, binaries: Path) -> None:
         try:
             until("the member", member.serves)
             learner = [] if version.startswith(("3.2", "3.3")) else ["--learner"]
-            status, held = member.json("endpoint", "status"), member.json("endpoint", "hashkv", "--rev=1")
+            status, hashkv = member.json("endpoint", "status"), member.json("endpoint", "hashkv", "--rev=1")
             member.ctl("member", "add", "m1", "--peer-urls=http://127.0.0.1:1", *learner)
-            said = {"status": status, "hash": held, "list": member.json("member", "list")}
+            outputs = {"status": status, "hash": hashkv, "list": member.json("member", "list")}
         finally:
             member.kill()
-    (ETCDCTL / f"{version}.json").write_text(json.dumps(said, indent=1) + "\n", encoding="utf-8")
+    (ETCDCTL / f"{version}.json").write_text(json.dumps(outputs, indent=1) + "\n", encoding="utf-8")
     print(version, "recorded")
 
 

@@ -26,23 +26,23 @@ TOKEN = "etcd-cluster"
 
 
 def restore(member: Member, cluster: list[Member], snapshot: Path, token: str) -> None:
-    words = (
+    argv = (
         "snapshot", "restore", str(snapshot), "--name", member.name, "--data-dir", str(member.data),
         "--initial-cluster", ",".join(f"{m.name}={m.peer}" for m in cluster), "--initial-cluster-token", token,
         "--initial-advertise-peer-urls", member.peer,
     )  # fmt: skip
     environment = {**os.environ, "ETCDCTL_API": "3"}
-    subprocess.run([member.binaries / "etcdctl", *words], env=environment, check=True, capture_output=True)
+    subprocess.run([member.binaries / "etcdctl", *argv], env=environment, check=True, capture_output=True)
 
 
-def keep(member: Member, target: Path, said: Any = None) -> None:
+def keep(member: Member, target: Path, reported: Any = None) -> None:
     """Save the database, WAL and Raft snapshots of a stopped member, and the member list that it reported."""
     target.mkdir(parents=True)
     snap = member.data / "member/snap"
     for path in (snap / "db", *snap.glob("*.snap"), *(member.data / "member/wal").glob("*.wal")):
         pack(target, path)
-    if said is not None:
-        (target / "said.json").write_text(json.dumps(said, indent=1, sort_keys=True) + "\n")
+    if reported is not None:
+        (target / "said.json").write_text(json.dumps(reported, indent=1, sort_keys=True) + "\n")
 
 
 def run_until_written(members: list[Member], grow: bool) -> Any:
@@ -82,13 +82,13 @@ def record(version: str, binaries: Path) -> None:
                 keep(founders[0], target / "restored")
             members = every if how == "ran" else every[:2]
             try:
-                said = run_until_written(members, grow=how == "scaled")
+                reported = run_until_written(members, grow=how == "scaled")
             finally:
                 for member in members:
                     if member.process and member.process.poll() is None:
                         member.process.terminate()
                         member.process.wait()
-            keep(members[0], target / how, said)
+            keep(members[0], target / how, reported)
 
 
 if __name__ == "__main__":

@@ -65,7 +65,7 @@ class Member:
         return self.folder / f"{self.name}.log"
 
     def start(self, cluster: list[Member], state: str, *extra: str, data: Path | None = None) -> None:
-        words = [
+        argv = [
             str(self.binaries / "etcd"), "--name", self.name, "--data-dir", str(data or self.data),
             "--listen-client-urls", self.client, "--advertise-client-urls", self.client,
             "--listen-peer-urls", self.peer, "--initial-advertise-peer-urls", self.peer,
@@ -73,26 +73,26 @@ class Member:
             "--snapshot-count", str(SNAPSHOT_COUNT), *extra,
         ]  # fmt: skip
         if self.version.startswith("3.5"):
-            words += ["--experimental-snapshot-catchup-entries", "10"]
+            argv += ["--experimental-snapshot-catchup-entries", "10"]
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen(words, stdout=log, stderr=log)
+            self.process = subprocess.Popen(argv, stdout=log, stderr=log)
 
     def kill(self) -> None:
         assert self.process
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
 
-    def ctl(self, *words: str, stdin: str | None = None, check: bool = True) -> str:
+    def ctl(self, *argv: str, stdin: str | None = None, check: bool = True) -> str:
         done = subprocess.run(
-            [self.binaries / "etcdctl", "--endpoints", self.client, "--command-timeout", "5s", *words],
+            [self.binaries / "etcdctl", "--endpoints", self.client, "--command-timeout", "5s", *argv],
             env={**os.environ, "ETCDCTL_API": "3"}, input=stdin, capture_output=True, text=True, check=False,
         )  # fmt: skip
         if check and done.returncode:
-            raise RuntimeError(f"{words}: {done.stderr}")
+            raise RuntimeError(f"{argv}: {done.stderr}")
         return done.stdout
 
-    def json(self, *words: str) -> Any:
-        return json.loads(self.ctl(*words, "-w", "json"))
+    def json(self, *argv: str) -> Any:
+        return json.loads(self.ctl(*argv, "-w", "json"))
 
     def status(self) -> dict[str, Any]:
         found: dict[str, Any] = self.json("endpoint", "status")[0]["Status"]
@@ -132,9 +132,9 @@ def change_members(members: list[Member], fourth: Member) -> None:
     learners = not fourth.version.startswith(("3.2", "3.3"))
     flags = ["--learner"] if learners else []
 
-    def done(*words: str, seen: Callable[[str], bool] = lambda listed: False) -> Callable[[], bool]:
+    def done(*argv: str, seen: Callable[[str], bool] = lambda listed: False) -> Callable[[], bool]:
         """Retry: etcd refuses while a new member is catching up, and a call that timed out may still take effect."""
-        return lambda: bool(one.ctl(*words, check=False)) or seen(one.ctl("member", "list", check=False))
+        return lambda: bool(one.ctl(*argv, check=False)) or seen(one.ctl("member", "list", check=False))
 
     until(
         "member add",
@@ -176,10 +176,10 @@ def force_copy(member: Member) -> dict[str, int]:
     member.start([member], "new", "--force-new-cluster", data=copy)
     until("the forced copy", member.serves)
     member.kill()
-    said = member.log.read_text()
-    commit = re.search(r"(?:forcing restart of member .* at commit index |\"commit-index\":)(\d+)", said)
-    discarded = re.search(r"(?:discarding |\"number-of-discarded-entries\":)(\d+)", said)
-    assert commit, said
+    reported = member.log.read_text()
+    commit = re.search(r"(?:forcing restart of member .* at commit index |\"commit-index\":)(\d+)", reported)
+    discarded = re.search(r"(?:discarding |\"number-of-discarded-entries\":)(\d+)", reported)
+    assert commit, reported
     return {"commit": int(commit[1]), "discarded": int(discarded[1]) if discarded else 0}
 
 
@@ -209,7 +209,7 @@ def run(target: Path, every: list[Member]) -> None:
     compacted = load(members[0])
     change_members(members, every[3])
     revision = members[0].status()["header"]["revision"]
-    said: dict[str, Any] = {
+    reported: dict[str, Any] = {
         "version": version,
         "compacted": compacted,
         "keys": {str(r): members[0].keys(r) for r in (compacted, (compacted + revision) // 2, revision)},
@@ -221,9 +221,9 @@ def run(target: Path, every: list[Member]) -> None:
     leader = next(m for m in members if m.status()["header"]["member_id"] == leader_id)
     for member in members:
         member.ctl("snapshot", "save", str(member.folder / "snapshot.db"))  # makes etcd commit its database
-        said["members"][member.name] = {"status": member.status()}
+        reported["members"][member.name] = {"status": member.status()}
         if member is leader:
-            said["snapshot"] = member.json("snapshot", "status", str(member.folder / "snapshot.db"))
+            reported["snapshot"] = member.json("snapshot", "status", str(member.folder / "snapshot.db"))
             pack(target, member.folder / "snapshot.db")
         (member.folder / "snapshot.db").unlink()
     for member in members:
@@ -231,15 +231,15 @@ def run(target: Path, every: list[Member]) -> None:
             member.kill()
     leader.ctl("put", "/hanging", "never acknowledged", check=False)
     leader.kill()
-    said["leader"] = leader.name
-    said["members"][leader.name] |= force_copy(leader)
+    reported["leader"] = leader.name
+    reported["members"][leader.name] |= force_copy(leader)
     for member in every:
         folder = target / member.name
         folder.mkdir()
         pack(folder, member.data / "member/snap/db")
         for segment in sorted((member.data / "member/wal").glob("*.wal")):
             pack(folder, segment)
-    (target / "said.json").write_text(json.dumps(said, indent=1, sort_keys=True) + "\n")
+    (target / "said.json").write_text(json.dumps(reported, indent=1, sort_keys=True) + "\n")
 
 
 def record_segments(version: str, binaries: Path) -> None:
@@ -283,15 +283,15 @@ def record_wide(version: str, binaries: Path) -> None:
             keys = member.keys(revision)
             while not member.ctl("alarm", "list"):
                 member.ctl("put", "/large", stdin="L" * 500_000, check=False)
-            said = {"status": member.status(), "at": revision, "count": len(keys), "sha256": digest(keys)}
-            for words in ("role add root", "user add root:root", "user grant-role root root", "auth enable"):
-                member.ctl(*words.split())
+            reported = {"status": member.status(), "at": revision, "count": len(keys), "sha256": digest(keys)}
+            for argv in ("role add root", "user add root:root", "user grant-role root root", "auth enable"):
+                member.ctl(*argv.split())
             saved = member.folder / "snapshot.db"
             member.ctl("--user", "root:root", "snapshot", "save", str(saved))
         finally:
             member.kill()
         pack(target, saved)
-        (target / "said.json").write_text(json.dumps(said, indent=1, sort_keys=True) + "\n")
+        (target / "said.json").write_text(json.dumps(reported, indent=1, sort_keys=True) + "\n")
 
 
 def digest(keys: dict[str, int]) -> str:

@@ -15,8 +15,10 @@ RECORDED = Path(__file__).parent / "recorded/hosts/3.3.25-nospace.json"
 
 def test_alarm_list_is_used_if_the_status_has_no_alarms() -> None:
     """The status of 3.3 has no alarms. Without quorum, `alarm list` would hang and stay in the WAL."""
-    said = json.loads(RECORDED.read_text(encoding="utf-8"))
-    found, alone = (members.parse_api(said[noun]["stdout"], said[noun]["stderr"]) for noun in ("api", "api-alone"))
+    recorded = json.loads(RECORDED.read_text(encoding="utf-8"))
+    found, alone = (
+        members.parse_api(recorded[fact]["stdout"], recorded[fact]["stderr"]) for fact in ("api", "api-alone")
+    )
     assert found.status is not None
     assert found.status.errors == ("memberID:14436167642690841376 alarm:NOSPACE ",)
     assert alone.status is not None

@@ -44,23 +44,23 @@ def test_a_file_that_is_missing_and_a_key_that_is_exposed() -> None:
 
 def test_files_about_to_be_issued_are_not_reported() -> None:
     """Both certificates, both keys and the CA bundle are missing."""
-    held = files(None, None)
-    assert len(held.problems(HTTPS, NOW)) == len(CONF)
-    assert held.problems(HTTPS, NOW, but=("server", "peer")) == []
-    assert all("peer" in one.summary.lower() for one in held.problems(HTTPS, NOW, but=("server",)))
+    member_files = files(None, None)
+    assert len(member_files.problems(HTTPS, NOW)) == len(CONF)
+    assert member_files.problems(HTTPS, NOW, but=("server", "peer")) == []
+    assert all("peer" in one.summary.lower() for one in member_files.problems(HTTPS, NOW, but=("server",)))
 
 
 def test_client_name_missing_from_the_certificate() -> None:
-    held = files(certificate("leaf", "ca", ["10.0.0.10", name(0)]))
-    assert held.unnamed([name(0), "api.example.com"]) == ("api.example.com",)
+    member_files = files(certificate("leaf", "ca", ["10.0.0.10", name(0)]))
+    assert member_files.unnamed([name(0), "api.example.com"]) == ("api.example.com",)
     assert files(None).unnamed(["api.example.com"]) == ()
 
 
 def test_pending_requests_are_parsed() -> None:
-    said = f"folder\nrequest peer {encoded(REQUEST.encode())}\nplaced\n"
-    assert certificate_requests.parse(said) == CertificateRequests(True, (("peer", REQUEST),), True)
+    output = f"folder\nrequest peer {encoded(REQUEST.encode())}\nplaced\n"
+    assert certificate_requests.parse(output) == CertificateRequests(True, (("peer", REQUEST),), True)
     assert certificate_requests.parse("") == CertificateRequests()
-    assert certificate_requests.parse(said).request("server") == ""
+    assert certificate_requests.parse(output).request("server") == ""
 
 
 @pytest.mark.parametrize(
@@ -76,11 +76,11 @@ def of_member(
     names: list[str], client_url: str, *without: str, peer: str = "https://10.0.0.10:2380", **more: str
 ) -> list[str]:
     """Return the problems of a certificate with these names. `without` lists the variables that are not set."""
-    said = {key: path for key, path in CONF.items() if key not in without}
+    variables = {key: path for key, path in CONF.items() if key not in without}
     urls = {"ETCD_ADVERTISE_CLIENT_URLS": client_url, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
-    held = files(certificate("leaf", "ca", names)).files
-    found = certificates.Certificates(tuple(f for f in held if HTTPS.spell(f.setting) in said))
-    return [str(one) for one in found.problems(conf(0, **said, **urls, **more), NOW)]
+    member_files = files(certificate("leaf", "ca", names)).files
+    found = certificates.Certificates(tuple(f for f in member_files if HTTPS.spell(f.setting) in variables))
+    return [str(one) for one in found.problems(conf(0, **variables, **urls, **more), NOW)]
 
 
 @pytest.mark.parametrize(
@@ -133,9 +133,11 @@ PEERS = [key for key in CONF if "PEER" in key]
 def test_a_member_that_would_refuse_its_own_host() -> None:
     """If this were found only after the forced start, the result could not be verified."""
     serving = certificate("leaf", "ca", ["10.0.0.10"], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
-    held = certificates.Certificates(tuple(f for f in files(serving).files if not f.setting.startswith("peer-")))
+    member_files = certificates.Certificates(
+        tuple(f for f in files(serving).files if not f.setting.startswith("peer-"))
+    )
     plain = conf(0, ETCD_ADVERTISE_CLIENT_URLS="https://10.0.0.10:2379", **CONF)
-    (problem,) = held.problems(plain, NOW)
+    (problem,) = member_files.problems(plain, NOW)
     assert "queries this member with /etc/etcd/server.crt (ETCD_CERT_FILE)" in problem.summary
     assert "lacks clientAuth" in problem.summary
     assert of_member(["10.0.0.10"], "https://10.0.0.10:2379", *PEERS, peer="http://10.0.0.10:2380") == []
@@ -163,8 +165,8 @@ EXPIRED_CA = certificate("ca", begins=NOW - timedelta(days=3), days=1)
 )
 def test_one_valid_path_to_a_trusted_ca_is_enough(signer: str, intermediate: bytes, trusted: bytes, wrong: str) -> None:
     """etcd 3.3 and 3.5 accept each case that is expected to pass here."""
-    held = files(certificate("leaf", signer, ["10.0.0.10"]) + intermediate, trusted)
-    found = held.problems(HTTPS, NOW)
+    member_files = files(certificate("leaf", signer, ["10.0.0.10"]) + intermediate, trusted)
+    found = member_files.problems(HTTPS, NOW)
     assert bool(found) == bool(wrong)
     assert all(wrong in one.summary for one in found)
 

@@ -36,7 +36,7 @@ def test_malformed_output_is_an_error(output: str) -> None:
 
 def test_missing_path_uses_its_nearest_parent(tmp_path: Path) -> None:
     script = disk.command([str(tmp_path / "not" / "there"), "/"])
-    said = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True)
-    assert [line.split(maxsplit=4)[4] for line in said.stdout.splitlines()] == [str(tmp_path / "not" / "there"), "/"]
-    assert said.stderr == ""
-    disk.parse(said.stdout)
+    result = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True)
+    assert [line.split(maxsplit=4)[4] for line in result.stdout.splitlines()] == [str(tmp_path / "not" / "there"), "/"]
+    assert result.stderr == ""
+    disk.parse(result.stdout)

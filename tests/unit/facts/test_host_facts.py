@@ -15,22 +15,23 @@ import pytest
 
 from requorum.etcd.config import env_file
 from requorum.facts import api as members
-from requorum.facts import certificates, machine, process, service
+from requorum.facts import certificates, machine, process
 from requorum.facts.api import Api
 from requorum.facts.host import commands
 from requorum.facts.service import FENCE, Unit
+from requorum.runtimes.registry import parse_unit
 
 RECORDED = Path(__file__).parent / "recorded"
 STATES = ("healthy", "stopped", "masked", "fenced", "emptied", "deaf")
 
 
-def printed(state: str, noun: str, stream: str = "stdout") -> str:
-    said = json.loads((RECORDED / "hosts" / f"{state}.json").read_text(encoding="utf-8"))
-    return str(said[noun][stream])
+def printed(state: str, fact: str, stream: str = "stdout") -> str:
+    recorded = json.loads((RECORDED / "hosts" / f"{state}.json").read_text(encoding="utf-8"))
+    return str(recorded[fact][stream])
 
 
 def unit_of(state: str) -> Unit:
-    return service.parse(printed(state, "unit"))
+    return parse_unit(printed(state, "unit"))
 
 
 def api_of(state: str) -> Api:
@@ -38,7 +39,7 @@ def api_of(state: str) -> Api:
 
 
 @pytest.mark.parametrize(
-    ("state", "words", "running", "masked", "fenced"),
+    ("state", "expected", "running", "masked", "fenced"),
     [
         ("healthy", "active (running)", True, False, False),
         ("stopped", "inactive (dead)", False, False, False),
@@ -47,9 +48,9 @@ def api_of(state: str) -> Api:
         ("deaf", "activating (start)", True, False, False),
     ],
 )
-def test_unit(state: str, words: str, running: bool, masked: bool, fenced: bool) -> None:
+def test_unit(state: str, expected: str, running: bool, masked: bool, fenced: bool) -> None:
     found = unit_of(state)
-    assert (found.state, found.is_running, found.masked, found.fenced) == (words, running, masked, fenced)
+    assert (found.state, found.is_running, found.masked, found.fenced) == (expected, running, masked, fenced)
     assert not found.forced
     if not masked:
         assert found.environment_files == (env_file.PATH,)
@@ -70,7 +71,7 @@ def test_a_unit_that_crash_loops_counts_as_running() -> None:
 def test_unit_without_a_property_is_an_error(gone: str) -> None:
     lines = [line for line in printed("healthy", "unit").splitlines() if not line.startswith(gone)]
     with pytest.raises(ValueError, match=gone):
-        service.parse("\n".join(lines))
+        parse_unit("\n".join(lines))
 
 
 @pytest.mark.parametrize("state", ["healthy", "deaf"])
@@ -233,9 +234,9 @@ def test_the_backup_directory_is_quoted() -> None:
     assert shlex.quote("/it's a folder") in machine.command("/it's a folder")
 
 
-@pytest.mark.parametrize("noun", commands("/backup"))
-def test_every_command_is_valid_bash(noun: str) -> None:
-    done = subprocess.run(["bash", "-n"], input=commands("/backup")[noun], capture_output=True, text=True, check=False)
+@pytest.mark.parametrize("fact", commands("/backup"))
+def test_every_command_is_valid_bash(fact: str) -> None:
+    done = subprocess.run(["bash", "-n"], input=commands("/backup")[fact], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 
 
@@ -263,15 +264,15 @@ def test_member_without_a_leader_is_not_queried(state: str) -> None:
 
 @pytest.mark.parametrize(("version", "learner"), [("3.3.25", False), ("3.4.23", True), ("3.5.16", True)])
 def test_etcdctl_of_every_version(version: str, learner: bool) -> None:
-    said = json.loads((RECORDED / "etcdctl" / f"{version}.json").read_text(encoding="utf-8"))
-    listed = members.parse_list(json.dumps(said["list"]))
-    status = members.parse_status(json.dumps(said["status"]))
+    recorded = json.loads((RECORDED / "etcdctl" / f"{version}.json").read_text(encoding="utf-8"))
+    listed = members.parse_list(json.dumps(recorded["list"]))
+    status = members.parse_status(json.dumps(recorded["status"]))
     one = next(m for m in listed.members if m.name == "m0")
     new = next(m for m in listed.members if m.name == "")
     assert (new.peer_urls, new.client_urls, new.is_learner) == (("http://127.0.0.1:1",), (), learner)
     assert (status.version, status.member_id, status.leader) == (version, one.id, one.id)
-    held = members.parse_hash(json.dumps(said["hash"]))
-    assert (held.cluster_id, held.value > 0) == (listed.cluster_id, True)
+    hashkv = members.parse_hash(json.dumps(recorded["hash"]))
+    assert (hashkv.cluster_id, hashkv.value > 0) == (listed.cluster_id, True)
     assert status.cluster_id == listed.cluster_id
     assert (status.raft_term, status.revision) == (2, 1)
     assert min(status.raft_index, status.db_bytes) > 0
@@ -318,7 +319,7 @@ def test_no_private_key_leaves_its_host() -> None:
 
 
 @pytest.mark.parametrize(
-    ("edit", "days", "words"),
+    ("edit", "days", "expected"),
     [
         ({}, 36_500, "expired on"),
         ({}, -10, "is not valid before"),
@@ -326,29 +327,29 @@ def test_no_private_key_leaves_its_host() -> None:
         ({"initial-advertise-peer-urls": "https://other.example.com:2380"}, 0, "is not valid for other.example.com"),
     ],
 )
-def test_expired_or_misnamed_certificate_is_reported(edit: dict[str, str], days: int, words: str) -> None:
+def test_expired_or_misnamed_certificate_is_reported(edit: dict[str, str], days: int, expected: str) -> None:
     conf = env_file.parse(CONF.edited(edit))
-    assert any(words in problem.summary for problem in FOUND.problems(conf, NOW + timedelta(days=days)))
+    assert any(expected in problem.summary for problem in FOUND.problems(conf, NOW + timedelta(days=days)))
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "words"),
+    ("old", "new", "expected"),
     [
         ("ETCD_PEER_KEY_FILE yes", "ETCD_PEER_KEY_FILE no", "is missing, or etcd's user cannot read it"),
         ("ETCD_PEER_CERT_FILE ", "", "etcd.conf does not set ETCD_PEER_CERT_FILE"),
     ],
 )
-def test_unreadable_or_unset_file_is_reported(old: str, new: str, words: str) -> None:
+def test_unreadable_or_unset_file_is_reported(old: str, new: str, expected: str) -> None:
     lines = printed("healthy", "certificates").splitlines()
     changed = [found.replace(old, new) if new else found for found in lines if new or not found.startswith(old)]
     problems = certificates.parse("\n".join(changed)).problems(CONF, NOW)
-    assert any(words in problem.summary for problem in problems)
+    assert any(expected in problem.summary for problem in problems)
 
 
 def test_mismatched_key_is_reported() -> None:
     lines = {found.split(" ")[0]: found.split(" ") for found in printed("healthy", "certificates").splitlines()}
     lines["ETCD_PEER_KEY_FILE"][3] = base64.b64encode(b"-----BEGIN PUBLIC KEY-----\nAAAA\n").decode()
-    text = "\n".join(" ".join(words) for words in lines.values())
+    text = "\n".join(" ".join(expected) for expected in lines.values())
     assert any("is not the key of" in problem.summary for problem in certificates.parse(text).problems(CONF, NOW))
 
 

@@ -41,9 +41,10 @@ def test_default_values_are_not_written() -> None:
 @pytest.mark.parametrize("text", ["[]", "{}", "null", "no json", '{"recovery": "r1"}', SIGNED.text()[:-3], "\n"])
 def test_damaged_marker_is_an_error(text: str) -> None:
     """Markers are written atomically, so an empty one was damaged later."""
-    with pytest.raises(marker.DamagedMarkerError, match=r"recovery\.json is empty or damaged") as told:
+    with pytest.raises(marker.DamagedMarkerError, match=r"recovery\.json is empty or damaged") as caught:
         marker.parse(text)
-    assert "rm /var/lib/requorum/recovery.json there, and finish the recovery" in told.value.advice
+    assert "remove the file and finish the recovery" in caught.value.advice
+    assert caught.value.advice.endswith("\nrm /var/lib/requorum/recovery.json")
 
 
 @pytest.mark.parametrize("which", [0, 1])

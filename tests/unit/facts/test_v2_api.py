@@ -36,8 +36,8 @@ def test_health_output_is_parsed() -> None:
 
 
 def test_unhealthy_member_shows_no_quorum() -> None:
-    said = f"knows=cluster-health\nasked=yes\nserved=yes\nhealth=member {MEMBER} is unhealthy: got unhealthy result from x\n"
-    assert not v2_api.parse(said).has_quorum
+    output = f"knows=cluster-health\nasked=yes\nserved=yes\nhealth=member {MEMBER} is unhealthy: got unhealthy result from x\n"
+    assert not v2_api.parse(output).has_quorum
 
 
 def test_an_unstarted_member() -> None:
@@ -177,7 +177,7 @@ def test_members_of_one_cluster() -> None:
 def test_ctl2_within_runs_in_its_own_shell(tmp_path: Path) -> None:
     """That shell must be given every function that it needs."""
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", 'printf "<%s>" "${@: -3}"'))
-    said = shell.run(f"{CTL}{v2_api.CTL2}ctl2_within 5 watch --after-index=7 '/a key'", seconds=10)
-    assert (said.exit, said.stdout, said.stderr) == (0, "<watch><--after-index=7></a key>", "")
+    output = shell.run(f"{CTL}{v2_api.CTL2}ctl2_within 5 watch --after-index=7 '/a key'", seconds=10)
+    assert (output.exit, output.stdout, output.stderr) == (0, "<watch><--after-index=7></a key>", "")
     within = "ctl2() { beside_etcd etcdctl apart; asked_for /proc/self/comm; }; ctl2_within 5"
     assert shell.run(f"{CTL}{v2_api.CTL2}{within}", seconds=10).stderr == ""  # etcdctl is in an image

@@ -26,10 +26,10 @@ case $args in *--keys-only*) echo "$key"; echo;; *) printf -- "$object";; esac
 
 def test_urls_are_found_in_stored_objects(tmp_path: Path) -> None:
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", ETCDCTL))
-    said = shell.run(command("kubernetes.io"), seconds=10)
-    assert (said.exit, said.stderr) == (0, "")
+    result = shell.run(command("kubernetes.io"), seconds=10)
+    assert (result.exit, result.stderr) == (0, "")
     urls = ("https://etcd-0.example.com:2379", "https://[fd00::11]:2379")
-    assert parse(said.stdout) == AddonEndpoints({CATALOG: urls, CALICO: ()}, ("10.0.0.10", "10.0.0.99"))
+    assert parse(result.stdout) == AddonEndpoints({CATALOG: urls, CALICO: ()}, ("10.0.0.10", "10.0.0.99"))
 
 
 @pytest.mark.parametrize("length", [b"\xfb\x0a", b"\x8a\x7b"], ids=["a newline in it", "a brace in it"])
@@ -48,16 +48,16 @@ def test_last_applied_annotation_is_ignored(tmp_path: Path, kept: str, length: b
         )
     (tmp_path / "object").write_bytes(stored)
     there = f"case $* in *calico*keys-only*) echo key;; *calico*) cat {tmp_path}/object;; esac"
-    said = LocalShell(stand_in(tmp_path / "bin", "etcdctl", there)).run(command("kubernetes.io"), seconds=10)
-    assert parse(said.stdout).urls == {CALICO: ("https://here:2379",)}, said.stderr
+    result = LocalShell(stand_in(tmp_path / "bin", "etcdctl", there)).run(command("kubernetes.io"), seconds=10)
+    assert parse(result.stdout).urls == {CALICO: ("https://here:2379",)}, result.stderr
 
 
 @pytest.mark.parametrize("when", ["true", "[[ $* != *--keys-only* ]]"])
 def test_unresponsive_etcd_is_an_error(tmp_path: Path, when: str) -> None:
     shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", f"{when} && {{ echo no leader >&2; exit 1; }}\necho key"))
-    said = shell.run(command("kubernetes.io"), seconds=10)
-    assert said.exit == 1
-    assert "no leader" in said.stderr
+    result = shell.run(command("kubernetes.io"), seconds=10)
+    assert result.exit == 1
+    assert "no leader" in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,9 @@ def test_malformed_output_is_an_error(output: str) -> None:
 def test_only_differences_are_reported() -> None:
     assert CATALOG.disagreement({"a", "b"}, {"a", "b"}) == ""
     assert CALICO.disagreement({"a", "b"}, {"a", "c"}) == (
-        "Calico (ConfigMap kube-system/calico-config) names b, which is no member; does not name the member on c: "
-        + CALICO.remedy
+        "Check the etcd endpoints of Calico (ConfigMap kube-system/calico-config). "
+        "It lists b, which is not a member. It does not list the member on c.\n" + CALICO.remedy
     )
-    assert "cannot be read from etcd: oc -n kube-system edit" in NUAGE.disagreement(set(), {"a"})
+    assert "cannot be read from etcd.\nCorrect etcdClientConfig.urls:\noc -n kube-system edit" in NUAGE.disagreement(
+        set(), {"a"}
+    )

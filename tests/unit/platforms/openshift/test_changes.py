@@ -30,8 +30,8 @@ class SandboxShell(LocalShell):
     folder: Path = Path()
 
     def run(self, script: str, *, seconds: float, change: bool = False) -> Said:
-        words = f"read -r -t {master_api.EVENT_SECONDS} "
-        script = script.replace("/var/lib/requorum", str(self.folder)).replace(words, "read -r -t 1 ")
+        event_wait = f"read -r -t {master_api.EVENT_SECONDS} "
+        script = script.replace("/var/lib/requorum", str(self.folder)).replace(event_wait, "read -r -t 1 ")
         return super().run(script, seconds=seconds, change=change)
 
 
@@ -85,8 +85,8 @@ def test_restart_command_for_each_release(host: SandboxShell, tmp_path: Path, pr
     (tools / "master-restart").unlink()
     of_each = f"case $unit in {product}-master-*) echo LoadState=loaded;; *) echo LoadState=masked;; esac; echo"
     stand_in(tools, "systemctl", f'[ "$1 $2 $3" = "show -p LoadState" ] && for unit in "${{@:4}}"; do {of_each}; done')
-    said = host.run(openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path)), seconds=30)
-    read = openshift_facts.parse(said.stdout)
+    result = host.run(openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path)), seconds=30)
+    read = openshift_facts.parse(result.stdout)
     assert [read.restart_command(one) for one in openshift_facts.COMPONENTS] == [
         restart.format(c) for c in openshift_facts.COMPONENTS
     ]
@@ -108,9 +108,9 @@ def test_manifest_moved_out_with_etcds_is_reported(host: SandboxShell, tmp_path:
     (back,) = openshift_facts.parse(run(openshift_facts.COMMAND).stdout).moved
     assert back == f"mv {aside}/api.yaml {folder}/"
     note = mark_pending(host, "api")
-    said = run(API.script())
-    assert (said.exit, (tmp_path / "pid").read_text()) == (1, "100")
-    assert f"move it back: {back}" in said.stderr
+    result = run(API.script())
+    assert (result.exit, (tmp_path / "pid").read_text()) == (1, "100")
+    assert f"Move it back:\n{back}" in result.stderr
     run(back)
     assert openshift_facts.parse(run(openshift_facts.COMMAND).stdout).moved == ()
     assert (run(API.script()).exit, note.exists()) == (0, False)
@@ -211,9 +211,9 @@ def test_a_pod_in_back_off_is_started_by_its_node_service(host: SandboxShell, tm
     mark_pending(host, "api")
     (tmp_path / "pods").mkdir()
     (tmp_path / "pods/apiserver.yaml").write_text(pods.master_manifest("api", 8443))
-    said = host.run(API.script().replace(PODS, str(tmp_path / "pods")), seconds=30)
-    assert (said.exit, said.stdout.splitlines()[-1]) == (0, "requorum: done"), said.stderr
-    assert "Restarting origin-node.service to end the back-off" in said.stdout
+    result = host.run(API.script().replace(PODS, str(tmp_path / "pods")), seconds=30)
+    assert (result.exit, result.stdout.splitlines()[-1]) == (0, "requorum: done"), result.stderr
+    assert "Restarting origin-node.service to end the back-off" in result.stdout
     assert asked.read_text() == "origin-node.service\n"
 
 
@@ -248,11 +248,12 @@ def test_api_that_writes_but_sends_no_watch_event_is_not_healthy(
     """Reads come from etcd, but watches come from the cache. The failure gives the remedy and leaves no ConfigMap behind."""
     monkeypatch.setattr("requorum.platforms.openshift.changes._VERIFY_SECONDS", {"api": 1})
     oc, configmap = (host.stands_in or Path()) / "oc", tmp_path / "configmap"
-    told = watch.replace("CONFIGMAP", str(configmap))
-    oc.write_text(oc.read_text().replace('case "$*" in', f'case "$*" in\n*watch=true*) {told};;', 1))
+    fake_watch = watch.replace("CONFIGMAP", str(configmap))
+    oc.write_text(oc.read_text().replace('case "$*" in', f'case "$*" in\n*watch=true*) {fake_watch};;', 1))
     note = mark_pending(host, "api")
-    words = f"as {missing} in a watch through the API of .*, within 5 s; found .*{found}.*\n.*watch cache is stale.*\nmaster-restart api"
-    with pytest.raises(ChangeFailedError, match=words):
+    expected = f"as {missing} in a watch through the API of .*, within 5 s; found .*{found}"
+    expected += ".*\n.*watch cache is stale.*\nmaster-restart api"
+    with pytest.raises(ChangeFailedError, match=expected):
         API.do(host)
     assert note.exists()
     assert not configmap.exists()
@@ -279,4 +280,4 @@ def test_sdn_pods_are_deleted_one_node_at_a_time(tmp_path: Path) -> None:
     assert LocalShell(tools).run(RENEW_SDN, seconds=10).stderr == ""
     asked, *deleted = typed.read_text().splitlines()
     assert asked.endswith("get pods -l app=sdn -o name")
-    assert deleted == [words for node in "ab" for words in (f"oc -n openshift-sdn delete pod/sdn-{node}", "sleep 60")]
+    assert deleted == [line for node in "ab" for line in (f"oc -n openshift-sdn delete pod/sdn-{node}", "sleep 60")]

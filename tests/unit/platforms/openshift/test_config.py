@@ -64,7 +64,7 @@ WHOLE = "etcdClientInfo:\n  urls:\n  - https://a:2379\n"
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "said"),
+    ("text", "line", "message"),
     [
         ("etcdClientInfo:\n  urls: [https://a:2379\nkind: x\n", 3, "expected YAML"),
         ("etcdClientInfo:\n\turls: 1\n", 2, "cannot start any token"),
@@ -84,11 +84,11 @@ WHOLE = "etcdClientInfo:\n  urls:\n  - https://a:2379\n"
         (WHOLE + "kind: a\x07\n", 4, "a character that YAML does not allow"),
     ],
 )
-def test_unsupported_content_is_refused_with_its_line(text: str, line: int, said: str) -> None:
+def test_unsupported_content_is_refused_with_its_line(text: str, line: int, message: str) -> None:
     with pytest.raises(MasterConfigError) as caught:
         master_config.parse(text)
     assert f"{master_config.PATH}, line {line}: " in str(caught.value)
-    assert said in str(caught.value)
+    assert message in str(caught.value)
 
 
 def test_a_list_never_becomes_empty() -> None:
@@ -162,8 +162,8 @@ def test_missing_certificate_is_reported_before_the_api_is_restarted(tmp_path: P
         newline=newline,
     )
     script = openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path))
-    said = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
-    missing = [one for one in openshift_facts.parse(said).missing if one.startswith("/") and "kubeconfig" not in one]
+    output = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
+    missing = [one for one in openshift_facts.parse(output).missing if one.startswith("/") and "kubeconfig" not in one]
     assert missing == [f"{tmp_path}/gone.crt", "/gone/client.key"]
 
 
@@ -171,8 +171,8 @@ def test_begun_restart_is_detected_on_a_noexec_mount(tmp_path: Path) -> None:
     """Hardened hosts mount /var with noexec, where `-x` is false for every file."""
     (tmp_path / "master-config.yaml").write_text("etcdClientInfo:\n  urls:\n  - https://etcd-0.example.com:2379\n")
     (notes := tmp_path / "notes").mkdir()
-    words = ["mount", "-t", "tmpfs", "-o", "noexec,size=16k", "hard", str(notes)]
-    done = subprocess.run(words, capture_output=True, check=False)
+    argv = ["mount", "-t", "tmpfs", "-o", "noexec,size=16k", "hard", str(notes)]
+    done = subprocess.run(argv, capture_output=True, check=False)
     if done.returncode != 0:
         pytest.skip(f"cannot mount a file system here: {done.stderr.decode().strip()}")
     try:
@@ -181,10 +181,10 @@ def test_begun_restart_is_detected_on_a_noexec_mount(tmp_path: Path) -> None:
         script = openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path)).replace(
             "/var/lib/requorum", str(notes)
         )
-        said = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
+        output = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
     finally:
         subprocess.run(["umount", notes], check=True)
-    read = openshift_facts.parse(said)
+    read = openshift_facts.parse(output)
     assert (read.pending_restarts, read.began) == (("api", "controllers"), ("api",))
 
 

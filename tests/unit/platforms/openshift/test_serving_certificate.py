@@ -47,15 +47,15 @@ def test_names_of_the_serving_certificate(tmp_path: Path, serving: str, names: s
         f"{CONFIG}servingInfo:\n{serving}volumeConfig:\n  certFile: other.crt\n"
     )
     script = openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path))
-    said = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
-    read = openshift_facts.parse(said)
+    output = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
+    read = openshift_facts.parse(output)
     assert read.serving == names
     assert [one for one in read.missing if ".crt" in one] == []
     here = subprocess.run(["hostname", "-I"], capture_output=True, text=True, check=True).stdout.split()
     assert list(read.addresses) == here
     if names and "leaf" not in names:
         (told,) = openshift_facts.parse(
-            said.replace(encoded((tmp_path / "own.crt").read_bytes()), encoded(b"none"))
+            output.replace(encoded((tmp_path / "own.crt").read_bytes()), encoded(b"none"))
         ).missing[-1:]
         assert told.startswith("a certificate in the file that servingInfo.certFile of")
 
