@@ -1,4 +1,4 @@
-"""Changes of files."""
+"""Changes that write and remove files."""
 
 from __future__ import annotations
 
@@ -9,22 +9,17 @@ from dataclasses import dataclass, replace
 from typing import ClassVar
 
 from requorum.changes.base import LABELLED, UNFINISHED, ClientChange, new_file, quote
-from requorum.etcd.config import env_file
-from requorum.facts import marker, service
-from requorum.facts.client_host import Facts
+from requorum.facts import marker
+from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.host import HostFacts
-from requorum.platforms.flannel import facts as flannel_facts
-from requorum.platforms.openshift import config
-from requorum.platforms.openshift import facts as openshift_facts
 from requorum.remote import redact
-from requorum.runtimes.static_pod import manifest
 
 
 def atomic_write(written: str, *, mode: str = "0644", beside: str = '"$path"') -> str:
-    """Shell: the file at ``$path`` becomes what `written` prints, whole: a cut leaves the old or the new one.
+    """Return a shell snippet that atomically replaces the file at `$path` with the output of the command `written`.
 
-    It keeps its owner, mode and SELinux label, and a link to it stays a link. `mode` is that of a new file; `beside`:
-    a word, the file beside which it is written first.
+    The file keeps its owner, mode and SELinux label, and a symbolic link to it stays a link. `mode` applies to a new file.
+    `beside` is a shell word: the path next to which the temporary file is created.
     """
     return f"""set -o pipefail
 [ -L "$path" ] && [ -f "$path" ] && path=$(readlink -f "$path")
@@ -45,14 +40,20 @@ sync "$new" && mv -fT "$new" "$path" && sync "$(dirname "$path")" || {{ rm -f "$
 
 @dataclass(frozen=True)
 class WriteFile(ClientChange):
-    """Write a file whole: beside it, synced, with the owner, mode and SELinux label of the one it replaces."""
+    """Write a file atomically and sync it, keeping the owner, mode and SELinux label of the file that it replaces."""
 
     path: str
     content: str
     before: str | None = None
+    """The content that the file must still have, if given. This detects a concurrent edit."""
     mode: str = "0644"
+    """The mode of the file if it is new."""
 
     _BESIDE: ClassVar[str] = '"$path"'
+
+    @property
+    def writes(self) -> str:
+        return self.path
 
     def describe(self) -> str:
         old, new = (
@@ -61,7 +62,7 @@ class WriteFile(ClientChange):
         )
         lines = difflib.unified_diff(old, new, self.path if self.before is not None else "/dev/null", self.path, n=1)
         difference = "".join(line if line.endswith("\n") else line + "\n" for line in lines).rstrip()
-        return redact(difference) or f"write {quote(self.path)}"  # the lines around an edit are the operator's own
+        return redact(difference) or f"write {quote(self.path)}"  # context lines may contain secrets
 
     def test(self) -> str:
         return f'[ "$(sha256sum 2>/dev/null < {quote(self.path)})" = {quote(_sha(self.content) + "  -")} ]'
@@ -70,43 +71,38 @@ class WriteFile(ClientChange):
         guard = ""
         if self.before is not None:
             guard = f"""[ "$(sha256sum < "$path")" = {quote(_sha(self.before) + "  -")} ] || {{
-  echo "$path is not what it was when it was read: somebody else edits it" >&2; return 1; }}
+  echo "$path has changed since it was read: it is being edited outside Requorum" >&2; return 1; }}
 """
         return f"path={quote(self.path)}\n{guard}{atomic_write(self._written(), mode=self.mode, beside=self._BESIDE)}"
 
     def _written(self) -> str:
-        """Shell: says the content."""
+        """Return a shell command that prints the content."""
         return f"printf %s {_base64(_bytes(self.content))} | base64 -d"
 
     def after(self, facts: Facts) -> Facts:
         if isinstance(facts, HostFacts):
-            if self.path == env_file.PATH:
-                return replace(facts, conf=env_file.parse(self.content))
+            if self.path in facts.conf.source.paths:
+                return replace(facts, conf=facts.conf.source.parse({**facts.conf.texts, self.path: self.content}))
             if self.path == marker.PATH:
                 return replace(facts, marker=marker.parse(self.content))
             if self.path == marker.FORCED_PATH:
                 return replace(facts, forced_by=marker.parse(self.content))
-        if facts.master and self.path == config.PATH:
-            return replace(facts, master=replace(facts.master, config=config.parse(self.content)))
-        if facts.master and self.path in openshift_facts.RESTART_PENDING:
-            return replace(facts, master=facts.master.with_pending_restart(openshift_facts.RESTART_PENDING[self.path]))
-        if facts.flannel and self.path in flannel_facts.FILES:
-            return replace(facts, flannel=facts.flannel.with_file(self.path, self.content))
-        return facts  # a drop-in counts once systemd has read it: ReloadUnits
+        # A systemd drop-in changes no fact until ReloadUnits is applied.
+        return _with_client_file(facts, self.path, self.content)
 
 
 @dataclass(frozen=True)
 class EditFile(WriteFile):
-    """Write a file whole, of which only what differs is sent: the rest may hold secrets, and a command is written down."""
+    """Like WriteFile, but send only the changed part: the rest may contain secrets, and commands are journaled."""
 
     def _written(self) -> str:
         old, new = _bytes(self.before or ""), _bytes(self.content)
-        same = _alike(old, new)
-        behind = _alike(old[same:][::-1], new[same:][::-1])
-        middle = _base64(new[same : len(new) - behind])
+        prefix = _common_prefix_length(old, new)
+        suffix = _common_prefix_length(old[prefix:][::-1], new[prefix:][::-1])
+        middle = _base64(new[prefix : len(new) - suffix])
         return (
-            f'{{ head -c {same} "$path" && printf %s {middle!r} | base64 -d && '
-            f'tail -c +{len(old) - behind + 1} "$path"; }}'
+            f'{{ head -c {prefix} "$path" && printf %s {middle!r} | base64 -d && '
+            f'tail -c +{len(old) - suffix + 1} "$path"; }}'
         )
 
 
@@ -115,6 +111,10 @@ class RemoveFile(ClientChange):
     """Remove one of Requorum's own files."""
 
     path: str
+
+    @property
+    def removes(self) -> str:
+        return self.path
 
     def describe(self) -> str:
         return f"rm {quote(self.path)}"
@@ -125,54 +125,47 @@ class RemoveFile(ClientChange):
     def act(self) -> str:
         return f"""folder=$(dirname {quote(self.path)})
 rm -f {quote(self.path)} && sync "$folder" || return 1
-rmdir "$folder" 2>/dev/null  # where it was the last one there: the folder was ours, too
+rmdir "$folder" 2>/dev/null  # if the directory is empty now, it was Requorum's too
 return 0"""
 
     def after(self, facts: Facts) -> Facts:
         if isinstance(facts, HostFacts):
-            if self.path == service.FORCE:
-                return replace(facts, unit=replace(facts.unit, force_file=False))
-            if self.path == facts.unit.runtime.fence:
-                return replace(facts, unit=replace(facts.unit, fence_file=False))
             if self.path == marker.FORCED_PATH:
                 return replace(facts, forced_by=None)
             if self.path == marker.PATH:
                 return replace(facts, marker=None)
-            if facts.unit.pod and self.path == manifest.KEPT:
-                return replace(facts, unit=replace(facts.unit, pod=replace(facts.unit.pod, kept=None)))
-        if facts.master and self.path == openshift_facts.ORIGINAL:
-            return replace(facts, master=replace(facts.master, found=None))
-        if facts.master and self.path in openshift_facts.RESTART_PENDING:
-            return replace(facts, master=facts.master.settled(openshift_facts.RESTART_PENDING[self.path]))
-        if facts.flannel and self.path in flannel_facts.FILES:
-            return replace(facts, flannel=facts.flannel.with_file(self.path, None))
-        return facts
+            facts = replace(facts, unit=facts.unit.without_file(self.path))
+        return _with_client_file(facts, self.path, None)
 
 
 @dataclass(frozen=True)
 class RemoveUnfinished(ClientChange):
-    """Remove what a kill in the middle of a write has left beside the file: a run that goes on writes it again, no abort does."""
+    """Remove the temporary files of interrupted writes. A resumed recovery replaces them anyway, but an abort does not."""
 
     places: tuple[str, ...] = ("/etc/etcd", "/etc/origin", "/etc/sysconfig", "/etc/systemd/system", "/var/lib/requorum")
 
     def describe(self) -> str:
-        return f"rm …{UNFINISHED} below {', '.join(map(quote, self.places))}"
+        return f"rm *{UNFINISHED} under {', '.join(map(quote, self.places))}"
 
-    def _left(self) -> str:
+    def _find(self) -> str:
         return f"find -H {' '.join(map(quote, self.places))} -xdev -type f -name {quote(f'*{UNFINISHED}')} 2>/dev/null"
 
     def test(self) -> str:
-        return f'[ -z "$({self._left()})" ]'
+        return f'[ -z "$({self._find()})" ]'
 
     def act(self) -> str:
-        return f"{self._left()} -delete\ntrue  # not every place is on every host"
+        return f"{self._find()} -delete\ntrue  # not every host has all these directories"
 
     def after(self, facts: Facts) -> Facts:
         return facts
 
 
-def _alike(one: bytes, other: bytes) -> int:
-    """How many bytes both begin with."""
+def _with_client_file(facts: Facts, path: str, text: str | None) -> Facts:
+    return with_clients(facts, *(client.with_file(path, text) for client in facts.clients.values()))
+
+
+def _common_prefix_length(one: bytes, other: bytes) -> int:
+    """Return the number of leading bytes that are equal."""
     shorter = min(len(one), len(other))
     return next((at for at in range(shorter) if one[at] != other[at]), shorter)
 
@@ -186,5 +179,5 @@ def _sha(text: str) -> str:
 
 
 def _bytes(text: str) -> bytes:
-    """UTF-8; bytes of a file that were none when it was read (a comment in Latin-1) are what they were."""
+    """Encode as UTF-8, restoring any bytes that were not UTF-8 when the file was read, such as a Latin-1 comment."""
     return text.encode("utf-8", "surrogateescape")

@@ -1,83 +1,89 @@
-"""What the hosts beside the cluster add to a diagnosis: they count for no verdict, and something may be owed there. Pure."""
+"""Diagnose client-only hosts, and check that clients can be rolled back.
+
+Client-only hosts have no say in quorum or survivor, but work may be pending on them.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
 
-from requorum.diagnosis.endpoints import host_addresses, hosts_of, pending_on_clients
+from requorum.diagnosis.endpoints import (
+    HostAddresses,
+    host_addresses,
+    hosts_of,
+    pending_on_clients,
+    text_as_recovery_wrote,
+)
 from requorum.diagnosis.hazards.blockers import duplicate_machines
-from requorum.diagnosis.unreachable import Survey, describe_deferred_edit
+from requorum.diagnosis.preflight import not_root
+from requorum.diagnosis.unreachable import Survey
 from requorum.diagnosis.verdict import Diagnosis, Verdict
-from requorum.facts.client_host import ClientHostFacts
+from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.inventory import Inventory, MasterHost
+from requorum.inventory import Inventory
+from requorum.problems import Problem
 
-Beside = Mapping[str, ClientHostFacts | UnreachableHost]
-
-
-def unreachable_client_hosts(beside: Beside) -> tuple[str, ...]:
-    """The hosts beside the cluster that could not be asked."""
-    return tuple(name for name, facts in beside.items() if isinstance(facts, UnreachableHost))
+ClientSurvey = Mapping[str, ClientHostFacts | UnreachableHost]
+"""The survey of the client-only hosts, by name."""
 
 
-def describe_unreachable_clients(inventory: Inventory, beside: Beside) -> list[str]:
-    """What becomes of the hosts beside the cluster that are silent, in words."""
-    lines = []
-    for host in inventory.beside:
-        facts = beside.get(host.name)
-        if not isinstance(facts, UnreachableHost):
-            continue
-        later = describe_deferred_edit(host.name, is_master=isinstance(host, MasterHost))
-        lines.append(f"{later} ({facts.reason}; {facts.advice})")
-    return lines
+def unreachable_client_hosts(client_hosts: ClientSurvey) -> tuple[str, ...]:
+    """Return the names of the client-only hosts that could not be surveyed."""
+    return tuple(name for name, facts in client_hosts.items() if isinstance(facts, UnreachableHost))
 
 
-def add_client_hosts(inventory: Inventory, survey: Survey, beside: Beside, found: Diagnosis) -> Diagnosis:
-    """The diagnosis with what the hosts beside the cluster add: who is silent, and what a recovery owes there.
-
-    A healthy cluster to which something is owed there is unfinished. Two names of one machine are refused.
-    """
-    members = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
-    apart = [facts for facts in beside.values() if isinstance(facts, ClientHostFacts)]
-    proof, advice = duplicate_machines(apart, members, inventory.all_names)
-    if proof:
-        whole = (*found.proof, *proof)
-        return replace(found, verdict=Verdict.UNPROVEN, path=False, proof=whole, advice=(*found.advice, *advice))
-    owed = _owed(inventory, survey, beside, found)
-    verdict = Verdict.UNFINISHED if owed and found.verdict is Verdict.HEALTHY else found.verdict
-    words = (*owed, *describe_unreachable_clients(inventory, beside), *_forgotten(inventory, survey))
-    found = replace(found, verdict=verdict, proof=(*found.proof, *words))
-    if found.acts and (users := _no_root(beside)):  # before the operator is asked, and a lock is tried there
-        proof = [f"the commands do not run as root on {name}" for name in users]
-        advice = [f"log in to {name} as root, or set `sudo: true` under its ssh" for name in users]
-        return replace(found, path=False, proof=(*found.proof, *proof), advice=(*found.advice, *advice))
-    return found
-
-
-def _owed(inventory: Inventory, survey: Survey, beside: Beside, found: Diagnosis) -> list[str]:
-    anchor = survey.get(found.survivor)
-    if found.verdict not in (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED):
-        return []
-    if not isinstance(anchor, HostFacts) or anchor.api.members is None:
-        return []
-    known = host_addresses(inventory, survey)
-    reached = [facts for facts in beside.values() if isinstance(facts, ClientHostFacts)]
-    owed = pending_on_clients(reached, hosts_of(anchor.api.members.members, known), known, whole=not found.missing)
-    return owed + [
-        f"{name} was silent when {facts.name} was forced: what watches etcd there is to be restarted"
-        for facts in survey.values()
-        if isinstance(facts, HostFacts)
-        for name in facts.unreachable_at_force
-        if not isinstance(beside.get(name, survey.get(name)), UnreachableHost | None)
+def describe_unreachable_clients(inventory: Inventory, client_hosts: ClientSurvey) -> list[str]:
+    """Describe each unreachable client-only host, and when it will be updated."""
+    return [
+        f"The client-only host {name} is unreachable: {facts.reason.rstrip('.')}.\n{facts.advice}\n"
+        "Rerun this command when the host is back, to update its etcd endpoints."
+        for name in inventory.client_host_names
+        if isinstance(facts := client_hosts.get(name), UnreachableHost)
     ]
 
 
-def _forgotten(inventory: Inventory, survey: Survey) -> list[str]:
-    """Who was silent when the cluster was forced, and is in this inventory no more, in words."""
+def add_client_hosts(inventory: Inventory, survey: Survey, client_hosts: ClientSurvey, found: Diagnosis) -> Diagnosis:
+    """Return the diagnosis with the findings on client-only hosts added.
+
+    A healthy cluster becomes unfinished if work is pending there. Two inventory names for one machine are refused.
+    """
+    members = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    reached = [facts for facts in client_hosts.values() if isinstance(facts, ClientHostFacts)]
+    if duplicates := duplicate_machines(reached, members, inventory.all_names):
+        return replace(found.refused(duplicates), verdict=Verdict.UNPROVEN)
+    pending = _pending_work(inventory, survey, client_hosts, found)
+    verdict = Verdict.UNFINISHED if pending and found.verdict is Verdict.HEALTHY else found.verdict
+    proof = (*pending, *describe_unreachable_clients(inventory, client_hosts), *_dropped_hosts(inventory, survey))
+    found = replace(found, verdict=verdict, proof=(*found.proof, *proof))
+    # Refuse now: before the operator is asked to confirm, and before taking the host lock fails there.
+    unprivileged = [not_root(facts.name) for facts in reached if facts.machine.uid != 0]
+    return found.refused(unprivileged) if found.acts and unprivileged else found
+
+
+def _pending_work(inventory: Inventory, survey: Survey, client_hosts: ClientSurvey, found: Diagnosis) -> list[str]:
+    survivor = survey.get(found.survivor)
+    if found.verdict not in (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED):
+        return []
+    if not isinstance(survivor, HostFacts) or survivor.api.members is None:
+        return []
+    known = host_addresses(inventory, survey)
+    reached = [facts for facts in client_hosts.values() if isinstance(facts, ClientHostFacts)]
+    pending = pending_on_clients(reached, hosts_of(survivor.api.members.members, known), known, whole=not found.missing)
+    return pending + [
+        f"{name} was unreachable when a new cluster was forced on {facts.name}. Its etcd clients must be restarted."
+        for facts in survey.values()
+        if isinstance(facts, HostFacts)
+        for name in facts.unreachable_at_force
+        if not isinstance(client_hosts.get(name, survey.get(name)), UnreachableHost | None)
+    ]
+
+
+def _dropped_hosts(inventory: Inventory, survey: Survey) -> list[str]:
+    """Describe the hosts that were unreachable at the forced start and are no longer in the inventory."""
     return [
-        f"{name} was silent when {facts.name} was forced, and this inventory does not name it: restart there what watches "
-        "etcd (API and controllers, or flanneld) by hand, or name it again"
+        f"{name} was unreachable when a new cluster was forced on {facts.name}, and is not in this inventory. "
+        "Restart its etcd clients by hand, or add it to the inventory again."
         for facts in survey.values()
         if isinstance(facts, HostFacts)
         for name in facts.unreachable_at_force
@@ -85,6 +91,32 @@ def _forgotten(inventory: Inventory, survey: Survey) -> list[str]:
     ]
 
 
-def _no_root(beside: Beside) -> tuple[str, ...]:
-    """The hosts beside the cluster where the commands do not run as root."""
-    return tuple(n for n, facts in beside.items() if isinstance(facts, ClientHostFacts) and facts.machine.uid != 0)
+def check_not_edited_externally(facts: AnyFacts, urls: Mapping[str, str], known: HostAddresses) -> list[Problem]:
+    """Return the client configurations on a host that are neither the original nor what a recovery made of it."""
+    return [
+        Problem(
+            "abort-client-edited",
+            facts.name,
+            f"{client.path} was edited outside Requorum during the recovery. A rollback would discard that edit.",
+            "Make a note of the edit, then restore the original on that host:\n"
+            f"cp -a {client.original_path} {client.path}\n"
+            "Abort again, and repeat the edit afterwards.",
+        )
+        for client in facts.clients.values()
+        if client.original is not None
+        and client.is_edited
+        and client.config.text != text_as_recovery_wrote(facts.name, client.config, client.original, urls, known)
+    ]
+
+
+def client_differences(before: AnyFacts, now: AnyFacts) -> list[Problem]:
+    """Return what a rollback has not restored for the clients on a host. `before` is the survey that preceded it."""
+    summaries = []
+    for name, client in now.clients.items():
+        original = before.clients[name].original if name in before.clients else None
+        if client.original is not None:
+            summaries.append(f"The saved copy {client.original_path} is still there.")
+        if original is not None and original.text != client.config.text:
+            summaries.append(f"{client.path} differs from the original.")
+        summaries += [f"A restart of {client.describe_process(one)} is pending." for one in client.pending_restarts]
+    return [Problem("abort-client-not-restored", now.name, summary, "Abort again.") for summary in summaries]

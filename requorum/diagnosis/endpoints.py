@@ -1,171 +1,183 @@
-"""Which host a url means, as the configurations of masters and of Flannel name members: by host name or address. Pure."""
+"""Map the endpoints in a client's configuration to hosts of the inventory, and compare them with the member list."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Protocol
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member, MemberList
 from requorum.facts.client_host import AnyFacts
+from requorum.facts.clients import ClientState, EndpointConfig
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory, owner_of
 from requorum.parsing.urls import THIS_MACHINE, host_of
+from requorum.problems import Problem
 
 HostAddresses = Mapping[str, str]
-"""From a name or an address, as it stands in a url, to the inventory's name of the host."""
-
-
-class UrlList(Protocol):
-    """One place that names members."""
-
-    @property
-    def field(self) -> str:
-        """What it is called."""
-
-    @property
-    def urls(self) -> tuple[str, ...]:
-        """The urls in it."""
-
-
-class EndpointConfig(Protocol):
-    """A configuration that names members."""
-
-    @property
-    def urls(self) -> tuple[str, ...]:
-        """Every url that it names, once."""
-
-    @property
-    def lists(self) -> Sequence[UrlList]:
-        """The places in which they stand."""
-
-
-class Configured(Protocol):
-    """A master, or Flannel on a host."""
-
-    @property
-    def config(self) -> EndpointConfig:
-        """Its configuration."""
+"""Maps a host name or address, as written in a URL, to the host's name in the inventory."""
 
 
 def host_addresses(inventory: Inventory, survey: Mapping[str, HostFacts | UnreachableHost]) -> HostAddresses:
-    """Every name and address by which a host of the inventory is known, its member's name among them."""
-    found: dict[str, str] = {}
+    """Return every name and address by which each etcd host is known, including its member's name."""
+    known: dict[str, str] = {}
     for host in inventory.etcd.hosts:
         facts = survey.get(host.name)
-        known = {host.name, host.address}
+        names = {host.name, host.address}
         if isinstance(facts, HostFacts):
-            known |= {facts.machine.hostname, *map(host_of, (*facts.conf.client_urls, *facts.conf.peer_urls))}
-        found |= {name.lower(): host.name for name in known if name}
-    found = {**_addresses(inventory, survey), **found}
-    return {**_by_member(survey, found), **found}
+            names |= {facts.machine.hostname, *map(host_of, (*facts.conf.client_urls, *facts.conf.peer_urls))}
+        known |= {name.lower(): host.name for name in names if name}
+    known = {**_unreachable_addresses(inventory, survey), **known}
+    return {**_hosts_by_member_name(survey, known), **known}
 
 
-def _listed(facts: HostFacts) -> list[tuple[str, str]]:
-    """Names of members, each with a url, as a host's own etcd.conf, etcd and data say them."""
+def _peers(facts: HostFacts) -> list[tuple[str, str]]:
+    """Return the pairs of member name and peer URL in a host's configuration, member list and data."""
     listed: list[Member | DbMember] = [*facts.api.members.members] if facts.api.members else []
     listed += facts.data.members if facts.data else ()
     return [*facts.conf.initial_cluster, *((one.name, url) for one in listed for url in one.peer_urls)]
 
 
-def _addresses(inventory: Inventory, survey: Mapping[str, HostFacts | UnreachableHost]) -> HostAddresses:
-    """Where the others look for the members of silent hosts, which go by their members' names.
+def _unreachable_addresses(inventory: Inventory, survey: Mapping[str, HostFacts | UnreachableHost]) -> HostAddresses:
+    """Return the addresses that the reached members have for unreachable hosts, matched by member name.
 
-    An inventory need not give addresses, and the installer writes no others into urls. None that two would have.
+    An inventory need not give addresses, while installers write only addresses into peer URLs. An address that would belong
+    to two hosts is left out.
     """
     reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
-    pairs = {(host_of(url), owner_of(name, inventory.host_names)) for facts in reached for name, url in _listed(facts)}
-    said = {(place, host) for place, host in pairs if place and isinstance(survey.get(host), UnreachableHost)}
-    hosts = Counter(place for place, _ in said)
-    return {place: host for place, host in said if hosts[place] == 1}
+    pairs = {(host_of(url), owner_of(name, inventory.host_names)) for facts in reached for name, url in _peers(facts)}
+    pairs = {(address, host) for address, host in pairs if address and isinstance(survey.get(host), UnreachableHost)}
+    counts = Counter(address for address, _ in pairs)
+    return {address: host for address, host in pairs if counts[address] == 1}
 
 
-def _by_member(survey: Mapping[str, HostFacts | UnreachableHost], known: HostAddresses) -> HostAddresses:
-    """The hosts by their members' names: OpenShift's installer takes the full host name for one, and names it to masters.
+def _hosts_by_member_name(survey: Mapping[str, HostFacts | UnreachableHost], known: HostAddresses) -> HostAddresses:
+    """Return the hosts by member name. Installers often use the full host name as both member name and endpoint.
 
-    What a host calls its member counts; of a silent host, what the others call it. Nobody goes by a name that two have, nor
-    a silent host by one of several.
+    A reached host's own setting counts; for an unreachable host, what the others call its member. A name that two hosts share
+    is left out, and so is an unreachable host with several names.
     """
     reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
-    said = {(facts.conf.name.lower(), facts.name) for facts in reached}
-    own = {name for name, _ in said}
+    pairs = {(facts.conf.name.lower(), facts.name) for facts in reached}
+    own = {name for name, _ in pairs}
     for facts in reached:
-        hosts = {(name.lower(), known.get(host_of(url), "")) for name, url in _listed(facts) if name}
-        said |= {
-            (name, host) for name, host in hosts if isinstance(survey.get(host), UnreachableHost) and name not in own
+        peers = {(name.lower(), known.get(host_of(url), "")) for name, url in _peers(facts) if name}
+        pairs |= {
+            (name, host) for name, host in peers if isinstance(survey.get(host), UnreachableHost) and name not in own
         }
-    names, places_ = Counter(name for name, _ in said), Counter(host for _, host in said)
-    return {name: host for name, host in said if names[name] == places_[host] == 1}
+    names, hosts = Counter(name for name, _ in pairs), Counter(host for _, host in pairs)
+    return {name: host for name, host in pairs if names[name] == hosts[host] == 1}
 
 
 def host_of_url(url: str, on: str, known: HostAddresses) -> str:
-    """The host that a url means in the configuration of the host `on`; empty for one that nobody knows.
+    """Return the etcd host that a URL refers to when it is used on host `on`; empty if unknown.
 
-    Beside the cluster `localhost` is nobody: no member runs there.
+    On a client-only host, `localhost` is unknown, because no member runs there.
     """
     name = host_of(url)
     return known.get(on.lower() if name in THIS_MACHINE else name, "")
 
 
 def hosts_of(members: Iterable[Member], known: HostAddresses) -> frozenset[str]:
-    """The hosts of these members, as far as they are known."""
+    """Return the hosts of these members, leaving out those that are unknown."""
     urls = (url for member in members for url in (*member.peer_urls, *member.client_urls))
     return frozenset(filter(None, (known.get(host_of(url), "") for url in urls)))
 
 
+def advertised_urls(reached: Iterable[HostFacts]) -> dict[str, str]:
+    """Return each host's first advertised client URL: the endpoint to write if a client has never listed that host."""
+    return {facts.name: facts.conf.client_urls[0] for facts in reached if facts.conf.client_urls}
+
+
+def text_listing(
+    on: str, config: EndpointConfig, wanted: Collection[str], urls: Mapping[str, str], known: HostAddresses
+) -> str:
+    """Return a configuration of host `on`, edited to list exactly the hosts `wanted`. `urls` has the endpoints to add."""
+
+    def added(kept: Collection[str]) -> list[str]:
+        listed = {host_of_url(url, on, known) for url in kept}
+        return [urls[name] for name in wanted if name not in listed and name in urls]
+
+    return config.edited(lambda url: host_of_url(url, on, known) in wanted, added)
+
+
+def text_as_recovery_wrote(
+    on: str, config: EndpointConfig, original: EndpointConfig, urls: Mapping[str, str], known: HostAddresses
+) -> str:
+    """Return the text that a recovery would have produced from `original` to list the hosts that `config` lists."""
+    return text_listing(on, original, {host_of_url(url, on, known) for url in config.urls}, urls, known)
+
+
 def names_used_by_clients(known: HostAddresses, all_hosts: Iterable[AnyFacts]) -> dict[str, frozenset[str]]:
-    """By which names and addresses masters call each host of etcd, a recovery's own edits of their files left out."""
-    found: dict[str, set[str]] = {}
-    for facts in all_hosts:
-        if facts.master is not None:
-            for url in (facts.master.found or facts.master.config).urls:
-                found.setdefault(host_of_url(url, facts.name, known), set()).add(host_of(url))
-    return {name: frozenset(called - {*THIS_MACHINE}) for name, called in found.items() if name}
+    """Return the names and addresses that each etcd host's certificate needs for its clients.
 
-
-def unknown_urls(name: str, found: Configured, known: HostAddresses) -> list[str]:
-    """The urls in a host's configuration that mean no host of the inventory."""
-    return [url for url in found.config.urls if not host_of_url(url, name, known)]
-
-
-def describe_unknown_url(url: str) -> str:
-    """That a url, one of `strangers`, stands in a file, and what to do; behind the file and its line."""
-    return (
-        f"it names {url}, which is no host of the inventory: is it a member? Then add its host to etcd.hosts; if it is another "
-        "name of one there, name that host so; if it is no member any more, take the url out of that file"
-    )
-
-
-def disagreements(name: str, configured: Configured, wanted: frozenset[str], known: HostAddresses) -> list[str]:
-    """How each list of a host's configuration differs from the hosts of the members; empty where none does."""
-    found = []
-    for one in configured.config.lists:
-        named = {host_of_url(url, name, known) or url for url in one.urls}
-        told = [f"names {other}, which is no member" for other in sorted(named - wanted)]
-        told += [f"does not name the member on {other}" for other in sorted(wanted - named)]
-        found += [f"{name}: {one.field} {words}" for words in told]
-    return found
-
-
-def unserved_urls(name: str, configured: Configured, reached: Iterable[HostFacts], known: HostAddresses) -> list[str]:
-    """The urls in a host's configuration that mean a host of etcd, by a port or a scheme that it has not, in words.
-
-    No recovery edits them, or is held up by them: something on that host may pass the port on.
+    They are taken from the original configurations, because a recovery may have removed the host from the present ones.
     """
-    confs = {facts.name: facts.conf for facts in reached if facts.conf.client_urls}
+    names: dict[str, set[str]] = {}
+    for facts in all_hosts:
+        for client in facts.clients.values():
+            for url in (client.original or client.config).urls if client.needs_names_in_certificate else ():
+                names.setdefault(host_of_url(url, facts.name, known), set()).add(host_of(url))
+    return {host: frozenset(used - {*THIS_MACHINE}) for host, used in names.items() if host}
+
+
+def unknown_urls(name: str, client: ClientState, known: HostAddresses) -> list[str]:
+    """Return the endpoints of a client on host `name` that refer to no host of the inventory."""
+    return [url for url in client.config.urls if not host_of_url(url, name, known)]
+
+
+def check_endpoints_known(name: str, client: ClientState, known: HostAddresses) -> list[Problem]:
+    """Return a problem for each endpoint of a client that refers to no host of the inventory."""
     return [
-        f"{name}: {one.field} names {url}, but that member serves at {', '.join(conf.client_urls)}: correct it by hand"
-        for one in configured.config.lists
-        for url in one.urls
-        if (conf := confs.get(host_of_url(url, name, known))) and not conf.serves(url)
+        Problem(
+            "client-unknown-endpoint",
+            name,
+            f"{client.path}, line {client.config.line_of(url)}, lists {url}, which is not a host of the inventory.",
+            "If it is a member, add its host to etcd.hosts.\n"
+            "If it is another name for a host in the inventory, use that name in the inventory.\n"
+            "If it is no longer a member, remove the URL from the file.",
+        )
+        for url in unknown_urls(name, client, known)
     ]
+
+
+def disagreements(name: str, client: ClientState, wanted: frozenset[str], known: HostAddresses) -> list[Problem]:
+    """Return how each endpoint list of a client on host `name` differs from `wanted`, the members' hosts."""
+    summaries = []
+    for one in client.config.lists:
+        listed = {host_of_url(url, name, known) or url for url in one.urls}
+        summaries += [f"{one.field} lists {other}, which is not a member." for other in sorted(listed - wanted)]
+        summaries += [f"{one.field} does not list the member on {other}." for other in sorted(wanted - listed)]
+    return [Problem("client-endpoints-differ", name, summary, _edit_advice(client)) for summary in summaries]
+
+
+def unserved_urls(name: str, client: ClientState, reached: Iterable[HostFacts], known: HostAddresses) -> list[Problem]:
+    """Return the endpoints of a client that refer to an etcd host, but with a scheme or port that it does not serve.
+
+    A recovery neither edits them nor stops for them, because something on that host may forward the port.
+    """
+    configs = {facts.name: facts.conf for facts in reached if facts.conf.client_urls}
+    return [
+        Problem(
+            "client-endpoint-not-served",
+            name,
+            f"{one.field} lists {url}, but that member serves at {', '.join(conf.client_urls)}.",
+            _edit_advice(client),
+        )
+        for one in client.config.lists
+        for url in one.urls
+        if (conf := configs.get(host_of_url(url, name, known))) and not conf.serves(url)
+    ]
+
+
+def _edit_advice(client: ClientState) -> str:
+    return f"Correct {client.path} on that host.\n{client.restart_advice}"
 
 
 def pending_client_work(
     inventory: Inventory, survey: Mapping[str, HostFacts | UnreachableHost], listed: MemberList, *, whole: bool
 ) -> list[str]:
-    """What a recovery left undone on masters, and then of Flannel, in words; `whole`: no host of the inventory is missing."""
+    """Describe what is pending for the clients on etcd hosts. `whole` means that every host is a member."""
     known = host_addresses(inventory, survey)
     reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
     return pending_on_clients(reached, hosts_of(listed.members, known), known, whole=whole)
@@ -174,24 +186,15 @@ def pending_client_work(
 def pending_on_clients(
     reached: Sequence[AnyFacts], wanted: frozenset[str], known: HostAddresses, *, whole: bool
 ) -> list[str]:
-    """The same of these hosts, which are to name the members on the hosts `wanted`."""
-    found: list[str] = []
+    """Describe what is pending for the clients on these hosts, which should list the hosts `wanted`."""
+    pending: list[str] = []
     for facts in reached:
-        if facts.master is not None:
-            found += disagreements(facts.name, facts.master, wanted, known)
-            found += [
-                f"a restart of the {component} on the master {facts.name}"
-                for component in facts.master.pending_restarts
+        for client in (one for one in facts.clients.values() if one.in_use):
+            pending += [problem.headline for problem in disagreements(facts.name, client, wanted, known)]
+            pending += [
+                f"{facts.name}: A restart of {client.describe_process(process)} is pending."
+                for process in client.pending_restarts
             ]
-            if whole and facts.master.found:
-                found.append(f"the master {facts.name} remembers how its configuration was found")
-    for facts in reached:
-        if facts.flannel is not None and facts.flannel.in_use:
-            found += disagreements(facts.name, facts.flannel, wanted, known)
-            if facts.flannel.pending_restarts:
-                found.append(f"a restart of flanneld on {facts.name}")
-            if facts.flannel.kept is not None:
-                found.append(f"{facts.name} remembers which leases Flannel had")
-            if whole and facts.flannel.found:
-                found.append(f"{facts.name} remembers how Flannel's configuration was found")
-    return found
+            saved = (*client.saved_files, *([client.original_path] if whole and client.original else []))
+            pending += [f"{facts.name}: A recovery saved {path} and has not removed it yet." for path in saved]
+    return pending

@@ -1,4 +1,4 @@
-"""What a healthy-looking cluster may still have wrong. Pure; each problem says what to do, or stands beside its cure."""
+"""Checks for what can be wrong in a cluster that looks healthy."""
 
 from __future__ import annotations
 
@@ -6,140 +6,143 @@ from collections.abc import Collection, Sequence
 
 from requorum.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
 from requorum.diagnosis.preflight import check_joinable
-from requorum.diagnosis.start_failures import start_command
-from requorum.etcd.config import env_file
-from requorum.facts import certificate_requests, marker, service
+from requorum.facts import certificate_requests, manifest, marker
 from requorum.facts.api import Member
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
-from requorum.platforms.flannel import facts as flannel_facts
-from requorum.platforms.openshift import facts as openshift_facts
-from requorum.runtimes.static_pod import manifest
+from requorum.problems import Problem
 
 CERTIFICATE_DAYS = 30
-"""How long a certificate should still be valid."""
+"""The number of days for which a certificate should remain valid."""
 
-_NOT_AT_BOOT = ("disabled", "masked", "masked-runtime")
-"""How systemd calls (`UnitFileState`) what it does not start by itself."""
+_CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
+"""The values of systemd's `UnitFileState` that show whether a unit starts at boot."""
+
+_FINISH_RECOVERY = (
+    "If a recovery is unfinished, run the runbook again to finish it.\n"
+    "For a preview that changes nothing, replace `checks/` in this command with `runbook/ --preconditions`."
+)
 
 
-def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> tuple[str, str]:
-    """Why a host is not reached, and what to do; two empty words where it is. `lost`: the inventory gives it up."""
+def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Problem]:
+    """Return a problem if a host could not be surveyed. `lost` means that the inventory declares it lost."""
     if not isinstance(facts, UnreachableHost):
-        return "", ""
+        return []
+    summary = f"The host is unreachable over SSH: {facts.reason.rstrip('.')}."
     if not lost:
-        return f"{facts.reason}; {facts.advice}", "bring it up, or mend its line in the inventory"
-    return (
-        f"it is declared lost in the inventory (`lost: true`), and silent: {facts.reason}"
-        + (f"; it {facts.answers}, and could not be read: {facts.advice}" if facts.alive else ""),
-        "the cluster does without it, and so with less redundancy: bring the host up, empty or as a new one under its name, "
-        "and run `pytest runbook/` with the same --inventory, which takes it in; or, if it is to be no member any more, remove "
-        "it from etcd.hosts",
+        remedy = f"{facts.advice}\nBring the host up, or correct its entry in the inventory."
+        return [Problem("check-host-unreachable", facts.name, summary, remedy)]
+    summary += " It is declared lost (`lost: true`), so the cluster runs with less redundancy."
+    remedy = (
+        "Bring the host up, empty or reprovisioned under the same name.\n"
+        "Then run `pytest runbook/` with the same --inventory to make it a member again.\n"
+        "If it should not be a member any more, remove it from etcd.hosts."
     )
+    if facts.alive:
+        summary += f" It {facts.answers}, but could not be surveyed."
+        remedy = f"{facts.advice}\n{remedy}"
+    return [Problem("check-host-lost", facts.name, summary, remedy)]
 
 
-def check_not_declared_lost(facts: AnyFacts | UnreachableHost, members: Sequence[str], *, lost: bool) -> str:
-    """What to write in the inventory of a member that is back; empty where nothing is to be written."""
+def check_not_declared_lost(facts: AnyFacts | UnreachableHost, members: Sequence[str], *, lost: bool) -> list[Problem]:
+    """Return a problem if a host is a member although the inventory declares it lost."""
     if not lost or facts.name not in members:
-        return ""
-    return (
-        "it is a member, and still declared lost: remove `lost: true`, which would give it up when it is silent again"
-    )
+        return []
+    return [
+        Problem(
+            "member-declared-lost",
+            facts.name,
+            "The host is a member, but is still declared lost. A recovery would go on without it whenever it is unreachable.",
+            "Remove its `lost: true` from the inventory.",
+        )
+    ]
 
 
 def inventory_cleanup_notes(inventory: Inventory, members: Collection[str]) -> list[str]:
-    """What the operator has agreed to for one loss, and the inventory would say at the next one, too: nobody asks then."""
+    """Describe the inventory settings that were meant for one recovery, and would apply to the next one unnoticed."""
     etcd = inventory.etcd
-    found = [
-        f"{host.name} is a member again: remove its `lost: true` from the inventory, which would give it up when it is silent"
+    notes = [
+        f"{host.name} is a member again. Remove its `lost: true` from the inventory. "
+        "Otherwise a later recovery would go on without it whenever it is unreachable."
         for host in etcd.hosts
         if host.lost and host.name in members
     ]
     if etcd.accept_loss:
-        found.append(
-            "remove `accept_loss: true` from the inventory: a member that holds less would be forced at the next loss"
+        notes.append(
+            "Remove `accept_loss: true` from the inventory. "
+            "Otherwise a later recovery could use a survivor that is behind another member."
         )
     if not etcd.keep_tail:
-        found.append(
-            "remove `keep_tail: false` from the inventory: acknowledged writes may be discarded at the next loss"
+        notes.append(
+            "Remove `keep_tail: false` from the inventory. Otherwise a later recovery could discard acknowledged writes."
         )
-    return found
+    return notes
 
 
-def check_no_leftovers(facts: HostFacts) -> list[str]:
-    """What an earlier recovery, ours or one by hand, has left on a host: a fence, a force, a mark; empty where nothing."""
-    found = []
-    if facts.unit.fenced:
-        found.append(f"the fence of a recovery: {facts.unit.runtime.fence}")
+def check_no_leftovers(facts: HostFacts) -> list[Problem]:
+    """Return what an earlier recovery, by Requorum or by hand, has left on a host."""
+    unit, summaries = facts.unit, []
+    if unit.fenced:
+        summaries.append(f"etcd is fenced by {unit.runtime.fence}.")
     if facts.forced:
-        found.append("a living etcd that was started with a forced new cluster")
-    if facts.unit.forced:
-        path = env_file.PATH if facts.unit.runtime.force_in_conf else service.FORCE
-        found.append(f"the force of a recovery on the start path: {path}")
-    found += [f"a forced new cluster at the next start, by {path}" for path in facts.unit.forces]
+        summaries.append("The running etcd was started with --force-new-cluster.")
+    if unit.forced:
+        summaries.append(f"A recovery has left --force-new-cluster set in {unit.advisor.force_path(facts)}.")
+    summaries += [f"{path} sets --force-new-cluster for the next start." for path in unit.forces]
     if facts.marker:
-        found.append(f"the mark of recovery {facts.marker.recovery} by {facts.marker.operator}: {marker.PATH}")
-    if facts.issuing.there:
-        found.append(f"keys and requests of certificates that a recovery made: {certificate_requests.FOLDER}")
-    found += check_no_pending_restarts(facts)
-    if facts.unit.probe_removed:
-        found.append(f"a manifest whose liveness probe a recovery has taken out; as it was: {manifest.KEPT}")
-    return found
-
-
-def check_no_pending_restarts(facts: AnyFacts) -> list[str]:
-    """The restarts of a master and of flanneld that a recovery owes on a host; empty where none is."""
-    found = []
-    if facts.master is not None:
-        found += [
-            f"a restart of the master's {one} that is owed: {openshift_facts.pending_path(one)}"
-            for one in facts.master.pending_restarts
-        ]
-    if facts.flannel is not None and facts.flannel.pending_restarts:
-        found.append(f"a restart of flanneld that is owed: {flannel_facts.RESTART_PENDING}")
-    return found
-
-
-def check_starts_at_boot(facts: HostFacts) -> str:
-    """Why etcd does not start when the host boots; empty where it does, or may: see `perhaps_at_boot`."""
-    runtime = facts.unit.runtime
-    if facts.unit.file_state not in _NOT_AT_BOOT or runtime.astray:  # the verdict asks for its manifest
-        return ""
-    if runtime.kind == "static-pod":
-        where = (
-            f"its manifest is {runtime.manifest}" if not runtime.runs_at_boot else "its manifest is where it should be"
+        summaries.append(
+            f"The marker of recovery {facts.marker.recovery}, started by {facts.marker.operator}, is in {marker.PATH}."
         )
-        return f"{where}, and {runtime.unit} is to be enabled: systemctl is-enabled {runtime.short}"
-    return f"systemctl is-enabled {runtime.short} says {facts.unit.file_state}"
+    if facts.issuing.there:
+        summaries.append(f"A recovery has left keys and certificate requests in {certificate_requests.FOLDER}.")
+    if unit.probe_removed:
+        summaries.append(f"A recovery has removed etcd's liveness probe. The original manifest is {manifest.KEPT}.")
+    remedy = f"{_FINISH_RECOVERY}\nUndo manual changes by hand."
+    leftovers = [Problem("recovery-leftover", facts.name, summary, remedy) for summary in summaries]
+    return leftovers + check_no_pending_restarts(facts)
+
+
+def check_no_pending_restarts(facts: AnyFacts) -> list[Problem]:
+    """Return the restarts of clients that a recovery has left pending on a host."""
+    return [
+        Problem(
+            "client-restart-pending",
+            facts.name,
+            f"A restart of {client.describe_process(process)} is pending ({client.restart_files[process]}).",
+            _FINISH_RECOVERY,
+        )
+        for client in facts.clients.values()
+        for process in client.pending_restarts
+    ]
+
+
+def check_starts_at_boot(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd does not start at boot. If that is unknown, `boot_state_note` says so."""
+    return facts.unit.advisor.boot_problems(facts)
 
 
 def enable_at_boot_advice(facts: HostFacts) -> str:
-    """What has etcd start when the host boots. Where it is a pod or a container, etcd.service would be a second one."""
-    runtime = facts.unit.runtime
-    if facts.unit.fenced or not runtime.runs_at_boot:
-        return f"if the host is to be a member: {start_command(facts)}"
-    unmask = f"systemctl unmask {runtime.short} && " if facts.unit.file_state.startswith("masked") else ""
-    return f"{unmask}systemctl enable {runtime.short}"
+    """Return how to make etcd start at boot; empty if it does."""
+    return "\n".join(problem.remedy for problem in check_starts_at_boot(facts))
 
 
 def boot_state_note(facts: HostFacts) -> str:
-    """That it is not known whether etcd starts when the host boots (`static`, `linked`, `enabled-runtime`), else empty.
+    """Return a note if it is unknown whether etcd starts at boot; otherwise an empty string.
 
-    Something else may start it: another unit, a timer, a cluster manager.
+    A unit that is `static`, `linked` or `enabled-runtime` may be started by another unit, a timer or a cluster manager.
     """
-    state, short = facts.unit.file_state, facts.unit.runtime.short
-    if state in ("enabled", *_NOT_AT_BOOT):
+    state, unit = facts.unit.file_state, facts.unit.runtime.short
+    if state in _CLEAR_BOOT_STATES:
         return ""
-    said = state or "nothing"
     return (
-        f"it could not be proven that etcd starts when the host boots: systemctl is-enabled {short} says {said}; see that "
-        "something does (another unit, a cluster manager)"
+        f"Requorum cannot verify that etcd starts at boot: `systemctl is-enabled {unit}` reports {state or 'nothing'}. "
+        "Make sure that something starts it, such as another unit or a cluster manager."
     )
 
 
 def member_lists(reached: Sequence[HostFacts]) -> dict[str, str]:
-    """The cluster's ID and its members as each member that answers lists them; one and the same text where they agree."""
+    """Return the cluster ID and member list that each responding member reports, as comparable text."""
     return {
         facts.name: f"cluster {listed.cluster_id:x}: {', '.join(sorted(f'{m.hex_id} {m.name}' for m in listed.members))}"
         for facts in reached
@@ -147,32 +150,59 @@ def member_lists(reached: Sequence[HostFacts]) -> dict[str, str]:
     }
 
 
-def check_no_extra_initial_members(facts: HostFacts, listed: Collection[Member], known: HostAddresses) -> list[str]:
-    """Whom ETCD_INITIAL_CLUSTER of a member names that is no member (any more); empty where it names members alone."""
+def check_same_member_list(reached: Sequence[HostFacts]) -> list[Problem]:
+    """Return a problem if the responding members report different cluster IDs or member lists."""
+    lists = member_lists(reached)
+    if len(set(lists.values())) <= 1:
+        return []
+    reports = "\n".join(f"{name} reports {listed}" for name, listed in lists.items())
+    return [
+        Problem(
+            "check-member-lists-differ",
+            "",
+            f"The members report different member lists.\n{reports}",
+            "Find out which members have your data, and stop the others.",
+        )
+    ]
+
+
+def check_no_extra_initial_members(facts: HostFacts, listed: Collection[Member], known: HostAddresses) -> list[Problem]:
+    """Return the entries of a member's `initial-cluster` that are not members."""
     members, urls = hosts_of(listed, known), {url for member in listed for url in member.peer_urls}
     return [
-        f"ETCD_INITIAL_CLUSTER in {env_file.PATH} names {name} ({url}), which is no member"
+        Problem(
+            "initial-cluster-extra",
+            facts.name,
+            f"{facts.conf.locate('initial-cluster')} lists {name} ({url}), which is not a member.",
+            "Remove that entry. etcd does not need a restart.",
+        )
         for name, url in facts.conf.initial_cluster
         if url not in urls and host_of_url(url, facts.name, known) not in members
     ]
 
 
-def check_no_missing_initial_members(facts: HostFacts, listed: Collection[Member], known: HostAddresses) -> list[str]:
-    """Which members ETCD_INITIAL_CLUSTER of a member does not name; empty where it names all, or is not set.
+def check_no_missing_initial_members(
+    facts: HostFacts, listed: Collection[Member], known: HostAddresses
+) -> list[Problem]:
+    """Return the members that are missing from a member's `initial-cluster`, if that is set.
 
-    Told, not refused: the installer leaves the list of its first day on old members when it adds new ones.
+    This deserves a note, not a failure: installers do not update existing members when they add new ones.
     """
-    said = facts.conf.initial_cluster
-    urls, hosts = {url for _, url in said}, {host_of_url(url, facts.name, known) for _, url in said}
+    initial = facts.conf.initial_cluster
+    urls, hosts = {url for _, url in initial}, {host_of_url(url, facts.name, known) for _, url in initial}
     return [
-        f"ETCD_INITIAL_CLUSTER in {env_file.PATH} does not name the member {member.name or member.hex_id}"
-        f" ({', '.join(member.peer_urls)}), which may have joined later: harmless while this member has its data"
+        Problem(
+            "initial-cluster-incomplete",
+            facts.name,
+            f"{facts.conf.locate('initial-cluster')} does not list the member {member.name or member.hex_id} "
+            f"({', '.join(member.peer_urls)}), which may have joined later. This is harmless while this host has its data.",
+        )
         for member in listed
-        if said and not urls & set(member.peer_urls) and not hosts_of([member], known) & hosts
+        if initial and not urls & set(member.peer_urls) and not hosts_of([member], known) & hosts
     ]
 
 
-def check_compatible(facts: HostFacts, others: Sequence[HostFacts]) -> list[str]:
-    """What would keep a host from joining beside the others: version, name, machine, clock; empty where nothing would."""
-    found = [problem for other in others if other is not facts for problem in check_joinable(facts, other, ())]
-    return list(dict.fromkeys(found))
+def check_compatible(facts: HostFacts, others: Sequence[HostFacts]) -> list[Problem]:
+    """Return what would prevent a host from joining the others: its version, name, machine ID or clock."""
+    problems = [problem for other in others if other is not facts for problem in check_joinable(facts, other, ())]
+    return list(dict.fromkeys(problems))

@@ -1,4 +1,4 @@
-"""One run: its identity, its folder, its journal, its lock, what was surveyed and what follows from it."""
+"""One run of Requorum: its identity, directory, journal and locks, and the survey and diagnosis that it acts on."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import platform
 import secrets
 import socket
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
@@ -30,74 +30,86 @@ from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lin
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.describe import describe_host
 from requorum.engine.lock import Lock, LockedError
+from requorum.engine.platform import Platform
 from requorum.engine.roles import CONTROL_NODE, Roles
-from requorum.engine.survey import ClientHostSurveyor, Surveyor
+from requorum.engine.survey import ClientHostSurveyor, PendingRead, Surveyor
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, marker_test
 from requorum.inventory import Inventory
 from requorum.inventory.ssh_config import own_name
-from requorum.platforms.ansible.edits import add_pending_edits
-from requorum.platforms.ansible.facts import AnsibleFile
-from requorum.platforms.ansible.reader import read
+from requorum.problems import Problem
 from requorum.remote import CommandEnded, LocalRunner, Remote
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import Owner
 
-LOCKED_SECONDS, BUSY_SECONDS = 10.0, 90.0
-"""How long a look waits for another run's holder to end, as a killed run's does, and for a change that is being made."""
+LOCKED_SECONDS = 10.0
+"""How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
+
+BUSY_SECONDS = 90.0
+"""How long the survey waits for a change that another run is still applying."""
 
 SETTLE_SECONDS = 15.0
-"""How long members that run, and have no leader, are given: some election timeouts."""
+"""How long the survey waits for running members to elect a leader: several election timeouts."""
+
+_PER_PROCESS = ("journal", "remotes", "surveyor", "client_host_surveyor", "model", "lock", "step")
+"""The attributes of a Run that are not sent to workers. Each process creates its own."""
 
 
 @dataclass
 class Run:
-    """What every process of a run knows. Built by the controller, handed to the workers whole."""
+    """The state that all processes of a run share. The controller builds it and sends a copy to each worker."""
 
     mode: Mode
     inventory: Inventory
     folder: Path
+    """The directory for this run's journal, reports and fetched backups."""
     name: str
     operator: str
     controller: int
+    """The process ID of the controller."""
     argv: tuple[str, ...]
     survey: Mapping[str, HostFacts | UnreachableHost] = field(default_factory=dict)
+    """The survey of the etcd hosts, in inventory order."""
     diagnosis: Diagnosis | None = None
     rollback_plan: RollbackPlan = field(default_factory=RollbackPlan)
-    ansible: AnsibleFile | None = None
     recovery: str = ""
+    """The name of the run that began the recovery: this one, unless it resumes another."""
     token: str = field(default_factory=lambda: secrets.token_hex(6))
+    """Identifies this run in host locks."""
     since: str = field(default_factory=lambda: f"{utc_now()[:19]}Z")
     step: str = field(default="", compare=False)
+    """The step that this process is running. Commands are journaled under it."""
     beside: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
+    """The survey of the client-only hosts."""
+    platforms: Sequence[Platform] = ()
+    local_state: dict[str, object] = field(default_factory=dict)
+    """What each platform read on the control node, by platform name."""
 
     def __post_init__(self) -> None:
-        self._wire()
+        self._connect()
 
-    def _wire(self) -> None:
+    def _connect(self) -> None:
         self.journal = Journal(self.folder / "journal.jsonl")
         hosts = (*self.inventory.etcd.hosts, *self.inventory.beside)
-        self.remotes = {h.name: Remote(h, on_command=self._command, owner=self.token) for h in hosts}
-        masters = frozenset(self.inventory.master_names)
+        self.remotes = {h.name: Remote(h, on_command=self._record_command, owner=self.token) for h in hosts}
         members = {name: self.remotes[name] for name in self.inventory.host_names}
         lost = frozenset(host.name for host in self.inventory.etcd.hosts if host.lost)
-        self.surveyor = Surveyor(members, str(self.inventory.backup.directory), masters, lost)
-        apart = {name: self.remotes[name] for name in self.inventory.client_host_names}
-        self.client_host_surveyor = ClientHostSurveyor(apart, masters)
+        self.surveyor = Surveyor(members, str(self.inventory.backup.directory), self.platforms, lost)
+        client_hosts = {name: self.remotes[name] for name in self.inventory.client_host_names}
+        self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
         self.model: Model | None = None
         self.lock: IO[str] | None = None
         self.looked = time.monotonic()
 
     def __getstate__(self) -> dict[str, object]:
-        """What a worker needs; connections, the journal and the lock are made anew there."""
-        made = ("journal", "remotes", "surveyor", "beside_surveyor", "model", "lock", "step")
-        return {key: value for key, value in self.__dict__.items() if key not in made}
+        """Return what a worker needs. It opens its own connections, journal and lock."""
+        return {key: value for key, value in self.__dict__.items() if key not in _PER_PROCESS}
 
     def __setstate__(self, state: dict[str, object]) -> None:
         self.__dict__.update(state)
         self.step = ""
-        self._wire()
+        self._connect()
         if self.mode == "plan":
             self._make_model()
 
@@ -107,27 +119,27 @@ class Run:
 
     @property
     def reached(self) -> dict[str, HostFacts]:
-        """The facts of every host of etcd that the survey reached, in the inventory's order."""
+        """The facts of the etcd hosts that the survey reached, in inventory order."""
         return {name: facts for name, facts in self.survey.items() if isinstance(facts, HostFacts)}
 
     @property
     def all_hosts(self) -> dict[str, AnyFacts | UnreachableHost]:
-        """What the survey found of every host, those beside the cluster last."""
+        """The survey of all hosts, with the client-only hosts last."""
         return {**self.survey, **self.beside}
 
     @property
     def all_reached(self) -> dict[str, AnyFacts]:
-        """The facts of every host that the survey reached, those beside the cluster too."""
+        """The facts of all hosts that the survey reached, including client-only hosts."""
         return {name: facts for name, facts in self.all_hosts.items() if not isinstance(facts, UnreachableHost)}
 
     @property
     def unseen(self) -> tuple[str, ...]:
-        """The hosts beside the cluster that were silent in the survey."""
+        """The client-only hosts that were unreachable during the survey."""
         return unreachable_client_hosts(self.beside)
 
     @property
-    def _unseen_since_force(self) -> tuple[str, ...]:
-        """They, and those that were silent at an earlier force and were not reached since."""
+    def _unreachable_since_force(self) -> tuple[str, ...]:
+        """The client-only hosts that are unreachable now, or have been since an earlier forced start."""
         before = (name for facts in self.reached.values() for name in facts.unreachable_at_force)
         return tuple(dict.fromkeys((*self.unseen, *(name for name in before if name not in self.all_reached))))
 
@@ -140,52 +152,52 @@ class Run:
 
     @property
     def changes(self) -> bool:
-        """This run may change hosts: once the operator has agreed."""
+        """This run may change hosts once the operator has confirmed."""
         return self.mode in ("recovery", "abort")
 
     @property
     def acts(self) -> bool:
-        """There is something to do, and it may be done."""
+        """There is something to do, and nothing prevents it."""
         return self.rollback_plan.acts if self.mode == "abort" else self.current_diagnosis.acts
 
     @property
     def marker(self) -> Marker:
-        """What this recovery writes on a host; a recovery that is carried on keeps who began it, when, and on what."""
+        """The marker for this recovery. A resumed recovery keeps its original operator, run and member list."""
         survivor, forces = self.current_diagnosis.survivor, self.current_diagnosis.verdict is Verdict.LOST
-        old = [m for m in self._marks() if m.recovery == self.recovery]
-        if old:
-            way_back = max(m.way_back for m in old)
-            way_back = "" if is_rollback_obsolete(way_back, self.reached.get(survivor)) else way_back
-            forces = forces or any(m.forces for m in old)
-            sign = replace(old[0], survivor=survivor, found=None, way_back=way_back, forces=forces)
-            return replace(sign, unseen=self._unseen_since_force)
+        existing = [m for m in self._markers() if m.recovery == self.recovery]
+        if existing:
+            dropped = max(m.way_back for m in existing)
+            dropped = "" if is_rollback_obsolete(dropped, self.reached.get(survivor)) else dropped
+            forces = forces or any(m.forces for m in existing)
+            marker = replace(existing[0], survivor=survivor, found=None, way_back=dropped, forces=forces)
+            return replace(marker, unseen=self._unreachable_since_force)
         facts = self.reached.get(survivor)
         members = member_lines(facts) if facts else ()
         term = facts.data.last_term if facts and facts.data else 0
-        sign = Marker(self.recovery, self.inventory.cluster, survivor, self.operator, self.name, members)
-        return replace(sign, unseen=self._unseen_since_force, forces=forces, term=term)
+        marker = Marker(self.recovery, self.inventory.cluster, survivor, self.operator, self.name, members)
+        return replace(marker, unseen=self._unreachable_since_force, forces=forces, term=term)
 
     @property
     def backed_up(self) -> list[HostFacts]:
-        """The hosts whose configuration is copied into the directory for backups."""
+        """The hosts whose configuration is copied to the backup directory."""
         names = {*self.hosts("touched"), *self.hosts("authority")}
         return [facts for name, facts in self.reached.items() if name in names]
 
     def has_lost_marker(self, host: str) -> bool:
-        """This host is the survivor of the recovery that is carried on, and its mark is gone."""
-        carried_on = [sign for sign in self._marks() if (sign.recovery, sign.survivor) == (self.recovery, host)]
-        return any(is_marker_lost(sign, self.survey) for sign in carried_on)
+        """Return whether a host is the survivor of the resumed recovery and has lost its marker."""
+        resumed = [marker for marker in self._markers() if (marker.recovery, marker.survivor) == (self.recovery, host)]
+        return any(is_marker_lost(marker, self.survey) for marker in resumed)
 
-    def _marks(self) -> list[Marker]:
+    def _markers(self) -> list[Marker]:
         return [facts.marker for facts in self.reached.values() if facts.marker]
 
     @property
     def backup_folder(self) -> Path:
-        """Where fetched copies go."""
+        """The directory on the control node for fetched backups."""
         return self.folder / "backup"
 
     def begin(self) -> None:
-        """Write the first record."""
+        """Write the first record of the journal."""
         packages = ("pytest", "pytest-testinfra", "pytest-xdist", "paramiko", "allure-pytest")
         versions = (f"requorum {__version__}", f"python {platform.python_version()}")
         self.journal.add(
@@ -204,92 +216,120 @@ class Run:
         )
 
     def inspect_hosts(self, breaking: str = "") -> None:
-        """Survey every host and diagnose. Members that may be electing a leader at this moment are waited for.
+        """Survey every host and diagnose the cluster. If the members may be electing a leader, wait for that.
 
-        A run that changes hosts also waits until no other run changes them, but for one whose lock it is breaking:
-        what was surveyed before is not what is there now.
+        A run that changes hosts also waits for other runs to stop changing them, because its survey would be out of date.
+        It does not wait for the run named in `breaking`, whose lock it is about to break.
         """
         began = time.monotonic()
         while True:
             with ThreadPoolExecutor(max_workers=1) as pool:
-                beside = pool.submit(self.client_host_surveyor.all)
+                client_hosts = pool.submit(self.client_host_surveyor.all)
                 self.survey = self.surveyor.all()
-                self.beside = beside.result()
+                self.beside = client_hosts.result()
             self.diagnosis = add_client_hosts(
                 self.inventory, self.survey, self.beside, diagnose(self.inventory, self.survey)
             )
-            patience = SETTLE_SECONDS if self.diagnosis.settling else 0.0
+            timeout = SETTLE_SECONDS if self.diagnosis.settling else 0.0
             if self.changes:
                 locks = [facts.lock for facts in self.all_reached.values()]
-                patience = max(patience, LOCKED_SECONDS if self.holders(breaking) else 0.0)
-                patience = max(patience, BUSY_SECONDS if any(lock.busy for lock in locks) else 0.0)
+                timeout = max(timeout, LOCKED_SECONDS if self.holders(breaking) else 0.0)
+                timeout = max(timeout, BUSY_SECONDS if any(lock.busy for lock in locks) else 0.0)
             self.looked = time.monotonic()
-            if self.looked - began >= patience:
+            if self.looked - began >= timeout:
                 break
             time.sleep(0.5)
-        if self.inventory.ansible_inventory:
-            found = read(self.inventory.ansible_inventory, self.folder.parent)
-            self.ansible = replace(found, known=host_addresses(self.inventory, self.survey))
-            self.diagnosis = add_pending_edits(self.inventory, self.ansible, self.diagnosis)
-        self.recovery = max((m.recovery for m in self._marks()), default=self.name)
+        for one in self.platforms:
+            if (state := one.read_local(self)) is not None:
+                self.local_state[one.name] = state
+            self.diagnosis = one.amend_diagnosis(self, self.diagnosis)
+        self.recovery = max((m.recovery for m in self._markers()), default=self.name)
         if self.mode == "abort":
             self.rollback_plan = plan_rollback(self.inventory, self.survey, self.beside)
         if self.mode == "plan":
             self._make_model()
 
+    def pending_hosts(self) -> dict[str, PendingRead]:
+        """Return the reads that `inspect_hosts` is waiting for, by host. It is safe to call this from another thread."""
+        return self.surveyor.pending() | self.client_host_surveyor.pending()
+
+    def client_notes(self) -> list[str]:
+        """Return what the operator should know about the platforms once the verdict is given."""
+        return [note for one in self.platforms for note in one.notes(self)]
+
+    def planned_client_changes(self) -> list[tuple[str, str]]:
+        """Return what this run will change for the platforms, as pairs of label and text."""
+        return [change for one in self.platforms for change in one.planned_changes(self)]
+
+    def client_manual_tasks(self) -> list[str]:
+        """Return what the operator has to do for the platforms after the recovery."""
+        return [task for one in self.platforms for task in one.manual_tasks(self)]
+
+    def client_rollback_obstacles(self) -> list[Problem]:
+        """Return what prevents the platforms' files on the control node from being restored."""
+        return [problem for one in self.platforms for problem in one.rollback_obstacles(self)]
+
     def record_survey(self) -> None:
-        """Write down what was surveyed and the verdict."""
+        """Journal the survey and the verdict."""
         for name, facts in self.all_hosts.items():
             self.journal.add(HostSurveyed(name, not isinstance(facts, UnreachableHost), describe_host(facts)))
         self.record_verdict()
 
     def record_verdict(self) -> None:
-        """Write down the verdict alone, where it was proven again."""
-        found, hosts = self.current_diagnosis, self.inventory.host_names
+        """Journal the verdict."""
+        found = self.current_diagnosis
         self.journal.add(
             VerdictGiven(
-                found.verdict.value, found.proof, found.advice, found.survivor, found.loss, hosts, self.recovery
+                verdict=found.verdict.value,
+                proof=found.proof,
+                advice=found.advice,
+                survivor=found.survivor,
+                loss=found.loss,
+                hosts=self.inventory.host_names,
+                recovery=self.recovery,
+                codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),
+                never_written=found.never_written,
             )
         )
 
     def hosts(self, role: str) -> tuple[str, ...]:
-        """The hosts that play a role, in the inventory's order. Raises ValueError for a role that is none."""
+        """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
         roles = Roles(
             self.inventory, self.current_diagnosis, self.rollback_plan, self.reached, self.all_reached, self.orders()
         )
         return roles.hosts(role)
 
     def orders(self) -> list[CertificateOrder]:
-        """The certificates that are to be made for hosts that join."""
-        called = names_used_by_clients(host_addresses(self.inventory, self.survey), self.all_reached.values())
+        """Return the certificates that must be issued for joining hosts."""
+        names = names_used_by_clients(host_addresses(self.inventory, self.survey), self.all_reached.values())
         return certificate_orders(
-            self.inventory, self.reached, self.current_diagnosis.survivor, self.current_diagnosis.joiners, called
+            self.inventory, self.reached, self.current_diagnosis.survivor, self.current_diagnosis.joiners, names
         )
 
     @property
     def added(self) -> set[str]:
-        """The joiners that come first: in the member list already."""
+        """The joining hosts that are already in the member list. They join first."""
         found, reached = self.current_diagnosis, self.reached
         joiners = [facts for name, facts in reached.items() if name in found.joiners]
         return {f.name for f in joiners if is_added(f, reached[found.survivor], found.removals)}
 
     def executor(self, step: str) -> Executor:
-        """The writer for one step."""
-        here = LocalRunner(CONTROL_NODE, self._command)
+        """Return the executor for one step."""
+        local = LocalRunner(CONTROL_NODE, self._record_command)
         return Executor(
-            {**self.remotes, CONTROL_NODE: here}, self.journal, step, model=self.model, alive=self.has_controller
+            {**self.remotes, CONTROL_NODE: local}, self.journal, step, model=self.model, alive=self.has_controller
         )
 
     def has_controller(self) -> bool:
-        """The controller of this run still lives."""
+        """Return whether this run's controller is still running."""
         return self.controller in (os.getpid(), os.getppid())
 
     def take_lock(self, *, seconds: float) -> None:
-        """Become the one run of this cluster here. Raises Locked."""
+        """Take the cluster's lock on the control node. Raises LockedError."""
         self.lock = self._lock().take(f"run {self.name} by {self.operator}, since {self.since}", seconds=seconds)
 
     def holders(self, breaking: str = "") -> dict[str, list[str]]:
-        """Who else holds the locks of hosts, in words, and of which; but for the run whose lock is to be broken."""
+        """Return the hosts that other runs have locked, by description of the run. The run `breaking` is left out."""
         found: dict[str, list[str]] = {}
         for name, facts in self.all_reached.items():
             if facts.lock.alive and facts.lock.run != breaking and facts.lock.token != self.token:
@@ -297,30 +337,30 @@ class Run:
         return found
 
     def locked_by(self, run: str) -> bool:
-        """This run holds the lock of a host that was reached."""
+        """Return whether the named run holds the lock of any reached host."""
         return any(facts.lock.alive and facts.lock.run == run for facts in self.all_reached.values())
 
     def lock_hosts(self, reached: Mapping[str, AnyFacts]) -> None:
-        """Take the lock of each of these hosts, as its facts have it. Raises Locked, RemoteError."""
+        """Lock these hosts, provided that their locks are as surveyed. Raises LockedError or RemoteError."""
 
         def take(facts: AnyFacts) -> str:
             return self.remotes[facts.name].hold(hostlock.claim(self._owner, facts.lock.line))
 
         with ThreadPoolExecutor(max_workers=max(1, len(reached))) as pool:
-            answers = dict(zip(reached, pool.map(take, reached.values()), strict=True))
-        for name, answer in answers.items():
-            word, _, rest = answer.partition(" ")
-            if word == hostlock.BUSY:
-                raise LockedError(f"a change of another run goes on on {name}", "run the same command again")
-            if word != hostlock.TAKEN:
+            replies = dict(zip(reached, pool.map(take, reached.values()), strict=True))
+        for name, reply in replies.items():
+            status, _, rest = reply.partition(" ")
+            if status == hostlock.BUSY:
+                raise LockedError(f"Another run is still applying a change on {name}.", "Run the same command again.")
+            if status != hostlock.TAKEN:
                 raise LockedError(
-                    f"the lock of {name} has changed since it was surveyed; it is of {hostlock.parse(rest).description}",
-                    "run the same command again: it looks anew",
+                    f"The lock on {name} has changed since the survey. It belongs to {hostlock.parse(rest).description}.",
+                    "Run the same command again to repeat the survey.",
                 )
         self._keep_locks(reached)
 
     def _keep_locks(self, names: Iterable[str]) -> None:
-        """Whichever process has to connect again takes the host's lock again: its holder may have ended, too."""
+        """Reclaim a host's lock after every reconnect, because the process that held it may have ended too."""
         for name in names:
             self.remotes[name].keep_lock(partial(self._claim_again, name))
 
@@ -328,23 +368,23 @@ class Run:
         return hostlock.claim_again(self._owner, self.still_active_test(host))
 
     def still_active_test(self, host: str) -> str:
-        """Shell: what this run does was not ended by another one, as far as the host's mark can tell.
+        """Return a shell condition that fails if the host's marker shows that another run has ended this recovery.
 
-        A run that slept (a lid that was closed, Ctrl-Z) may find its work done, and a lock that the host's boot has emptied.
-        The journal has the marks that this run, in whichever process, has written and struck. Before there is any, nothing
-        was begun, and nothing can be told.
+        A run that was suspended (laptop lid, Ctrl-Z) may wake up to find its work done and the lock cleared by a reboot.
+        The journal shows which markers this run has written and removed, in any of its processes. If there has never been
+        a marker, nothing can be established and the condition fails.
         """
-        marks = {name: facts.marker.recovery for name, facts in self.reached.items() if facts.marker}
+        markers = {name: facts.marker.recovery for name, facts in self.reached.items() if facts.marker}
         for change in (entry.record for entry in self.journal.entries()):
-            if isinstance(change, ChangeEnded) and PATH in change.shown:
-                written = change.result in ("done", "held") and not change.shown.startswith("rm ")
-                marks[change.host] = self.recovery if written else ""
-        if not marks:
+            if isinstance(change, ChangeEnded) and PATH in (change.writes, change.removes):
+                written = change.writes == PATH and change.result in ("done", "held")
+                markers[change.host] = self.recovery if written else ""
+        if not markers:
             return "false"
-        return marker_test(marks[host]) if marks.get(host) else "true"
+        return marker_test(markers[host]) if markers.get(host) else "true"
 
     def share_lock(self) -> None:
-        """In a worker: hold the run's lock. Raises Locked."""
+        """Share the controller's lock, in a worker. Raises LockedError."""
         self.lock = self._lock().share()
         if self.acts:
             self._keep_locks(self.all_reached)
@@ -357,27 +397,29 @@ class Run:
         return Lock(self.folder.parent / ".lock")
 
     def close(self) -> None:
-        """Close every connection and give the lock back."""
+        """Close every connection and release the lock."""
         for remote in self.remotes.values():
             remote.close()
         if self.lock is not None:
             self.lock.close()
 
-    def _command(self, ended: CommandEnded) -> None:
+    def _record_command(self, ended: CommandEnded) -> None:
         self.journal.add(
             CommandRan(self.step, ended.host, ended.command, ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
         )
 
 
-def new_run(mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...]) -> Run:
-    """A run with a folder of its own under `reports`, named by the UTC time."""
-    folder_of_cluster = reports / inventory.cluster
+def new_run(
+    mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...], platforms: Sequence[Platform]
+) -> Run:
+    """Create a run with its own directory under `reports`, named after the UTC time."""
+    parent = reports / inventory.cluster
     stamp = datetime.now(timezone.utc).strftime("%Y%m%dT%H%M%SZ")
     for name in (stamp, *(f"{stamp}-{n}" for n in range(2, 100))):
         try:
-            (folder_of_cluster / name).mkdir(parents=True, mode=0o700)
+            (parent / name).mkdir(parents=True, mode=0o700)
         except FileExistsError:
             continue
         operator = f"{os.environ.get('SUDO_USER') or own_name()}@{socket.gethostname()}"
-        return Run(mode, inventory, folder_of_cluster / name, name, operator, os.getpid(), argv)
-    raise FileExistsError(f"{folder_of_cluster / stamp} and its like are all there")
+        return Run(mode, inventory, parent / name, name, operator, os.getpid(), argv, platforms=platforms)
+    raise FileExistsError(f"{parent / stamp} already exists, as do all its numbered variants")

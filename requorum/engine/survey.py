@@ -1,19 +1,23 @@
-"""Reads the facts: one batch for each host, all hosts at once; then, where no quorum answers, the data directories.
+"""Survey the hosts, without changing them.
 
-Read-only. Source: PROCEDURE.md, stage 1.
+All hosts are read at once, each with one batch of commands. The data directories of unhealthy members are read afterwards.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import threading
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
+from functools import partial
 from shlex import quote
 from typing import TypeVar
 
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.lineage import drop_finished_markers
 from requorum.engine.fetch import read_data, read_database
+from requorum.engine.platform import Platform
 from requorum.engine.shared_history import find_unrelated, have_common_record
 from requorum.etcd.config import env_file
 from requorum.etcd.config.model import is_url
@@ -31,15 +35,13 @@ from requorum.facts import (
     marker,
     ports,
     process,
-    service,
     v2_api,
 )
 from requorum.facts.client_host import ClientHostFacts
+from requorum.facts.clients import ClientState
 from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, UnreachableHost, commands
 from requorum.facts.mounts import remapped_directories
 from requorum.facts.nearby_data import NearbyData
-from requorum.platforms.flannel import facts as flannel_facts
-from requorum.platforms.openshift import facts as openshift_facts
 from requorum.remote import (
     LocalDiskFullError,
     LoginRefusedError,
@@ -50,252 +52,303 @@ from requorum.remote import (
     as_file,
 )
 from requorum.remote import lock as hostlock
+from requorum.runtimes.registry import parse_unit, runtime_for
 
 Found = TypeVar("Found")
 
-_MADE_ANEW = (
-    "is this a host of etcd? If it was made anew: give it a configuration like the other members', with its own name and "
-    "addresses, and it joins; or write `lost: true` for it under etcd.hosts, and the others go on without it: what its disks "
-    "still hold is not looked at, and lost"
+NEEDS_ROOT = "Log in as root, or set `sudo: true` under ssh in the inventory."
+TIMEOUT_EXITS = (124, 137)
+"""The exit codes of a command that ran out of time."""
+
+_REPROVISIONED = (
+    "Check that this is an etcd host.\n"
+    "If it was reprovisioned, give it a configuration like the other members', with its own name and addresses. "
+    "It will then join.\n"
+    "Or set `lost: true` for it under etcd.hosts to go on without it. Any data left on its disks is then ignored and lost."
 )
-_CUT = (124, 137)
-"""Exit codes of a command whose time was up."""
 
 
 class UnexpectedOutputError(RemoteError):
-    """A host answered something that Requorum does not know how to read."""
+    """A host returned output that Requorum cannot interpret."""
 
 
 class ReprovisionedError(UnexpectedOutputError):
-    """A host has neither a configuration of etcd nor data of it."""
+    """A host has neither an etcd configuration nor etcd data."""
+
+
+@dataclass(frozen=True, slots=True)
+class PendingRead:
+    """A read that the survey is waiting for."""
+
+    what: str
+    """`facts`, `data` or `ports`."""
+    since: float
+    """When the read began, as `time.monotonic()`."""
+
+
+class _Readers:
+    """Reads hosts in parallel, and lets other threads see which reads have not finished."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._pending: dict[str, PendingRead] = {}
+
+    def pending(self) -> dict[str, PendingRead]:
+        with self._lock:
+            return dict(self._pending)
+
+    def each(self, names: Iterable[str], what: str, read: Callable[[str], Found]) -> dict[str, Found]:
+        def tracked(name: str) -> Found:
+            with self._lock:
+                self._pending[name] = PendingRead(what, time.monotonic())
+            try:
+                return read(name)
+            finally:
+                with self._lock:
+                    self._pending.pop(name, None)
+
+        hosts = list(names)
+        with ThreadPoolExecutor(max_workers=max(1, len(hosts))) as pool:
+            return dict(zip(hosts, pool.map(tracked, hosts), strict=True))
 
 
 @dataclass(frozen=True)
 class Surveyor:
-    """Reads hosts through their remotes; `backup_directory` is where room for the backup is looked for.
-
-    `masters` names the hosts that are OpenShift masters, too; `lost` those that are given up: one that was made anew has
-    nothing to say of the cluster. `leaders_lost`: when, by host and the end of its log; a pod's next container does not say it.
-    """
+    """Reads the facts of the etcd hosts."""
 
     remotes: Mapping[str, Remote]
     backup_directory: str
-    masters: frozenset[str] = frozenset()
+    """The directory whose free space is measured for backups."""
+    platforms: Sequence[Platform] = ()
     lost: frozenset[str] = frozenset()
+    """The hosts that are declared lost. If one was reprovisioned, it counts as unreachable."""
     leaders_lost: dict[tuple[str, tuple[int, int] | None], float] = field(default_factory=dict)
+    """When each member lost its leader, by host and last WAL entry. The log of a pod's next container no longer shows it."""
+    _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
+
+    def pending(self) -> dict[str, PendingRead]:
+        """Return the reads that `all` is waiting for, by host. It is safe to call this from another thread."""
+        return self._readers.pending()
 
     def all(
         self, known: Mapping[str, HostFacts | UnreachableHost] | None = None
     ) -> dict[str, HostFacts | UnreachableHost]:
-        """Every host; of one that is known, what can have changed.
+        """Survey every host. For a host in `known`, read only what can have changed.
 
-        Where some member does not answer a linearizable read, its data is read from the disk. Marks of a recovery that has
-        ended are left out.
+        If a member does not serve a linearizable read, its data is read from disk. Markers of finished recoveries are
+        left out.
         """
-        before = known or {}
-        found = _each(self.remotes, lambda name: self.one_or_silent(name, before.get(name)))
-        quiet = [n for n, f in found.items() if isinstance(f, HostFacts) and f.has_data and not f.api.is_healthy]
-        bare = [n for n, f in found.items() if isinstance(f, HostFacts) and not f.has_data and f.machine.has_database]
-        readers = dict.fromkeys(quiet, self._with_data) | dict.fromkeys(bare, self._with_bare_revision)
-        found |= _each(readers, lambda name: readers[name](found[name]))
-        near = [n for n, f in found.items() if isinstance(f, HostFacts) and f.machine.near_by and is_empty_host(f)]
-        own = [f for f in found.values() if isinstance(f, HostFacts) and f.data is not None and not is_empty_host(f)]
-        if any(isinstance(f, HostFacts) and f.api.is_healthy for f in found.values()):
-            near = []  # beside a quorum nobody asks what an old copy holds
-        else:
-            found |= find_unrelated(self.remotes, own)
-        found |= _each(near, lambda name: self._with_near(found[name], own))
-        if any(isinstance(facts := found[name], HostFacts) and facts.processes for name in quiet):
-            # What a running member got meanwhile must not look as if the quorum knew less.
-            found |= _each([n for n in found if n not in quiet], lambda name: self._later(found[name]))
-        if any(isinstance(facts, UnreachableHost) for facts in found.values()):
-            found |= self._listening([facts for facts in found.values() if isinstance(facts, HostFacts)])
-        return drop_finished_markers({name: found[name] for name in self.remotes})
+        before, each = known or {}, self._readers.each
+        found = each(self.remotes, "facts", lambda name: self.one_or_silent(name, before.get(name)))
+        reached = {name: facts for name, facts in found.items() if isinstance(facts, HostFacts)}
+        unhealthy = [name for name, facts in reached.items() if facts.has_data and not facts.api.is_healthy]
+        db_only = [name for name, facts in reached.items() if not facts.has_data and facts.machine.has_database]
+        readers = dict.fromkeys(unhealthy, self._with_data) | dict.fromkeys(db_only, self._with_db_only_revision)
+        reached |= each(readers, "data", lambda name: readers[name](reached[name]))
+        found |= reached
+        if not any(facts.api.is_healthy for facts in reached.values()):  # with quorum, old copies do not matter
+            nearby = [name for name, facts in reached.items() if facts.machine.near_by and is_empty_host(facts)]
+            with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
+            reached |= find_unrelated(self.remotes, with_data)
+            reached |= each(nearby, "data", lambda name: self._with_nearby_data(reached[name], with_data))
+        if any(reached[name].processes for name in unhealthy):
+            # A running member may have received entries since. Ask the quorum again, so that it does not seem to be behind.
+            others = [name for name in reached if name not in unhealthy]
+            reached |= each(others, "facts", lambda name: self._with_fresh_status(reached[name]))
+        if len(reached) < len(found):
+            reached |= self._with_listening_peers(reached)
+        return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
 
-    def _listening(self, reached: list[HostFacts]) -> dict[str, HostFacts]:
-        """The reached hosts with what each of them hears of the members elsewhere: SSH may be all that is broken."""
-        urls = foreign_urls(reached)
-        asked = {facts.name: facts for facts in reached}
+    def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        """Probe the other members' URLs from each reached host: on an unreachable host, only SSH may be broken."""
+        urls = foreign_urls(list(reached.values()))
 
-        def heard(name: str) -> HostFacts:
-            answer = self.remotes[name].run(ports.command(urls), seconds=30)
-            return replace(asked[name], heard=ports.parse(answer.stdout))
+        def probe(name: str) -> HostFacts:
+            result = self.remotes[name].run(ports.command(urls), seconds=30)
+            return replace(reached[name], heard=ports.parse(result.stdout))
 
-        return _each(asked, heard)
+        return self._readers.each(reached, "ports", probe)
 
     def one(self, name: str) -> HostFacts:
-        """The facts of one host, without its data. Raises RemoteError where it cannot be asked or read."""
-        wanted = commands(self.backup_directory, is_master=name in self.masters)
-        return self._with_bound(_parsed(name, self.remotes[name].batch(wanted, together=QUICK_FACTS)))
+        """Return the facts of one host, without its data. Raises RemoteError."""
+        outputs = self.remotes[name].batch(self._commands(name, again=False), together=_quick_facts(self.platforms))
+        return self._with_remapped_data(_parse_host(name, outputs, self.platforms))
 
-    def again(self, facts: HostFacts, *nouns: FactName) -> HostFacts:
-        """The facts of a host with these read again (none given: all that can change); raises RemoteError."""
-        wanted = commands(self.backup_directory, again=True, is_master=facts.name in self.masters)
-        chosen = {
-            one: (wanted | PARTIAL_FACTS)[one] for one in nouns or [one for one in wanted if one not in STATIC_FACTS]
-        }
-        found = _parsed(facts.name, self.remotes[facts.name].batch(chosen, together=QUICK_FACTS), facts)
-        return self._with_bound(found) if "machine" in chosen else found
+    def again(self, facts: HostFacts, *names: str) -> HostFacts:
+        """Return a host's facts with the named ones read again; by default, all that can change. Raises RemoteError."""
+        available = self._commands(facts.name, again=True)
+        wanted = _expand(names, facts.clients) if names else [one for one in available if one not in STATIC_FACTS]
+        if not wanted:
+            return facts
+        available.update(PARTIAL_FACTS.items())
+        batch = {one: available[one] for one in wanted}
+        outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
+        found = _parse_host(facts.name, outputs, self.platforms, facts)
+        return self._with_remapped_data(found) if "machine" in batch else found
 
-    def _with_bound(self, facts: HostFacts) -> HostFacts:
-        """With what etcd alone has at the place of its data; a link or a mount may let the host see it there, too."""
-        for there, place in remapped_directories(facts.conf, facts.unit.volumes):
-            if self.remotes[facts.name].run(f"[ {quote(there)} -ef {quote(place)} ]", seconds=15).exit != 0:
-                return replace(facts, machine=replace(facts.machine, bound=f"{there} {place}"))
+    def _commands(self, host: str, *, again: bool) -> dict[str, str]:
+        own = commands(self.backup_directory, again=again)
+        return dict([*own.items(), *_client_commands(self.platforms, host, again=again).items()])
+
+    def _with_remapped_data(self, facts: HostFacts) -> HostFacts:
+        """Record a volume that shows etcd other data than the host has at that path. A link or mount may make them equal."""
+        for source, target in remapped_directories(facts.conf, facts.unit.volumes):
+            if self.remotes[facts.name].run(f"[ {quote(source)} -ef {quote(target)} ]", seconds=15).exit != 0:
+                return replace(facts, machine=replace(facts.machine, bound=f"{source} {target}"))
         return facts
 
     def one_or_silent(self, name: str, known: HostFacts | UnreachableHost | None = None) -> HostFacts | UnreachableHost:
-        """The facts of one host, or why it is silent. Raises RemoteError where it answers and cannot be understood."""
+        """Return the facts of one host, or why it is unreachable. Raises UnexpectedOutputError."""
         try:
-            return _or_silent(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
+            return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
         except ReprovisionedError as error:
             if name not in self.lost:
                 raise
             return as_unreachable(name, error, alive=False)
 
-    def _later(self, facts: HostFacts | UnreachableHost) -> HostFacts | UnreachableHost:
-        """What a member that answered answers now; what it said before where it does not."""
-        if not isinstance(facts, HostFacts) or not facts.api.is_healthy:
+    def _with_fresh_status(self, facts: HostFacts) -> HostFacts:
+        """Query a healthy member again. Keep its earlier status if it is no longer healthy."""
+        if not facts.api.is_healthy:
             return facts
         try:
-            later = self.again(facts, "api")
+            fresh = self.again(facts, "api")
         except RemoteError:
             return facts
-        return later if later.api.is_healthy else facts
+        return fresh if fresh.api.is_healthy else facts
 
-    def _with_data(self, facts: HostFacts | UnreachableHost) -> HostFacts | UnreachableHost:
-        if isinstance(facts, UnreachableHost):
-            return facts
-        with ThreadPoolExecutor(max_workers=1) as pool:  # meanwhile: a container's log takes its time
+    def _with_data(self, facts: HostFacts) -> HostFacts:
+        with ThreadPoolExecutor(max_workers=1) as pool:  # in parallel, because a container's log is slow to read
             lost = pool.submit(self.leader_lost, facts)
             data = self.data(facts)
         if (at := lost.result()) is not None:
             self.leaders_lost[facts.name, data.last] = at
         return replace(facts, data=replace(data, leader_lost=self.leaders_lost.get((facts.name, data.last))))
 
-    def _with_bare_revision(self, facts: HostFacts | UnreachableHost) -> HostFacts | UnreachableHost:
-        """What a database without a log holds. One that cannot be read holds nothing that could be had."""
-        if isinstance(facts, UnreachableHost):
-            return facts
+    def _with_db_only_revision(self, facts: HostFacts) -> HostFacts:
+        """Add the revision of a database that has no WAL. A damaged one counts as empty: nothing can be recovered from it."""
         for _ in range(2):
             try:
                 revision = read_database(self.remotes[facts.name], facts.conf.snap_dir, read_db()).revision
-            except DataError:  # as in `data`: etcd may have written meanwhile
+            except DataError:  # etcd may have written to it during the read
                 continue
             except RemoteError as error:
                 return replace(facts, data=unreadable(str(error), unread=True))
             return replace(facts, db_only_revision=revision if revision > 1 else 0)
         return facts
 
-    def _with_near(self, facts: HostFacts | UnreachableHost, own: Sequence[HostFacts]) -> HostFacts | UnreachableHost:
-        """What the data near by holds, held against that of members; without that to which nothing was ever written.
+    def _with_nearby_data(self, facts: HostFacts, with_data: Sequence[HostFacts]) -> HostFacts:
+        """Read the data near the configured directory, and compare it with that of the members.
 
-        Some packages start etcd when they are installed.
+        Data that was never written to is dropped: some packages start etcd when they are installed.
         """
-        if isinstance(facts, UnreachableHost):
-            return facts
-        read = [self._near(self.remotes[facts.name], folder, own) for folder in facts.machine.near_by]
+        read = [self._read_nearby(self.remotes[facts.name], path, with_data) for path in facts.machine.near_by]
         near = tuple(one for one in read if not one.data.unwritten)
         return replace(facts, near=near, machine=replace(facts.machine, near_by=tuple(one.folder for one in near)))
 
-    def _near(self, remote: Remote, folder: str, own: Sequence[HostFacts]) -> NearbyData:
-        # Beside a log that etcd.conf does not name any more lies its database.
-        member = folder.removesuffix("/wal")
+    def _read_nearby(self, remote: Remote, path: str, with_data: Sequence[HostFacts]) -> NearbyData:
+        # If the path is a WAL directory that is no longer configured, its database is next to it.
+        member = path.removesuffix("/wal")
         try:
-            data = self._folders(remote, f"{member}/wal", f"{member}/snap")
+            data = _read_directories(remote, f"{member}/wal", f"{member}/snap")
         except LocalDiskFullError:
             raise
         except RemoteError as error:
-            return NearbyData(folder, unreadable(str(error), unread=True))
-        there, places = (remote, f"{member}/snap"), {f.name: (self.remotes[f.name], f.conf.snap_dir) for f in own}
-        shared = [name for name, at in places.items() if data.db and have_common_record(there, data.db.revision, at)]
-        return NearbyData(folder, data, frozenset(shared))
+            return NearbyData(path, unreadable(str(error), unread=True))
+        own, others = (remote, f"{member}/snap"), {f.name: (self.remotes[f.name], f.conf.snap_dir) for f in with_data}
+        related = [name for name, at in others.items() if data.db and have_common_record(own, data.db.revision, at)]
+        return NearbyData(path, data, frozenset(related))
 
     def leader_lost(self, facts: HostFacts) -> float | None:
-        """When a member lost its leader, in seconds since 1970; None where that cannot be known."""
+        """Return the Unix time at which a member lost its leader; None if it is unknown."""
         try:
             return leader_loss.parse(self.remotes[facts.name].run(leader_loss.COMMAND, seconds=15).stdout)
         except RemoteError:
             return None
 
     def data(self, facts: HostFacts) -> DataDir:
-        """What a member's data directory holds. What cannot be read there is told in `error`; raises NoRoomHere."""
+        """Read a member's data directory. Failures are reported in `error`, except that LocalDiskFullError is raised."""
         if facts.machine.data_hidden:
             return unreadable(facts.machine.data_hidden)
+        read = partial(_read_directories, self.remotes[facts.name], facts.conf.wal_dir, facts.conf.snap_dir)
         try:
-            found = self._data_once(facts)
-            for _ in range(5 if found.busy else 1):  # read in the middle of a write, a live file looks damaged
-                found = self._data_once(facts) if found.error else found
+            found = read()
+            for _ in range(5 if found.busy else 1):  # a file that is read in the middle of a write looks damaged
+                found = read() if found.error else found
             return found
         except LocalDiskFullError:
             raise
         except RemoteError as error:
             return unreadable(str(error), unread=True)
 
-    def _data_once(self, facts: HostFacts) -> DataDir:
-        return self._folders(self.remotes[facts.name], facts.conf.wal_dir, facts.conf.snap_dir)
-
-    def _folders(self, remote: Remote, wal: str, snap: str) -> DataDir:
-        db: Db | DataError
-        try:
-            db = read_database(remote, snap, read_db())
-        except DataError as error:
-            db = error
-        return read_data(remote, wal, snap, db)
-
 
 @dataclass(frozen=True)
 class ClientHostSurveyor:
-    """Reads the hosts beside the cluster; `masters` names those that are OpenShift masters."""
+    """Reads the facts of the client-only hosts."""
 
     remotes: Mapping[str, Remote]
-    masters: frozenset[str] = frozenset()
+    platforms: Sequence[Platform] = ()
+    _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
+
+    def pending(self) -> dict[str, PendingRead]:
+        """Return the reads that `all` is waiting for, by host. It is safe to call this from another thread."""
+        return self._readers.pending()
 
     def all(self) -> dict[str, ClientHostFacts | UnreachableHost]:
-        """Every one of them."""
-        return _each(self.remotes, lambda name: _or_silent(name, lambda: self.one(name)))
+        """Survey every client-only host."""
+        return self._readers.each(self.remotes, "facts", lambda name: _or_unreachable(name, lambda: self.one(name)))
 
     def one(self, name: str) -> ClientHostFacts:
-        """The facts of one host. Raises RemoteError where it cannot be asked or read.
+        """Return the facts of one host. Raises RemoteError.
 
-        One that does not answer whole in time is as good as silent: it counts for nothing, and holds nothing up.
+        A host that times out counts as unreachable, so that it does not hold up the recovery.
         """
-        outputs = self.remotes[name].batch(client_host.commands(is_master=name in self.masters), together=QUICK_FACTS)
-        if late := [noun for noun, output in outputs.items() if output.exit in _CUT or output.truncated]:
-            found, advice = f"no whole answer in time ({', '.join(late)})", "is the host overloaded? Look at it"
+        batch = {**client_host.COMMANDS, **_client_commands(self.platforms, name, again=False)}
+        outputs = self.remotes[name].batch(batch, together=_quick_facts(self.platforms))
+        if late := [fact for fact, output in outputs.items() if _is_incomplete(output)]:
+            found, advice = f"no complete output in time ({', '.join(late)})", "Check whether the host is overloaded."
             raise RemoteError(name, expected="readable facts", found=found, advice=advice)
-        _require_master(name, outputs)
+        clients = _parse_clients(name, outputs, self.platforms, {})
         return ClientHostFacts(
             name=name,
-            machine=_read(name, "machine", outputs, client_host.parse),
-            lock=_read(name, "lock", outputs, hostlock.parse),
-            master=_read(name, "master", outputs, openshift_facts.parse) if "master" in outputs else None,
-            flannel=_read(name, "flannel", outputs, flannel_facts.parse),
+            machine=_parse(name, "machine", outputs, client_host.parse),
+            lock=_parse(name, "lock", outputs, hostlock.parse),
+            clients=clients,
         )
 
-    def again(self, facts: ClientHostFacts, *nouns: FactName) -> ClientHostFacts:
-        """The facts of a host with these read again (`master`, `flannel`); raises RemoteError."""
-        name = facts.name
-        wanted = client_host.commands(is_master=name in self.masters, again=True)
-        outputs = self.remotes[name].batch({noun: wanted[noun] for noun in nouns}, together=QUICK_FACTS)
-        _require_master(name, outputs)
-        if "master" in outputs:
-            facts = replace(
-                facts, master=_read(name, "master", outputs, lambda said: openshift_facts.parse(said, facts.master))
-            )
-        if "flannel" in outputs:
-            facts = replace(facts, flannel=_read(name, "flannel", outputs, flannel_facts.parse))
-        return facts
+    def again(self, facts: ClientHostFacts, *names: str) -> ClientHostFacts:
+        """Return a host's facts with the named clients read again. Raises RemoteError."""
+        available = _client_commands(self.platforms, facts.name, again=True)
+        batch = {one: available[one] for one in _expand(names, facts.clients)}
+        if not batch:
+            return facts
+        outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
+        return replace(facts, clients=_parse_clients(facts.name, outputs, self.platforms, facts.clients))
 
 
-def _each(names: Iterable[str], read: Callable[[str], Found]) -> dict[str, Found]:
-    chosen = list(names)
-    with ThreadPoolExecutor(max_workers=max(1, len(chosen))) as pool:
-        return dict(zip(chosen, pool.map(read, chosen), strict=True))
+def _expand(names: Iterable[str], clients: Collection[str]) -> list[str]:
+    """Return the fact names with `clients` replaced by the names of the host's clients."""
+    return [one for name in names for one in (clients if name == "clients" else [name])]
 
 
-def _or_silent(name: str, read: Callable[[], Found]) -> Found | UnreachableHost:
-    """What is read of a host, or why it is silent. Raises RemoteError where it answers and cannot be understood."""
+def _client_commands(platforms: Sequence[Platform], host: str, *, again: bool) -> dict[str, str]:
+    return {platform.name: command for platform in platforms if (command := platform.command(host, again=again))}
+
+
+def _quick_facts(platforms: Sequence[Platform]) -> frozenset[str]:
+    return frozenset({*QUICK_FACTS, *(platform.name for platform in platforms if platform.is_quick)})
+
+
+def _read_directories(remote: Remote, wal: str, snap: str) -> DataDir:
+    db: Db | DataError
+    try:
+        db = read_database(remote, snap, read_db())
+    except DataError as error:
+        db = error
+    return read_data(remote, wal, snap, db)
+
+
+def _or_unreachable(name: str, read: Callable[[], Found]) -> Found | UnreachableHost:
+    """Return the result of `read`, or why the host is unreachable. Raises UnexpectedOutputError."""
     try:
         return read()
     except UnexpectedOutputError:
@@ -305,112 +358,122 @@ def _or_silent(name: str, read: Callable[[], Found]) -> Found | UnreachableHost:
 
 
 def as_unreachable(name: str, error: RemoteError, *, alive: bool | None = None) -> UnreachableHost:
-    """What is known of a host that could not be asked, for this reason."""
+    """Return the facts of a host whose survey failed with this error."""
     if alive is None:
         alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
     return UnreachableHost(name, error.found, error.advice, alive, jump=error.jump)
 
 
 def foreign_urls(reached: Sequence[HostFacts]) -> list[str]:
-    """Where these hosts know members to be that are none of them."""
+    """Return the member URLs that these hosts know of and that belong to none of them."""
     return sorted(set().union(*map(_known_urls, reached)) - set().union(*map(_own_urls, reached)))
 
 
 def _known_urls(facts: HostFacts) -> set[str]:
-    """Where a host knows members to be: by its configuration, list and data; a force takes them out, and the mark keeps them.
+    """Return the member URLs in a host's configuration, member list, data and marker.
 
-    Raises Unexpected where the configuration has no URL: who is not looked for there may live.
+    Raises UnexpectedOutputError for a malformed URL: a member that cannot be probed may still be running.
     """
-    found = {url for _, url in facts.conf.initial_cluster}
-    if wrong := ", ".join(sorted(url for url in found if url and not is_url(url))):
-        line = facts.conf.line_of("ETCD_INITIAL_CLUSTER")
+    conf = facts.conf
+    urls = {url for _, url in conf.initial_cluster}
+    if malformed := ", ".join(sorted(url for url in urls if url and not is_url(url))):
         raise UnexpectedOutputError(
             facts.name,
-            expected=f"{env_file.PATH}, line {line}: NAME=URL in ETCD_INITIAL_CLUSTER, commas between them, and nothing behind",
-            found=wrong,
-            advice="mend that line on the host (etcd need not be restarted for it), and run the same command again",
+            expected=f"only comma-separated NAME=URL pairs in {conf.locate('initial-cluster')}, "
+            f"line {conf.line_of('initial-cluster')}",
+            found=malformed,
+            advice="Correct that line on the host, then run the same command again. etcd does not need a restart.",
         )
-    return found | facts.urls_of_members
+    return urls | facts.urls_of_members
 
 
 def _own_urls(facts: HostFacts) -> set[str]:
     return {*facts.conf.peer_urls, *facts.conf.client_urls}
 
 
-def _parsed(name: str, outputs: Mapping[FactName, Output], known: HostFacts | None = None) -> HostFacts:
-    """Facts from the outputs of a batch; what the batch left out is taken from what is known."""
+def _parse_host(
+    name: str, outputs: Mapping[str, Output], platforms: Sequence[Platform], known: HostFacts | None = None
+) -> HostFacts:
+    """Parse the outputs of a batch. Facts that the batch did not include are taken from `known`."""
 
-    def read(noun: FactName, parse: Callable[[str], Found], before: Callable[[HostFacts], Found]) -> Found:
-        if known is not None and noun not in outputs:
+    def read(fact: FactName, parse: Callable[[str], Found], before: Callable[[HostFacts], Found]) -> Found:
+        if known is not None and fact not in outputs:
             return before(known)
-        return _read(name, noun, outputs, parse)
+        return _parse(name, fact, outputs, parse)
 
-    if "conf" in outputs and outputs["conf"].exit != 0:
-        found = outputs["conf"].stderr.strip()
-        advice = "is this a host of etcd? It was to be one of the cluster, with its configuration there"
-        if "Permission denied" in found:
-            advice = "log in as root, or set `sudo: true` under ssh in the inventory"
-        kind = UnexpectedOutputError
-        lives = "process" in outputs and _read(name, "process", outputs, process.parse)
-        if env_file.is_gone(outputs["conf"].stderr) and not lives:
-            kind, advice = ReprovisionedError, _MADE_ANEW
-        raise kind(name, expected=f"etcd's configuration in {env_file.PATH}", found=found, advice=advice)
-    _require_master(name, outputs)
-    versions = known.machine if known else None
-    api = read("api", lambda said: members.parse_api(said, outputs["api"].stderr), lambda facts: facts.api)
+    _require_config(name, outputs)
+    clients = _parse_clients(name, outputs, platforms, known.clients if known else {})
+    api = read("api", lambda text: members.parse_api(text, outputs["api"].stderr), lambda facts: facts.api)
     if "members" in outputs:
         api = replace(api, members=read("members", members.parse_list, lambda facts: facts.api.members))
-    found_machine = read("machine", lambda said: machine.parse(said, versions), lambda facts: facts.machine)
+    host = read("machine", lambda text: machine.parse(text, known.machine if known else None), lambda f: f.machine)
     if "versions" in outputs:
-        found_machine = _read(name, "versions", outputs, lambda said: machine.parse_versions(said, found_machine))
-    found_unit = read("unit", service.parse, lambda facts: facts.unit)
-    here = known.master if known else None
-    marked, forced_by = read("mark", marker.parse_both, lambda facts: (facts.marker, facts.forced_by))
+        host = _parse(name, "versions", outputs, lambda text: machine.parse_versions(text, host))
+    unit = read("unit", parse_unit, lambda facts: facts.unit)
+    recovery_marker, forced_by = read("mark", marker.parse_both, lambda facts: (facts.marker, facts.forced_by))
     return HostFacts(
         name=name,
-        machine=found_machine,
-        conf=read("conf", env_file.parse_sourced if found_unit.pod else env_file.parse, lambda facts: facts.conf),
-        unit=found_unit,
+        machine=host,
+        conf=read("conf", runtime_for(unit).parse_config, lambda facts: facts.conf),
+        unit=unit,
         processes=read("process", process.parse, lambda facts: facts.processes),
         api=api,
         certificates=read("certificates", certificates.parse, lambda facts: facts.certificates),
-        marker=marked,
+        marker=recovery_marker,
         forced_by=forced_by,
         lock=read("lock", hostlock.parse, lambda facts: facts.lock),
         ca=read("ca", ca.parse, lambda facts: facts.ca),
         issuing=read("issuing", certificate_requests.parse, lambda facts: facts.issuing),
-        master=_read(name, "master", outputs, lambda said: openshift_facts.parse(said, here))
-        if "master" in outputs
-        else here,
-        flannel=read("flannel", flannel_facts.parse, lambda facts: facts.flannel),
+        clients=clients,
         v2=read("v2", v2_api.parse, lambda facts: facts.v2),
     )
 
 
-def _read(name: str, noun: FactName, outputs: Mapping[FactName, Output], parse: Callable[[str], Found]) -> Found:
-    output = outputs[noun]
+def _require_config(name: str, outputs: Mapping[str, Output]) -> None:
+    """Raise UnexpectedOutputError if etcd's configuration could not be read, or ReprovisionedError if etcd is gone."""
+    if "conf" not in outputs or outputs["conf"].exit == 0:
+        return
+    found, expected = outputs["conf"].stderr.strip(), f"etcd's configuration in {env_file.PATH}"
+    is_running = "process" in outputs and _parse(name, "process", outputs, process.parse)
+    if env_file.is_gone(outputs["conf"].stderr) and not is_running:
+        raise ReprovisionedError(name, expected=expected, found=found, advice=_REPROVISIONED)
+    advice = "Check that this is an etcd host. Every host under etcd.hosts needs that file."
+    raise UnexpectedOutputError(
+        name, expected=expected, found=found, advice=NEEDS_ROOT if "Permission denied" in found else advice
+    )
+
+
+def _parse_clients(
+    name: str, outputs: Mapping[str, Output], platforms: Sequence[Platform], known: Mapping[str, ClientState]
+) -> dict[str, ClientState]:
+    """Return the clients on a host. Those that the batch did not include are taken from `known`."""
+    clients = dict(known)
+    for platform in (one for one in platforms if one.name in outputs):
+        platform.check_output(name, outputs[platform.name])
+        parse = partial(platform.parse, known=known.get(platform.name))
+        state = _parse(name, platform.name, outputs, parse, quick=platform.is_quick)
+        if state is None:
+            clients.pop(platform.name, None)
+        else:
+            clients[platform.name] = state
+    return clients
+
+
+def _parse(
+    name: str, fact: str, outputs: Mapping[str, Output], parse: Callable[[str], Found], *, quick: bool = False
+) -> Found:
+    """Parse the output for one fact. Raises UnexpectedOutputError."""
+    output = outputs[fact]
     try:
-        if noun in QUICK_FACTS and (output.exit in _CUT or output.truncated):
-            # Nothing would look like a fact: no process, no mark, no lock.
-            raise ValueError("no whole answer in time")
-        return parse(as_file(output) if noun == "conf" else output.stdout)
+        if (quick or fact in QUICK_FACTS) and _is_incomplete(output):
+            # Empty output would parse as a valid fact: no process, no marker, no lock.
+            raise ValueError("no complete output in time")
+        return parse(as_file(output) if fact == "conf" else output.stdout)
     except ValueError as error:
-        said = f"{error}" + (f"; {output.stderr.strip()}" if output.stderr.strip() else "")
-        advice = error.advice if isinstance(error, marker.DamagedMarkerError) else "mend it on the host"
-        raise UnexpectedOutputError(name, expected=f"readable facts: {noun}", found=said, advice=advice) from None
+        found = f"{error}" + (f"; {output.stderr.strip()}" if output.stderr.strip() else "")
+        advice = error.advice if isinstance(error, marker.DamagedMarkerError) else "Fix this on the host."
+        raise UnexpectedOutputError(name, expected=f"readable facts: {fact}", found=found, advice=advice) from None
 
 
-def _require_master(name: str, outputs: Mapping[FactName, Output]) -> None:
-    if "master" in outputs and outputs["master"].exit != 0:
-        advice = "is this a master? If it is none, remove it from `masters` in the inventory"
-        found = outputs["master"].stderr.strip()
-        if outputs["master"].exit in _CUT:
-            found, advice = (
-                f"no whole answer in time; {found}",
-                "is the host overloaded? Then run the same command again",
-            )
-        if "Permission denied" in found:
-            advice = "log in as root, or set `sudo: true` under ssh in the inventory"
-        raise UnexpectedOutputError(
-            name, expected="the configuration of an OpenShift master", found=found, advice=advice
-        )
+def _is_incomplete(output: Output) -> bool:
+    return output.exit in TIMEOUT_EXITS or output.truncated

@@ -1,19 +1,17 @@
-"""A host beside the cluster: it runs no etcd, and a master or flanneld on it is a client of etcd."""
+"""The facts of a client-only host: one that runs a client of etcd, but no member."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TypeVar, final
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, TypeVar, final
 
-from requorum.facts.host import FactName, HostFacts
-from requorum.platforms.flannel import facts as flannel_facts
-from requorum.platforms.flannel.facts import Flannel
-from requorum.platforms.openshift import facts as openshift_facts
-from requorum.platforms.openshift.facts import Master
+from requorum.facts.clients import ClientState
+from requorum.facts.host import HostFacts
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
 
-COMMAND = r"""#: which machine this is
+COMMAND = r"""#: identify the machine
 printf '%s\n' "uid=$EUID" "hostname=$(uname -n)" "machine=$(cat /etc/machine-id)"
 printf '%s\n' "boot=$(cat /proc/sys/kernel/random/boot_id)" "addresses=$(hostname -I 2>/dev/null)"
 unwritable=
@@ -23,29 +21,31 @@ done
 echo "unwritable=$unwritable"
 """
 
+COMMANDS: Mapping[str, str] = {"machine": COMMAND, "lock": hostlock.COMMAND}
+"""The commands that survey a client-only host, by fact name. The platforms add their own."""
+
 
 @dataclass(frozen=True, slots=True)
 class ClientMachine:
-    """Who we are there, and which machine it is.
-
-    `addresses` are its own, as far as it says them; `unwritable` the folders that a recovery writes to and cannot.
-    """
+    """The identity of a client-only host, and the user that commands run as."""
 
     uid: int
     hostname: str
     machine_id: str
     boot_id: str
     addresses: tuple[str, ...] = ()
+    """The IP addresses that the host reports."""
     unwritable: tuple[str, ...] = ()
+    """The directories that a recovery needs to write to and cannot."""
 
     @property
     def identity(self) -> tuple[str, str]:
-        """Which machine it is, as of a host of etcd."""
+        """What distinguishes this machine from any other; comparable with `Machine.identity`."""
         return self.machine_id, self.boot_id
 
 
 def parse(output: str) -> ClientMachine:
-    """The computer from the output of COMMAND. Raises ValueError where a value is missing or no number."""
+    """Parse the output of COMMAND. Raises ValueError if a value is missing or malformed."""
     values = dict(line.partition("=")[::2] for line in output.splitlines())
     try:
         uid, addresses = int(values["uid"]), tuple(values["addresses"].split())
@@ -58,26 +58,32 @@ def parse(output: str) -> ClientMachine:
 @final
 @dataclass(frozen=True, slots=True)
 class ClientHostFacts:
-    """What a survey read on a host beside the cluster; it counts for no verdict.
-
-    `master`: where the inventory names it among the masters. `flannel`: where there is one.
-    """
+    """What a survey read on a client-only host. It has no influence on the choice of the survivor."""
 
     name: str
     machine: ClientMachine
     lock: HostLock = FREE
-    master: Master | None = None
-    flannel: Flannel | None = None
+    clients: Mapping[str, ClientState] = field(default_factory=dict)
+    """The clients of etcd on this host, by name."""
+
+    @property
+    def master(self) -> Any:  # TRANSITIONAL
+        """Use `clients`."""
+        return self.clients.get("master")
+
+    @property
+    def flannel(self) -> Any:  # TRANSITIONAL
+        """Use `clients`."""
+        return self.clients.get("flannel")
 
 
 AnyFacts = HostFacts | ClientHostFacts
-"""Of a host of etcd, or of one beside the cluster: name, machine, lock, master and flannel are told of both."""
+"""The facts of an etcd host or a client-only host. Both have `name`, `machine`, `lock` and `clients`."""
 
 Facts = TypeVar("Facts", HostFacts, ClientHostFacts)
-"""The one, or the other."""
+"""Either kind of facts, for a function that returns the kind that it was given."""
 
 
-def commands(*, is_master: bool, again: bool = False) -> dict[FactName, str]:
-    """The commands of one batch, by noun; `again`: without what costs most and does not change."""
-    found: dict[FactName, str] = {"machine": COMMAND, "lock": hostlock.COMMAND, "flannel": flannel_facts.COMMAND}
-    return found | ({"master": openshift_facts.AGAIN if again else openshift_facts.COMMAND} if is_master else {})
+def with_clients(facts: Facts, *states: ClientState) -> Facts:
+    """Return the facts with these client states added, each replacing any state of the same name."""
+    return replace(facts, clients={**facts.clients, **{state.name: state for state in states}})

@@ -1,76 +1,78 @@
-"""The text of a file that names members, once it names these and no others: made from how a recovery found it."""
+"""Edit and restore a client's list of endpoints. The operations of the platforms are built from these functions."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Protocol, TypeVar
+from collections.abc import Collection, Mapping
 
-from requorum.diagnosis.endpoints import EndpointConfig, HostAddresses, host_of_url
+from requorum.changes import Change, ClientChange, EditFile, RemoveFile, WriteFile
+from requorum.diagnosis.endpoints import HostAddresses, host_of_url, text_as_recovery_wrote, text_listing
+from requorum.facts.clients import ClientState
 from requorum.parsing.merge import merge_edits
 
 
-class Editable(EndpointConfig, Protocol):
-    """A configuration that can be edited."""
-
-    @property
-    def text(self) -> str:
-        """The whole of it."""
-
-    def edited(self, keep: Callable[[str], bool], added: Callable[[Collection[str]], Sequence[str]]) -> str:
-        """The text with the urls to keep, and those that `added` says when it is asked with them."""
-
-
-Config = TypeVar("Config", bound=Editable)
-Parse = Callable[[str], "Config | None"]
-
-
 def text_with_endpoints(
-    on: str,
-    config: Config,
-    found: Config | None,
-    wanted: Collection[str],
-    urls: Mapping[str, str],
-    known: HostAddresses,
-    parse: Parse[Config],
+    host: str, client: ClientState, wanted: Collection[str], urls: Mapping[str, str], known: HostAddresses
 ) -> str:
-    """The configuration of the host `on` with its lists naming `wanted`: as it was found, and with what others wrote since.
+    """Return a client's configuration, edited to list exactly the etcd hosts `wanted`.
 
-    `urls` says what is written for a host that a list has never named.
+    The edit starts from the saved original, so that the endpoints get their original order and spelling back. Edits made
+    outside Requorum since then are kept. `urls` has the endpoint to write for a host that the file has never listed.
     """
-    if found is None:
-        return _edited(config, on, wanted, urls, known)
-    urls = {**urls, **{host_of_url(url, on, known): url for url in found.urls}}
-    text = _edited(found, on, wanted, urls, known)
-    ours = texts_we_wrote(on, config, found, urls, known)
+    config, original = client.config, client.original
+    if original is None:
+        return text_listing(host, config, wanted, urls, known)
+    urls = {**urls, **{host_of_url(url, host, known): url for url in original.urls}}
+    text = text_listing(host, original, wanted, urls, known)
+    ours = text_as_recovery_wrote(host, config, original, urls, known)
     if config.text == ours:
         return text
-    both = merge_edits(ours, text, config.text)
-    if both is not None and _names(both, on, known, parse) == set(wanted):
-        return both
-    return _edited(config, on, wanted, urls, known)  # somebody has edited the lists themselves
+    merged = merge_edits(ours, text, config.text)
+    if merged is not None and _listed_hosts(host, client, merged, known) == set(wanted):
+        return merged
+    return text_listing(host, config, wanted, urls, known)  # the endpoint lists themselves were edited by hand
 
 
-def texts_we_wrote(on: str, config: Editable, found: Editable, urls: Mapping[str, str], known: HostAddresses) -> str:
-    """What a recovery made of the configuration that it found, when it named the hosts that are named now."""
-    named = {host_of_url(url, on, known) for url in config.urls}
-    return _edited(found, on, named, urls, known)
-
-
-def _names(text: str, on: str, known: HostAddresses, parse: Parse[Config]) -> set[str] | None:
-    """The hosts that every list of a text names; None where it cannot be read, or they differ."""
+def _listed_hosts(host: str, client: ClientState, text: str, known: HostAddresses) -> set[str] | None:
+    """Return the hosts that every endpoint list in a text refers to; None if the lists differ or cannot be parsed."""
     try:
-        config = parse(text)
+        config = client.parse_config(text)
     except ValueError:
         return None
     if config is None:
         return None
-    first, *others = ({host_of_url(url, on, known) for url in one.urls} for one in config.lists)
+    first, *others = ({host_of_url(url, host, known) for url in one.urls} for one in config.lists)
     return first if all(one == first for one in others) else None
 
 
-def _edited(config: Editable, on: str, wanted: Collection[str], urls: Mapping[str, str], known: HostAddresses) -> str:
-    def added(kept: Collection[str]) -> list[str]:
-        there = {host_of_url(url, on, known) for url in kept}
-        return [urls[name] for name in wanted if name not in there and name in urls]
+def edit_config(host: str, client: ClientState, text: str) -> list[ClientChange]:
+    """Return the change that gives a client's configuration this content, if it differs."""
+    return [] if text == client.config.text else [EditFile(host, client.path, text, client.config.text)]
 
-    return config.edited(lambda url: host_of_url(url, on, known) in wanted, added)
+
+def record_pending_restart(host: str, client: ClientState, process: str, text: str) -> ClientChange:
+    """Return the change that records a pending restart. `text` explains the file to anyone who finds it."""
+    return WriteFile(host, client.restart_files[process], text, mode="0600")
+
+
+def remove_saved_original(host: str, client: ClientState) -> list[Change]:
+    """Return the change that removes the saved original, if there is one."""
+    return [RemoveFile(host, client.original_path)] if client.original else []
+
+
+def restore_client(host: str, client: ClientState, restarts: Mapping[str, Change], text: str) -> list[Change]:
+    """Return the changes that restore a client's configuration and clear its pending restarts. Saved files stay.
+
+    `restarts` has the change that restarts each process that may be restarted. It is used only if the process may be running
+    with the edited configuration. `text` is as for `record_pending_restart`.
+    """
+    changes: list[Change] = [*edit_config(host, client, (client.original or client.config).text)]
+    # If the file is already restored while its copy is still there, an earlier abort was interrupted during the restarts.
+    is_restored = client.original is not None and not client.is_edited
+    for process, path in client.restart_files.items():
+        is_pending = process in client.pending_restarts
+        if process in restarts and (is_restored or client.may_have_restarted(process)):
+            changes += [] if is_pending else [record_pending_restart(host, client, process, text)]
+            changes.append(restarts[process])
+        elif is_pending:
+            changes.append(RemoveFile(host, path))
+    return changes

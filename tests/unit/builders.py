@@ -22,6 +22,7 @@ from requorum.facts.marker import Marker
 from requorum.facts.process import Process
 from requorum.facts.service import FENCE, FORCE, Unit
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
+from requorum.runtimes.systemd import Systemd
 
 CLUSTER = 0xC1
 THREE = (0, 1, 2)
@@ -102,7 +103,7 @@ def unit(
     return Unit(
         load=load, active=active, sub=sub, file_state=file_state, main_pid=100 if active == "active" else 0,
         result="success", fragment="/lib/systemd/system/etcd.service", drop_ins=drop_ins, exec_start="/usr/bin/etcd",
-        environment_files=(env_file.PATH,), user="etcd",
+        environment_files=(env_file.PATH,), user="etcd", advisor=Systemd(),
     )  # fmt: skip
 
 
@@ -142,7 +143,7 @@ def data(
     db = Db(
         page_size=4096, txid=9, consistent_index=consistent, term=None, revision=revision, compact_revision=0,
         members=tuple(db_member(m) for m in (members(*THREE) if listed is None else listed)), removed=removed,
-        learners=None, auth_enabled=False, cluster_version="3.4.0", alarms=(),
+        learners=None, auth_enabled=False, alarms=(),
     )  # fmt: skip
     return DataDir(log, db, error, unwritten, samples or {})
 

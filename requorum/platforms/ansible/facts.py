@@ -1,51 +1,46 @@
-"""The operator's Ansible inventory as it lies on the machine that runs this. Pure; `requorum.bastion` reads it."""
+"""The state of the operator's Ansible inventory on the control node. `reader` reads it."""
 
 from __future__ import annotations
 
 import hashlib
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from requorum.parsing.secrets import hide_secrets as hide_secrets  # TRANSITIONAL
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.original import Original
 
-_SECRET = re.compile(r"(\w*(?:pass|secret|token|key)\w*['\"]?\s*[=:]\s*)(?:'[^']*'|\"[^\"]*\"|\S+)", re.IGNORECASE)
-BY_HAND = f"edit its group [{GROUP}] by hand"
-
-
-def hide_secrets(text: str) -> str:
-    """The text with the values hidden of what looks like a password, a token or a key."""
-    return _SECRET.sub(r"\1[redacted]", text)
+BY_HAND = f"Edit the group [{GROUP}] by hand."
 
 
 @dataclass(frozen=True)
 class AnsibleFile:
-    """An Ansible inventory as it lies here.
-
-    `wrong`: why nothing may begin with it, with `advice`; `aside`: why it is not edited, and left to the operator.
-    `original` is its text before anybody was taken out, where `kept` says so.
-    `known`: from the names that hosts have for themselves and their members, to those of our inventory.
-    """
+    """An Ansible inventory file."""
 
     path: Path
     text: str = ""
     mode: str = ""
     owner: str = ""
     wrong: str = ""
+    """An error in the file that prevents a recovery from starting."""
     advice: str = ""
+    """What to do about that error."""
     aside: str = ""
+    """Why Requorum leaves editing the file to the operator."""
     kept: Original | None = None
+    """The record of the hosts that recoveries have removed from the group."""
     original: str = ""
+    """The content before any host was removed, if there is such a record."""
     known: Mapping[str, str] = field(default_factory=dict)
+    """Maps the hosts' own names and member names to their names in Requorum's inventory."""
 
     @property
     def sha256(self) -> str:
-        """Of its bytes."""
+        """The checksum of the content."""
         return hashlib.sha256(self.text.encode("utf-8", "surrogateescape")).hexdigest()
 
     @property
     def editable(self) -> bool:
-        """It can be edited."""
+        """Requorum can edit the file."""
         return not self.wrong and not self.aside

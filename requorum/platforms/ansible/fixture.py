@@ -1,4 +1,4 @@
-"""What a step may ask of the operator's Ansible inventory, and the changes that it may make there."""
+"""The object behind the `ansible` fixture: the etcd group of the operator's Ansible inventory."""
 
 from __future__ import annotations
 
@@ -12,28 +12,37 @@ from requorum.engine.cluster import Cluster
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.platforms.ansible import edits as ansible_edits
-from requorum.platforms.ansible import operations as ansible_operations
-from requorum.platforms.ansible import original as ansible_original
+from requorum.platforms.ansible import edits, operations, original
 from requorum.platforms.ansible.facts import BY_HAND, AnsibleFile
 from requorum.platforms.ansible.groups import NotEditableError
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.reader import read
+from requorum.problems import Problem
 
-NEW_CA = (
-    "the first host of the group is taken for the one with the CA (/etc/etcd/ca): a scale-up by openshift-ansible would "
-    "silently sign with another CA, which no member trusts. Put {first} back before it, or copy /etc/etcd/ca there"
+STATE_KEY = "ansible"
+"""The key of the surveyed file in `Run.local_state`."""
+
+_WRONG_CA = (
+    "openshift-ansible expects the CA (/etc/etcd/ca) on the first host of the group. "
+    "A scale-up would silently sign with another CA, which no member trusts."
 )
 
 
+def surveyed_file(run: Run) -> AnsibleFile | None:
+    """Return the Ansible inventory as the survey read it; None if Requorum's inventory refers to none."""
+    file = run.local_state.get(STATE_KEY)
+    return file if isinstance(file, AnsibleFile) else None
+
+
 class AnsibleGroup:
-    """The group [etcd] of the Ansible inventory that our inventory names."""
+    """The group [etcd] in the file that `ansible_inventory` refers to."""
 
     def __init__(self, run: Run) -> None:
-        if run.ansible is None:
-            raise ValueError(f"{run.inventory.path} names no Ansible inventory")
-        self._run, self.surveyed = run, run.ansible
-        self._note = run.folder.parent / ansible_original.NAME
+        file = surveyed_file(run)
+        if file is None:
+            raise ValueError(f"{run.inventory.path} does not set `ansible_inventory`")
+        self._run, self.surveyed = run, file
+        self._record_path = run.folder.parent / original.NAME
         self.copy = run.backup_folder / "ansible-inventory"
 
     def __repr__(self) -> str:
@@ -41,206 +50,224 @@ class AnsibleGroup:
 
     @property
     def aside(self) -> str:
-        """Why it is left to the operator; empty where it is edited."""
-        return ansible_edits.manual_edit_reason(self.surveyed)
+        """Why editing the file is left to the operator; empty if Requorum edits it."""
+        return edits.manual_edit_reason(self.surveyed)
 
     @property
     def now(self) -> AnsibleFile:
-        """As it lies here now; in a plan, as the changes so far leave it. Raises Unexpected where it cannot be edited."""
+        """The current file, which is simulated under `--plan`. Raises UnexpectedOutputError if it cannot be edited."""
         model = self._run.model
         if model is not None:
-            return self._planned(model.written)
-        found = replace(read(self.surveyed.path, self._note.parent), known=self.surveyed.known)
-        if not found.editable:
-            raise self._unexpected(found.wrong or found.aside, found.advice or BY_HAND)
-        return found
+            return self._simulated(model.written)
+        file = replace(read(self.surveyed.path, self._record_path.parent), known=self.surveyed.known)
+        if not file.editable:
+            raise self._not_editable(file.wrong or file.aside, file.advice or BY_HAND)
+        return file
 
-    def _planned(self, written: dict[str, str | None]) -> AnsibleFile:
+    def _simulated(self, written: dict[str, str | None]) -> AnsibleFile:
         file = self.surveyed
-        text, note = written.get(str(file.path)), written.get(str(self._note))
-        if note is not None:
-            kept = ansible_original.parse(note)
-            own = file.kept is None or file.kept.sha256 != kept.sha256
-            whole = written.get(str(self._note.parent / kept.copy))
-            file = replace(file, kept=kept, original=whole or (file.text if own else file.original))
+        text, record_text = written.get(str(file.path)), written.get(str(self._record_path))
+        if record_text is not None:
+            record = original.parse(record_text)
+            is_new = file.kept is None or file.kept.sha256 != record.sha256
+            saved = written.get(str(self._record_path.parent / record.copy))
+            file = replace(file, kept=record, original=saved or (file.text if is_new else file.original))
         return file if text is None else replace(file, text=text)
 
-    def _unexpected(self, found: str, advice: str) -> UnexpectedOutputError:
+    def _not_editable(self, found: str, advice: str) -> UnexpectedOutputError:
         return UnexpectedOutputError(
             CONTROL_NODE, expected=f"an editable group [{GROUP}] in {self}", found=found, advice=advice
         )
 
-    # Stage 1
+    # Before the recovery
 
     @property
     def leaving(self) -> tuple[str, ...]:
-        """The hosts whose members are taken out, or are out already."""
+        """The hosts whose members will be removed, or already have been."""
         run = self._run
-        stay = ansible_edits.remaining_hosts(run.inventory, run.survey, run.current_diagnosis)
-        return tuple(name for name in run.inventory.host_names if name not in stay)
+        remaining = edits.remaining_hosts(run.inventory, run.survey, run.current_diagnosis)
+        return tuple(name for name in run.inventory.host_names if name not in remaining)
 
-    def problems(self) -> list[str]:
-        """What keeps the group from following the member list."""
-        return ansible_edits.edit_obstacles(self._run.inventory, self.surveyed, self.leaving)
+    def problems(self) -> list[Problem]:
+        """Return what prevents the group from being edited to follow the member list."""
+        obstacles = edits.edit_obstacles(self._run.inventory, self.surveyed, self.leaving)
+        return [Problem("ansible-not-editable", "", obstacle, self.advice) for obstacle in obstacles]
 
     @property
     def advice(self) -> str:
-        """What to do about the problems."""
+        """The remedy for `problems`."""
         return self.surveyed.advice or (
-            f"in {self} give the host its name of etcd.hosts, or say beside it which address it has (ansible_host=, etcd_ip=); "
-            "or remove the field `ansible_inventory`, and edit the group by hand afterwards"
+            f"In {self}, give the host the same name as under etcd.hosts, or set its `ansible_host` or `etcd_ip`.\n"
+            "Or remove `ansible_inventory` from Requorum's inventory, and edit the group by hand afterwards."
         )
 
     def notes(self) -> list[str]:
-        """What the operator should know before it is edited, or instead."""
+        """Return what the operator should know about the edit, or do instead of it."""
         if self.aside:
-            named = ", ".join(self.leaving)
-            what = (
-                f"take {named} out of [{GROUP}] by hand until they are members again"
-                if named
-                else "nothing to take out"
-            )
-            gone = f"; {self._original(self.surveyed)} is its original" if self.surveyed.kept else ""
-            return [f"{self} is not edited: {self.aside}; {what}{gone}"]
-        run = self._run
-        lines = ansible_edits.edit_notes(run.inventory, self.surveyed, self.leaving, run.current_diagnosis.joiners)
-        gone, first = ansible_edits.first_after(run.inventory, self.surveyed, self.leaving, self._holders)
-        if gone:
-            held = first in self._holders
-            has = (
-                "holds the CA's key, too"
-                if held
-                else "does not hold the key of the CA that members trust, as far as is known"
-            )
-            lines.append(
-                f"{gone}, the first host of [{GROUP}], leaves it until it is a member again; {first}, then the first, {has}"
-                + ("" if held else f": {NEW_CA.format(first=gone)}")
-            )
-        return lines
+            task = "No host has to be removed from it."
+            if self.leaving:
+                task = f"Remove {', '.join(self.leaving)} from [{GROUP}] by hand until they are members again."
+            saved = f" Its original is {self._original_path(self.surveyed)}." if self.surveyed.kept else ""
+            return [f"{self} is not edited: {self.aside.rstrip('.')}. {task}{saved}"]
+        run, ca_hosts = self._run, self._ca_hosts
+        notes = edits.edit_notes(run.inventory, self.surveyed, self.leaving, run.current_diagnosis.joiners)
+        removed, first = edits.first_after(run.inventory, self.surveyed, self.leaving, ca_hosts)
+        if removed:
+            note = f"{removed}, the first host of [{GROUP}], is removed until it is a member again. {first} becomes the first."
+            if first in ca_hosts:
+                notes.append(f"{note} It also has the CA's key.")
+            else:
+                notes.append(
+                    f"{note} It is not known to have the key of the CA that the members trust. {_WRONG_CA} "
+                    f"Before a scale-up, put {removed} first again, or copy /etc/etcd/ca to {first}."
+                )
+        return notes
 
-    # Stages 2, 3 and 6
+    # Backing up and editing
 
     def keep(self) -> list[Change]:
-        """Keep it as this run found it."""
-        return [] if self.aside else ansible_operations.back_up(CONTROL_NODE, self.surveyed, self.copy)
+        """Return the change that backs up the file as this run found it."""
+        return [] if self.aside else operations.back_up(CONTROL_NODE, self.surveyed, self.copy)
 
     def kept(self) -> bool:
-        """The copy holds every byte of what was found."""
+        """Return whether the backup is identical to the surveyed file."""
         return hashlib.sha256(self.copy.read_bytes()).hexdigest() == self.surveyed.sha256
 
     def changed_since(self) -> bool:
-        """Somebody has edited it since this run looked."""
+        """Return whether the file has changed since the survey."""
         return not self.aside and self.now.text != self.surveyed.text
 
+    def check_unchanged(self) -> list[Problem]:
+        """Return a problem if the file has changed since the survey."""
+        if not self.changed_since():
+            return []
+        return [Problem("ansible-changed", "", f"{self} was edited after the survey.", "Run the same command again.")]
+
     def take_out(self) -> list[Change]:
-        """Take the hosts whose members are taken out, out of the group."""
+        """Return the changes that remove the `leaving` hosts from the group."""
         if self.aside:
             return []
-        found, whole = self.now, self.copy.with_name("ansible-inventory-whole")
-        file, kept_whole = ansible_edits.with_edits(self._run.inventory, found), list[Change]()
-        if file.kept and file.original != found.original:
-            file = replace(file, kept=replace(file.kept, copy=str(whole.relative_to(self._note.parent))))
-            kept_whole = ansible_operations.save_original(CONTROL_NODE, file, whole)
-        text, first = self._edited(file, {*self.leaving, *ansible_edits.absent(self._run.inventory, file)})
-        copy = str(self.copy.relative_to(self._note.parent))
-        out = ansible_edits.outside(self._run.inventory, file, text)
-        kept = ansible_edits.original_record(file, self._run.recovery, copy, out, first)
-        changes = ansible_operations.remove_hosts(CONTROL_NODE, file, text, self._note, kept)
-        return [*kept_whole, *changes] if changes else []
+        inventory, reports = self._run.inventory, self._record_path.parent
+        current, full_copy = self.now, self.copy.with_name("ansible-inventory-whole")
+        file, save_original = edits.with_edits(inventory, current), list[Change]()
+        if file.kept and file.original != current.original:
+            file = replace(file, kept=replace(file.kept, copy=str(full_copy.relative_to(reports))))
+            save_original = operations.save_original(CONTROL_NODE, file, full_copy)
+        text, first = self._without(file, {*self.leaving, *edits.absent(inventory, file)})
+        copy, removed = str(self.copy.relative_to(reports)), edits.outside(inventory, file, text)
+        record = edits.original_record(file, self._run.recovery, copy, removed, first)
+        changes = operations.remove_hosts(CONTROL_NODE, file, text, self._record_path, record)
+        return [*save_original, *changes] if changes else []
 
     def put_back(self, cluster: Cluster) -> list[Change]:
-        """Put the hosts of all members back into the group; the note goes when nobody is out any more."""
+        """Return the changes that add the hosts of all members back to the group."""
         file, run = self.surveyed if self.aside else self.now, self._run
         if self.aside or file.kept is None:
             return []
-        text, first = self._edited(file, set(run.inventory.host_names) - self._members(cluster))
-        kept = replace(file.kept, out=ansible_edits.outside(run.inventory, file, text), first=first)
-        return ansible_operations.restore_hosts(CONTROL_NODE, file, text, self._note, kept)
+        text, first = self._without(file, set(run.inventory.host_names) - self._members(cluster))
+        record = replace(file.kept, out=edits.outside(run.inventory, file, text), first=first)
+        return operations.restore_hosts(CONTROL_NODE, file, text, self._record_path, record)
 
     def still_out(self, cluster: Cluster) -> list[str]:
-        """The hosts of members that a recovery took out, and that are not back."""
+        """Return the members' hosts that a recovery has removed from the group and not added back."""
         if self.aside:
             return []
         members = self._members(cluster)
-        return [host for host in ansible_edits.taken_out(self._run.inventory, self.now) if host in members]
+        return [host for host in edits.taken_out(self._run.inventory, self.now) if host in members]
 
     def still_in(self) -> list[str]:
-        """The hosts that were to be taken out, and are in the group."""
+        """Return the `leaving` hosts that are still in the group."""
         if self.aside:
             return []
-        return [h for h in self.leaving if h not in ansible_edits.absent(self._run.inventory, self.now)]
+        return [host for host in self.leaving if host not in edits.absent(self._run.inventory, self.now)]
 
     def _members(self, cluster: Cluster) -> set[str]:
         listed = cluster.survivor.read_facts("members").members
-        return ansible_edits.voter_hosts(self._run.inventory, self._run.survey, listed)
+        return edits.voter_hosts(self._run.inventory, self._run.survey, listed)
 
     @property
-    def _holders(self) -> set[str]:
-        """The hosts that hold the key of the CA that the survivor trusts, as far as is known."""
+    def _ca_hosts(self) -> set[str]:
+        """The hosts that are known to have the key of the CA that the survivor trusts."""
         return certificates.ca_hosts(self._run.reached, self._run.reached[self._run.current_diagnosis.survivor])
 
-    def _edited(self, file: AnsibleFile, out: set[str]) -> tuple[str, str]:
-        """The text in which these hosts are out of the group, and who was put first in it."""
+    def _without(self, file: AnsibleFile, hosts: set[str]) -> tuple[str, str]:
+        """Return the content without these hosts in the group, and the host that was moved to the top, if any."""
         try:
-            first = ansible_edits.new_first_host(self._run.inventory, file, out, self._holders)
-            return ansible_edits.edited(self._run.inventory, file, out, first), first
+            first = edits.new_first_host(self._run.inventory, file, hosts, self._ca_hosts)
+            return edits.edited(self._run.inventory, file, hosts, first), first
         except NotEditableError as error:
-            raise self._unexpected(str(error), f"{BY_HAND}; the original: {self._original(file)}") from None
+            raise self._not_editable(str(error), self._manual_edit_advice(file)) from None
 
-    def _original(self, file: AnsibleFile) -> Path:
-        return self._note.parent / file.kept.copy if file.kept else self.copy
+    def _original_path(self, file: AnsibleFile) -> Path:
+        return self._record_path.parent / file.kept.copy if file.kept else self.copy
 
-    # Stage 9
+    def _manual_edit_advice(self, file: AnsibleFile) -> str:
+        return f"{BY_HAND} The original is {self._original_path(file)}."
+
+    # Rolling back
 
     @property
     def to_undo(self) -> bool:
-        """The recovery that is to be undone took hosts out of the group, here."""
-        kept = self.surveyed.kept
-        return kept is not None and kept.recovery == self._run.rollback_plan.recovery
+        """The recovery that is being aborted has removed hosts from the group on this control node."""
+        record = self.surveyed.kept
+        return record is not None and record.recovery == self._run.rollback_plan.recovery
 
-    def rollback_obstacles(self) -> list[str]:
-        """Why the group cannot be put back as it was found; empty where it can, or need not be."""
-        if not self._note.exists() or self.surveyed.editable:
+    def rollback_obstacles(self) -> list[Problem]:
+        """Return a problem if the group has to be restored and cannot be."""
+        file = self.surveyed
+        if not self._record_path.exists() or file.editable:
             return []
-        unread = self.surveyed.kept is None
-        return [f"{self}: {self.surveyed.wrong or self.surveyed.aside}"] if unread or self.to_undo else []
+        if file.kept is not None and not self.to_undo:  # the record is readable, and belongs to another recovery
+            return []
+        summary = f"{self} cannot be restored: {(file.wrong or file.aside).rstrip('.')}."
+        return [Problem("ansible-not-restorable", "", summary, file.advice or BY_HAND)]
 
     def undo(self) -> list[Change]:
-        """Put the group back as the recovery found it."""
+        """Return the changes that restore the group to its state before the recovery."""
         if not self.to_undo or not self.surveyed.kept:
             return []
-        file, kept = self.now, self.surveyed.kept
+        file, record = self.now, self.surveyed.kept
         try:
-            text = ansible_edits.restored(file)
+            text = edits.restored(file)
         except NotEditableError as error:
-            raise self._unexpected(str(error), f"{BY_HAND}; the original: {self._original(file)}") from None
-        # Who was out before stays noted as that: this abort may be cut off before the marks go, and is made again then.
-        before = replace(kept, out=kept.before, first=kept.first_before)
-        return ansible_operations.roll_back(CONTROL_NODE, file, text, self._note, before)
+            raise self._not_editable(str(error), self._manual_edit_advice(file)) from None
+        # Keep the record of hosts that earlier recoveries removed: this abort may be interrupted and repeated.
+        before = replace(record, out=record.before, first=record.first_before)
+        return operations.roll_back(CONTROL_NODE, file, text, self._record_path, before)
 
-    # Afterwards, and in checks
+    # After the recovery, and in the checks
 
-    def first_without_ca(self) -> str:
-        """The first host of the group, where it lacks the CA's key and another one has it; empty elsewhere."""
-        first = "" if self.aside else ansible_edits.first(self._run.inventory, self.now)
-        holders = sorted(self._holders)
-        if first not in self._run.reached or first in holders or not holders:
-            return ""
-        return (
-            f"{first}, the first host of [{GROUP}], has no key of the CA that members trust, and {', '.join(holders)} has: a "
-            f"scale-up by openshift-ansible would silently sign with another CA. Put {holders[0]} first, or copy /etc/etcd/ca "
-            "from there"
-        )
+    def first_without_ca(self) -> list[Problem]:
+        """Return a problem if the first host of the group lacks the CA's key while another host has it."""
+        first = "" if self.aside or self.surveyed.wrong else edits.first(self._run.inventory, self.now)
+        ca_hosts = sorted(self._ca_hosts)
+        if first not in self._run.reached or first in ca_hosts or not ca_hosts:
+            return []
+        return [
+            Problem(
+                "ansible-first-host-no-ca",
+                first,
+                f"This is the first host of [{GROUP}], but the key of the CA that the members trust is on "
+                f"{', '.join(ca_hosts)}. {_WRONG_CA}",
+                f"Put {ca_hosts[0]} first in the group, or copy /etc/etcd/ca from there to {first}.",
+            )
+        ]
 
-    def disagreements(self, cluster: Cluster) -> list[str]:
-        """Where the group and the member list do not name the same hosts, now; where no member answers, from the survey."""
+    def disagreements(self, cluster: Cluster) -> list[Problem]:
+        """Return how the group differs from the current member list, or from the surveyed one if etcd is down."""
         run = self._run
         if self.aside or not self.surveyed.editable:
-            return ansible_edits.disagreements(run.inventory, self.surveyed, ())
-        down = run.current_diagnosis.down and not run.changes  # a recovery asks at its end
-        members = (
-            ansible_edits.remaining_hosts(run.inventory, run.survey, run.current_diagnosis)
-            if down
-            else self._members(cluster)
-        )
-        return ansible_edits.disagreements(run.inventory, self.now, members)
+            differences = edits.disagreements(run.inventory, self.surveyed, ())
+        else:
+            is_down = (
+                run.current_diagnosis.down and not run.changes
+            )  # a recovery calls this at its end, when etcd is up
+            members = (
+                edits.remaining_hosts(run.inventory, run.survey, run.current_diagnosis)
+                if is_down
+                else self._members(cluster)
+            )
+            differences = edits.disagreements(run.inventory, self.now, members)
+        return [
+            Problem("ansible-group-differs", "", one, f"Edit the group [{GROUP}] in {self}.") for one in differences
+        ]

@@ -1,4 +1,4 @@
-"""Operations on the operator's Ansible inventory, on the machine that runs this: its original is kept, its group edited."""
+"""Operations on the operator's Ansible inventory on the control node: back it up, and edit its etcd group."""
 
 from __future__ import annotations
 
@@ -17,34 +17,38 @@ from requorum.platforms.ansible.facts import AnsibleFile
 from requorum.platforms.ansible.original import Original
 
 
-def back_up(machine: str, file: AnsibleFile, copy: Path) -> list[Change]:
-    """Keep the inventory as this run found it, with owner and mode."""
-    return [CopyLocalFile(machine, str(file.path), str(copy), file.sha256)]
+def back_up(host: str, file: AnsibleFile, copy: Path) -> list[Change]:
+    """Back up the inventory as this run found it, with its owner and mode."""
+    return [CopyLocalFile(host, str(file.path), str(copy), file.sha256)]
 
 
-def save_original(machine: str, file: AnsibleFile, copy: Path) -> list[Change]:
-    """Keep an original that nobody has as a file: what was found, with those in it who are out already."""
-    return [WriteLocalCopy(machine, str(copy), file.original, mode="0600")]
+def save_original(host: str, file: AnsibleFile, copy: Path) -> list[Change]:
+    """Save an original that does not exist as a file: the present content plus the hosts that were already removed."""
+    return [WriteLocalCopy(host, str(copy), file.original, mode="0600")]
 
 
-def remove_hosts(machine: str, file: AnsibleFile, text: str, note: Path, kept: Original) -> list[Change]:
-    """First the note of who is taken out, then the edit: a run that is cut off in between is carried on."""
+def remove_hosts(host: str, file: AnsibleFile, text: str, record_path: Path, record: Original) -> list[Change]:
+    """Record which hosts are removed, then edit the file. In this order, an interrupted run can resume."""
     if text == file.text:
         return []
-    noted = WriteFile(machine, str(note), kept.text(), mode="0600")
-    return [noted, EditLocalFile(machine, str(file.path), text, before=file.text)]
+    update = WriteFile(host, str(record_path), record.text(), mode="0600")
+    return [update, EditLocalFile(host, str(file.path), text, before=file.text)]
 
 
-def restore_hosts(machine: str, file: AnsibleFile, text: str, note: Path, kept: Original) -> list[Change]:
-    """First the edit, then the note, which goes when nobody is out any more."""
-    edit: list[Change] = [] if text == file.text else [EditLocalFile(machine, str(file.path), text, before=file.text)]
+def restore_hosts(host: str, file: AnsibleFile, text: str, record_path: Path, record: Original) -> list[Change]:
+    """Edit the file, then update the record. The record is deleted once every host is back in the group."""
+    edit: list[Change] = [] if text == file.text else [EditLocalFile(host, str(file.path), text, before=file.text)]
     if file.kept is None:
         return edit
-    noted = WriteFile(machine, str(note), kept.text(), mode="0600") if kept.out else RemoveFile(machine, str(note))
-    return [*edit, noted]
+    update = (
+        WriteFile(host, str(record_path), record.text(), mode="0600")
+        if record.out
+        else RemoveFile(host, str(record_path))
+    )
+    return [*edit, update]
 
 
-def roll_back(machine: str, file: AnsibleFile, text: str, note: Path, kept: Original) -> list[Change]:
-    """`put_back` for an abort: an edit may have been cut off, and where none is to be made, none clears up after it."""
-    unfinished: list[Change] = [RemoveUnfinishedLocalFile(machine, str(file.path))] if text == file.text else []
-    return [*unfinished, *restore_hosts(machine, file, text, note, kept)]
+def roll_back(host: str, file: AnsibleFile, text: str, record_path: Path, record: Original) -> list[Change]:
+    """Like `restore_hosts`. If no edit is needed, also remove the temporary file that an interrupted edit may have left."""
+    unfinished: list[Change] = [RemoveUnfinishedLocalFile(host, str(file.path))] if text == file.text else []
+    return [*unfinished, *restore_hosts(host, file, text, record_path, record)]

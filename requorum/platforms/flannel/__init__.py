@@ -1,1 +1,1 @@
-"""Flannel."""
+"""Flannel: /etc/sysconfig/flanneld, the daemon, and its leases in etcd."""

@@ -5,9 +5,17 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from requorum.changes.base import ClientChange, quote
-from requorum.facts.client_host import Facts
+from requorum.facts.client_host import Facts, with_clients
 from requorum.platforms.flannel.config import FlanneldConf
-from requorum.platforms.flannel.facts import DOCKER_OPTIONS, DOCKER_UNIT, RESTART, RESTART_PENDING, SUBNET, UNIT
+from requorum.platforms.flannel.facts import (
+    DOCKER_OPTIONS,
+    DOCKER_UNIT,
+    RESTART,
+    RESTART_PENDING,
+    SUBNET,
+    UNIT,
+    Flannel,
+)
 
 _NEXT = (
     "Check that etcd serves the v2 API: from 3.4 on, it needs ETCD_ENABLE_V2=true. "
@@ -99,6 +107,7 @@ fi
 rm -f {_SERVED} {RESTART_PENDING} && sync "$(dirname {RESTART_PENDING})" """
 
     def after(self, facts: Facts) -> Facts:
-        if facts.flannel is None:
+        flannel = Flannel.of(facts)
+        if flannel is None:
             return facts
-        return replace(facts, flannel=replace(facts.flannel, active="active", queued=False, pending_restarts=False))
+        return with_clients(facts, replace(flannel, active="active", queued=False, pending_restarts=()))

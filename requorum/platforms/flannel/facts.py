@@ -1,50 +1,55 @@
-"""Flannel on a host: its configuration, its daemon, its leases in etcd, and what a recovery has noted down there.
+"""The facts of Flannel on a host: its configuration, its daemon, its leases in etcd, and a recovery's files.
 
-A host without /etc/sysconfig/flanneld has none. Flannel's data is of etcd's v2 API, which a snapshot does not hold.
+A host without /etc/sysconfig/flanneld has no Flannel. Flannel keeps its data in etcd's v2 store, which snapshots omit.
 """
 
 from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
+from typing import ClassVar
 
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.clients import ClientState
+from requorum.facts.host import MissingFactError
 from requorum.facts.shell import CONF, is_begun
 from requorum.parsing import utf8
 from requorum.platforms.flannel import config as flanneld_conf
 from requorum.platforms.flannel.config import PATH, FlanneldConf
 
+PROCESS = "flanneld"
 UNIT = "flanneld.service"
 RESTART = f"systemctl restart {UNIT} --job-mode=ignore-requirements"
-"""Alone: without docker, which requires it in RHEL's package, and a member in a container."""
+"""Restarts only flanneld. In RHEL's package Docker requires it, so a plain restart would also stop etcd's container."""
 SUBNET = "/run/flannel/subnet.env"
-"""What flanneld writes once it has a lease."""
+"""The file that flanneld writes once it has a lease."""
 DOCKER_UNIT = "docker.service"
 DOCKER_OPTIONS = "/run/flannel/docker"
-"""What docker is started with, its subnet among it: written at each start of flanneld."""
-BY_HAND = f"{RESTART}, and restart docker, too, if that has changed {DOCKER_OPTIONS}"
-"""For who edits the endpoints himself; a new subnet is docker's as well."""
+"""Docker's options, including its subnet. The file is written whenever flanneld starts."""
+BY_HAND = f"Restart flanneld:\n{RESTART}\nIf that changes {DOCKER_OPTIONS}, restart Docker too."
+"""How to restart flanneld by hand. If it gets a new subnet, Docker needs that too."""
 
 ORIGINAL = "/var/lib/requorum/flanneld"
-"""The configuration as the recovery found it, until every member is named again."""
+"""The original configuration, saved until every member is listed again."""
 RESTART_PENDING = "/var/lib/requorum/restart-flanneld"
-"""It says that flanneld still runs with the configuration of before; executable once its restart began."""
+"""The file that records a pending restart of flanneld. It is executable once the restart has begun."""
 LEASES = "/var/lib/requorum/flannel-leases.json"
-"""The leases that were in etcd before the recovery came to the restart of flanneld."""
-FILES = (PATH, ORIGINAL, RESTART_PENDING, LEASES)
+"""The leases that were in etcd before the recovery, saved until they are verified after flanneld's restart."""
 
-_UNWANTED = ("disabled", "masked", "masked-runtime", "")
-"""How systemd calls a unit (`UnitFileState`) that nothing starts by itself, and one that is not there."""
+_NOT_ENABLED = ("disabled", "masked", "masked-runtime", "")
+"""The values of systemd's `UnitFileState` for a unit that is missing or does not start at boot."""
 
-NO_API, NO_NETWORK, SERVED, UNKNOWN = "no v2 API", "no network", "served", "no answer"
+NO_API, NO_NETWORK, SERVED, UNKNOWN = "no v2 API", "no network", "served", "no response"
+"""The outcomes of querying etcd's v2 API for Flannel's keys."""
 
 
 def _part(name: str) -> str:
     return f"--- requorum: {name} ---"
 
 
-_NOTES, _CONF, _WAS, _KEPT, _KEYS = map(_part, ("notes", "configuration", "found", "leases", "keys"))
+_NOTES, _CONF, _ORIGINAL, _LEASES, _KEYS = map(_part, ("notes", "configuration", "found", "leases", "keys"))
 
 _KEYS_COMMAND = """
 own=$(conf ETCD_ADVERTISE_CLIENT_URLS) words=()
@@ -52,9 +57,9 @@ ca=$(conf ETCD_TRUSTED_CA_FILE) cert=$(conf ETCD_PEER_CERT_FILE) key=$(conf ETCD
 [ -z "$ca" ] || words+=(--cacert "$ca")
 [ -z "$cert" ] || words+=(--cert "$cert" --key "$key")
 curl -sS --max-time 2 "${words[@]}" "${own%%,*}/v2/keys/${prefix#/}?recursive=true" 2>/dev/null || true"""
-"""Shell: what this host's own member says of everything below `prefix`, as a member is asked."""
+"""A shell snippet that queries this host's member for all keys under `$prefix`, using its peer certificate."""
 
-COMMAND = f"""#: Flannel
+COMMAND = f"""#: read Flannel
 [ -e {PATH} ] || exit 0
 {CONF}
 echo '{_NOTES}'
@@ -66,10 +71,10 @@ docker=$(systemctl show {DOCKER_UNIT} -p Requires -p ActiveState)
 [[ $docker != *{UNIT}* || $docker = *ActiveState=active* ]] || echo 'docker=waits'
 echo "sum=$(sha256sum < {PATH})"
 echo '{_CONF}'; cat {PATH} || exit 1
-printf '\\n%s\\n' '{_WAS}'; cat {ORIGINAL} 2>/dev/null
-printf '\\n%s\\n' '{_KEPT}'; cat {LEASES} 2>/dev/null
+printf '\\n%s\\n' '{_ORIGINAL}'; cat {ORIGINAL} 2>/dev/null
+printf '\\n%s\\n' '{_LEASES}'; cat {LEASES} 2>/dev/null
 printf '\\n%s\\n' '{_KEYS}'
-# Of this host's own member; without a leader it answers, too.
+# Query this host's own member, which responds even without a leader.
 prefix=$(conf FLANNEL_ETCD_PREFIX {PATH}); [ -n "$prefix" ] || prefix=$(conf FLANNEL_ETCD_KEY {PATH})
 [ -n "$prefix" ] || prefix=/coreos.com/network
 {_KEYS_COMMAND}"""
@@ -77,39 +82,64 @@ prefix=$(conf FLANNEL_ETCD_PREFIX {PATH}); [ -n "$prefix" ] || prefix=$(conf FLA
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """A subnet that a host has leased: its key's last part, the host's address, and when it ends (UTC, as etcd says it)."""
+    """A subnet that a host has leased. The field names are the format of the LEASES file."""
 
     subnet: str
+    """The last part of the lease's key."""
     address: str
+    """The address of the host."""
     ends: str
+    """The expiry time in UTC, as etcd reports it; empty if the lease does not expire."""
 
 
-@dataclass(frozen=True, slots=True)
-class Flannel:
-    """What was read on one host.
+@dataclass(frozen=True)
+class Flannel(ClientState):
+    """The state of Flannel on one host."""
 
-    `found` and `kept` are what a recovery has noted down: the configuration as it was, the leases as they were. `owes`: a
-    restart; `began`: one that was cut off, or failed. `active` and `enabled` are systemd's; `queued`: it is to be started,
-    once etcd on this host is. `holds_docker`: docker requires flanneld, and does not run. `keys` is what this host's own
-    member says by the v2 API.
-    """
+    name: ClassVar[str] = "flannel"
+    role: ClassVar[str] = "flannel"
+    path: ClassVar[str] = PATH
+    original_path: ClassVar[str] = ORIGINAL
+    restart_files: ClassVar[Mapping[str, str]] = {PROCESS: RESTART_PENDING}
 
     config: FlanneldConf
-    found: FlanneldConf | None = None
-    kept: tuple[Lease, ...] | None = None
-    pending_restarts: bool = False
+    original: FlanneldConf | None = None
+    saved_leases: tuple[Lease, ...] | None = None
+    """The leases that a recovery has saved on this host; None if it has not."""
     active: str = "active"
+    """systemd's `ActiveState` of flanneld."""
     enabled: str = "enabled"
+    """systemd's `UnitFileState` of flanneld."""
     queued: bool = False
+    """systemd will start flanneld as soon as etcd on this host has started."""
     missing: tuple[str, ...] = ()
+    """The tools that the steps need and the host lacks."""
     keys: str = UNKNOWN
+    """The outcome of querying this host's member for Flannel's keys."""
     leases: tuple[Lease, ...] = ()
-    began: bool = False
+    """The leases that this host's member reported."""
     holds_docker: bool = False
+    """Docker requires flanneld and is not running."""
+
+    @staticmethod
+    def parse_config(text: str) -> FlanneldConf | None:
+        return flanneld_conf.parse(text)
 
     @property
-    def is_to_run(self) -> bool:
-        """It runs, or would: one that starts while etcd is away waits, tries again, or has failed."""
+    def summary(self) -> tuple[str, str]:
+        unused = "" if self.in_use else "; it is not in use here and is left as it is"
+        return "Flannel", f"flanneld is {self.active} and lists {', '.join(self.config.urls)}{unused}"
+
+    @property
+    def restart_advice(self) -> str:
+        return BY_HAND
+
+    def describe_process(self, process: str) -> str:
+        return process
+
+    @property
+    def should_run(self) -> bool:
+        """flanneld is running or trying to. If it starts while etcd is down, it waits, retries or fails."""
         return (
             self.queued
             or self.active in ("active", "activating", "reloading")
@@ -118,51 +148,58 @@ class Flannel:
 
     @property
     def in_use(self) -> bool:
-        """Somebody wants it to run here, or a recovery has noted something down; a package left as it came counts for nothing.
+        """flanneld is enabled or has been started, or a recovery has left files for it.
 
-        Its default names 127.0.0.1, where no member need be. One that has failed was started by somebody.
+        A package that is merely installed does not count. Its default endpoint is 127.0.0.1, where there may be no member.
         """
-        ours = self.pending_restarts or self.found is not None or self.kept is not None
-        return ours or _is_wanted(self.active, self.enabled, queued=self.queued)
+        has_our_files = bool(self.pending_restarts) or self.original is not None or self.saved_leases is not None
+        return has_our_files or _is_wanted(self.active, self.enabled, queued=self.queued)
+
+    @property
+    def saved_files(self) -> tuple[str, ...]:
+        return () if self.saved_leases is None else (LEASES,)
 
     def with_file(self, path: str, text: str | None) -> Flannel:
-        """The same, once one of its files has this text, or is removed (None)."""
-        if path == PATH and text is not None:
-            return replace(self, config=flanneld_conf.parse(text) or self.config)
-        if path == ORIGINAL:
-            return replace(self, found=None if text is None else flanneld_conf.parse(text))
         if path == LEASES:
-            return replace(self, kept=None if text is None else parse_kept(text))
-        return replace(self, pending_restarts=text is not None) if path == RESTART_PENDING else self
+            return replace(self, saved_leases=None if text is None else parse_saved_leases(text))
+        return super().with_file(path, text)
+
+
+def flannel_of(facts: AnyFacts) -> Flannel:
+    """Return Flannel's state on a host. Raises MissingFactError if the host has no Flannel."""
+    flannel = Flannel.of(facts)
+    if flannel is None:
+        raise MissingFactError(facts.name, "Flannel", f"a host without {PATH}")
+    return flannel
 
 
 def _is_wanted(active: str, enabled: str, *, queued: bool) -> bool:
-    return queued or active not in ("inactive", "") or enabled not in _UNWANTED
+    return queued or active not in ("inactive", "") or enabled not in _NOT_ENABLED
 
 
 def parse(output: str) -> Flannel | None:
-    """Flannel from the output of COMMAND; None where there is none. Raises ValueError, with file and line.
+    """Parse the output of COMMAND; return None if the host has no Flannel. Raises ValueError with the file and line.
 
-    A configuration that cannot be read is none where nobody uses it: it is to stop no recovery.
+    An unreadable configuration is ignored if Flannel is not in use, so that it does not block a recovery.
     """
     if not output:
         return None
     parts = []
     rest = output.partition(f"{_NOTES}\n")[2]
-    for name in (f"{_CONF}\n", f"\n{_WAS}\n", f"\n{_KEPT}\n", f"\n{_KEYS}\n"):
-        part, there, rest = rest.partition(name)
-        if not there:
+    for name in (f"{_CONF}\n", f"\n{_ORIGINAL}\n", f"\n{_LEASES}\n", f"\n{_KEYS}\n"):
+        part, separator, rest = rest.partition(name)
+        if not separator:
             raise ValueError(f"expected the configuration of flanneld in {PATH}, found none")
         parts.append(part)
-    notes, conf, was, kept = parts
-    said = [line.partition("=")[::2] for line in notes.splitlines()]
-    values = dict(said)
+    notes, conf, original, saved = parts
+    pairs = [line.partition("=")[::2] for line in notes.splitlines()]
+    values = dict(pairs)
     active, enabled = values.get("ActiveState", ""), values.get("UnitFileState", "")
     queued = values.get("Job", "0") not in ("", "0")
     try:
         config = flanneld_conf.parse(utf8.verified_text(conf, values.get("sum", ""), PATH))
     except ValueError:
-        if was or kept or "owes" in values or _is_wanted(active, enabled, queued=queued):
+        if original or saved or "owes" in values or _is_wanted(active, enabled, queued=queued):
             raise
         return None
     if config is None:
@@ -170,56 +207,53 @@ def parse(output: str) -> Flannel | None:
     keys, leases = parse_keys(rest)
     return Flannel(
         config=config,
-        found=flanneld_conf.parse(was) if was else None,
-        kept=parse_kept(kept) if kept else None,
-        pending_restarts="owes" in values,
+        original=flanneld_conf.parse(original) if original else None,
+        saved_leases=parse_saved_leases(saved) if saved else None,
+        pending_restarts=(PROCESS,) if "owes" in values else (),
         active=active,
         enabled=enabled,
         queued=queued,
-        missing=tuple(value for name, value in said if name == "missing"),
+        missing=tuple(value for name, value in pairs if name == "missing"),
         keys=keys,
         leases=leases,
-        began="began" in values,
+        began=(PROCESS,) if "began" in values else (),
         holds_docker="docker" in values,
     )
 
 
 def keys_command(prefix: str) -> str:
-    """The command that `parse_keys` reads: what the member of a host says of everything below Flannel's prefix."""
+    """Return the command that queries a host's member for all keys under Flannel's prefix."""
     return f"{CONF}\nprefix={shlex.quote(prefix)}{_KEYS_COMMAND}"
 
 
-def parse_keys(answer: str) -> tuple[str, tuple[Lease, ...]]:
-    """What etcd says of everything below Flannel's prefix (v2 API, recursive), and the leases in it.
-
-    Raises ValueError for keys that are not Flannel's.
-    """
-    if not answer.strip():
+def parse_keys(output: str) -> tuple[str, tuple[Lease, ...]]:
+    """Parse the output of `keys_command` into its outcome and the leases. Raises ValueError if the keys are not Flannel's."""
+    if not output.strip():
         return UNKNOWN, ()
     try:
-        said = json.loads(answer)
+        response = json.loads(output)
     except ValueError:
-        return (NO_API if answer.startswith("404") else UNKNOWN), ()
-    if "node" not in said:
-        return (NO_NETWORK if said.get("errorCode") == 100 else UNKNOWN), ()
-    nodes = {node["key"].rpartition("/")[2]: node for node in said["node"].get("nodes", ())}
+        return (NO_API if output.startswith("404") else UNKNOWN), ()
+    if "node" not in response:
+        return (NO_NETWORK if response.get("errorCode") == 100 else UNKNOWN), ()
+    nodes = {node["key"].rpartition("/")[2]: node for node in response["node"].get("nodes", ())}
     try:
         leases = tuple(
             Lease(one["key"].rpartition("/")[2], str(json.loads(one["value"])["PublicIP"]), one.get("expiration", ""))
             for one in nodes.get("subnets", {}).get("nodes", ())
         )
     except (KeyError, TypeError, ValueError) as error:
-        raise ValueError(f"expected Flannel's leases in etcd, found {answer[:200]!r} ({error})") from None
+        raise ValueError(f"expected Flannel's leases in etcd, found {output[:200]!r} ({error})") from None
     return (SERVED if "config" in nodes else NO_NETWORK), tuple(sorted(leases, key=lambda one: one.subnet))
 
 
-def kept_text(leases: Iterable[Lease]) -> str:
-    """The leases as they are noted down."""
+def format_leases(leases: Iterable[Lease]) -> str:
+    """Return the content of the LEASES file."""
     return json.dumps([asdict(one) for one in leases], indent=1) + "\n"
 
 
-def parse_kept(text: str) -> tuple[Lease, ...]:
-    """The leases that were noted down. Raises ValueError."""
+def parse_saved_leases(text: str) -> tuple[Lease, ...]:
+    """Parse the content of the LEASES file. Raises ValueError."""
     try:
         return tuple(Lease(**one) for one in json.loads(text))
     except (TypeError, ValueError) as error:

@@ -1,198 +1,206 @@
-"""What a step may ask of Flannel on the hosts that have it. Reads only."""
+"""The object behind the `flannel` fixture. It only reads."""
 
 from __future__ import annotations
 
 import time
+from collections.abc import Collection
 from dataclasses import replace
 from datetime import datetime, timezone
+from typing import ClassVar
 
-from requorum.diagnosis.endpoints import (
-    HostAddresses,
-    describe_unknown_url,
-    disagreements,
-    host_of_url,
-    unknown_urls,
-    unserved_urls,
-)
+from requorum.changes import Change
+from requorum.diagnosis.endpoints import check_endpoints_known
 from requorum.engine.client_host import ClientHost
-from requorum.engine.cluster import Cluster, EtcdMember
-from requorum.engine.run import Run
+from requorum.engine.cluster import EtcdMember
+from requorum.engine.roles import Role
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.facts.client_host import AnyFacts, ClientHostFacts
+from requorum.facts.client_host import AnyFacts, ClientHostFacts, with_clients
 from requorum.facts.host import MissingFactError
-from requorum.platforms.flannel import config
-from requorum.platforms.flannel import facts as flannel_facts
-from requorum.platforms.flannel.facts import NO_API, NO_NETWORK, SERVED, UNKNOWN, Lease
-from requorum.platforms.openshift.fixture import Masters
+from requorum.platforms.base import ClientFixture
+from requorum.platforms.flannel import operations
+from requorum.platforms.flannel.facts import (
+    NO_API,
+    NO_NETWORK,
+    SERVED,
+    Flannel,
+    Lease,
+    flannel_of,
+    keys_command,
+    parse_keys,
+)
+from requorum.problems import Problem
 
 MEND = (
-    "look at it on that host: systemctl status flanneld, journalctl -u flanneld; mend what is named, then run the same "
-    "command again: everything else is done"
+    "Check flanneld on that host:\n"
+    "systemctl status flanneld\n"
+    "journalctl -u flanneld\n"
+    "Fix what is reported, then run the same command again. The rest of the recovery is complete."
+)
+"""What to do if flanneld does not restart, or a lease is missing."""
+
+_BREAK_DEADLOCK = (
+    "Run this on the host, then run the same command again:\n"
+    "systemctl disable flanneld && systemctl start docker\n"
+    "After the recovery, run this on one host at a time, to give Docker its Flannel subnet:\n"
+    "systemctl start flanneld && systemctl enable flanneld && systemctl restart docker\n"
+    "That restarts etcd too. Wait until it is healthy before you go on to the next host."
 )
 
-WAITS_FOR_ITSELF = (
-    "docker waits for flanneld, flanneld for etcd, and etcd for docker. Type there: systemctl disable flanneld && "
-    "systemctl start docker; then run the same command again. When the cluster is recovered, on one host after the other: "
-    "systemctl start flanneld && systemctl enable flanneld && systemctl restart docker, which gives it Flannel's subnet, and "
-    "restarts etcd: wait until that answers again before the next host"
-)
-
-UNNAMED = (
-    "leases of Flannel at an address by which no host of the inventory is known: {number} ({shown}). /etc/sysconfig/flanneld of "
-    "a node that the inventory does not name is not edited, which matters where a member goes for good: see docs/flannel.md"
-)
-SHOWN = 5
-"""So many of them are named."""
-
-_V2 = {
-    NO_API: "etcd {where} serves no v2 API, which Flannel needs: ETCD_ENABLE_V2=true in etcd.conf (etcd from 3.4 on)",
-    NO_NETWORK: "etcd {where} has no network of Flannel below {prefix} (v2 data)",
-    UNKNOWN: "etcd {where} does not answer by the v2 API now: which leases Flannel has cannot be told",
-}
+_MAX_ADDRESSES = 5
+"""How many unknown lease addresses a note lists."""
 
 
-class FlannelHosts:
-    """Flannel on the hosts of the inventory, and the members that its configuration is to name."""
+class FlannelHosts(ClientFixture[Flannel]):
+    """Flannel on the hosts of the inventory."""
 
-    def __init__(self, run: Run) -> None:
-        self._run, self._cluster, self._masters = run, Cluster(run), Masters(run)
+    fact: ClassVar[str] = Flannel.name
 
     def __repr__(self) -> str:
         return f"Flannel on the hosts of {self._cluster}"
 
-    @property
-    def places(self) -> HostAddresses:
-        """By which names and addresses each host is known."""
-        return self._masters.places
-
-    @property
-    def urls(self) -> dict[str, str]:
-        """What to write for a host that a configuration has never named."""
-        return self._masters.urls
-
-    @property
-    def remaining(self) -> tuple[str, ...]:
-        """The hosts of the members that are left while others are away."""
-        return self._masters.remaining
-
-    def listed(self) -> tuple[str, ...]:
-        """The hosts of the members as the survivor lists them now; in a plan, as the changes so far leave them."""
-        return self._masters.listed()
-
-    def now(self, client: ClientHost) -> flannel_facts.Flannel:
-        """Flannel on a host, now. Raises MissingFact for a host without it."""
-        return _of(client.name, client.read_facts("flannel").flannel)
+    def _state(self, facts: AnyFacts) -> Flannel:
+        return flannel_of(facts)
 
     def facts(self, client: ClientHost) -> AnyFacts:
-        """A host with Flannel read now; of one beside the cluster, which has no member, the survivor tells the leases."""
-        found = client.read_facts("flannel")
-        if self._run.model is not None or not isinstance(found, ClientHostFacts) or found.flannel is None:
-            return found
-        keys, leases = self._told_by_survivor(found.flannel.config.prefix)
-        return replace(found, flannel=replace(found.flannel, keys=keys, leases=leases))
+        """Return a host's facts with Flannel read again. For a client-only host, the leases come from the survivor."""
+        facts = client.read_facts(self.fact)
+        flannel = Flannel.of(facts)
+        if self._run.model is not None or not isinstance(facts, ClientHostFacts) or flannel is None:
+            return facts
+        keys, leases = self._query_survivor(flannel.config.prefix)
+        return with_clients(facts, replace(flannel, keys=keys, leases=leases))
 
-    def problems(self, client: ClientHost) -> list[str]:
-        """What keeps Flannel on a host from being changed safely; empty where it may."""
-        found = _of(client.name, client.surveyed.flannel)
-        lines = client.unfit
-        lines += [f"{what} is not there: the proof of a restarted flanneld needs it" for what in found.missing]
-        lines += self._waits_for_itself(client)
-        return lines + [
-            f"{config.PATH}, line {found.config.line}: {describe_unknown_url(url)}"
-            for url in unknown_urls(client.name, found, self.places)
+    # Before the recovery
+
+    def problems(self, client: ClientHost) -> list[Problem]:
+        """Return what prevents Flannel on a host from being edited and restarted safely."""
+        flannel = flannel_of(client.surveyed)
+        missing = [
+            Problem(
+                "flannel-missing-tool",
+                client.name,
+                f"{tool} is not installed. It is needed to verify flanneld after its restart.",
+                f"Install {tool} on that host.",
+            )
+            for tool in flannel.missing
         ]
+        unknown = check_endpoints_known(client.name, flannel, self.places)
+        return [*client.unfit, *missing, *self._check_no_deadlock(client), *unknown]
 
-    def _waits_for_itself(self, client: ClientHost) -> list[str]:
-        """The survivor's host has rebooted: docker requires flanneld, that needs etcd, and etcd docker. No start gets through."""
+    def _check_no_deadlock(self, client: ClientHost) -> list[Problem]:
+        """Return a problem if etcd's container cannot start on the survivor, as happens after a reboot."""
         facts = client.surveyed
         if isinstance(facts, ClientHostFacts) or client.name != self._cluster.diagnosis.survivor:
             return []
-        found = facts.flannel
-        held = found is not None and found.holds_docker and found.active != "active"
-        return [WAITS_FOR_ITSELF] if held and facts.unit.runtime.kind != "service" else []
+        flannel = flannel_of(facts)
+        if not (flannel.holds_docker and flannel.active != "active" and facts.unit.runtime.uses_image):
+            return []
+        summary = "Docker is waiting for flanneld, flanneld for etcd, and etcd for Docker."
+        return [Problem("flannel-docker-deadlock", client.name, summary, _BREAK_DEADLOCK)]
 
     def notes(self, client: ClientHost) -> list[str]:
-        """What of Flannel on a host should be known before anything is changed."""
-        found = _of(client.name, client.surveyed.flannel)
-        said = [] if found.is_to_run else [f"flanneld does not run here ({found.active}): it is not started"]
-        said += self.unserved(client)
-        survivor, keys, leases, where = self._cluster.diagnosis.survivor, found.keys, found.leases, "here"
+        """Return what the operator should know about Flannel on a host, although it does not block the recovery."""
+        flannel, survivor = flannel_of(client.surveyed), self._cluster.diagnosis.survivor
+        notes = [] if flannel.should_run else [f"flanneld is {flannel.active} on this host, and will not be started."]
+        notes += [f"{problem.summary}\n{problem.remedy}" for problem in self.unserved(client)]
+        keys, leases = flannel.keys, flannel.leases
         if isinstance(client.surveyed, ClientHostFacts):
-            (keys, leases), where = self._told_by_survivor(found.config.prefix), f"on {survivor}"
-        elif client.name != survivor:  # of an emptied host nothing else was to be expected; the survivor's data counts
-            return said
-        if keys != SERVED and found.kept is None:
-            said.append(_V2[keys].format(where=where, prefix=found.config.prefix))
-        unnamed = [lease.address for lease in leases if lease.address not in self._masters.all_places]
-        told_by = next(name for name in self._run.hosts("flannel") if name == survivor or name in self._run.beside)
-        if unnamed and client.name == told_by:  # once is enough
-            said.append(UNNAMED.format(number=len(unnamed), shown=", ".join(unnamed[:SHOWN])))
-        return said
+            keys, leases = self._query_survivor(flannel.config.prefix)
+        elif client.name != survivor:  # only the survivor's data matters; the other members may have none
+            return notes
+        if keys != SERVED and flannel.saved_leases is None:
+            notes.append(self._describe_missing_keys(keys, flannel.config.prefix))
+        unknown = [lease.address for lease in leases if lease.address not in self.all_places]
+        first = next(name for name in self._run.hosts(Flannel.role) if name == survivor or name in self._run.beside)
+        if unknown and client.name == first:  # report this only once
+            notes.append(
+                f"Flannel leases that belong to no host of the inventory: {len(unknown)} "
+                f"({', '.join(unknown[:_MAX_ADDRESSES])}). {flannel.path} is not edited on those nodes. "
+                "This matters if a member is removed permanently. See docs/design/platforms.md."
+            )
+        return notes
 
-    def unserved(self, client: ClientHost) -> list[str]:
-        """The urls in a host's configuration whose port or scheme is not their member's, in words."""
-        return unserved_urls(client.name, _of(client.name, client.surveyed.flannel), self._cluster.reached, self.places)
+    def _describe_missing_keys(self, keys: str, prefix: str) -> str:
+        survivor = self._cluster.survivor.surveyed
+        if keys == NO_API:
+            return (
+                f"etcd on {survivor.name} does not serve the v2 API, which Flannel needs. "
+                f"From etcd 3.4 on, set {survivor.conf.spell('enable-v2')}=true in {survivor.conf.path}."
+            )
+        if keys == NO_NETWORK:
+            return f"etcd on {survivor.name} has no Flannel network under {prefix} in its v2 store."
+        return f"etcd on {survivor.name} is not responding to v2 requests, so Flannel's leases are unknown."
 
-    def named(self, client: ClientHost) -> set[str]:
-        """The hosts that a host's configuration names now, and the urls that mean none of them."""
-        return {host_of_url(url, client.name, self.places) or url for url in self.now(client).config.urls}
+    # Editing and restarting
+
+    def _set_endpoints(self, facts: AnyFacts, hosts: Collection[str], *, restart: bool) -> list[Change]:
+        return operations.set_endpoints(facts, hosts, self.urls, self.places, restart=restart)
+
+    def restart(self, client: ClientHost) -> list[Change]:
+        """Return the change that restarts and verifies flanneld, if its restart is pending."""
+        return operations.restart(client.read_facts(self.fact))
+
+    def remove_saved_leases(self, client: ClientHost) -> list[Change]:
+        """Return the change that removes the saved leases, if there are any."""
+        return operations.remove_saved_leases(client.read_facts(self.fact))
+
+    # Verifying
 
     def member_beside(self, client: ClientHost) -> EtcdMember:
-        """The member on this host, which may restart with docker; where none is to run here, the survivor."""
-        return self._cluster.member(
-            client.name if client.name in self._run.hosts("whole") else self._cluster.survivor.name
-        )
+        """Return the member on this host, which may restart along with Docker; the survivor if the host has none."""
+        is_member = client.name in self._run.hosts(Role.FINAL_MEMBERS)
+        return self._cluster.member(client.name if is_member else self._cluster.survivor.name)
 
-    def disagreements(self, client: ClientHost) -> list[str]:
-        """How a host's configuration differs now from the member list; empty where it agrees."""
-        return disagreements(client.name, self.now(client), frozenset(self.listed()), self.places)
-
-    def lost_leases(self, client: ClientHost) -> list[str]:
-        """The leases that this host noted down, that etcd does not have now, and that have not ended by themselves."""
-        return [f"{one.subnet} of {one.address}, until {one.ends}" for one in self._gone(client) if not _has_ended(one)]
-
-    def ended_leases(self, client: ClientHost) -> list[str]:
-        """The leases that have ended by themselves since this host noted them down, in words."""
+    def lost_leases(self, client: ClientHost) -> list[Problem]:
+        """Return the leases saved on this host that are missing from etcd, although they have not expired."""
         return [
-            f"the lease {one.subnet} of {one.address} ended at {one.ends}"
-            for one in self._gone(client)
-            if _has_ended(one)
+            Problem(
+                "flannel-lease-lost",
+                client.name,
+                f"The lease {lease.subnet} of {lease.address} is missing from etcd. "
+                + (f"It was valid until {lease.ends}." if lease.ends else "It had no expiry."),
+                MEND,
+            )
+            for lease in self._missing_leases(client)
+            if not _has_expired(lease)
         ]
 
-    def _gone(self, client: ClientHost) -> list[Lease]:
-        kept = self.now(client).kept or ()
-        there = {(one.subnet, one.address) for one in self._leases(client)} if kept else set()
-        return [one for one in kept if (one.subnet, one.address) not in there]
+    def ended_leases(self, client: ClientHost) -> list[str]:
+        """Return a note for each lease that has expired since it was saved on this host."""
+        return [
+            f"The lease {lease.subnet} of {lease.address} expired at {lease.ends}."
+            for lease in self._missing_leases(client)
+            if _has_expired(lease)
+        ]
+
+    def _missing_leases(self, client: ClientHost) -> list[Lease]:
+        saved = self.now(client).saved_leases or ()
+        present = {(lease.subnet, lease.address) for lease in self._leases(client)} if saved else set()
+        return [lease for lease in saved if (lease.subnet, lease.address) not in present]
 
     def _leases(self, client: ClientHost) -> tuple[Lease, ...]:
-        """As the member on this host has them, or, where it is no member, the survivor. Raises MissingFact."""
-        here = _of(client.name, self.facts(client).flannel)
-        keys, leases = here.keys, here.leases
+        """Read the leases from this host's member or, failing that, from the survivor. Raises MissingFactError."""
+        flannel = flannel_of(self.facts(client))
+        keys, leases = flannel.keys, flannel.leases
         if keys != SERVED and client.name != self._cluster.diagnosis.survivor:
-            keys, leases = self._told_by_survivor(here.config.prefix)
+            keys, leases = self._query_survivor(flannel.config.prefix)
         if keys != SERVED:
             raise MissingFactError(client.name, "Flannel's leases in etcd (v2 API)", keys)
         return leases
 
-    def _told_by_survivor(self, prefix: str) -> tuple[str, tuple[Lease, ...]]:
+    def _query_survivor(self, prefix: str) -> tuple[str, tuple[Lease, ...]]:
         survivor = self._cluster.survivor.name
-        answer = self._run.remotes[survivor].run(flannel_facts.keys_command(prefix), seconds=15)
+        result = self._run.remotes[survivor].run(keys_command(prefix), seconds=15)
         try:
-            return flannel_facts.parse_keys(answer.stdout)
+            return parse_keys(result.stdout)
         except ValueError as error:
-            advice = "look at Flannel's keys in etcd (v2 API)"
+            advice = f"Check the keys under {prefix} in etcd's v2 store."
             raise UnexpectedOutputError(survivor, expected="Flannel's keys", found=str(error), advice=advice) from None
 
 
-def _has_ended(lease: Lease) -> bool:
-    """By its own end, and the clock here; one without an end never does."""
+def _has_expired(lease: Lease) -> bool:
+    """Return whether a lease has expired according to the control node's clock."""
     if not lease.ends:
         return False
-    ends = datetime.strptime(lease.ends[:19], "%Y-%m-%dT%H:%M:%S").replace(tzinfo=timezone.utc)
-    return ends.timestamp() <= time.time()
-
-
-def _of(name: str, found: flannel_facts.Flannel | None) -> flannel_facts.Flannel:
-    if found is None:
-        raise MissingFactError(name, "Flannel", "a host without /etc/sysconfig/flanneld")
-    return found
+    expiry = datetime.strptime(lease.ends[:19], "%Y-%m-%dT%H:%M:%S").replace(tzinfo=timezone.utc)
+    return expiry.timestamp() <= time.time()

@@ -1,1 +1,1 @@
-"""OpenShift 3 masters."""
+"""OpenShift 3 masters: master-config.yaml, the API server and the controllers."""

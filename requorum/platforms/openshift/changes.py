@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from requorum.changes.base import ClientChange, atomic_copy
-from requorum.facts.client_host import Facts
+from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.runtime import NODE_UNITS, PODS
 from requorum.facts.shell import is_begun
 from requorum.platforms.openshift import config
 from requorum.platforms.openshift import facts as openshift_facts
 from requorum.platforms.openshift.api import CONTROLLERS_PORT, here, probe
-from requorum.platforms.openshift.facts import Component
+from requorum.platforms.openshift.facts import Component, Master
 
 _RESTART_SECONDS = 120
 """Seconds for the restart command. master-restart stops a container (30 s) and waits for it to exit (60 s)."""
@@ -33,9 +33,10 @@ class SaveOriginal(ClientChange):
         return atomic_copy(config.PATH, openshift_facts.ORIGINAL)
 
     def after(self, facts: Facts) -> Facts:
-        if facts.master is None or facts.master.found:
+        master = Master.of(facts)
+        if master is None or master.original:
             return facts
-        return replace(facts, master=replace(facts.master, found=facts.master.config))
+        return with_clients(facts, replace(master, original=master.config))
 
 
 @dataclass(frozen=True)
@@ -111,4 +112,5 @@ done
 rm -f {pending} && sync "$(dirname {pending})" """
 
     def after(self, facts: Facts) -> Facts:
-        return replace(facts, master=facts.master.settled(self.component)) if facts.master else facts
+        master = Master.of(facts)
+        return with_clients(facts, master.without_pending_restart(self.component)) if master else facts

@@ -1,44 +1,44 @@
-"""An OpenShift master: its configuration, what a recovery has noted down there, and what the steps need to find."""
+"""The facts of an OpenShift master: its configuration, its certificates and tools, and a recovery's files on it."""
 
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timezone
-from typing import Literal
+from typing import ClassVar, Literal
 
 from cryptography import x509
 
+from requorum.changes.base import Change
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.clients import ClientState
+from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.runtime import PODS
 from requorum.facts.shell import is_begun
 from requorum.parsing import utf8
-from requorum.parsing.urls import host_of
 from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift import serving_certificate as openshift_serving_certificate
+from requorum.platforms.openshift import serving_certificate
 from requorum.platforms.openshift.config import MasterConfig
+from requorum.platforms.openshift.paths import KUBECONFIG as KUBECONFIG
+from requorum.platforms.openshift.snapshot import RemoveSnapshotByOc, SaveSnapshotByOc
 
 Component = Literal["api", "controllers"]
 COMPONENTS: tuple[Component, ...] = ("api", "controllers")
 
 ORIGINAL = "/var/lib/requorum/master-config.yaml"
-"""master-config.yaml as the recovery found it, until every member is named again: each master has an order of its own."""
+"""The original master-config.yaml, saved until every member is listed again. Each master has its own endpoint order."""
 
 ENVIRONMENT = ("/etc/origin/master/master.env", "/etc/sysconfig/{origin,atomic-openshift}-master-api")
-"""Where NO_PROXY of an API is; the second up to 3.9."""
+"""The files that set NO_PROXY for the API server: from OpenShift 3.10 on, and up to 3.9."""
 
-KUBECONFIG = "/etc/origin/master/admin.kubeconfig"
 _SCRIPT = "master-restart"
-"""It came with the static pods (3.10)."""
+"""OpenShift's script for restarting a static pod, from 3.10 on."""
 
 
 def pending_path(component: Component) -> str:
-    """The file that says that a component still runs with the configuration of before; executable once its restart began."""
+    """Return the file that records a component's pending restart. It is executable once the restart has begun."""
     return f"/var/lib/requorum/restart-master-{component}"
-
-
-RESTART_PENDING = {pending_path(one): one for one in COMPONENTS}
-"""Of each such file, whose it is."""
 
 
 def _part(name: str) -> str:
@@ -46,29 +46,29 @@ def _part(name: str) -> str:
 
 
 MOVED_OUT = f"""
-moved_out() {{  # a component that is a static pod: what to type to have its manifest back; fails where the node service has it
+moved_out() {{  # print the command that moves a component's manifest back; fail if the manifest is in place
   local label="openshift\\.io/component[^a-z]+$1\\b" at
   [ -d {PODS} ] && ! grep -qsE "$label" {PODS}/* || return 1
   at=$(grep -lsE "$label" {PODS.rpartition("/")[0]}/*/* | head -n 1)
   echo "mv ${{at:-\\$(grep -rl 'openshift.io/component: $1' /root /home | head -n 1)}} {PODS}/"
 }}
 """
-"""Shell: `moved_out COMPONENT`. To stop etcd, OpenShift's documents have one move every manifest out of the folder."""
+"""Defines `moved_out COMPONENT`. OpenShift's documentation stops etcd by moving every manifest out of the directory."""
 
-_NOTES, _SUM, _CONFIG, _WAS = map(_part, ("notes", "sum", "config", "found"))
+_NOTES, _SUM, _CONFIG, _ORIGINAL = map(_part, ("notes", "sum", "config", "found"))
 
-_BEGIN = f"""#: the OpenShift master
+_BEGIN = f"""#: read the OpenShift master
 [ -f {master_config.PATH} ] && [ -r {master_config.PATH} ] || {{
-  [ $EUID -eq 0 ] && said='no such file' || said='Permission denied'  # who is not root may not even see that it is there
+  [ $EUID -eq 0 ] && said='no such file' || said='Permission denied'  # only root can be sure that it is missing
   echo "{master_config.PATH}: $said" >&2; exit 1; }}
 echo '{_NOTES}'
 {"".join(f"[ ! -e {pending_path(one)} ] || echo 'owes {one}'{chr(10)}" for one in COMPONENTS)}
 {"".join(f"! {is_begun(pending_path(one))} || echo 'began {one}'{chr(10)}" for one in COMPONENTS)}
 """
-_LASTING = f"""{MOVED_OUT}
-# API and controllers are systemd units (up to 3.9); what is masked or gone is a static pod since, which {_SCRIPT} restarts.
+_STATIC = f"""{MOVED_OUT}
+# Up to 3.9 the components are systemd units. If a unit is masked or missing, it is a static pod, which {_SCRIPT} restarts.
 units=({{atomic-openshift,origin}}-master-{{{",".join(COMPONENTS)}}}.service)
-states=($(systemctl show -p LoadState "${{units[@]}}" 2>/dev/null))  # one for each, in their order
+states=($(systemctl show -p LoadState "${{units[@]}}" 2>/dev/null))  # one per unit, in the same order
 script=
 for component in {" ".join(COMPONENTS)}; do
   for n in "${{!units[@]}}"; do
@@ -83,9 +83,9 @@ for tool in $script oc curl; do
 done
 [ -r {KUBECONFIG} ] || echo 'missing {KUBECONFIG}'
 echo "clock $(date +%s)"
-shows() {{ echo "$1 $(base64 -w0 < "$2") $2"; }}  # a certificate, to be judged by who reads this: openssl takes its time
+shows() {{ echo "$1 $(base64 -w0 < "$2") $2"; }}  # print a certificate for the control node to check: openssl is slow
 sed -n 's,^[ -]*client-certificate-data: *\\([^ ]*\\),user \\1 {KUBECONFIG},p' {KUBECONFIG} 2>/dev/null | tr -d '\\042\\047\\r'
-# What its API connects to etcd with: a file that is gone would be noticed at its restart, after the force.
+# The API server's etcd client files. A missing one would otherwise only show at its restart, after the forced start.
 awk '/^etcdClientInfo:/ {{on=1; next}}  /^[^ #]/ {{on=0}}
   on && $1 ~ /^(ca|certFile|keyFile):$/ {{print $1, ($2 ~ /^&/ ? $3 : $2)}}' \\
   {master_config.PATH} | tr -d '\\042\\047\\r' | while read -r key file; do
@@ -94,10 +94,10 @@ awk '/^etcdClientInfo:/ {{on=1; next}}  /^[^ #]/ {{on=0}}
     [ -s "$file" ] || echo "missing $file"
     [ "$key" != certFile: ] || [ ! -s "$file" ] || shows client "$file"
   done
-# What it serves with: its clients here have to call it by a name in that certificate.
+# The serving certificate. oc on this host must address the API server by a name in it.
 file=$(awk '/^servingInfo:/ {{on=1; next}}  /^[^ #]/ {{on=0}}
   on && $1 == "certFile:" && (at = match($0, /[^ ]/)) && (!least || at < least) {{least = at; file = $2 ~ /^&/ ? $3 : $2}}
-  END {{print file}}' {master_config.PATH} | tr -d '\\042\\047\\r')  # the least indented: namedCertificates has others
+  END {{print file}}' {master_config.PATH} | tr -d '\\042\\047\\r')  # the least indented: namedCertificates has its own
 case $file in ''|/*) ;; *) file=$(dirname {master_config.PATH})/$file;; esac
 [ -z "$file" ] || if [ -s "$file" ]; then shows serving "$file"; else echo "missing $file"; fi
 echo "addresses $(hostname -I 2>/dev/null)"
@@ -105,112 +105,154 @@ sed -n 's/^[[:space:]]*NO_PROXY=/proxy /p' {" ".join(ENVIRONMENT)} 2>/dev/null
 """
 _FILES = f"""echo '{_SUM}'; sha256sum < {master_config.PATH} || exit 1
 echo '{_CONFIG}'; cat {master_config.PATH} || exit 1
-printf '\\n%s\\n' '{_WAS}'; cat {ORIGINAL} 2>/dev/null || true"""
-COMMAND = _BEGIN + _LASTING + _FILES
+printf '\\n%s\\n' '{_ORIGINAL}'; cat {ORIGINAL} 2>/dev/null || true"""
+COMMAND = _BEGIN + _STATIC + _FILES
 AGAIN = _BEGIN + _FILES
-"""The configuration, and what a recovery has noted down: the rest costs most, and does not change while one runs."""
+"""Reads only the configuration and the recovery's files. The rest of COMMAND is slow and does not change."""
 
 
-@dataclass(frozen=True, slots=True)
-class Master:
-    """What was read on one master.
+@dataclass(frozen=True)
+class Master(ClientState):
+    """The state of one OpenShift master. Its processes are the COMPONENTS."""
 
-    `found` is its configuration as a recovery found it, where one has edited it and not yet put every member back.
-    `owes`: the components that still run with another configuration; `began`: those whose restart was cut off, or failed, and
-    may run with this one. `no_proxy`: the names in NO_PROXY of its API.
-    `missing`: what the steps need and the host does not have. `serving`: the names in the certificate of its API, none
-    where it is not known; `addresses`: the host's own. `units`: the systemd units of its components, none for static pods.
-    `moved`: what to type to have the manifests of its components back that the node service does not have.
-    `ended`: which of the certificates have that its API, or `oc` there, needs, and when.
-    """
+    name: ClassVar[str] = "master"
+    role: ClassVar[str] = "masters"
+    path: ClassVar[str] = master_config.PATH
+    original_path: ClassVar[str] = ORIGINAL
+    restart_files: ClassVar[Mapping[str, str]] = {one: pending_path(one) for one in COMPONENTS}
+    needs_names_in_certificate: ClassVar[bool] = True
 
     config: MasterConfig
-    found: MasterConfig | None = None
-    pending_restarts: tuple[Component, ...] = ()
+    original: MasterConfig | None = None
     no_proxy: tuple[str, ...] = ()
+    """The names in the API server's NO_PROXY."""
     missing: tuple[str, ...] = ()
+    """The tools and files that the steps need and the host lacks."""
     serving: frozenset[str] = frozenset()
+    """The names in the API server's certificate; empty if unknown."""
     addresses: tuple[str, ...] = ()
-    began: tuple[str, ...] = ()
+    """The host's IP addresses."""
     units: tuple[str, ...] = ()
+    """The systemd units of the components; empty if they are static pods."""
     moved: tuple[str, ...] = ()
+    """For each component whose manifest was moved away, the command that moves it back."""
     ended: tuple[str, ...] = ()
+    """Descriptions of the expired certificates that the API server or oc needs."""
+
+    @staticmethod
+    def parse_config(text: str) -> MasterConfig:
+        return master_config.parse(text)
+
+    @property
+    def summary(self) -> tuple[str, str]:
+        return "master", f"lists {', '.join(self.config.urls)}"
+
+    @property
+    def restart_advice(self) -> str:
+        commands = "\n".join(map(self.restart_command, COMPONENTS))
+        return f"Restart the API server and, once it is back, the controllers:\n{commands}"
+
+    @property
+    def restore_commands(self) -> tuple[str, ...]:
+        return self.moved
+
+    def describe_process(self, process: str) -> str:
+        return "the API server" if process == "api" else "the controllers"
 
     def restart_command(self, component: Component) -> str:
-        """What restarts a component there."""
+        """Return the command that restarts a component on this master."""
         unit = next((one for one in self.units if one.endswith(f"-master-{component}.service")), "")
         return f"systemctl restart {unit}" if unit else f"{_SCRIPT} {component}"
 
-    def with_pending_restart(self, component: Component) -> Master:
-        """The same, once it is noted down that a component is to be restarted."""
-        return replace(
-            self, pending_restarts=tuple(one for one in COMPONENTS if one in {*self.pending_restarts, component})
-        )
+    def own_names(self, facts: AnyFacts) -> tuple[str, ...]:
+        """Return the names by which this master reaches itself: host name (maybe short), inventory name and addresses."""
+        return tuple(dict.fromkeys((facts.machine.hostname, facts.name, *self.addresses)))
 
-    def settled(self, component: Component) -> Master:
-        """The same, once a component was restarted and proven."""
-        return replace(self, pending_restarts=tuple(one for one in self.pending_restarts if one != component))
+    def api_name(self, facts: AnyFacts) -> str:
+        """Return the first of `own_names` that is in the API server's certificate; empty if none is."""
+        if not self.serving:
+            return facts.machine.hostname
+        return serving_certificate.first_named(self.own_names(facts), self.serving)
 
-    @property
-    def named(self) -> frozenset[str]:
-        """The hosts that its configuration names as members'."""
-        return frozenset(map(host_of, self.config.urls))
+    def server_url(self, facts: AnyFacts) -> str:
+        """Return the URL of this master's own API server, for oc on the same host."""
+        name = self.api_name(facts) or facts.machine.hostname
+        return f"https://{f'[{name}]' if ':' in name else name}:{self.config.port}"
+
+    # SnapshotProvider
+
+    def saves_snapshots(self, facts: HostFacts) -> bool:
+        """Return whether etcd is a static pod on this master, and so is backed up through oc."""
+        return facts.unit.pod is not None
+
+    def save_snapshot(self, facts: HostFacts, directory: str) -> Change:
+        """Return the change that saves a snapshot through `oc exec`."""
+        return SaveSnapshotByOc(facts.name, directory, self.server_url(facts), facts.conf.data_dir)
+
+    def remove_partial_snapshot(self, facts: HostFacts) -> Change:
+        """Return the change that removes a partial snapshot from the data directory."""
+        return RemoveSnapshotByOc(facts.name, facts.conf.data_dir)
+
+
+def master_of(facts: AnyFacts) -> Master:
+    """Return the master on a host. Raises MissingFactError if the host was not surveyed as a master."""
+    master = Master.of(facts)
+    if master is None:
+        raise MissingFactError(facts.name, "a master", "a host that was not surveyed as one")
+    return master
 
 
 def parse(output: str, known: Master | None = None) -> Master:
-    """The master from the output of COMMAND; of one that is known, from that of AGAIN.
-
-    Raises ValueError, with file and line, for what cannot be read.
-    """
-    head, there, config = output.partition(f"{_CONFIG}\n")
-    config, whole, was = config.partition(f"\n{_WAS}\n")
-    if not there or not whole:
+    """Parse the output of COMMAND or, if `known` is given, of AGAIN. Raises ValueError with the file and line."""
+    head, has_config, rest = output.partition(f"{_CONFIG}\n")
+    text, is_complete, original = rest.partition(f"\n{_ORIGINAL}\n")
+    if not has_config or not is_complete:
         raise ValueError(f"expected a master's configuration in {master_config.PATH}, found none")
     notes, _, digest = head.partition(f"{_SUM}\n")
     lines = [line.partition(" ") for line in notes.splitlines()]
-    owed = {rest for kind, _, rest in lines if kind == "owes"}
-    read = master_config.parse(utf8.verified_text(config, digest, master_config.PATH))
+    pending = {value for kind, _, value in lines if kind == "owes"}
+    config = master_config.parse(utf8.verified_text(text, digest, master_config.PATH))
     return replace(
-        known or _lasting(read, lines),
-        config=read,
-        found=master_config.parse(was) if was else None,
-        pending_restarts=tuple(one for one in COMPONENTS if one in owed),
-        began=tuple(rest for kind, _, rest in lines if kind == "began"),
+        known or _parse_static(config, lines),
+        config=config,
+        original=master_config.parse(original) if original else None,
+        pending_restarts=tuple(one for one in COMPONENTS if one in pending),
+        began=tuple(value for kind, _, value in lines if kind == "began"),
     )
 
 
-def _lasting(config: MasterConfig, lines: Sequence[tuple[str, str, str]]) -> Master:
-    """What does not change while a recovery runs."""
-    proxied = [name for kind, _, rest in lines if kind == "proxy" for name in rest.strip("\"'").split(",")]
+def _parse_static(config: MasterConfig, lines: Sequence[tuple[str, str, str]]) -> Master:
+    """Parse the facts that do not change during a recovery."""
+    no_proxy = [name for kind, _, rest in lines if kind == "proxy" for name in rest.strip("\"'").split(",")]
     missing = [rest for kind, _, rest in lines if kind == "missing"]
-    shown = [(kind, *rest.split(" ", 1)) for kind, _, rest in lines if kind in ("user", "client", "serving")]
+    certificates = [(kind, *rest.split(" ", 1)) for kind, _, rest in lines if kind in ("user", "client", "serving")]
     names = frozenset[str]()
-    for pem in (pem for kind, pem, _ in shown if kind == "serving"):
+    for pem in (pem for kind, pem, _ in certificates if kind == "serving"):
         try:
-            names = openshift_serving_certificate.names_of(base64.b64decode(pem, validate=True))
+            names = serving_certificate.names_of(base64.b64decode(pem, validate=True))
         except ValueError:
-            missing.append(f"a certificate in the file that servingInfo.certFile of {master_config.PATH} names")
-    clock = next((int(rest) for kind, _, rest in lines if kind == "clock"), 0)
+            missing.append(f"a certificate in the file that servingInfo.certFile of {master_config.PATH} refers to")
+    now = datetime.fromtimestamp(next((int(rest) for kind, _, rest in lines if kind == "clock"), 0), timezone.utc)
     return Master(
         config,
-        no_proxy=tuple(name.strip() for name in proxied if name.strip()),
+        no_proxy=tuple(name.strip() for name in no_proxy if name.strip()),
         missing=tuple(missing),
         serving=names,
         addresses=tuple(one for kind, _, rest in lines if kind == "addresses" for one in rest.split()),
         units=tuple(rest for kind, _, rest in lines if kind == "unit"),
         moved=tuple(rest for kind, _, rest in lines if kind == "moved"),
-        ended=_ended(((path, pem) for _, pem, path in shown), datetime.fromtimestamp(clock, timezone.utc)),
+        ended=_describe_expired(((path, pem) for _, pem, path in certificates), now),
     )
 
 
-def _ended(shown: Iterable[tuple[str, str]], now: datetime) -> tuple[str, ...]:
-    """The files with none that is valid: of several users in a kubeconfig one will do, another may be from before a renewal."""
-    ends: dict[str, list[datetime]] = {}
-    for path, pem in shown:
+def _describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> tuple[str, ...]:
+    """Describe the files in which every certificate has expired. A kubeconfig may keep an old user after a renewal."""
+    expiries: dict[str, list[datetime]] = {}
+    for path, pem in certificates:
         try:
             leaf = x509.load_pem_x509_certificate(base64.b64decode(pem, validate=True))
         except ValueError:
-            continue  # what cannot be read has not ended: its API says more
-        ends.setdefault(path, []).append(leaf.not_valid_after_utc)
-    last = {path: max(times) for path, times in ends.items()}
-    return tuple(f"{path} ended on {end:%Y-%m-%d %H:%M} UTC" for path, end in last.items() if end < now)
+            continue  # unreadable is not expired; the API server will report it more precisely
+        expiries.setdefault(path, []).append(leaf.not_valid_after_utc)
+    latest = {path: max(times) for path, times in expiries.items()}
+    return tuple(f"{path} expired on {end:%Y-%m-%d %H:%M} UTC" for path, end in latest.items() if end < now)

@@ -1,4 +1,4 @@
-"""A snapshot through `oc exec`: the chapter's way for a static pod."""
+"""Save a snapshot through `oc exec`, as the OpenShift 3.11 guide does for a static pod."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from dataclasses import dataclass
 from requorum.changes.backup import SaveSnapshot
 from requorum.changes.base import Change, quote
 from requorum.facts.host import HostFacts
-from requorum.platforms.openshift.facts import KUBECONFIG
+from requorum.platforms.openshift.paths import KUBECONFIG
 
 _NAME = "requorum-snapshot.db"
 FALLBACK = "saved-on-the-host.txt"
-"""Beside a snapshot that did not come through oc: why."""
+"""A file next to the snapshot that explains why oc could not be used."""
 
 
 @dataclass(frozen=True)
 class SaveSnapshotByOc(SaveSnapshot):
-    """Have etcdctl in this host's own pod write the snapshot into the data directory, and move it from there.
+    """Run etcdctl in this host's etcd pod to save a snapshot in the data directory, then move it to the backup.
 
-    The data directory is what the pod can write to and what outlives it. The API and a quorum are needed: without them
-    etcdctl is run on the host, and a file beside the snapshot says why.
+    The data directory is the only persistent place that the pod can write to. `oc exec` needs the API server and quorum.
+    If it fails, etcdctl is run on the host, and the reason is written to FALLBACK.
     """
 
     server: str
@@ -35,7 +35,7 @@ class SaveSnapshotByOc(SaveSnapshot):
         return f"""PATH=$PATH:/usr/local/bin
 by_oc() {{
   local pod words said url ca cert key
-  # As its own container says: the kubelet may go by another name than the kernel.
+  # Ask the container for the pod's name: the node name may differ from the host name.
   pod=$(timeout -k 1 10 docker ps --filter label=io.kubernetes.container.name=etcd \
     --filter label=io.kubernetes.pod.namespace=kube-system \
     --format '{{{{.Label "io.kubernetes.pod.name"}}}}' 2>/dev/null | head -n 1)
@@ -43,12 +43,12 @@ by_oc() {{
   own_access
   words="--endpoints=$url --cacert=$ca --cert=$cert --key=$key --command-timeout=500s"
   rm -f {file} {file}.part {FALLBACK} || return 1
-  # An exit code proves nothing here: the file does.
+  # The exit code of oc is unreliable, so check for the file.
   said=$(timeout 540 {oc} exec -n kube-system "$pod" -c etcd -- \
     /bin/sh -c "ETCDCTL_API=3 etcdctl $words snapshot save {self.data_dir}/{_NAME}" < /dev/null 2>&1)
   [ -s {file} ] && mv -fT {file} snapshot.db && echo "saved by oc exec in the pod $pod" && return
   rm -f {file} {file}.part
-  echo "oc exec in the pod $pod saved nothing (${{said:-it said nothing}}): etcdctl is run on the host instead" | tee {FALLBACK}
+  echo "oc exec in the pod $pod saved nothing (${{said:-no output}}), so etcdctl was run on the host instead" | tee {FALLBACK}
   PATIENCE=600s ctl snapshot save snapshot.db
 }}
 {super().act()}"""
@@ -61,15 +61,15 @@ by_oc() {{
 
     @property
     def seconds(self) -> float:
-        """Both ways, one after the other."""
+        """Enough for oc and then the fallback."""
         return 1200
 
 
 @dataclass(frozen=True)
 class RemoveSnapshotByOc(Change):
-    """Remove what a reboot in the middle of `SaveSnapshotByOc` has left on etcd's disk: as large as the database.
+    """Remove the file that an interrupted `SaveSnapshotByOc` leaves in the data directory. It is as large as the database.
 
-    The same command, typed again, saves where the leader is by then.
+    A resumed run does not always overwrite it, because it saves the snapshot on whichever host is the leader by then.
     """
 
     data_dir: str

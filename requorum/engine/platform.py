@@ -1,0 +1,88 @@
+"""The extension point for what uses etcd, and so has to follow its member list."""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, ClassVar
+
+from requorum.changes.base import Change
+from requorum.diagnosis.verdict import Diagnosis
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.clients import ClientState
+from requorum.problems import Problem
+from requorum.remote import Output
+
+if TYPE_CHECKING:
+    from requorum.engine.run import Run
+
+
+class Platform:
+    """What the engine and the generic steps need from a platform. Every method does nothing unless it is overridden.
+
+    Editing endpoints and restarting clients is not part of this interface. Each platform has its own steps and fixture for
+    that, because their place in the runbook matters. Instances are pickled for the xdist workers.
+    """
+
+    name: ClassVar[str]
+    """The name of the platform's fact, and its key in `facts.clients` or `Run.local_state`."""
+    is_quick: ClassVar[bool] = False
+    """The survey command is run together with `QUICK_FACTS`."""
+
+    # Survey
+
+    def command(self, host: str, *, again: bool) -> str:
+        """Return the command that reads the client on a host; empty to skip the host.
+
+        With `again`, the command may leave out what does not change during a recovery.
+        """
+        return ""
+
+    def check_output(self, host: str, output: Output) -> None:
+        """Raise UnexpectedOutputError, with advice, if the command has failed."""
+
+    def parse(self, output: str, known: ClientState | None) -> ClientState | None:
+        """Parse the command's output; return None if the host has no such client. Raises ValueError.
+
+        `known` is the state that was read before, if any.
+        """
+        return None
+
+    def read_local(self, run: Run) -> object | None:
+        """Return the platform's state on the control node, for `Run.local_state`. Called after the hosts are surveyed."""
+        return None
+
+    def amend_diagnosis(self, run: Run, diagnosis: Diagnosis) -> Diagnosis:
+        """Return the diagnosis with any work added that is pending on the control node."""
+        return diagnosis
+
+    # Messages for the operator
+
+    def notes(self, run: Run) -> list[str]:
+        """Return what the operator should know once the verdict is given."""
+        return []
+
+    def planned_changes(self, run: Run) -> list[tuple[str, str]]:
+        """Return what this run will change, as pairs of label and text, for the operator to confirm."""
+        return []
+
+    def snapshot_note(self, facts: AnyFacts) -> str:
+        """Return why the platform's own snapshot method is not used on a host while there is no quorum, if it has one."""
+        return ""
+
+    def snapshot_fallback(self, run: Run, facts: AnyFacts, directory: PurePosixPath) -> str:
+        """Return why the snapshot in a directory was not saved with the platform's own method, if that failed."""
+        return ""
+
+    def manual_tasks(self, run: Run) -> list[str]:
+        """Return what the operator has to do after the recovery."""
+        return []
+
+    # Rollback
+
+    def rollback_obstacles(self, run: Run) -> list[Problem]:
+        """Return what prevents the platform's state on the control node from being restored."""
+        return []
+
+    def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
+        """Return the changes that restore the client on a host. It may be restarted only if `restarts` is true."""
+        return []

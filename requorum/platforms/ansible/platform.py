@@ -1,0 +1,58 @@
+"""The operator's Ansible inventory as a `Platform`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import ClassVar
+
+from requorum.diagnosis.endpoints import host_addresses
+from requorum.diagnosis.verdict import Diagnosis
+from requorum.engine.platform import Platform
+from requorum.engine.run import Run
+from requorum.platforms.ansible import edits
+from requorum.platforms.ansible.facts import AnsibleFile
+from requorum.platforms.ansible.fixture import STATE_KEY, AnsibleGroup, surveyed_file
+from requorum.platforms.ansible.inventory import GROUP
+from requorum.platforms.ansible.reader import read
+from requorum.problems import Problem
+
+
+class AnsiblePlatform(Platform):
+    """A file on the control node. It has no state on the hosts and nothing to restart."""
+
+    name: ClassVar[str] = STATE_KEY
+
+    def read_local(self, run: Run) -> AnsibleFile | None:
+        if not run.inventory.ansible_inventory:
+            return None
+        file = read(run.inventory.ansible_inventory, run.folder.parent)
+        return replace(file, known=host_addresses(run.inventory, run.survey))
+
+    def amend_diagnosis(self, run: Run, diagnosis: Diagnosis) -> Diagnosis:
+        file = surveyed_file(run)
+        return edits.add_pending_edits(run.inventory, file, diagnosis) if file else diagnosis
+
+    def planned_changes(self, run: Run) -> list[tuple[str, str]]:
+        file = surveyed_file(run)
+        if file is None:
+            return []
+        group = AnsibleGroup(run)
+        if run.mode == "abort":
+            return [("Ansible", f"The group [{GROUP}] in {group} will be restored.")] if group.to_undo else []
+        if file.wrong or group.aside:
+            return []
+        absent, found = edits.absent(run.inventory, file), run.current_diagnosis
+        leaving = [name for name in group.leaving if name not in absent]
+        returning = [name for name in edits.taken_out(run.inventory, file) if name in {*found.joiners, *found.members}]
+        lines = []
+        if leaving:
+            lines.append(
+                f"{', '.join(leaving)} will be removed from [{GROUP}] in {group}, and added back after rejoining. "
+                "The file is backed up first."
+            )
+        if returning:
+            lines.append(f"{', '.join(returning)} will be added back to [{GROUP}] in {group}.")
+        return [("Ansible", line) for line in lines]
+
+    def rollback_obstacles(self, run: Run) -> list[Problem]:
+        return AnsibleGroup(run).rollback_obstacles() if surveyed_file(run) else []

@@ -1,0 +1,111 @@
+"""The part that the fixtures for clients of etcd have in common."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection
+from typing import ClassVar, Generic
+
+from requorum.changes import Change
+from requorum.diagnosis.endpoints import (
+    HostAddresses,
+    advertised_urls,
+    disagreements,
+    host_addresses,
+    host_of_url,
+    hosts_of,
+    unserved_urls,
+)
+from requorum.engine.client_host import ClientHost
+from requorum.engine.cluster import Cluster
+from requorum.engine.run import Run
+from requorum.facts.client_host import AnyFacts, ClientHostFacts
+from requorum.facts.clients import State
+from requorum.platforms.endpoint_list import remove_saved_original
+from requorum.problems import Problem
+
+
+class ClientFixture(ABC, Generic[State]):
+    """One platform's clients on all hosts, and the members that they should list."""
+
+    fact: ClassVar[str]
+    """The name of the fact that reads the client."""
+
+    def __init__(self, run: Run) -> None:
+        self._run, self._cluster = run, Cluster(run)
+
+    @abstractmethod
+    def _state(self, facts: AnyFacts) -> State:
+        """Return the client's state on a host. Raises MissingFactError if the host does not have it."""
+
+    @abstractmethod
+    def _set_endpoints(self, facts: AnyFacts, hosts: Collection[str], *, restart: bool) -> list[Change]:
+        """Call the platform's `set_endpoints` operation."""
+
+    def facts(self, client: ClientHost) -> AnyFacts:
+        """Return a host's facts with this platform's client read again."""
+        return client.read_facts(self.fact)
+
+    def set_endpoints(self, client: ClientHost, hosts: Collection[str], *, restart: bool = False) -> list[Change]:
+        """Return the changes that make a client list exactly these etcd hosts, and record that it needs a restart.
+
+        With `restart`, the restart is recorded even if the endpoints are already correct.
+        """
+        return self._set_endpoints(self.facts(client), hosts, restart=restart)
+
+    def set_all_endpoints(self, client: ClientHost) -> list[Change]:
+        """Return the changes that make a client list every current member."""
+        return self._set_endpoints(self.facts(client), self.listed(), restart=False)
+
+    @property
+    def places(self) -> HostAddresses:
+        """The names and addresses of the etcd hosts."""
+        return host_addresses(self._run.inventory, self._run.survey)
+
+    @property
+    def all_places(self) -> HostAddresses:
+        """The names and addresses of all hosts, including client-only hosts."""
+        reached = [facts for facts in self._run.beside.values() if isinstance(facts, ClientHostFacts)]
+        reported = {address: facts.name for facts in reached for address in facts.machine.addresses}
+        return {**self.places, **reported, **{host.address.lower(): host.name for host in self._run.inventory.beside}}
+
+    @property
+    def urls(self) -> dict[str, str]:
+        """The endpoint to write for each etcd host if a client has never listed it."""
+        return advertised_urls(self._cluster.reached)
+
+    @property
+    def remaining(self) -> tuple[str, ...]:
+        """The hosts that stay members while the others are removed."""
+        return self._cluster.diagnosis.members
+
+    def listed(self) -> tuple[str, ...]:
+        """Return the hosts in the survivor's current member list, which is simulated under `--plan`."""
+        hosts = hosts_of(self._cluster.survivor.read_facts("members").members, self.places)
+        return tuple(name for name in self._run.inventory.host_names if name in hosts)
+
+    def surveyed(self, name: str) -> State:
+        """Return the client's state on a host, as surveyed. Raises MissingFactError."""
+        return self._state(ClientHost(self._run, name).surveyed)
+
+    def now(self, client: ClientHost) -> State:
+        """Read the client's current state on a host. Raises MissingFactError."""
+        return self._state(client.read_facts(self.fact))
+
+    def named(self, client: ClientHost) -> set[str]:
+        """Return the etcd hosts that a client lists now. An endpoint of no known host is returned as its URL."""
+        return {host_of_url(url, client.name, self.places) or url for url in self.now(client).config.urls}
+
+    def disagreements(self, client: ClientHost) -> list[Problem]:
+        """Return how a client's current endpoints differ from the member list."""
+        return disagreements(client.name, self.now(client), frozenset(self.listed()), self.places)
+
+    def unserved(self, client: ClientHost | str) -> list[Problem]:
+        """Return the endpoints of a client whose scheme or port their member does not serve."""
+        name = client if isinstance(client, str) else client.name
+        return unserved_urls(name, self.surveyed(name), self._cluster.reached, self.places)
+
+    def remove_original(self, client: ClientHost, *, complete: bool) -> list[Change]:
+        """Return the change that removes the saved original, provided that the cluster is at full membership."""
+        state = self.now(client)
+        return remove_saved_original(client.name, state) if complete else []

@@ -1,0 +1,95 @@
+"""OpenShift masters as a `Platform`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+from typing import ClassVar
+
+from requorum.changes import Change
+from requorum.diagnosis.endpoints import disagreements, host_addresses, hosts_of
+from requorum.diagnosis.verdict import Verdict
+from requorum.engine.client_host import ClientHost
+from requorum.engine.platform import Platform
+from requorum.engine.run import Run
+from requorum.engine.survey import NEEDS_ROOT, TIMEOUT_EXITS, UnexpectedOutputError
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.clients import ClientState
+from requorum.platforms.openshift import operations
+from requorum.platforms.openshift.facts import AGAIN, COMMAND, Master, master_of, parse
+from requorum.platforms.openshift.fixture import NO_OC, Masters, uses_oc
+from requorum.remote import Output
+
+
+@dataclass(frozen=True)
+class OpenShiftPlatform(Platform):
+    """The masters that the inventory lists."""
+
+    name: ClassVar[str] = Master.name
+
+    hosts: frozenset[str]
+
+    def command(self, host: str, *, again: bool) -> str:
+        if host not in self.hosts:
+            return ""
+        return AGAIN if again else COMMAND
+
+    def check_output(self, host: str, output: Output) -> None:
+        if output.exit == 0:
+            return
+        found, advice = (
+            output.stderr.strip(),
+            "If this host is not a master, remove it from `masters` in the inventory.",
+        )
+        if output.exit in TIMEOUT_EXITS:
+            found = f"no complete output in time; {found}"
+            advice = "Check whether the host is overloaded, then run the same command again."
+        if "Permission denied" in found:
+            advice = NEEDS_ROOT
+        raise UnexpectedOutputError(
+            host, expected="the configuration of an OpenShift master", found=found, advice=advice
+        )
+
+    def parse(self, output: str, known: ClientState | None) -> Master:
+        return parse(output, known if isinstance(known, Master) else None)
+
+    def notes(self, run: Run) -> list[str]:
+        masters = Masters(run)
+        return [*masters.silence, *masters.unnamed]
+
+    def planned_changes(self, run: Run) -> list[tuple[str, str]]:
+        hosts = () if run.mode == "abort" else _masters_to_change(run)
+        text = (
+            f"{', '.join(hosts)}: master-config.yaml will be edited. "
+            "The API server and the controllers will be restarted, one master at a time."
+        )
+        return [("Masters", text)] if hosts else []
+
+    def snapshot_note(self, facts: AnyFacts) -> str:
+        return NO_OC if uses_oc(facts) else ""
+
+    def snapshot_fallback(self, run: Run, facts: AnyFacts, directory: PurePosixPath) -> str:
+        return Masters(run).saved_without_oc(facts, directory)
+
+    def manual_tasks(self, run: Run) -> list[str]:
+        return Masters(run).manual_tasks()
+
+    def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
+        return operations.roll_back(facts, restarts=restarts)
+
+
+def _masters_to_change(run: Run) -> tuple[str, ...]:
+    """Return all masters if the member list changes; otherwise those on which an earlier run has left work pending."""
+    names, found = run.hosts(Master.role), run.current_diagnosis
+    listed = run.reached[found.survivor].api.members if found.survivor in run.reached else None
+    if found.verdict is Verdict.LOST or found.joiners or found.removals or listed is None:
+        return names
+    known = host_addresses(run.inventory, run.survey)
+    wanted = hosts_of(listed.members, known)
+    return tuple(
+        name
+        for name in names
+        if (master := master_of(run.all_reached[name])).pending_restarts
+        or disagreements(name, master, wanted, known)
+        or ClientHost(run, name).was_unreachable
+    )

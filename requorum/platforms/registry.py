@@ -1,0 +1,14 @@
+"""The list of platforms."""
+
+from __future__ import annotations
+
+from requorum.engine.platform import Platform
+from requorum.inventory import Inventory
+from requorum.platforms.ansible.platform import AnsiblePlatform
+from requorum.platforms.flannel.platform import FlannelPlatform
+from requorum.platforms.openshift.platform import OpenShiftPlatform
+
+
+def platforms_for(inventory: Inventory) -> tuple[Platform, ...]:
+    """Return the platforms for a run, in the order in which they are reported and rolled back."""
+    return OpenShiftPlatform(frozenset(inventory.master_names)), FlannelPlatform(), AnsiblePlatform()
