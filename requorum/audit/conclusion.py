@@ -187,7 +187,7 @@ def _describe_failure(report: Report, stopped_by: tuple[StepReport, ...]) -> str
     effects = {step.effect for step in stopped_by}
     for effect in (Effect.UNKNOWN, Effect.UNVERIFIED, Effect.ROLLED_BACK):
         if effect in effects:
-            return effect.value
+            return str(effect.value)
     return f"{_count(len(report.effective_changes), 'change')} made before the failure"
 
 

@@ -1,4 +1,4 @@
-"""The one way to a host: commands over SSH with deadlines, strict host keys, and a word to the journal about each."""
+"""Run commands on hosts over SSH, with deadlines, strict host key checks and a journal record for each command."""
 
 from requorum.remote.client import Remote
 from requorum.remote.errors import (

@@ -1,4 +1,4 @@
-"""A local file that is whole or not there."""
+"""Write a local file atomically."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import BinaryIO
 
 @contextmanager
 def atomic_file(to: Path) -> Iterator[BinaryIO]:
-    """Write to it, and it becomes `to` at the end: mode 0600, on disk before it gets its name.
+    """Yield a file that replaces `to` when the block ends. It has mode 0600 and is synced before it is renamed.
 
-    After an exception nothing is left, and what was at `to` before still is. Raises OSError.
+    If the block raises, the partial file is removed and `to` is untouched. Raises OSError.
     """
     part = to.with_name(f".{to.name}.part")
     with open(os.open(part, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
@@ -26,8 +26,8 @@ def atomic_file(to: Path) -> Iterator[BinaryIO]:
             part.unlink()
             raise
     part.replace(to)
-    folder = os.open(to.parent, os.O_RDONLY)
+    directory = os.open(to.parent, os.O_RDONLY)
     try:
-        os.fsync(folder)
+        os.fsync(directory)
     finally:
-        os.close(folder)
+        os.close(directory)

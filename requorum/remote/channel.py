@@ -1,4 +1,4 @@
-"""One command on an open connection: both streams at once, with a deadline."""
+"""Run one command on an open connection, reading both output streams, with a deadline."""
 
 from __future__ import annotations
 
@@ -16,29 +16,30 @@ NOISE_BYTES = 64 * 1024
 
 
 class SessionLostError(Exception):
-    """The answer did not arrive whole; `silent` where the connection seems to stand and the host says nothing.
+    """The complete result of a command did not arrive.
 
-    `sent`: the host may have the command; where it has not, it is safe to try once more.
+    `timed_out`: the connection seems to be up, but the host sends nothing. `sent`: the host may have received the
+    command. If it has not, a retry is safe.
     """
 
-    def __init__(self, found: str, *, silent: bool = False, sent: bool = True) -> None:
+    def __init__(self, found: str, *, timed_out: bool = False, sent: bool = True) -> None:
         super().__init__(found)
-        self.silent, self.sent = silent, sent
+        self.timed_out, self.sent = timed_out, sent
 
 
 class SessionRefusedError(Exception):
-    """The host did not begin the command, and said so."""
+    """The host refused to start the command."""
 
 
 class Sink(Protocol):
-    """Where a stream goes."""
+    """The destination of an output stream."""
 
     def write(self, data: bytes) -> None:
-        """Take the next bytes."""
+        """Accept the next bytes."""
 
 
-class Memory:
-    """Keeps the first `cap` bytes and drops the rest: a host must not fill our memory."""
+class CappedBuffer:
+    """Keep the first `cap` bytes and drop the rest, so that a host cannot exhaust our memory."""
 
     def __init__(self, cap: int) -> None:
         self._cap = cap
@@ -52,17 +53,17 @@ class Memory:
 
     @property
     def data(self) -> bytes:
-        """What was kept."""
+        """The bytes that were kept."""
         return b"".join(self._parts)
 
     @property
     def truncated(self) -> bool:
-        """Whether more came than was kept."""
+        """Whether any bytes were dropped."""
         return self._size > self._cap
 
 
 class Digest:
-    """Hands every byte on and hashes it."""
+    """Forward every byte and hash it."""
 
     def __init__(self, write: Callable[[bytes], object]) -> None:
         self._write = write
@@ -70,19 +71,19 @@ class Digest:
         self.size = 0
 
     def write(self, data: bytes) -> None:
-        """Hand on, hash, count."""
+        """Forward, hash and count the bytes."""
         self._write(data)
         self._hash.update(data)
         self.size += len(data)
 
     @property
     def sha256(self) -> str:
-        """Of all bytes so far, in hexadecimal."""
+        """The hexadecimal SHA-256 of all bytes so far."""
         return self._hash.hexdigest()
 
 
 class Marked:
-    """Passes on what follows the mark; what came before is noise: banners, profiles, the wrapper's own errors."""
+    """Forward what follows the start mark. Earlier output is noise: banners, profiles or the wrapper's own errors."""
 
     def __init__(self, mark: str, sink: Sink) -> None:
         self._mark = f"\n{mark}\n".encode()
@@ -91,7 +92,7 @@ class Marked:
         self.began = False
 
     def write(self, data: bytes) -> None:
-        """Look for the mark, or pass on."""
+        """Search for the mark, or forward the bytes once it has been seen."""
         if self.began:
             self._sink.write(data)
             return
@@ -103,11 +104,11 @@ class Marked:
 
 
 def open_session(transport: paramiko.Transport, seconds: float) -> paramiko.Channel:
-    """A channel for one command. Nothing was run where it raises SessionLostError or SessionRefusedError."""
+    """Open a channel for one command. If this raises SessionLostError or SessionRefusedError, nothing was run."""
     try:
         return transport.open_session(timeout=seconds)
     except paramiko.ChannelException as error:
-        raise SessionRefusedError(f"the host opens no more sessions on this connection ({error.text})") from None
+        raise SessionRefusedError(f"the host refuses another session on this connection ({error.text})") from None
     except (paramiko.SSHException, EOFError, OSError) as error:
         raise SessionLostError(
             f"no new session in {seconds:g} s: {error or type(error).__name__}", sent=False
@@ -119,17 +120,17 @@ def _send(channel: paramiko.Channel, data: bytes) -> None:
         channel.sendall(data)
         channel.shutdown_write()
     except (OSError, EOFError, paramiko.SSHException):
-        # The script ended without reading all of it, or the connection is gone: the reading side tells which.
+        # The script ended without reading all of it, or the connection is gone: the reader finds out which.
         return
 
 
 def _start(channel: paramiko.Channel, transport: paramiko.Transport, command: str, seconds: float) -> None:
     if channel.closed:
         raise SessionLostError("the connection ended before the command was sent", sent=False)
-    # Paramiko waits for the host's word without a deadline; a host without power never gives it.
-    watch = threading.Timer(seconds, transport.close)
-    watch.daemon = True
-    watch.start()
+    # paramiko waits for the host's reply without a timeout, and a host that lost power never replies.
+    watchdog = threading.Timer(seconds, transport.close)
+    watchdog.daemon = True
+    watchdog.start()
     try:
         channel.exec_command(command)
     except (paramiko.SSHException, EOFError, OSError) as error:
@@ -139,7 +140,7 @@ def _start(channel: paramiko.Channel, transport: paramiko.Transport, command: st
             f"the connection ended as the command was sent ({error or type(error).__name__})"
         ) from None
     finally:
-        watch.cancel()
+        watchdog.cancel()
 
 
 def _drain(ready: Callable[[], bool], receive: Callable[[int], bytes], sink: Sink) -> None:
@@ -147,23 +148,23 @@ def _drain(ready: Callable[[], bool], receive: Callable[[int], bytes], sink: Sin
         sink.write(receive(CHUNK))
 
 
-def begin(
-    channel: paramiko.Channel, command: str, *, stdout: Sink, stderr: Sink, said: Callable[[], bool], seconds: float
+def start_background(
+    channel: paramiko.Channel, command: str, *, stdout: Sink, stderr: Sink, is_ready: Callable[[], bool], seconds: float
 ) -> None:
-    """Run a command that goes on; returns when `said` holds of its output, or it has ended.
+    """Start a long-running command, and return once `is_ready()` is true or the command has ended.
 
-    Raises SessionRefusedError where it did not begin, SessionLostError where nothing came in time.
+    Raises SessionRefusedError if it did not start, and SessionLostError if it did not respond in time.
     """
     transport = channel.get_transport()
-    until = time.monotonic() + seconds
+    deadline = time.monotonic() + seconds
     poll = select.poll()
     poll.register(channel.fileno(), select.POLLIN)
     _start(channel, transport, command, seconds)
-    while not said():
-        left = until - time.monotonic()
-        if left <= 0:
-            raise SessionLostError(f"no answer in {seconds:g} s", silent=True)
-        poll.poll(left * 1000)
+    while not is_ready():
+        remaining = deadline - time.monotonic()
+        if remaining <= 0:
+            raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
+        poll.poll(remaining * 1000)
         ended = bool(channel.eof_received or channel.closed)
         _drain(channel.recv_ready, channel.recv, stdout)
         _drain(channel.recv_stderr_ready, channel.recv_stderr, stderr)
@@ -174,12 +175,13 @@ def begin(
 def execute(
     channel: paramiko.Channel, command: str, stdin: bytes, *, stdout: Sink, stderr: Sink, seconds: float
 ) -> int:
-    """Run `command` on a fresh channel and return its exit code; `seconds` is the last resort, not the host's deadline.
+    """Run `command` on a new channel and return its exit code.
 
-    Raises SessionRefusedError where it did not begin, SessionLostError where its outcome is unknown.
+    `seconds` is a local fallback; the host enforces the real deadline. Raises SessionRefusedError if the command did
+    not start, and SessionLostError if its outcome is unknown.
     """
     transport = channel.get_transport()
-    until = time.monotonic() + seconds
+    deadline = time.monotonic() + seconds
     poll = select.poll()
     poll.register(channel.fileno(), select.POLLIN)
     try:
@@ -188,18 +190,20 @@ def execute(
             threading.Thread(target=_send, args=(channel, stdin), daemon=True).start()
         ended = False
         while not ended:
-            left = until - time.monotonic()
-            if left <= 0:
-                raise SessionLostError(f"no answer in {seconds:g} s", silent=True)
-            poll.poll(left * 1000)
-            ended = bool(channel.eof_received or channel.closed)  # looked at before the last bytes are taken
+            remaining = deadline - time.monotonic()
+            if remaining <= 0:
+                raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
+            poll.poll(remaining * 1000)
+            ended = bool(
+                channel.eof_received or channel.closed
+            )  # checked before draining, so no final bytes are missed
             _drain(channel.recv_ready, channel.recv, stdout)
             _drain(channel.recv_stderr_ready, channel.recv_stderr, stderr)
-        if not channel.status_event.wait(max(0.0, until - time.monotonic())):
-            raise SessionLostError(f"no exit code in {seconds:g} s", silent=True)
+        if not channel.status_event.wait(max(0.0, deadline - time.monotonic())):
+            raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
         if channel.exit_status < 0:
-            # Also when the host's sshd was stopped or the outermost shell killed: nobody saw the command end.
-            raise SessionLostError("the connection ended before the command's exit code came")
+            # This also happens if sshd or the outermost shell was killed, so the command may still be running.
+            raise SessionLostError("the connection ended before the command's exit code arrived")
         return channel.exit_status
     finally:
         channel.close()

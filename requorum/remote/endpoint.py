@@ -1,4 +1,4 @@
-"""Where and how to log in: the inventory's settings, filled up from ssh_config (ssh_config(5))."""
+"""Work out where and how to log in, from the inventory's settings and ssh_config(5)."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from requorum.remote.errors import RemoteError
 from requorum.remote.known_hosts import DEFAULT_FILES
 
 DEFAULT_IDENTITIES = (Path("~/.ssh/id_ed25519"), Path("~/.ssh/id_ecdsa"), Path("~/.ssh/id_rsa"))
-DEFAULT_USER = "root"  # unlike ssh, which takes the name of whoever runs it: most commands need root
+DEFAULT_USER = "root"  # ssh defaults to the local user name, but most of our commands need root
 MAX_JUMPS = 8
 
 
 class Host(Protocol):
-    """A host as the inventory declares it: `EtcdHost`, `MasterHost`, `NodeHost`."""
+    """A host as the inventory declares it: an `EtcdHost`, a `MasterHost` or a `NodeHost`."""
 
     @property
     def name(self) -> str:
@@ -38,26 +38,30 @@ class Host(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """One sshd, and all that is needed to log in to it; `host` is its name in the inventory, or in ssh_config.
-
-    `names` are what its key may be known under, in the order in which they are looked up. `identities` are key files
-    to try before the agent's; with `only_identities` nothing else is tried. `jumps` are passed through first.
-    """
+    """One SSH server and everything needed to log in to it."""
 
     host: str
+    """Its name in the inventory or, for a jump host, in ssh_config."""
     address: str
     port: int
     user: str
     names: tuple[str, ...]
+    """The names under which its host key is looked up, in order."""
     known_hosts: tuple[Path, ...]
     identities: tuple[Path, ...]
+    """The key files to try before the agent's keys."""
     only_identities: bool
+    """Try no keys other than `identities`."""
     proxy_command: str | None = None
     jumps: tuple[Endpoint, ...] = ()
+    """The jump hosts on the route, in order."""
 
 
 def _config(host: Host) -> paramiko.SSHConfig:
-    """What the inventory says, then both files: the first value wins, also for `Match` and ``%h``."""
+    """Return the inventory's settings followed by both ssh_config files.
+
+    The first value wins, also in `Match` and ``%h``.
+    """
     texts = [f"Host {host.name} {host.address}"]
     if host.ssh.user is not None:
         texts.append(f"User {host.ssh.user}")
@@ -70,7 +74,7 @@ def _config(host: Host) -> paramiko.SSHConfig:
 
 @dataclass(frozen=True, slots=True)
 class _Settings:
-    """ssh_config's answers for the names of one host; the first name that has one wins."""
+    """The ssh_config settings for each name of one host. The first name that has a value wins."""
 
     found: tuple[paramiko.SSHConfigDict, ...]
 
@@ -90,15 +94,15 @@ class _Settings:
         return tuple(Path(file).expanduser() for file in dict.fromkeys(files) if file.lower() != "none")
 
     def known_hosts(self) -> tuple[Path, ...]:
-        user, everyone = self.get("userknownhostsfile"), self.get("globalknownhostsfile")
+        user, system = self.get("userknownhostsfile"), self.get("globalknownhostsfile")
         return (
             *(map(Path, shlex.split(user)) if user else DEFAULT_FILES[:2]),
-            *(map(Path, shlex.split(everyone)) if everyone else DEFAULT_FILES[2:]),
+            *(map(Path, shlex.split(system)) if system else DEFAULT_FILES[2:]),
         )
 
 
 def _split_jump(jump: str) -> tuple[str | None, str, int | None]:
-    """``[user@]host[:port]`` or ``ssh://…``, as ProxyJump has it."""
+    """Split a ProxyJump entry, ``[user@]host[:port]`` or ``ssh://...``, into user, host and port."""
     match = re.fullmatch(r"(?:ssh://)?(?:(.+)@)?(?:\[([^]]+)]|([^:@]+))(?::(\d+))?/?", jump.strip())
     if match is None:
         raise ValueError(f"ProxyJump {jump!r} is not [user@]host[:port]")
@@ -131,7 +135,7 @@ def _jumps(config: paramiko.SSHConfig, settings: _Settings, depth: int) -> tuple
     if value is None or value.lower() == "none":
         return ()
     first, *rest = value.split(",")
-    # Only the first of a chain may itself need a jump: the others are reached from the one before.
+    # Only the first host of a chain can have its own jump hosts. Each later one is reached from the previous one.
     chain = list(_jump(config, first, depth))
     for jump in rest:
         chain.append(_jump(config, jump, depth)[-1])
@@ -139,12 +143,12 @@ def _jumps(config: paramiko.SSHConfig, settings: _Settings, depth: int) -> tuple
 
 
 def resolve(host: Host) -> Endpoint:
-    """All that is needed to log in to a host of the inventory.
+    """Return the endpoint for a host in the inventory.
 
-    What the inventory says wins. The rest comes from ssh_config, read for the host's name and then for its address.
-    With an identity_file in the inventory only that key is tried; with a known_hosts only that file counts.
+    The inventory's settings win. The rest come from ssh_config, looked up by the host's name and then by its address.
+    If the inventory sets identity_file or known_hosts, only that file is used.
 
-    Raises RemoteError where ssh_config cannot be read or makes no sense.
+    Raises RemoteError if ssh_config is unreadable or invalid.
     """
     try:
         config = _config(host)
@@ -167,7 +171,7 @@ def resolve(host: Host) -> Endpoint:
     except (OSError, ValueError, KeyError, paramiko.SSHException) as error:
         raise RemoteError(
             host.name,
-            expected="an ssh_config that can be read",
+            expected="a valid ssh_config",
             found=f"{type(error).__name__}: {error}",
-            advice=f"correct {USER_CONFIG} or {SYSTEM_CONFIG}; `ssh -G {host.name}` shows how ssh reads them",
+            advice=f"Correct {USER_CONFIG} or {SYSTEM_CONFIG}. To see how ssh reads them, run:\nssh -G {host.name}",
         ) from None

@@ -1,15 +1,15 @@
-"""What can go wrong on the way to a host: what was expected, what was found, and what to do next."""
+"""Errors in reaching a host or running a command. Each says what was expected, what was found and what to do."""
 
 from __future__ import annotations
 
 
 class RemoteError(Exception):
-    """A command on a host did not give an answer that can be used.
+    """A command on a host gave no usable result.
 
-    `host` is its name in the inventory; `expected`, `found` and `advice` are for a reader at 3 a.m. `jump`: what was
-    found is of a jump host on the way to it.
-    Where it is not one of the subclasses, the command did not begin on the host; or it ended with an exit code that
-    `fetch` cannot use.
+    `host` is the name in the inventory. `expected`, `found` and `advice` are shown to the operator. `jump` is true if
+    the fault is at a jump host on the route.
+
+    The base class itself means that the command did not start, or that a `fetch` ended with a non-zero exit code.
     """
 
     def __init__(self, host: str, *, expected: str, found: str, advice: str, jump: bool = False) -> None:
@@ -24,7 +24,7 @@ class RemoteError(Exception):
         return f"{self.host}: expected {self.expected}; found {self.found}. Next: {self.advice}"
 
     def __reduce__(self) -> tuple[object, tuple[type[RemoteError], tuple[str, str, str, str], bool]]:
-        # Exceptions cross process borders under xdist; the keyword-only arguments need help with that.
+        # xdist pickles exceptions between processes, and default pickling cannot pass keyword-only arguments.
         return _rebuild, (type(self), (self.host, self.expected, self.found, self.advice), self.jump)
 
 
@@ -34,28 +34,28 @@ def _rebuild(kind: type[RemoteError], fields: tuple[str, str, str, str], jump: b
 
 
 class UnreachableError(RemoteError):
-    """No connection: the name does not resolve, or the port refuses, is silent or has no route. Nothing was sent."""
+    """The name does not resolve, or the connection was refused, timed out or has no route. Nothing was sent."""
 
 
 class LoginRefusedError(UnreachableError):
-    """The host is there, and does not let us in: it takes none of our keys, or hangs up before. Nothing was run."""
+    """The host is up, but accepts none of our keys or closes the connection before login. Nothing was run."""
 
 
 class UnknownHostKeyError(RemoteError):
-    """No key of this host is known, so it could be anyone. Nothing was sent but the first handshake."""
+    """The host's key is not known, so its identity is unverified. Only the handshake was sent."""
 
 
 class ChangedHostKeyError(RemoteError):
-    """The host shows another key than the known one: reinstalled, another machine, or an attack."""
+    """The host's key differs from the known one: a reinstalled host, a different machine, or an attack."""
 
 
 class SudoRefusedError(RemoteError):
-    """The user may not run the command as root without a password. The command did not begin."""
+    """The user cannot run the command as root without a password. The command did not start."""
 
 
 class DeadlineError(RemoteError):
-    """The command was stopped on the host, with its children, because its time was up. It may have done a part."""
+    """The host killed the command and its children at the deadline. It may have partly completed."""
 
 
 class ConnectionLostError(RemoteError):
-    """The answer did not arrive. The command may or may not have run: its outcome is unknown."""
+    """The result did not arrive. The command may or may not have run."""

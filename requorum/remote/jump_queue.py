@@ -1,4 +1,4 @@
-"""Who may open a connection to a jump host now: all hosts behind it are reached at the same time."""
+"""Limit concurrent logins to a jump host. All hosts behind it are contacted at the same time."""
 
 from __future__ import annotations
 
@@ -9,36 +9,36 @@ from contextlib import contextmanager
 
 from requorum.remote.errors import RemoteError
 
-AT_ONCE = 5
-"""How many may log in to one sshd at a time: from 10 on it drops some of them (MaxStartups)."""
+MAX_LOGINS = 5
+"""Concurrent logins to one sshd. By default it starts dropping connections at 10 (MaxStartups)."""
 
 
-class Turns:
-    """The turns at one jump host."""
+class JumpQueue:
+    """The queue of logins to one jump host."""
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
         self._busy = 0
-        self._silences = 0
+        self._timeouts = 0
 
     @contextmanager
     def turn(self, seconds: float) -> Iterator[None]:
-        """Wait for one, and have it. `seconds` is what a jump host that is silent costs.
+        """Wait for a free login slot and hold it. `seconds` is the connection timeout.
 
-        Behind such a one nobody waits any longer: one after the other would find out the same.
+        If a login times out, all waiters are released. Otherwise each would wait in turn for the same timeout.
         """
         with self._changed:
-            before = self._silences
-            self._changed.wait_for(lambda: self._busy < AT_ONCE or self._silences != before)
+            before = self._timeouts
+            self._changed.wait_for(lambda: self._busy < MAX_LOGINS or self._timeouts != before)
             self._busy += 1
-        began, silent = time.monotonic(), False
+        began, timed_out = time.monotonic(), False
         try:
             yield
         except RemoteError:
-            silent = time.monotonic() - began > seconds / 2
+            timed_out = time.monotonic() - began > seconds / 2
             raise
         finally:
             with self._changed:
                 self._busy -= 1
-                self._silences += silent
+                self._timeouts += timed_out
                 self._changed.notify_all()

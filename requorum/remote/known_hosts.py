@@ -1,4 +1,4 @@
-"""The host keys that this machine knows: OpenSSH's known_hosts files, read strictly (sshd(8), SSH_KNOWN_HOSTS)."""
+"""Read OpenSSH known_hosts files strictly (sshd(8), SSH_KNOWN_HOSTS FILE FORMAT)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DEFAULT_FILES = (
 
 @dataclass(frozen=True, slots=True)
 class KnownKey:
-    """One line of a known_hosts file that names a host: its key type, the key's bytes, and where it was read."""
+    """One host key from a known_hosts file, and where it was found."""
 
     type: str
     blob: bytes
@@ -32,19 +32,19 @@ class KnownKey:
 
 @dataclass(frozen=True, slots=True)
 class KnownKeys:
-    """The keys known for `name`, as it stands in the files: ``host``, or ``[host]:port`` off port 22."""
+    """The keys known for `name`, spelled as in the files: ``host``, or ``[host]:port`` if the port is not 22."""
 
     name: str
     keys: tuple[KnownKey, ...]
 
 
 def fingerprint(blob: bytes) -> str:
-    """The key's fingerprint as `ssh-keygen -l` shows it: ``SHA256:…``."""
+    """Return the key's fingerprint as `ssh-keygen -l` shows it: ``SHA256:...``."""
     return "SHA256:" + base64.b64encode(hashlib.sha256(blob).digest()).decode().rstrip("=")
 
 
 def with_port(name: str, port: int) -> str:
-    """The host as known_hosts files name it."""
+    """Return the host as it is spelled in known_hosts files."""
     return name if port == 22 else f"[{name}]:{port}"
 
 
@@ -73,28 +73,28 @@ def _keys(file: Path, name: str) -> Iterable[KnownKey]:
     except FileNotFoundError:
         return  # the default files need not exist; the inventory has checked the one it names
     for number, line in enumerate(lines, start=1):
-        words = line.split()
-        if not words or words[0].startswith("#"):
+        columns = line.split()
+        if not columns or columns[0].startswith("#"):
             continue
-        marker = words.pop(0) if words[0].startswith("@") else ""
+        marker = columns.pop(0) if columns[0].startswith("@") else ""
         # Host certificates are not supported: a line for a CA says nothing about the host's own key.
-        if marker not in ("", "@revoked") or len(words) < 3 or not _matches(words[0], name):
+        if marker not in ("", "@revoked") or len(columns) < 3 or not _matches(columns[0], name):
             continue
         try:
-            blob = base64.b64decode(words[2], validate=True)
+            blob = base64.b64decode(columns[2], validate=True)
         except binascii.Error:
-            continue  # as OpenSSH does: a damaged line names no key, and a host without one is refused
-        yield KnownKey(words[1], blob, marker == "@revoked", file, number)
+            continue  # as OpenSSH does: ignore a damaged line; a host without a valid key is refused
+        yield KnownKey(columns[1], blob, marker == "@revoked", file, number)
 
 
 def lookup(files: Iterable[Path], names: Iterable[str], port: int) -> KnownKeys | None:
-    """The keys known for the first of `names` that has any; None where none has.
+    """Return the keys of the first of `names` that has any, or None.
 
-    The first name that is known decides alone, as OpenSSH's HostKeyAlias does: when an address has gone to another
-    host whose key is known too, that key must not pass for the host that was meant. Off port 22 a line for the bare
-    host counts where there is none with the port, as in OpenSSH.
+    Only that name counts, as with OpenSSH's HostKeyAlias. If an address has moved to another known host, that host's
+    key must not be accepted for the intended one. As in OpenSSH, an entry without a port is used if there is none for a
+    non-standard port.
 
-    Raises OSError where a file is there and cannot be read.
+    Raises OSError if a file exists but cannot be read.
     """
     paths = [file.expanduser() for file in files]
     for name in names:

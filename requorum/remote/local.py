@@ -1,4 +1,4 @@
-"""The machine that runs this, asked and changed in the way of a host: by scripts under bash, each told to the journal."""
+"""Run bash scripts on the control node as on any host, and report each one for the journal."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from requorum.remote.redact import redact
 from requorum.remote.result import CommandEnded, OnCommand, Result, as_text
 
 _CONTENT = re.compile(r"[A-Za-z0-9+/]{120,}={0,2}")
-"""Base64 of a file's content, which may hold passwords; the change's own difference is what is shown."""
+"""Base64 file content, which may contain passwords. The journal shows the change's diff instead."""
 
 
 @dataclass(frozen=True)
 class LocalRunner:
-    """Runs scripts on this machine."""
+    """Run scripts on the control node."""
 
     name: str
     on_command: OnCommand
 
     def run(self, script: str, *, seconds: float, change: bool = False) -> Result:
-        """Run a script; Ctrl-C does not reach it, so that a change comes to its end. Raises ConnectionLost."""
+        """Run a script, shielded from Ctrl-C so that a change can finish. Raises ConnectionLostError on a timeout."""
         began = time.monotonic()
         process = subprocess.Popen(
             ["bash", "-c", 'eval "$(cat)"'],
@@ -43,18 +43,18 @@ class LocalRunner:
             process.communicate()
             raise ConnectionLostError(
                 self.name,
-                expected=f"an end within {seconds:.0f} s on this machine",
-                found="none; it was killed",
-                advice="look whether this machine's disk answers (df -h, dmesg), then run the same command again",
+                expected=f"the command to end within {seconds:.0f} s on the control node",
+                found="it timed out and was killed",
+                advice="Check that the control node's disk responds, then repeat the command.\ndf -h\ndmesg",
             ) from None
         took = round((time.monotonic() - began) * 1000)
         result = Result(script, process.returncode, as_text(out), as_text(err), took)
-        told = redact(_CONTENT.sub("[content]", script))
+        shown = redact(_CONTENT.sub("[content]", script))
         self.on_command(
-            CommandEnded(self.name, told, result.exit, took, redact(result.stdout), redact(result.stderr), change)
+            CommandEnded(self.name, shown, result.exit, took, redact(result.stdout), redact(result.stderr), change)
         )
         return result
 
     def fetch(self, script: str, to: Path, *, seconds: float) -> str:
-        """Nothing is fetched from this machine to itself. Raises NotImplementedError."""
-        raise NotImplementedError(f"a fetch of {to} from this machine")
+        """Raise NotImplementedError: the control node never fetches from itself."""
+        raise NotImplementedError(f"cannot fetch {to} from the control node itself")

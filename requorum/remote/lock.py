@@ -1,9 +1,11 @@
-"""The lock of a run on a host: one file, whose line names the run and its holder. Text only, no I/O.
+"""The host lock, which keeps two runs from changing one host. This module builds and parses text; it does no I/O.
 
-The holder is a process on the host at the other end of the run's own connection: it ends with the connection, however
-that ends, and a lock without a living holder is free. A run that connects again takes it again, before anything else.
-The file is locked (flock) while a change is made and while a run takes it, and every change looks whether the line is
-still its own run's: so two runs never write to one host.
+The lock is a file with one line that identifies the run and its holder. The holder is a process on the host that lives
+as long as the run's SSH connection, however that ends. A lock without a running holder is free. A run that reconnects
+reclaims the lock before anything else.
+
+The file is locked with flock while a change is applied and while a run claims it. Every change first checks that the
+line still belongs to its own run.
 """
 
 from __future__ import annotations
@@ -13,17 +15,19 @@ from dataclasses import dataclass
 
 PATH = "/run/lock/requorum.lock"
 HOURS = 12
-"""The longest that a holder lives: a connection whose other end lost its power can seem to stand for long."""
+"""The longest that a holder runs. A connection can appear open for a long time after the control node loses power."""
 WAIT_SECONDS = 60
-"""How long a change, or a run that takes the lock, waits for another change on the host."""
+"""How long a change or a claim waits for another change on the host."""
 
 TAKEN, OTHER, BUSY = "taken", "other", "busy"
-"""What `claim` answers: it is ours now; the line is not the expected one; a change runs on and on."""
-LOST = "requorum: the lock is of another run now:"
-"""How a change that was refused begins its answer."""
+"""The replies of `claim`: the lock is now ours; its line is not the expected one; another change is still running."""
+LOST = "requorum: lock-lost:"
+"""The token that `guard` prints when it refuses a change. It is parsed, not shown."""
+RUN_PREFIX = "run "
+"""Follows `LOST` if another run has the lock. Without it the lock is free."""
 
-_LIVES = """
-lives() {  # the process with this number began at this time
+_IS_RUNNING = """
+is_running() {  # succeeds if process $1 is running and has the start time $2
   local stat
   { read -r stat < "/proc/$1/stat"; } 2>/dev/null || return 1
   set -- "$2" ${stat##*) }
@@ -34,7 +38,7 @@ lives() {  # the process with this number began at this time
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """Who takes a lock: `token` is the run's own, and in no other line; `since` is UTC."""
+    """The run that claims a lock. `token` is unique to the run, and `since` is in UTC."""
 
     token: str
     run: str
@@ -44,48 +48,51 @@ class Owner:
 
 @dataclass(frozen=True, slots=True)
 class HostLock:
-    """What a host says of its lock. `line` is the file's; `alive`: its holder lives; `busy`: a change is made now."""
+    """The state of the lock on a host."""
 
     line: str
+    """The content of the lock file."""
     alive: bool
+    """Whether the holder process is running."""
     busy: bool
+    """Whether a change is being applied right now."""
 
     @property
     def token(self) -> str:
-        """That of the run that took it last; empty where none did since the host's boot."""
-        return self._word(0)
+        """The token of the last run that claimed the lock; empty if none has since the host booted."""
+        return self._field(0)
 
     @property
     def run(self) -> str:
-        """The run that took it last; empty where none did since the host's boot."""
-        return self._word(4)
+        """The ID of the last run that claimed the lock; empty if none has since the host booted."""
+        return self._field(4)
 
     @property
     def description(self) -> str:
-        """For a reader; times are UTC."""
-        return f"run {self.run} by {self._word(5)}, since {self._word(3)}" if self.run else "no run"
+        """The run, its operator and its start time (UTC), for messages."""
+        return f"run {self.run} by {self._field(5)}, since {self._field(3)}" if self.run else "no run"
 
-    def _word(self, number: int) -> str:
-        words = self.line.split(" ", 5)
-        return words[number] if len(words) == 6 else ""
+    def _field(self, number: int) -> str:
+        fields = self.line.split(" ", 5)
+        return fields[number] if len(fields) == 6 else ""
 
 
 FREE = HostLock("", alive=False, busy=False)
 
-COMMAND = f"""#: the lock of a run
-{_LIVES}
-[ -e {PATH} ] || exit 0  # a look makes no file
+COMMAND = f"""#: read the host lock
+{_IS_RUNNING}
+[ -e {PATH} ] || exit 0  # reading must not create the file
 flock -s -n {PATH} true && busy=no || busy=yes
 line=$(cat {PATH}) || exit
 read -r token pid start rest <<< "$line"
-lives "${{pid:-none}}" "$start" && alive=yes || alive=no
+is_running "${{pid:-none}}" "$start" && alive=yes || alive=no
 echo "$busy $alive $line"
 """
-"""Looks at the lock. Read-only."""
+"""Prints the state of the lock. It changes nothing."""
 
 
 def parse(output: str) -> HostLock:
-    """The lock from the output of COMMAND; empty where there is none yet. Raises ValueError for anything else."""
+    """Parse the output of `COMMAND`. Empty output means a free lock. Raises ValueError for invalid output."""
     if not output.strip():
         return FREE
     busy, _, rest = output.rstrip("\n").partition(" ")
@@ -96,31 +103,31 @@ def parse(output: str) -> HostLock:
 
 
 def claim(owner: Owner, expected: str) -> str:
-    """Shell: take the lock if its line is still the expected one, end whoever holds it, answer, and hold it.
+    """Return a script that takes the lock if its line still equals `expected`.
 
-    The process that this becomes lives until its standard input ends.
+    The script kills the previous holder, prints its reply and becomes the new holder, until its standard input closes.
     """
-    return _taking(owner, f'[ "$line" = {shlex.quote(expected)} ]')
+    return _claim_script(owner, f'[ "$line" = {shlex.quote(expected)} ]')
 
 
-def claim_again(owner: Owner, under_way: str) -> str:
-    """Shell: the same after the connection of its holder was lost, if no other run has taken the lock meanwhile.
+def claim_again(owner: Owner, still_active: str) -> str:
+    """Return a script that reclaims the lock after a lost connection, unless another run has taken it.
 
-    After the host's reboot it is nobody's, and says of no run that came and went before. `under_way` does: shell that fails
-    where what this run does is over.
+    A reboot clears the lock, which then cannot show whether another run finished the recovery in the meantime. In that
+    case the shell test `still_active` decides: it must fail if this run's work is over.
     """
-    return _taking(owner, f'[ "${{line%% *}}" = {owner.token} ] || {{ [ -z "$line" ] && {under_way}; }}')
+    return _claim_script(owner, f'[ "${{line%% *}}" = {owner.token} ] || {{ [ -z "$line" ] && {still_active}; }}')
 
 
-def _taking(owner: Owner, mine: str) -> str:
+def _claim_script(owner: Owner, condition: str) -> str:
     quote = shlex.quote
-    return f"""{_LIVES}
+    return f"""{_IS_RUNNING}
 exec 8>>{PATH} || exit
 flock -w {WAIT_SECONDS} 8 || {{ echo {BUSY}; exit 0; }}
 line=$(cat {PATH})
-{{ {mine}; }} || {{ echo "{OTHER} no no $line"; exit 0; }}
+{{ {condition}; }} || {{ echo "{OTHER} no no $line"; exit 0; }}
 read -r token pid start rest <<< "$line"
-lives "${{pid:-none}}" "$start" && kill -9 "$pid"
+is_running "${{pid:-none}}" "$start" && kill -9 "$pid"
 read -r stat < /proc/$$/stat
 set -- ${{stat##*) }}
 printf '%s %s %s %s\\n' {quote(owner.token)} $$ "${{20}}" {quote(f"{owner.since} {owner.run} {owner.operator}")} > {PATH} ||
@@ -132,9 +139,9 @@ exec cat > /dev/null
 
 
 def guard(token: str, path: str) -> str:
-    """Shell, for a change that has the file locked: end it unless the lock is this run's; of nobody's it names no run."""
+    """Return a shell snippet that ends a change unless this run has the lock. The caller must hold the flock."""
     return (
         f"{{ read -r rq_token rq_pid rq_start rq_since rq_run rq_operator < {path}; }} 2>/dev/null; "
         f'[ "$rq_token" = {token} ] || '
-        f'{{ echo "{LOST} ${{rq_run:+run $rq_run by $rq_operator, since $rq_since}}" >&2; exit 1; }}'
+        f'{{ echo "{LOST} ${{rq_run:+{RUN_PREFIX}$rq_run by $rq_operator, since $rq_since}}" >&2; exit 1; }}'
     )

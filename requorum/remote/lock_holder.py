@@ -1,4 +1,4 @@
-"""A script that lives as long as a connection: the holder of a host's lock."""
+"""Start the holder of a host lock: a script that runs as long as its connection is open."""
 
 from __future__ import annotations
 
@@ -7,27 +7,30 @@ from dataclasses import dataclass
 import paramiko
 
 from requorum.remote import script as wire
-from requorum.remote.channel import Marked, Memory, begin
+from requorum.remote.channel import CappedBuffer, Marked, start_background
 from requorum.remote.result import as_text
 
 _BYTES = 64 * 1024
-_GRACE_SECONDS = 10  # on top of what the script itself may wait for the lock
+_GRACE_SECONDS = 10  # added to the time that the script may wait for the lock
 
 
 @dataclass(frozen=True, slots=True)
 class Holder:
-    """One that has begun; `line` is what it said first, None where it said nothing. It lives while `channel` is kept."""
+    """A started holder. It runs as long as `channel` stays open."""
 
     channel: paramiko.Channel
     line: str | None
+    """Its first line of output; None if it printed none."""
     stderr: str
 
 
-def begun(channel: paramiko.Channel, script: str, *, sudo: bool) -> Holder:
-    """Begin the script, and wait for its first line. Raises SessionLostError, SessionRefusedError."""
-    mark, memory, stderr = wire.new_mark(), Memory(_BYTES), Memory(_BYTES)
+def start_holder(channel: paramiko.Channel, script: str, *, sudo: bool) -> Holder:
+    """Start the script and wait for its first line. Raises SessionLostError or SessionRefusedError."""
+    mark, memory, stderr = wire.new_mark(), CappedBuffer(_BYTES), CappedBuffer(_BYTES)
     stdout, command = Marked(mark, memory), wire.hold(script, mark=mark, sudo=sudo)
     wait = wire.LOCK_SECONDS + _GRACE_SECONDS
-    begin(channel, command, stdout=stdout, stderr=stderr, said=lambda: b"\n" in memory.data, seconds=wait)
+    start_background(
+        channel, command, stdout=stdout, stderr=stderr, is_ready=lambda: b"\n" in memory.data, seconds=wait
+    )
     line, newline, _ = as_text(memory.data).partition("\n")
     return Holder(channel, line if newline else None, as_text(stderr.data))

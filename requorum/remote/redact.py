@@ -1,4 +1,4 @@
-"""Takes secrets out of text before anybody writes it down."""
+"""Remove secrets from text before it is recorded."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ import re
 
 HIDDEN = "[redacted]"
 
-# Each pattern begins with what is rare: every word that is written down goes through all of them.
-# A block without its END line is hidden to the end of the text: it may have been cut by a cap.
+# Each pattern starts with a rare token for speed, because all recorded text passes through all of them.
+# A block without its END line is hidden to the end of the text: the output may have been truncated.
 _PEM = re.compile(r"-----BEGIN (?P<kind>[A-Z0-9 ]*PRIVATE KEY)-----.*?(?:-----END (?P=kind)-----|\Z)", re.DOTALL)
-# A kubeconfig's client-key-data, a Secret; also what a read of ours packs: a process's environment, a manifest.
+# Base64 as in a kubeconfig's client-key-data or a Secret, or in our own output (a process environment, a manifest).
 _BASE64 = re.compile(r"[A-Za-z0-9+/]{16,}={0,2}")
-# Base64 of "-----BEGIN " where a word begins elsewhere: behind a slash, or the n of a line's end that is spelt out.
+# Base64 of "-----BEGIN " in the middle of a token, such as after a slash or a literal "\n".
 _PEM_BASE64 = re.compile(r"LS0tLS1CRUdJTi[A-Za-z0-9+/]+={0,2}")
 _USER_OPTION = re.compile(r"(--user(?:=|\s+)['\"]?[^\s:'\"]+:)[^\s'\"]+")
 _SECRET_OPTION = re.compile(
     r"(--?[a-z-]{0,40}(?:password|passwd|passphrase|secret|token)(?:=|\s+)['\"]?)[^\s'\"]+", re.IGNORECASE
 )
-# `ETCD_INITIAL_CLUSTER_TOKEN` only names a cluster, and `ETCD_AUTH_TOKEN` a kind of token: both help the reader.
+# `ETCD_INITIAL_CLUSTER_TOKEN` only names a cluster, and `ETCD_AUTH_TOKEN` a token type. Neither is a secret.
 _VARIABLE = re.compile(
     r"((?:PASSWORD|PASSWD|PASSPHRASE|SECRET|TOKEN(?<!\bETCD_INITIAL_CLUSTER_TOKEN)(?<!\bETCD_AUTH_TOKEN))\s*=\s*)"
     r"(?:'[^']*'|\"[^\"]*\"|[^\s\0'\"]+)"
@@ -34,19 +34,19 @@ _URL = re.compile(r"(://[^\s:/@]+:)[^\s/@]+@")
 
 
 def _hide_base64(match: re.Match[str]) -> str:
-    word = match.group()
+    encoded = match.group()
     try:
-        packed = base64.b64decode(word[: len(word) // 4 * 4])  # its end may have been cut by a cap
+        decoded = base64.b64decode(encoded[: len(encoded) // 4 * 4])  # the end may have been truncated
     except binascii.Error:
-        return word
-    text = packed.decode("utf-8", errors="replace")
-    return HIDDEN if _redact_plain(text) != text else word
+        return encoded
+    text = decoded.decode("utf-8", errors="replace")
+    return HIDDEN if _redact_plain(text) != text else encoded
 
 
 def redact(text: str) -> str:
-    """The text with private keys, passwords and tokens replaced by ``[redacted]``.
+    """Return the text with private keys, passwords and tokens replaced by ``[redacted]``.
 
-    What names things, as `ETCD_INITIAL_CLUSTER_TOKEN` does, stays. Certificates stay: they are public.
+    Identifiers such as `ETCD_INITIAL_CLUSTER_TOKEN` are kept, and so are certificates, which are public.
     """
     for pattern in (_BASE64, _PEM_BASE64):
         text = pattern.sub(_hide_base64, text)

@@ -1,4 +1,4 @@
-"""What a command on a host gave back."""
+"""The results of commands."""
 
 from __future__ import annotations
 
@@ -7,27 +7,29 @@ from dataclasses import dataclass
 
 
 def as_text(data: bytes) -> str:
-    r"""UTF-8 text; bytes that are none are shown as ``\xff``, so that nothing is lost or guessed."""
+    r"""Decode UTF-8. Invalid bytes are shown as ``\xff``, so that nothing is lost or guessed."""
     return data.decode("utf-8", errors="backslashreplace")
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """One finished command. `command` is the script as given; `truncated` says that an output was cut at its cap."""
+    """One finished command."""
 
     command: str
+    """The script as the caller gave it."""
     exit: int
     stdout: str
     stderr: str
     milliseconds: int
     truncated: bool = False
+    """Whether an output stream exceeded its cap."""
     stdout_bytes: bytes = b""
     stderr_bytes: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """One command of a batch. `exit` is 124 where its time was up; then its output is what came until then."""
+    """The result of one command in a batch. After a timeout, `exit` is 124 and the output is partial."""
 
     exit: int
     stdout: str
@@ -36,21 +38,19 @@ class Output:
     stdout_bytes: bytes = b""
 
 
-def as_file(answer: Result | Output) -> str:
-    """The output as the text of a file that may be written again: bytes that are no UTF-8 are kept (`surrogateescape`)."""
-    return answer.stdout_bytes.decode("utf-8", errors="surrogateescape")
+def as_file(result: Result | Output) -> str:
+    """Return stdout as file content that can be written back unchanged. Invalid UTF-8 uses `surrogateescape`."""
+    return result.stdout_bytes.decode("utf-8", errors="surrogateescape")
 
 
 @dataclass(frozen=True, slots=True)
 class CommandEnded:
-    """What is told about every command, for the journal: secrets redacted, outputs capped.
-
-    `exit` is None where the answer did not arrive or the command did not begin; `stderr` then says why.
-    """
+    """A command as reported for the journal, with secrets redacted and output capped."""
 
     host: str
     command: str
     exit: int | None
+    """None if the command did not start or its result did not arrive. `stderr` then says why."""
     milliseconds: int
     stdout: str
     stderr: str

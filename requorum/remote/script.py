@@ -1,10 +1,11 @@
-"""What is sent to a host: the wrapper around a script, the batch script, and its frames. Text only, no I/O.
+"""Build the command lines that are sent to a host, and parse the output of a batch. No I/O.
 
-Every script is bash, runs with LC_ALL=C, root's usual PATH and the usual umask (a hardened root's would keep etcd's user
-from what is made for it; what makes secrets sets its own), has no terminal, sees nothing of what root's shell exports for
-etcdctl, nor proxies, and is stopped by the host itself (`timeout`, with all its children) when its time is up: closing an
-SSH channel leaves a command running.
-The login shell must be a POSIX shell, for it reads the command line; what its profile prints is cut off.
+Every script runs in bash without a terminal, with LC_ALL=C and root's usual PATH. etcdctl and proxy variables from
+root's shell are unset. The umask is 022, because a stricter one would hide new files from the etcd user; a script that
+creates secrets sets its own. The host enforces the deadline with `timeout` and kills all children too, because closing
+an SSH channel leaves a command running.
+
+The login shell parses the command line, so it must be a POSIX shell. Anything its profile prints is discarded.
 """
 
 from __future__ import annotations
@@ -23,26 +24,27 @@ Key = TypeVar("Key", bound=str)
 
 LOCK = hostlock.PATH
 LOCK_SECONDS = hostlock.WAIT_SECONDS
-KILL_SECONDS = 5  # between asking a script to end and making it
+KILL_SECONDS = 5  # between SIGTERM and SIGKILL
 ARGUMENT_BYTES = 96 * 1024  # Linux refuses a single argument of 128 KiB
-STREAM_BYTES = 8 * 1024 * 1024  # of each stream of a batch's command
+STREAM_BYTES = 8 * 1024 * 1024  # the cap on each stream of a command in a batch
 
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-# etcdctl from 3.4 on refuses a variable beside its flag, and through a proxy no member is reached that allows its peers only.
+# etcdctl 3.4 and later refuses an option that is set both as a variable and as a flag. A proxy cannot reach a member
+# that accepts connections only from its peers.
 _UNSET = 'unset GREP_OPTIONS "${!ETCDCTL_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY'
 
-# `timeout` is content when the script itself has ended; a child that ignores the request to end is killed here, by
-# the process group that timeout made. This shell also gives an exit code for a script that had to be killed.
-# (A shell gives /dev/null to what it starts with &; hence the detour for standard input. Without a locale to load,
-# `timeout` and bash are there a millisecond sooner, for each of some two hundred commands.)
+# `timeout` returns once the script itself has ended. A child that ignores SIGTERM is killed here, through the process
+# group that `timeout` created. This shell also provides an exit code for a script that had to be killed.
+# Standard input goes through descriptor 3, because a shell gives /dev/null to a background command. With LC_ALL=C,
+# `timeout` and bash load no locale, which saves a millisecond on each of about two hundred commands.
 _GUARD = (
     "exec 3<&0; LC_ALL=C %s <&3 3<&- & p=$!; exec 3<&-; wait $p; r=$?; "
     "[ $r != 124 ] || kill -s KILL -- -$p 2>/dev/null; exit $r"
 )
 
-# A frame is MARK:number:stdout:stderr:exit, streams in base64. Each command has its own deadline, so that one that
-# hangs does not cost the others' answers. Frames leave whole, one at a time: a byte in a pipe is the permit to write.
+# A frame is MARK:number:stdout:stderr:exit, with the streams in base64. Each command has its own deadline, so that one
+# that hangs does not affect the others. Frames do not interleave: a job must take the one byte in a pipe before it writes.
 _BATCH = r"""
 exec {rq_permit}<> <(:)
 printf . >&"$rq_permit"
@@ -66,7 +68,7 @@ rq_job() {
 }
 """
 
-# Each in a shell of its own; behind its output the mark, on both streams, and its exit code.
+# Run each script in a subshell. After it, print the mark on both streams, with the exit code on stdout.
 _TOGETHER = r"""
 for rq_one; do
   (eval "$rq_one")
@@ -76,50 +78,49 @@ done
 
 
 def new_mark() -> str:
-    """A word that no output holds by chance."""
+    """Return a random token that no output contains by chance."""
     return f"requorum-{secrets.token_hex(8)}"
 
 
-def _began(mark: str) -> str:
-    said = f"printf '\\n%s\\n' {mark}; printf '\\n%s\\n' {mark} >&2"
-    return f'{said}; umask 022; {_UNSET}; export LC_ALL=C TZ=UTC0 PATH="$PATH:{_PATH}"'
+def _prologue(mark: str) -> str:
+    announce = f"printf '\\n%s\\n' {mark}; printf '\\n%s\\n' {mark} >&2"
+    return f'{announce}; umask 022; {_UNSET}; export LC_ALL=C TZ=UTC0 PATH="$PATH:{_PATH}"'
 
 
 def hold(script: str, *, mark: str, sudo: bool) -> str:
-    """The command line of a script that lives as long as its standard input, and some hours at most."""
-    words = ["sudo", "-n", "--"] if sudo else []
+    """Return the command line for a script that runs until its standard input closes, or for `lock.HOURS` at most."""
+    argv = ["sudo", "-n", "--"] if sudo else []
     limited = ["timeout", "-k", str(KILL_SECONDS), f"{hostlock.HOURS}h", "bash", "--norc", "-c"]
-    return shlex.join([*words, *limited, f"{_began(mark)}\n{script}"])
+    return shlex.join([*argv, *limited, f"{_prologue(mark)}\n{script}"])
 
 
 def wrap(
     script: str, *, mark: str, seconds: float, sudo: bool, stdin: bytes | None, locked: bool, owner: str = ""
 ) -> tuple[str, bytes]:
-    """The command line that runs `script`, and what to send on its standard input.
+    """Return the command line that runs `script`, and the data to send to its standard input.
 
-    The mark, alone on a line, begins both streams once the script itself begins: without it nothing ran, and the
-    wrapper says why. `locked` waits for another change on this host, of whichever run; it does not begin where the host's
-    lock is of another run than `owner`.
-    A long script goes through standard input, before `stdin`.
+    When the script starts, `mark` is printed on a line of its own on both streams. If it is missing, nothing ran and
+    the output says why. With `locked`, the script waits for any other change on the host, and does not start unless
+    `owner` has the host lock. A long script is sent through standard input, ahead of `stdin`.
     """
-    began = _began(mark)
+    prologue = _prologue(mark)
     if locked and owner:
-        began = f"{hostlock.guard(owner, LOCK)}; {began}"
-    words = ["sudo", "-n", "--"] if sudo else []
+        prologue = f"{hostlock.guard(owner, LOCK)}; {prologue}"
+    argv = ["sudo", "-n", "--"] if sudo else []
     if locked:
-        words += ["flock", "-w", str(LOCK_SECONDS), LOCK]
-    # Without --norc bash takes itself for sshd's shell and reads ~/.bashrc again: 150 ms where that runs pyenv.
+        argv += ["flock", "-w", str(LOCK_SECONDS), LOCK]
+    # Without --norc, bash detects sshd and reads ~/.bashrc again, which takes 150 ms if that runs pyenv.
     limited = ["timeout", "-k", str(KILL_SECONDS), _seconds(seconds), "bash", "--norc", "-c"]
 
     def line(body: str) -> str:
-        return shlex.join([*words, "/bin/sh", "-c", _GUARD % shlex.join([*limited, body, "requorum"])])
+        return shlex.join([*argv, "/bin/sh", "-c", _GUARD % shlex.join([*limited, body, "requorum"])])
 
     quiet = "" if stdin else "exec </dev/null; "
-    short = line(f"{quiet}{began}\n{script}")
+    short = line(f"{quiet}{prologue}\n{script}")
     if len(short.encode()) <= ARGUMENT_BYTES:
         return short, stdin or b""
     data = script.encode()
-    return line(f'{began}; rq_script=$(head -c {len(data)}); eval "$rq_script"'), data + (stdin or b"")
+    return line(f'{prologue}; rq_script=$(head -c {len(data)}); eval "$rq_script"'), data + (stdin or b"")
 
 
 def _seconds(seconds: float) -> str:
@@ -127,36 +128,36 @@ def _seconds(seconds: float) -> str:
 
 
 def batch(scripts: Sequence[str], *, mark: str, seconds: float) -> str:
-    """One script that runs all of them at the same time, each for at most `seconds`, and writes nothing on the host.
+    """Return one script that runs all `scripts` concurrently, each for at most `seconds`. It creates no files.
 
-    Raises ValueError for a script too long for one argument of a command.
+    Raises ValueError if a script is too long for one command-line argument.
     """
     for script in scripts:
         if len(script.encode()) > ARGUMENT_BYTES:
-            raise ValueError(f"a command of a batch may have {ARGUMENT_BYTES} bytes: {script[:60]!r}…")
+            raise ValueError(f"a command in a batch may have at most {ARGUMENT_BYTES} bytes: {script[:60]!r}…")
     jobs = (f"rq_job {number} {shlex.quote(script)} &" for number, script in enumerate(scripts))
     head = _BATCH % {"seconds": _seconds(seconds), "cap": STREAM_BYTES + 1, "mark": mark}
     return "\n".join((head.strip(), *jobs, "wait"))
 
 
 def together(scripts: Sequence[str], *, mark: str) -> str:
-    """One command of a batch that runs all of these one after the other, at a tenth of the processes of as many."""
+    """Return one batch command that runs `scripts` in sequence, using a tenth of the processes of separate ones."""
     return shlex.join(["set", "--", *scripts]) + _TOGETHER % {"mark": mark}
 
 
-def apart(whole: Output, keys: Sequence[Key], *, mark: str) -> dict[Key, Output]:
-    """The answers in that of `together`. One that is not whole has the exit code of the whole: its time was up."""
-    out = whole.stdout_bytes.split(f"\n{mark}=".encode())
-    err = whole.stderr.split(f"\n{mark}=\n")
+def split_sequence(combined: Output, keys: Sequence[Key], *, mark: str) -> dict[Key, Output]:
+    """Split the output of `together` by script. A script that did not finish gets the exit code of the sequence."""
+    out = combined.stdout_bytes.split(f"\n{mark}=".encode())
+    err = combined.stderr.split(f"\n{mark}=\n")
     found: dict[Key, Output] = {}
-    begin = 0
+    offset = 0
     for number, key in enumerate(keys):
         code, newline, _ = out[number + 1].partition(b"\n") if number + 1 < len(out) else (b"", b"", b"")
-        stdout = out[number][begin:] if number < len(out) else b""
-        stderr = err[number] if number < len(err) else whole.stderr
-        exit_code = int(code) if newline else whole.exit or 124
-        found[key] = Output(exit_code, as_text(stdout), stderr, whole.truncated and not newline, stdout)
-        begin = len(code) + 1
+        stdout = out[number][offset:] if number < len(out) else b""
+        stderr = err[number] if number < len(err) else combined.stderr
+        exit_code = int(code) if newline else combined.exit or 124
+        found[key] = Output(exit_code, as_text(stdout), stderr, combined.truncated and not newline, stdout)
+        offset = len(code) + 1
     return found
 
 
@@ -164,17 +165,18 @@ def _frame(line: bytes) -> tuple[int, Output] | None:
     try:
         number, stdout, stderr, exit_code = line.split(b":")
         out, err = base64.b64decode(stdout, validate=True), base64.b64decode(stderr, validate=True)
-        cut = max(len(out), len(err)) > STREAM_BYTES
+        truncated = max(len(out), len(err)) > STREAM_BYTES
         out, err = out[:STREAM_BYTES], err[:STREAM_BYTES]
-        return int(number), Output(int(exit_code), as_text(out), as_text(err), cut, out)
+        return int(number), Output(int(exit_code), as_text(out), as_text(err), truncated, out)
     except (ValueError, binascii.Error):
-        return None  # cut off in the middle: the same as missing
+        return None  # a truncated frame counts as missing
 
 
 def frames(stdout: bytes, keys: Sequence[Key], *, mark: str, seconds: float) -> dict[Key, Output]:
-    """The batch's answers by their keys, in the order of `keys`.
+    """Return the outputs of a batch, in the order of `keys`.
 
-    A command without one could not even be killed (its disk or network file system hangs): exit 124, and says so.
+    A command without a frame could not even be killed, usually because a disk or network file system hangs. It gets
+    exit code 124 and an explanation on stderr.
     """
     prefix = f"{mark}:".encode()
     found = dict(
@@ -182,5 +184,5 @@ def frames(stdout: bytes, keys: Sequence[Key], *, mark: str, seconds: float) -> 
         for line in stdout.split(b"\n")
         if line.startswith(prefix) and (frame := _frame(line.removeprefix(prefix))) is not None
     )
-    stuck = Output(124, "", f"no answer in {seconds:g} s, and it could not be stopped: does a disk of the host hang?")
+    stuck = Output(124, "", f"no result in {seconds:g} s, and the command could not be killed; a disk may be hanging")
     return {key: found.get(number, stuck) for number, key in enumerate(keys)}

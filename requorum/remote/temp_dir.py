@@ -1,4 +1,4 @@
-"""Room on the machine that runs this, for what is brought here to be read and then dropped."""
+"""Temporary directories on the control node, for data that is fetched, read and discarded."""
 
 from __future__ import annotations
 
@@ -12,46 +12,46 @@ from shutil import rmtree
 
 from requorum.remote.errors import RemoteError
 
-THIS_NODE = "the machine that runs this"
-_PREFIX = f"requorum-{os.uname().nodename}-read-"  # a lock on a folder of a file server holds on this machine alone
+THIS_NODE = "the control node"
+# The host name is included because a lock on a directory of a network file system is visible only on this machine.
+_PREFIX = f"requorum-{os.uname().nodename}-read-"
 
 
 class LocalDiskFullError(RemoteError):
-    """The temporary directory of this machine takes no more. That says nothing of any host."""
+    """The control node's temporary directory is full or unusable. This implies nothing about the hosts."""
 
 
 @contextmanager
 def temp_directory() -> Iterator[Path]:
-    """A folder in the temporary directory, for as long as this lasts. Raises NoRoomHere for any OSError meanwhile."""
-    place = "the temporary directory"
+    """Yield a temporary directory. Any OSError inside the block is raised as LocalDiskFullError."""
+    parent = "the temporary directory"
     try:
-        place = tempfile.gettempdir()
-        _clear(Path(place))
-        with tempfile.TemporaryDirectory(prefix=_PREFIX) as folder, _locked(folder, LOCK_SH):
-            yield Path(folder)
+        parent = tempfile.gettempdir()
+        _remove_stale(Path(parent))
+        with tempfile.TemporaryDirectory(prefix=_PREFIX) as directory, _locked(directory, LOCK_SH):
+            yield Path(directory)
     except OSError as error:
         raise LocalDiskFullError(
             THIS_NODE,
-            expected=f"room in {place} for what is read of the hosts' data",
+            expected=f"free space in {parent} for data fetched from the hosts",
             found=error.strerror or str(error),
-            advice=f"make room in {place}, or name a folder on a larger disk (export TMPDIR=FOLDER); then run the same "
-            "command again",
+            advice=f"Free space in {parent}, or set TMPDIR to a directory on a larger disk. Then repeat the command.",
         ) from None
 
 
-def _clear(place: Path) -> None:
-    """Remove what killed runs have left: who lives holds the lock of his folder, or has put nothing into it yet."""
-    for folder in place.glob(f"{_PREFIX}*"):
-        with suppress(OSError), _locked(folder, LOCK_EX | LOCK_NB):
-            if any(folder.iterdir()):
-                rmtree(folder)
+def _remove_stale(parent: Path) -> None:
+    """Remove the directories of killed runs. That of a running process is locked, or still empty."""
+    for directory in parent.glob(f"{_PREFIX}*"):
+        with suppress(OSError), _locked(directory, LOCK_EX | LOCK_NB):
+            if any(directory.iterdir()):
+                rmtree(directory)
 
 
 @contextmanager
-def _locked(folder: Path | str, kind: int) -> Iterator[None]:
-    held = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+def _locked(directory: Path | str, kind: int) -> Iterator[None]:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
-        flock(held, kind)
+        flock(descriptor, kind)
         yield
     finally:
-        os.close(held)
+        os.close(descriptor)

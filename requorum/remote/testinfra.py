@@ -1,7 +1,7 @@
-"""Testinfra on our connections: its modules run their commands through `Remote`, and nowhere else.
+"""A testinfra backend that runs every command through `Remote`.
 
-It derives from testinfra's base, not from its paramiko backend: nothing of that one would be left. It hangs on a full
-stderr, takes a dropped connection for exit code -1, only warns of unknown host keys and ignores ProxyJump (all seen).
+It does not derive from testinfra's paramiko backend. That one hangs when stderr fills up, reports a dropped connection
+as exit code -1, only warns about unknown host keys, and ignores ProxyJump.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ COMMAND_SECONDS = 30
 
 
 class Backend(BaseBackend):
-    """A testinfra backend over one `Remote`. For reads: a command whose connection drops is run once more."""
+    """A testinfra backend over one `Remote`. Use it only for reads: a command is retried if its connection drops."""
 
     NAME = "requorum"
 
@@ -26,25 +26,25 @@ class Backend(BaseBackend):
 
     @property
     def encoding(self) -> str:
-        """Always UTF-8: the stock backend starts Python on the host to ask."""
+        """Always UTF-8. The base class would start Python on the host to find out."""
         return "utf-8"
 
     def decode(self, data: bytes) -> str:
-        """UTF-8, other bytes escaped: output in another encoding must not end a run."""
+        """Decode UTF-8 and escape invalid bytes, so that output in another encoding cannot end a run."""
         return as_text(data)
 
     def encode(self, data: str) -> bytes:
-        """UTF-8."""
+        """Encode as UTF-8."""
         return data.encode()
 
     def get_sudo_command(self, command: str, sudo_user: str | None) -> str:
-        """For `host.sudo()`: never asks for a password, which would hang."""
+        """Return the command for `host.sudo()`. It never prompts for a password, which would hang."""
         if sudo_user is None:
             return str(self.quote("sudo -n -- /bin/sh -c %s", command))
         return str(self.quote("sudo -n -u %s -- /bin/sh -c %s", sudo_user, command))
 
     def run(self, command: str, *args: str, **kwargs: object) -> CommandResult:
-        """Run one command (`%s` in it are quoted from `args`) and return its result, whatever its exit code.
+        """Run one command and return its result, whatever the exit code. Each `%s` is replaced by a quoted argument.
 
         Raises the errors of `Remote.run`.
         """
@@ -54,7 +54,7 @@ class Backend(BaseBackend):
 
 
 def testinfra_host(remote: Remote) -> Host:
-    """Testinfra's view of the host: `.file(…)`, `.service(…)`, `.run(…)`, through `remote`."""
+    """Return a testinfra `Host` whose modules (`.file`, `.service`, `.run` and so on) use `remote`."""
     backend = Backend(remote)
     host = Host(backend)
     backend.set_host(host)

@@ -64,9 +64,9 @@ HOSTILE = (
 class JournalWriter:
     """Write a journal with a clock that advances only by each event's delay."""
 
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
-        self.journal = Journal(folder / "journal.jsonl")
+    def __init__(self, directory: Path) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.journal = Journal(directory / "journal.jsonl")
         self.now = datetime(2026, 11, 23, 2, 41, 7, 120_000, tzinfo=timezone.utc)
 
     def write(self, events: Iterable[Timed]) -> None:

@@ -58,7 +58,7 @@ def test_a_rolled_back_join_is_not_reported_as_unknown(report_of: ReportOf) -> N
     ]
     report = report_of(opening(), began, change(name, SURVIVOR, "add", "etcdctl member add", "add"), end)
     assert conclude(report).title == "FAILED: the failed step was rolled back"
-    assert f">Rollback: {rollback}</div>" in render_page(report)
+    assert f">Then: {rollback}</div>" in render_page(report)
 
 
 def test_an_abort_does_not_claim_that_there_are_no_backups(report_of: ReportOf) -> None:

@@ -17,6 +17,8 @@ from requorum.audit.__main__ import main
 from requorum.audit.render import write_all
 from requorum.audit.text import DISPLAY_LIMIT, command_title, diff_path, excerpt, is_diff, shorten, visible
 from requorum.facts.host import commands
+from requorum.platforms.flannel import facts as flannel
+from requorum.platforms.openshift import facts as openshift
 from tests.unit.audit.journals import (
     HOSTILE,
     OTHERS,
@@ -274,7 +276,8 @@ def test_a_command_title_skips_leading_functions() -> None:
 
 
 def test_every_survey_command_has_a_readable_title() -> None:
-    titles = {fact: command_title(text) for fact, text in commands("/backup", is_master=True).items()}
+    survey = {**commands("/backup"), "openshift": openshift.COMMAND, "flannel": flannel.COMMAND}
+    titles = {fact: command_title(text) for fact, text in survey.items()}
     assert [fact for fact, title in titles.items() if title.startswith(("find_", "for ", "set ", "with_", "["))] == []
     assert len(set(titles.values())) == len(titles)
 

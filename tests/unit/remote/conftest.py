@@ -1,4 +1,4 @@
-"""Servers to connect to, and an operator's home without settings."""
+"""Fixtures: SSH servers on loopback, and an operator's home directory without SSH settings."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.unit.remote.loopback_sshd import Sshd, Start, launch
 
 @pytest.fixture(scope="session")
 def start_sshd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Start]:
-    """Starts servers as `launch` does, and ends them."""
+    """Return a function that starts a server with `launch`. All servers are stopped at the end."""
     started: list[Sshd] = []
 
     def start(**options: object) -> Sshd:
@@ -34,7 +34,7 @@ def sshd(start_sshd: Start) -> Sshd:
 
 @pytest.fixture(autouse=True)
 def operator_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty ~/.ssh and no agent: the machine's own settings stay out."""
+    """Provide an empty ~/.ssh and no agent, so that this machine's own settings have no effect."""
     home = tmp_path / "home"
     (home / ".ssh").mkdir(parents=True)
     monkeypatch.setenv("HOME", str(home))
@@ -43,16 +43,16 @@ def operator_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def told() -> list[CommandEnded]:
+def reported() -> list[CommandEnded]:
     return []
 
 
 @pytest.fixture
-def connect_to(told: list[CommandEnded]) -> Iterator[Callable[[EtcdHost], Remote]]:
+def connect_to(reported: list[CommandEnded]) -> Iterator[Callable[[EtcdHost], Remote]]:
     remotes: list[Remote] = []
 
     def make(host: EtcdHost) -> Remote:
-        remotes.append(Remote(host, connect_seconds=5, on_command=told.append))
+        remotes.append(Remote(host, connect_seconds=5, on_command=reported.append))
         return remotes[-1]
 
     yield make

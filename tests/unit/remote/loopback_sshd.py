@@ -1,4 +1,4 @@
-"""A real sshd on loopback, with keys and a port of its own."""
+"""A real sshd on loopback, with its own keys and port."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ def free_port() -> int:
         return int(sock.getsockname()[1])
 
 
-def eventually(what: Callable[[], bool], seconds: float = 10) -> bool:
+def becomes_true(condition: Callable[[], bool], seconds: float = 10) -> bool:
     until = time.monotonic() + seconds
-    while not what():
+    while not condition():
         if time.monotonic() > until:
             return False
         time.sleep(0.02)
@@ -51,9 +51,9 @@ def eventually(what: Callable[[], bool], seconds: float = 10) -> bool:
 
 @dataclass(frozen=True)
 class Sshd:
-    """A running sshd; `folder` holds its keys, `user_key` is the one it admits."""
+    """A running sshd. `directory` contains its keys, and `user_key` is the key that it accepts."""
 
-    folder: Path
+    directory: Path
     port: int
     user_key: Path
     host_key: Path
@@ -65,35 +65,35 @@ class Sshd:
         return EtcdHost(NAME, "127.0.0.1", False, replace(ssh, **changes))  # type: ignore[arg-type]
 
 
-def launch(folder: Path, *, config: str = "", force: str = "", keys: tuple[str, ...] = ("ed25519",)) -> Sshd:
-    """Start a server; `force` is shell text before each command, `config` are more lines of sshd_config."""
+def launch(directory: Path, *, config: str = "", force: str = "", keys: tuple[str, ...] = ("ed25519",)) -> Sshd:
+    """Start a server. `force` is shell code to run before each command; `config` is added to sshd_config."""
     program = shutil.which("sshd") or "/usr/sbin/sshd"
     if not Path(program).exists() or shutil.which("ssh-keygen") is None:
-        pytest.fail("this test starts a real sshd, and there is none here: apt-get install openssh-server")
-    Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # sshd's privilege separation wants it
-    host_keys = [keygen(folder / f"host_{kind}", kind) for kind in keys]
-    user_key = keygen(folder / "id")
+        pytest.fail("This test needs sshd. Install it with: apt-get install openssh-server")
+    Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # sshd's privilege separation needs it
+    host_keys = [keygen(directory / f"host_{kind}", kind) for kind in keys]
+    user_key = keygen(directory / "id")
     port = free_port()
-    (folder / "authorized_keys").write_text(public(user_key) + "\n")
-    (folder / "known_hosts").write_text(f"[127.0.0.1]:{port} {public(host_keys[0])}\n")
+    (directory / "authorized_keys").write_text(public(user_key) + "\n")
+    (directory / "known_hosts").write_text(f"[127.0.0.1]:{port} {public(host_keys[0])}\n")
     lines = [
         f"Port {port}", "ListenAddress 127.0.0.1", "StrictModes no", "UsePAM no", "PidFile none",
         "PermitRootLogin prohibit-password", "PasswordAuthentication no", "KbdInteractiveAuthentication no",
-        "SetEnv SHLVL=5",  # then bash does not read the ~/.bashrc of whoever runs the tests
-        f"AuthorizedKeysFile {folder / 'authorized_keys'}", *(f"HostKey {key}" for key in host_keys), config,
+        "SetEnv SHLVL=5",  # keeps bash from reading the current user's ~/.bashrc
+        f"AuthorizedKeysFile {directory / 'authorized_keys'}", *(f"HostKey {key}" for key in host_keys), config,
     ]  # fmt: skip
     if force:
-        (folder / "force").write_text(f'#!/bin/bash\n{force}\nexec /bin/bash -c "$SSH_ORIGINAL_COMMAND"\n')
-        (folder / "force").chmod(0o755)
-        lines.append(f"ForceCommand {folder / 'force'}")
-    (folder / "config").write_text("\n".join(lines) + "\n")
-    with (folder / "log").open("wb") as log:
-        process = subprocess.Popen([program, "-D", "-e", "-f", str(folder / "config")], stderr=log)
+        (directory / "force").write_text(f'#!/bin/bash\n{force}\nexec /bin/bash -c "$SSH_ORIGINAL_COMMAND"\n')
+        (directory / "force").chmod(0o755)
+        lines.append(f"ForceCommand {directory / 'force'}")
+    (directory / "config").write_text("\n".join(lines) + "\n")
+    with (directory / "log").open("wb") as log:
+        process = subprocess.Popen([program, "-D", "-e", "-f", str(directory / "config")], stderr=log)
 
     def listens() -> bool:
         with socket.socket() as sock:
             return sock.connect_ex(("127.0.0.1", port)) == 0
 
-    if not eventually(listens):
-        raise RuntimeError(f"sshd does not listen: {(folder / 'log').read_text()}")
-    return Sshd(folder, port, user_key, host_keys[0], folder / "known_hosts", process)
+    if not becomes_true(listens):
+        raise RuntimeError(f"sshd does not listen: {(directory / 'log').read_text()}")
+    return Sshd(directory, port, user_key, host_keys[0], directory / "known_hosts", process)

@@ -1,4 +1,4 @@
-"""Agents that do not answer, answer nonsense, or hold a key that cannot sign: the host is logged in to all the same."""
+"""Login still works if the SSH agent hangs, fails, or has a key that cannot sign."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from requorum.remote import LoginRefusedError, Remote, auth
 from tests.unit.remote.loopback_sshd import Sshd, Start, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]
-Answer = Callable[[bytes], bytes]
-Agent = Callable[[Answer], None]
+Responder = Callable[[bytes], bytes]
+Agent = Callable[[Responder], None]
 
 FAILURE = b"\x05"
 
@@ -28,89 +28,89 @@ def string(data: bytes) -> bytes:
 
 @pytest.fixture
 def agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Agent]:
-    """Starts an agent that gives the test's answers."""
+    """Return a function that starts a fake agent with the test's responses."""
     listening = socket.socket(socket.AF_UNIX)
     listening.bind(str(tmp_path / "agent"))
     listening.listen()
     monkeypatch.setenv("SSH_AUTH_SOCK", str(tmp_path / "agent"))
 
-    def serve(connection: socket.socket, answer: Answer) -> None:
-        with connection, connection.makefile("rb") as asked:
-            while size := asked.read(4):
-                connection.sendall(string(answer(asked.read(struct.unpack(">I", size)[0]))))
+    def serve(connection: socket.socket, respond: Responder) -> None:
+        with connection, connection.makefile("rb") as incoming:
+            while size := incoming.read(4):
+                connection.sendall(string(respond(incoming.read(struct.unpack(">I", size)[0]))))
 
-    def accept(answer: Answer) -> None:
+    def accept(respond: Responder) -> None:
         while True:
             try:
                 connection, _ = listening.accept()
             except OSError:
                 return
-            threading.Thread(target=serve, args=(connection, answer), daemon=True).start()
+            threading.Thread(target=serve, args=(connection, respond), daemon=True).start()
 
-    yield lambda answer: threading.Thread(target=accept, args=(answer,), daemon=True).start()
+    yield lambda respond: threading.Thread(target=accept, args=(respond,), daemon=True).start()
     listening.shutdown(socket.SHUT_RDWR)
     listening.close()
 
 
-def test_an_agent_that_never_answers(
+def test_an_agent_that_never_responds(
     sshd: Sshd, connect_to: Connect, agent: Agent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Forwarded into a `screen`, and its far end is gone: the socket is there, and nobody accepts."""
+    """Like an agent forwarded into a detached `screen`: the socket exists, but nothing accepts."""
     monkeypatch.setattr(auth, "AGENT_SECONDS", 0.3)
     assert connect_to(sshd.host()).run("echo in").stdout == "in\n"
-    with pytest.raises(LoginRefusedError, match=r"the agent at \$SSH_AUTH_SOCK does not answer as one \(timed out\)"):
+    with pytest.raises(LoginRefusedError, match=r"the agent at \$SSH_AUTH_SOCK does not work \(timed out\)"):
         connect_to(sshd.host(identity_file=None)).connect()
 
 
 def test_an_agent_that_is_busy_with_another_login(sshd: Sshd, connect_to: Connect, agent: Agent) -> None:
-    """ssh-agent serves nobody else while a key waits for a finger, or for a yes (`ssh-add -c`)."""
-    held = paramiko.Ed25519Key.from_private_key_file(str(sshd.user_key))
+    """ssh-agent serves no other client while it waits for a key touch or for `ssh-add -c`."""
+    good_key = paramiko.Ed25519Key.from_private_key_file(str(sshd.user_key))
 
-    def answer(question: bytes) -> bytes:
-        if question[:1] == b"\x0b":
+    def respond(request: bytes) -> bytes:
+        if request[:1] == b"\x0b":
             busy.wait(6)
             busy.set()
-            return b"\x0c" + struct.pack(">I", 1) + string(held.asbytes()) + string(b"a key")
-        asked = paramiko.Message(question[1:])
-        asked.get_binary()  # the key
-        return b"\x0e" + string(held.sign_ssh_data(asked.get_binary()).asbytes())
+            return b"\x0c" + struct.pack(">I", 1) + string(good_key.asbytes()) + string(b"a key")
+        incoming = paramiko.Message(request[1:])
+        incoming.get_binary()  # the key
+        return b"\x0e" + string(good_key.sign_ssh_data(incoming.get_binary()).asbytes())
 
     busy = threading.Event()
-    agent(answer)
+    agent(respond)
     assert connect_to(sshd.host(identity_file=None)).run("echo in").stdout == "in\n"
 
 
-def test_an_agent_that_answers_with_a_failure(sshd: Sshd, connect_to: Connect, agent: Agent) -> None:
-    agent(lambda question: FAILURE)
+def test_an_agent_that_returns_a_failure(sshd: Sshd, connect_to: Connect, agent: Agent) -> None:
+    agent(lambda request: FAILURE)
     assert connect_to(sshd.host()).run("echo in").stdout == "in\n"
     with pytest.raises(LoginRefusedError, match="could not get keys from ssh-agent"):
         connect_to(sshd.host(identity_file=None)).connect()
 
 
-@pytest.mark.parametrize("known", [False, True], ids=["a stranger", "known to the host"])
-def test_a_key_that_cannot_sign_is_passed_over(
+@pytest.mark.parametrize("known", [False, True], ids=["unknown to the host", "known to the host"])
+def test_a_key_that_cannot_sign_is_skipped(
     start_sshd: Start, connect_to: Connect, agent: Agent, tmp_path: Path, known: bool
 ) -> None:
-    """Its card is out. The agent's other key is the right one."""
+    """The first key's smart card is removed. The agent's other key is the right one."""
     server = start_sshd()
     card = keygen(tmp_path / "card")
     if known:
-        with (server.folder / "authorized_keys").open("a") as keys:
+        with (server.directory / "authorized_keys").open("a") as keys:
             keys.write(public(card) + "\n")
-    out, held = (paramiko.Ed25519Key.from_private_key_file(str(file)) for file in (card, server.user_key))
-    in_agent = [out]
+    card_key, good_key = (paramiko.Ed25519Key.from_private_key_file(str(file)) for file in (card, server.user_key))
+    in_agent = [card_key]
 
-    def answer(question: bytes) -> bytes:
-        if question[:1] == b"\x0b":
+    def respond(request: bytes) -> bytes:
+        if request[:1] == b"\x0b":
             each = b"".join(string(key.asbytes()) + string(b"a key") for key in in_agent)
             return b"\x0c" + struct.pack(">I", len(in_agent)) + each
-        asked = paramiko.Message(question[1:])
-        if asked.get_binary() == out.asbytes():
+        incoming = paramiko.Message(request[1:])
+        if incoming.get_binary() == card_key.asbytes():
             return FAILURE
-        return b"\x0e" + string(held.sign_ssh_data(asked.get_binary()).asbytes())
+        return b"\x0e" + string(good_key.sign_ssh_data(incoming.get_binary()).asbytes())
 
-    agent(answer)
-    with pytest.raises(LoginRefusedError, match=r"a key SHA256:\S+ \(by the agent\) is not signed with by the agent"):
+    agent(respond)
+    with pytest.raises(LoginRefusedError, match=r"a key SHA256:\S+ \(from the agent\) could not sign"):
         connect_to(server.host(identity_file=None)).connect()
-    in_agent.append(held)
+    in_agent.append(good_key)
     assert connect_to(server.host(identity_file=None)).run("echo in").stdout == "in\n"

@@ -1,4 +1,4 @@
-"""Many reads in one round trip, each with its own answer."""
+"""A batch runs many reads in one round trip, each with its own result."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ from requorum.remote import script as wire
 
 
 @pytest.mark.parametrize("together", [(), (3, 4, 20), range(25)])
-def test_each_answer_apart(remote: Remote, told: list[CommandEnded], together: Collection[int]) -> None:
+def test_each_command_has_its_own_result(
+    remote: Remote, reported: list[CommandEnded], together: Collection[int]
+) -> None:
     commands = {f"fact {n}": f"echo out{n}; echo err{n} >&2; exit {n}" for n in range(25)}
     outputs = remote.batch(commands, together=[f"fact {n}" for n in together])
     assert list(outputs) == list(commands)
     for n in range(25):
         assert outputs[f"fact {n}"] == Output(n, f"out{n}\n", f"err{n}\n", False, f"out{n}\n".encode())
-    assert [(event.command, event.exit) for event in told] == [(c, n) for n, c in enumerate(commands.values())]
+    assert [(event.command, event.exit) for event in reported] == [(c, n) for n, c in enumerate(commands.values())]
     assert remote.batch({}) == {}
 
 
@@ -49,7 +51,7 @@ def test_binary_and_large_outputs(remote: Remote, together: Collection[str]) -> 
     assert outputs["missing"].exit == 127
 
 
-def test_all_at_the_same_time(remote: Remote) -> None:
+def test_commands_run_concurrently(remote: Remote) -> None:
     remote.connect()
     began = time.monotonic()
     outputs = remote.batch({str(n): "sleep 1" for n in range(8)})
@@ -57,16 +59,16 @@ def test_all_at_the_same_time(remote: Remote) -> None:
     assert time.monotonic() - began < 4
 
 
-def test_command_that_hangs_costs_only_its_own_answer(remote: Remote) -> None:
+def test_a_hanging_command_does_not_affect_the_others(remote: Remote) -> None:
     outputs = remote.batch(
-        {"hangs": "echo half; sleep 60", "deaf": "trap '' TERM; sleep 60", "fine": "echo fine"}, seconds=1
+        {"hangs": "echo half; sleep 60", "ignores TERM": "trap '' TERM; sleep 60", "fine": "echo fine"}, seconds=1
     )
     assert (outputs["hangs"].exit, outputs["hangs"].stdout) == (124, "half\n")
-    assert outputs["deaf"].exit == 137 or outputs["deaf"].exit == 124
+    assert outputs["ignores TERM"].exit == 137 or outputs["ignores TERM"].exit == 124
     assert outputs["fine"] == Output(0, "fine\n", "", False, b"fine\n")
 
 
-def test_one_that_hangs_costs_those_behind_it_in_the_chain(remote: Remote) -> None:
+def test_a_hanging_command_times_out_the_rest_of_its_sequence(remote: Remote) -> None:
     commands = {"apart": "echo apart", "fine": "echo fine; exit 3", "hangs": "echo half; sleep 60", "behind": "echo no"}
     outputs = remote.batch(commands, seconds=1, together=("fine", "hangs", "behind"))
     assert [(key, output.exit, output.stdout) for key, output in outputs.items()] == [
@@ -74,19 +76,19 @@ def test_one_that_hangs_costs_those_behind_it_in_the_chain(remote: Remote) -> No
     ]  # fmt: skip
 
 
-def test_command_that_cannot_be_stopped_costs_only_its_own_answer(remote: Remote) -> None:
-    """Stands for a process that a dead disk holds: out of the deadline's reach, with its output open."""
+def test_an_unkillable_command_does_not_affect_the_others(remote: Remote) -> None:
+    """Simulate a process stuck on a dead disk: it survives the deadline and keeps its output open."""
     outputs = remote.batch({"stuck": "setsid sleep 12 & wait", "fine": "echo fine"}, seconds=1)
     assert outputs["fine"].stdout == "fine\n"
     assert outputs["stuck"].exit == 124
-    assert "could not be stopped" in outputs["stuck"].stderr
+    assert "could not be killed" in outputs["stuck"].stderr
 
 
-def test_one_alone_is_run_as_it_is(remote: Remote, told: list[CommandEnded]) -> None:
+def test_a_single_command_is_run_directly(remote: Remote, reported: list[CommandEnded]) -> None:
     assert remote.batch({"a": "echo out; echo err >&2; exit 3"}) == {"a": Output(3, "out\n", "err\n", False, b"out\n")}
-    assert [(event.command, event.exit) for event in told] == [("echo out; echo err >&2; exit 3", 3)]
+    assert [(event.command, event.exit) for event in reported] == [("echo out; echo err >&2; exit 3", 3)]
     hangs = remote.batch({"a": "sleep 60"}, seconds=1)["a"]
-    assert (hangs.exit, hangs.stderr) == (124, "that it did not; the host has stopped it, with its children")
+    assert (hangs.exit, hangs.stderr) == (124, "it timed out, and the host killed it and its children")
 
 
 def test_stream_above_the_cap(remote: Remote, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -95,28 +97,28 @@ def test_stream_above_the_cap(remote: Remote, monkeypatch: pytest.MonkeyPatch) -
     assert (len(output.stdout_bytes), output.truncated) == (100_000, True)
 
 
-ALONE = """
-for folder in $2; do mount -t tmpfs requorum "$folder" || exit 9; done
+IN_PRIVATE_MOUNTS = """
+for dir in $2; do mount -t tmpfs requorum "$dir" || exit 9; done
 stat -c '%n %y' $2 && bash --norc -c "$1" > /dev/null && stat -c '%n %y' $2
 """
-"""In a mount namespace: whoever makes a file there, and removes it again, changes the folder's time."""
+"""Runs in a mount namespace. Creating a file changes the directory's mtime, even if it is removed again."""
 
 
 def test_nothing_is_written_on_the_host() -> None:
-    """Where nobody else writes: other runs use the same folders meanwhile."""
+    """Use private mounts, because other processes write to the same directories."""
     script = wire.batch(["echo a", "head -c 1000000 /dev/zero"], mark="M", seconds=10)
-    words = [
+    argv = [
         "unshare",
         "--mount",
         *([] if os.geteuid() == 0 else ["--map-root-user"]),
         "bash",
         "--norc",
         "-c",
-        ALONE,
+        IN_PRIVATE_MOUNTS,
         "-",
     ]
     done = subprocess.run(
-        [*words, script, "/tmp /run/lock /dev/shm"], capture_output=True, text=True, timeout=30, check=False
+        [*argv, script, "/tmp /run/lock /dev/shm"], capture_output=True, text=True, timeout=30, check=False
     )
     assert done.returncode == 0, done.stderr
     lines = done.stdout.splitlines()
@@ -127,16 +129,16 @@ def test_nothing_is_written_on_the_host() -> None:
 def test_long_batch(remote: Remote) -> None:
     commands = {str(n): f"# {'x' * 10_000}\necho {n}" for n in range(30)}
     assert [output.stdout for output in remote.batch(commands).values()] == [f"{n}\n" for n in range(30)]
-    with pytest.raises(ValueError, match="a command of a batch"):
+    with pytest.raises(ValueError, match="a command in a batch"):
         remote.batch({"a": "x" * 100_000, "b": "true"})
 
 
-def test_frames_that_are_cut_or_strange_are_missing() -> None:
+def test_truncated_or_invalid_frames_count_as_missing() -> None:
     found = wire.frames(b"noise\nM:0:b3V0:ZXJy:3\nM:1:b3V0:ZX\nM:x:::\n", ["a", "b"], mark="M", seconds=2)
     assert found["a"] == Output(3, "out", "err", False, b"out")
     assert (found["b"].exit, found["b"].stdout) == (124, "")
 
 
-def test_told_with_the_readable_command(remote: Remote, told: list[CommandEnded], tmp_path: Path) -> None:
+def test_the_unwrapped_command_is_reported(remote: Remote, reported: list[CommandEnded], tmp_path: Path) -> None:
     remote.batch({"a": "echo a"})
-    assert (told[0].command, told[0].stdout) == ("echo a", "a\n")
+    assert (reported[0].command, reported[0].stdout) == ("echo a", "a\n")

@@ -1,4 +1,4 @@
-"""Hosts that live, and hang up or take their time: no sshd is taken for dead, or lost among many, for that."""
+"""A host that is up but slow, or that closes connections, is not mistaken for a dead one."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ from requorum.inventory import EtcdHost
 from requorum.remote import LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.connection import connect
 from requorum.remote.endpoint import resolve
-from requorum.remote.jump_queue import AT_ONCE
+from requorum.remote.jump_queue import MAX_LOGINS
 from tests.hanging_up import hanging_up
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]
 
 
-def test_a_host_that_hangs_up_lives(sshd: Sshd) -> None:
-    """It was silent, and so lost where it was declared so: its data may be the newest."""
+def test_a_host_that_closes_the_connection_counts_as_up(sshd: Sshd) -> None:
+    """It must not be accepted as lost, even if declared so: it may have the newest data."""
     with hanging_up() as (port, came):
         found = Surveyor({NAME: Remote(sshd.host(port=port))}, "/backup").one_or_silent(NAME)
     assert isinstance(found, UnreachableHost)
     assert (found.alive, found.jump, len(came)) == (True, False, 2)
-    assert f"127.0.0.1 port {port} takes the connection, which ends before a login" in found.reason
+    assert f"127.0.0.1 port {port} accepts the connection but closes it before login" in found.reason
     assert "MaxStartups" in found.advice
 
 
-def test_a_host_that_hangs_up_once_is_reached(start_sshd: Start, connect_to: Connect) -> None:
+def test_a_connection_closed_early_is_retried(start_sshd: Start, connect_to: Connect) -> None:
     full = start_sshd(config="MaxStartups 1")
     with socket.create_connection(("127.0.0.1", full.port)) as another:
         another.recv(1)
@@ -48,8 +48,8 @@ def test_a_host_that_hangs_up_once_is_reached(start_sshd: Start, connect_to: Con
         leaves.join()
 
 
-def behind(home: Path, jump: Sshd | None, port: int) -> None:
-    """Every host is reached through a jump host at this port."""
+def route_through_jump_host(home: Path, jump: Sshd | None, port: int) -> None:
+    """Route every host through a jump host at this port."""
     login = f"  IdentityFile {jump.user_key}\n  UserKnownHostsFile {jump.known_hosts}\n" if jump else ""
     (home / ".ssh/config").write_text(
         f"Host jump\n  HostName 127.0.0.1\n  Port {port}\n{login}Host host-*\n  ProxyJump jump\n"
@@ -57,7 +57,7 @@ def behind(home: Path, jump: Sshd | None, port: int) -> None:
 
 
 def reach(hosts: list[EtcdHost], seconds: float) -> Counter[str]:
-    """What becomes of connecting to all of them at once."""
+    """Connect to all hosts at once and count the outcomes."""
 
     def one(host: EtcdHost) -> str:
         remote = Remote(host, connect_seconds=seconds)
@@ -78,32 +78,32 @@ def many(sshd: Sshd, count: int) -> list[EtcdHost]:
 
 
 def test_many_hosts_behind_one_jump_host(start_sshd: Start, operator_home: Path) -> None:
-    """Its sshd drops those who are too many at a time: some of the hosts were silent, others in each run."""
+    """Without a queue its sshd drops excess logins, and random hosts appear unreachable."""
     jump, target = start_sshd(config="MaxStartups 8"), start_sshd(config="MaxStartups 50")
-    behind(operator_home, jump, jump.port)
+    route_through_jump_host(operator_home, jump, jump.port)
     assert reach(many(target, 16), 10) == {"reached": 16}
 
 
-def test_many_hosts_behind_a_silent_jump_host_do_not_wait_for_each_other(sshd: Sshd, operator_home: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0), backlog=50) as silent:
-        behind(operator_home, None, silent.getsockname()[1])
+def test_hosts_behind_an_unresponsive_jump_host_do_not_wait_for_each_other(sshd: Sshd, operator_home: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0), backlog=50) as unresponsive:
+        route_through_jump_host(operator_home, None, unresponsive.getsockname()[1])
         began = time.monotonic()
-        found = reach(many(sshd, 4 * AT_ONCE), 1)
+        found = reach(many(sshd, 4 * MAX_LOGINS), 1)
         assert time.monotonic() - began < 3.5
-    [why] = {said.partition(" ")[0] for said in found}
-    assert why == "UnreachableError"
+    [error_type] = {outcome.partition(" ")[0] for outcome in found}
+    assert error_type == "UnreachableError"
 
 
-def test_a_host_behind_a_jump_host_that_hangs_up_is_said_to_be_behind_it(sshd: Sshd, operator_home: Path) -> None:
+def test_a_connection_closed_by_the_jump_host_is_attributed_to_it(sshd: Sshd, operator_home: Path) -> None:
     with hanging_up() as (port, _):
-        behind(operator_home, None, port)
+        route_through_jump_host(operator_home, None, port)
         [host] = many(sshd, 1)
         found = Surveyor({host.name: Remote(host)}, "/backup").one_or_silent(host.name)
     assert isinstance(found, UnreachableHost)
     assert (found.alive, found.jump) == (True, True)
 
 
-def test_a_proxy_command_that_ends_says_nothing_of_the_host(
+def test_a_failed_proxy_command_does_not_show_that_the_host_is_up(
     sshd: Sshd, connect_to: Connect, operator_home: Path
 ) -> None:
     (operator_home / ".ssh/config").write_text(f"Host {NAME}\n  ProxyCommand false\n")
@@ -113,7 +113,7 @@ def test_a_proxy_command_that_ends_says_nothing_of_the_host(
 
 
 class Slow(paramiko.ServerInterface):
-    """Admits whoever comes, after a look-up that takes its time."""
+    """Accept any key after a slow lookup."""
 
     def __init__(self, seconds: float) -> None:
         self.seconds, self.ended = seconds, threading.Event()
@@ -127,25 +127,25 @@ class Slow(paramiko.ServerInterface):
 
 
 @contextmanager
-def slow(folder: Path, seconds: float) -> Iterator[tuple[int, Path]]:
-    """Its port, and a known_hosts that has its key."""
-    host_key, known, looks_up = keygen(folder / "host"), folder / "known", Slow(seconds)
+def slow(directory: Path, seconds: float) -> Iterator[tuple[int, Path]]:
+    """Start a slow server, and yield its port and a known_hosts file with its key."""
+    host_key, known, interface = keygen(directory / "host"), directory / "known", Slow(seconds)
 
     def serve() -> None:
         transport = paramiko.Transport(server.accept()[0])
         transport.daemon = True
         transport.add_server_key(paramiko.PKey.from_path(host_key))
-        transport.start_server(threading.Event(), looks_up)
+        transport.start_server(threading.Event(), interface)
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         known.write_text(f"[127.0.0.1]:{port} {public(host_key)}\n")
         threading.Thread(target=serve, daemon=True).start()
         yield port, known
-        looks_up.ended.set()
+        interface.ended.set()
 
 
-def test_a_login_may_take_longer_than_the_way(sshd: Sshd, tmp_path: Path) -> None:
+def test_a_login_may_take_longer_than_the_connect_timeout(sshd: Sshd, tmp_path: Path) -> None:
     """Reverse DNS and SSSD wait for servers that are down with the cluster."""
     with slow(tmp_path, 2) as (port, known):
         connect(resolve(sshd.host(port=port, known_hosts=known)), 1).close()

@@ -1,4 +1,4 @@
-"""Nothing is trusted on first use, and what stops says what to compare and how to go on."""
+"""No host key is trusted on first use, and each refusal says what to compare and how to continue."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ Connect = Callable[[EtcdHost], Remote]
 
 
 def trust(advice: str) -> None:
-    """Type what the advice tells the operator to type."""
-    subprocess.run(["sh", "-c", advice.split("if it is the same: ")[1]], check=True, capture_output=True)
+    """Run the command that the advice tells the operator to run on the control node."""
+    subprocess.run(["sh", "-c", advice.split("run this on the control node:\n")[1]], check=True, capture_output=True)
 
 
 def test_unknown_key_stops_and_the_command_given_trusts_it(sshd: Sshd, connect_to: Connect, tmp_path: Path) -> None:
@@ -44,13 +44,13 @@ def test_changed_key_stops_and_the_command_given_replaces_it(sshd: Sshd, connect
         connect_to(sshd.host(known_hosts=known)).run("true")
     error = caught.value
     assert "line 1" in error.expected
-    assert error.found == f"the ssh-ed25519 key {fingerprint(sshd.host_key)}, where {fingerprint(other)} is known"
+    assert error.found == f"the ssh-ed25519 key {fingerprint(sshd.host_key)}, but the known key is {fingerprint(other)}"
     trust(error.advice)
     connect_to(sshd.host(known_hosts=known)).connect()
 
 
 def through_jump(home: Path, jump: Sshd, known: Path) -> None:
-    """The host is reached through a jump host, whose key is looked for in `known`."""
+    """Route the host through a jump host whose key is looked up in `known`."""
     (home / ".ssh/config").write_text(
         f"Host {NAME}\n  ProxyJump jump\nHost jump\n  HostName 127.0.0.1\n  Port {jump.port}\n"
         f"  IdentityFile {jump.user_key}\n  UserKnownHostsFile {known}\n"
@@ -58,39 +58,39 @@ def through_jump(home: Path, jump: Sshd, known: Path) -> None:
 
 
 @pytest.mark.parametrize("changed", [False, True], ids=["unknown", "changed"])
-def test_the_key_of_a_jump_host_is_told_as_its_own(
+def test_a_bad_jump_host_key_is_attributed_to_the_jump_host(
     sshd: Sshd, start_sshd: Start, connect_to: Connect, operator_home: Path, tmp_path: Path, changed: bool
 ) -> None:
-    """Compared on the host's console, it would never be the same."""
+    """On the target's console the fingerprint would never match."""
     known, jump = tmp_path / "known", start_sshd()
     known.write_text(f"[127.0.0.1]:{jump.port} {public(keygen(tmp_path / 'other'))}\n" if changed else "")
     through_jump(operator_home, jump, known)
     with pytest.raises(ChangedHostKeyError if changed else UnknownHostKeyError) as caught:
         connect_to(sshd.host()).run("true")
     error = caught.value
-    whose = f"the jump host jump (127.0.0.1 port {jump.port}), on the way to {NAME}, shows the ssh-ed25519 key "
+    route = f"the jump host jump (127.0.0.1 port {jump.port}), on the route to {NAME}, presents the ssh-ed25519 key "
     assert (error.host, error.jump) == (NAME, True)
-    assert error.found.startswith(f"{whose}{fingerprint(jump.host_key)}")
-    assert "compare it on the console of jump with" in error.advice
+    assert error.found.startswith(f"{route}{fingerprint(jump.host_key)}")
+    assert "on the console of jump:" in error.advice
     assert pickle.loads(pickle.dumps(error)).jump  # under xdist it comes from a worker
     trust(error.advice)
     assert connect_to(sshd.host()).run("echo in").stdout == "in\n"
 
 
-def test_a_host_behind_a_jump_host_of_another_key_is_said_to_be_behind_it(
+def test_the_survey_reports_a_bad_jump_host_key_as_a_jump_host_fault(
     sshd: Sshd, start_sshd: Start, operator_home: Path, tmp_path: Path
 ) -> None:
-    """Nothing is known of the host: neither that it answers, nor that it is lost."""
+    """Nothing is known about the target, so it must not count as lost."""
     known, jump = tmp_path / "known", start_sshd()
     known.touch()
     through_jump(operator_home, jump, known)
     found = Surveyor({NAME: Remote(sshd.host(), connect_seconds=5)}, "/backup").one_or_silent(NAME)
     assert isinstance(found, UnreachableHost)
-    assert (found.alive, found.answers) == (True, "is behind a jump host that answers")
+    assert (found.alive, found.jump) == (True, True)
     assert found.reason.startswith("the jump host jump (")
 
 
-def test_the_key_of_a_host_behind_a_jump_host_is_its_own(
+def test_a_bad_key_behind_a_jump_host_is_attributed_to_the_target(
     sshd: Sshd, start_sshd: Start, connect_to: Connect, operator_home: Path, tmp_path: Path
 ) -> None:
     known, jump = tmp_path / "known", start_sshd()
@@ -109,7 +109,7 @@ def test_revoked_key_stops(sshd: Sshd, connect_to: Connect, tmp_path: Path) -> N
 
 
 def test_the_name_decides_before_the_address(sshd: Sshd, connect_to: Connect, tmp_path: Path) -> None:
-    """The address has gone to another host whose key is known too: it must not pass for the one that was meant."""
+    """If the address has moved to another known host, that host's key must not be accepted."""
     known = tmp_path / "known"
     other = keygen(tmp_path / "other")
     known.write_text(f"[127.0.0.1]:{sshd.port} {public(sshd.host_key)}\n[{NAME}]:{sshd.port} {public(other)}\n")
@@ -133,23 +133,19 @@ def test_hashed_entries(sshd: Sshd, connect_to: Connect, tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("kind", ["rsa", "ecdsa", "ed25519"])
-def test_the_kind_of_key_that_is_known_is_asked_for(
-    start_sshd: Start, connect_to: Connect, tmp_path: Path, kind: str
-) -> None:
+def test_the_known_key_type_is_negotiated(start_sshd: Start, connect_to: Connect, tmp_path: Path, kind: str) -> None:
     server = start_sshd(keys=("rsa", "ecdsa", "ed25519"))
     known = tmp_path / "known"
-    known.write_text(f"[127.0.0.1]:{server.port} {public(server.folder / f'host_{kind}')}\n")
+    known.write_text(f"[127.0.0.1]:{server.port} {public(server.directory / f'host_{kind}')}\n")
     connect_to(server.host(known_hosts=known)).connect()
 
 
-def test_the_operators_own_file_counts_where_the_inventory_names_none(
-    sshd: Sshd, connect_to: Connect, operator_home: Path
-) -> None:
+def test_the_operators_known_hosts_is_the_default(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
     (operator_home / ".ssh/known_hosts").write_text(sshd.known_hosts.read_text())
     connect_to(sshd.host(known_hosts=None)).connect()
 
 
-def test_negated_and_damaged_lines_know_nothing(tmp_path: Path) -> None:
+def test_negated_and_damaged_lines_are_ignored(tmp_path: Path) -> None:
     known = tmp_path / "known"
     known.write_text(
         "!a.example.com,* ssh-ed25519 AAAA\na.example.com ssh-ed25519 not-base64\n@cert-authority * ssh-ed25519 AAAA\n"

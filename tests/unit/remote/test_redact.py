@@ -1,4 +1,4 @@
-"""Secrets go, what helps a reader stays."""
+"""Redaction removes secrets and keeps everything else."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ KEY = "-----BEGIN RSA PRIVATE KEY-----\nMIIsecret\nsecret\n-----END RSA PRIVATE 
         "https://user:secret@host:2379/x",
     ],
 )
-def test_secrets_go(text: str) -> None:
+def test_secrets_are_removed(text: str) -> None:
     hidden = redact(text)
     assert "secret" not in hidden
     assert "c2VjcmV0" not in hidden
@@ -47,7 +47,7 @@ def test_secrets_go(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["\n" * 20_000, "-" * 20_000, base64.b64encode(b"\n" * 20_000).decode(), " " * 20_000])
-def test_no_text_takes_long(text: str) -> None:
+def test_pathological_text_is_fast(text: str) -> None:
     began = time.monotonic()
     assert redact(text) == text
     assert time.monotonic() - began < 5
@@ -76,5 +76,5 @@ def test_the_rest_of_the_line_stays() -> None:
         "initial-cluster-token: etcd-cluster-1",
     ],
 )
-def test_names_stay(text: str) -> None:
+def test_identifiers_and_certificates_are_kept(text: str) -> None:
     assert redact(text) == text

@@ -1,4 +1,4 @@
-"""One command: its answer whole, its deadline on the host too, and nothing repeated that may have changed something."""
+"""Running one command: complete output, a deadline enforced on the host, and no retry of a change."""
 
 from __future__ import annotations
 
@@ -27,48 +27,48 @@ from requorum.remote import (
 )
 from requorum.remote import script as wire
 from requorum.remote.channel import open_session
-from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, eventually
+from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true
 
 Connect = Callable[[EtcdHost], Remote]
 
-# Climbs from the script to the sshd process of its own connection, and kills it: what a dropped connection is.
-CUT = """
+# Simulate a dropped connection: find the sshd process of this connection among the script's ancestors and kill it.
+DROP_CONNECTION = """
 pid=$$
 while [ "$(cat /proc/$pid/comm)" != sshd ]; do pid=$(awk '/^PPid/ {print $2}' /proc/$pid/status); done
 kill -9 $pid
 """
 
 
-NAP = f"47{os.getpid()}.25"  # seconds; no other test run sleeps as long
+UNIQUE_SLEEP = f"47{os.getpid()}.25"  # a sleep duration that is unique to this test process
 
 
 def running(marker: str) -> list[int]:
-    """The processes that have `marker` as an argument of their own."""
+    """Return the IDs of the processes that have `marker` as an argument."""
     found = []
-    for folder in Path("/proc").iterdir():
-        if folder.name.isdigit():
+    for directory in Path("/proc").iterdir():
+        if directory.name.isdigit():
             try:
-                arguments = (folder / "cmdline").read_bytes().split(b"\0")
+                arguments = (directory / "cmdline").read_bytes().split(b"\0")
             except OSError:
                 continue
             if marker.encode() in arguments:
-                found.append(int(folder.name))
+                found.append(int(directory.name))
     return found
 
 
-def test_answer(remote: Remote, told: list[CommandEnded]) -> None:
+def test_result_and_journal_event(remote: Remote, reported: list[CommandEnded]) -> None:
     result = remote.run("echo out; echo err >&2; exit 7")
     assert (result.exit, result.stdout, result.stderr, result.truncated) == (7, "out\n", "err\n", False)
-    assert [(e.host, e.command, e.exit, e.stdout, e.stderr, e.change) for e in told] == [
+    assert [(e.host, e.command, e.exit, e.stdout, e.stderr, e.change) for e in reported] == [
         (NAME, "echo out; echo err >&2; exit 7", 7, "out\n", "err\n", False)
     ]
 
 
-def test_what_clients_wrote_is_told_by_size_and_digest(remote: Remote, told: list[CommandEnded]) -> None:
+def test_client_data_is_reported_only_by_size_and_digest(remote: Remote, reported: list[CommandEnded]) -> None:
     result = remote.run("echo value; echo err >&2", clients_data=True)
     assert (result.stdout, result.stderr) == ("value\n", "err\n")
     digest = hashlib.sha256(b"value\n").hexdigest()
-    assert [(e.stdout, e.stderr) for e in told] == [(f"[6 bytes, SHA-256 {digest}]", "err\n")]
+    assert [(e.stdout, e.stderr) for e in reported] == [(f"[6 bytes, SHA-256 {digest}]", "err\n")]
 
 
 @pytest.mark.parametrize(
@@ -91,16 +91,16 @@ def test_environment(remote: Remote) -> None:
 
 
 @pytest.mark.parametrize("script", ["umask", f"#{'.' * wire.ARGUMENT_BYTES}\numask"], ids=["short", "long"])
-def test_what_is_made_has_the_usual_mode_where_roots_umask_is_strict(script: str) -> None:
-    """etcd's user has to pass /var/lib/requorum; a script that makes secrets sets a stricter one itself."""
+def test_a_strict_umask_is_reset(script: str) -> None:
+    """The etcd user must be able to traverse /var/lib/requorum. A script that creates secrets sets its own umask."""
     line, data = wire.wrap(script, mark="mark", seconds=5, sudo=False, stdin=None, locked=False)
-    said = subprocess.run(["sh", "-c", line], input=data, capture_output=True, check=True, umask=0o077)
-    assert said.stdout.split() == [b"mark", b"0022"]
+    output = subprocess.run(["sh", "-c", line], input=data, capture_output=True, check=True, umask=0o077)
+    assert output.stdout.split() == [b"mark", b"0022"]
 
 
 @pytest.mark.parametrize("script", ["env", f"#{'.' * wire.ARGUMENT_BYTES}\nenv"], ids=["short", "long"])
-def test_what_roots_shell_exports_for_etcdctl_is_not_there(script: str) -> None:
-    """etcdctl 3.4 and 3.5 end with ETCDCTL_WRITE_OUT beside its flag; 3.5 asks a member through HTTPS_PROXY."""
+def test_etcdctl_and_proxy_variables_are_unset(script: str) -> None:
+    """etcdctl 3.4 and 3.5 fail if ETCDCTL_WRITE_OUT and its flag are both set, and 3.5 uses HTTPS_PROXY."""
     exported = {
         "ETCDCTL_WRITE_OUT": "table",
         "ETCDCTL_COMMAND_TIMEOUT": "9s",
@@ -108,10 +108,10 @@ def test_what_roots_shell_exports_for_etcdctl_is_not_there(script: str) -> None:
         "HTTPS_PROXY": "p",
     }
     line, data = wire.wrap(script, mark="mark", seconds=5, sudo=False, stdin=None, locked=False)
-    said = subprocess.run(
+    output = subprocess.run(
         ["sh", "-c", line], input=data, capture_output=True, check=True, env={**os.environ, **exported}
     )
-    names = {line.partition(b"=")[0].decode() for line in said.stdout.splitlines()}
+    names = {line.partition(b"=")[0].decode() for line in output.stdout.splitlines()}
     assert "PATH" in names
     assert not names & set(exported)
 
@@ -122,7 +122,7 @@ def test_output_that_is_not_utf8(remote: Remote) -> None:
     assert result.stdout_bytes == b"caf\xe9 \0 \xc3\xa9"
 
 
-def test_much_on_both_streams(remote: Remote) -> None:
+def test_large_output_on_both_streams(remote: Remote) -> None:
     result = remote.run("head -c 3000000 /dev/zero >&2; head -c 5000000 /dev/zero; echo end >&2", seconds=60)
     assert (len(result.stdout_bytes), len(result.stderr_bytes), result.exit) == (5_000_000, 3_000_004, 0)
 
@@ -133,10 +133,12 @@ def test_output_above_the_cap_is_cut_and_says_so(remote: Remote, monkeypatch: py
     assert (len(result.stdout_bytes), result.truncated, result.exit) == (1000, True, 0)
 
 
-def test_what_is_told_is_capped(remote: Remote, told: list[CommandEnded], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reported_output_is_capped(
+    remote: Remote, reported: list[CommandEnded], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("requorum.remote.client.SHOWN_BYTES", 10)
     assert len(remote.run("seq 1000").stdout) > 1000
-    assert told[0].stdout == "1\n2\n3\n[… 3883 characters left out …]\n1000\n"
+    assert reported[0].stdout == "1\n2\n3\n[… 3883 characters omitted …]\n1000\n"
 
 
 def test_stdin(remote: Remote) -> None:
@@ -153,7 +155,7 @@ def test_long_script_leaves_stdin_to_its_commands(remote: Remote) -> None:
     assert remote.run(script).stdout == "200000\n"
 
 
-def test_noise_of_banner_and_profile_is_cut_off(start_sshd: Start, connect_to: Connect, tmp_path: Path) -> None:
+def test_banner_and_profile_output_is_discarded(start_sshd: Start, connect_to: Connect, tmp_path: Path) -> None:
     banner = tmp_path / "banner"
     banner.write_text("Authorized use only!\n" * 20)
     server = start_sshd(config=f"Banner {banner}", force="echo noise; printf 'no newline' >&2")
@@ -163,20 +165,20 @@ def test_noise_of_banner_and_profile_is_cut_off(start_sshd: Start, connect_to: C
     assert remote.batch({"a": "echo out"})["a"].stdout == "out\n"
 
 
-def test_deadline_stops_the_command_and_its_children_on_the_host(remote: Remote, told: list[CommandEnded]) -> None:
+def test_deadline_stops_the_command_and_its_children_on_the_host(remote: Remote, reported: list[CommandEnded]) -> None:
     began = time.monotonic()
     with pytest.raises(DeadlineError, match="within 1 s") as caught:
-        remote.run(f"echo before; bash -c 'trap \"\" TERM; sleep {NAP}' & sleep {NAP}", seconds=1)
+        remote.run(f"echo before; bash -c 'trap \"\" TERM; sleep {UNIQUE_SLEEP}' & sleep {UNIQUE_SLEEP}", seconds=1)
     assert time.monotonic() - began < 10
     assert caught.value.host == NAME
-    assert eventually(lambda: not running(NAP))
-    assert [(e.exit, e.stdout) for e in told] == [(124, "before\n")]
+    assert becomes_true(lambda: not running(UNIQUE_SLEEP))
+    assert [(e.exit, e.stdout) for e in reported] == [(124, "before\n")]
 
 
-def test_command_that_ignores_the_request_to_end_is_killed(remote: Remote) -> None:
+def test_command_that_ignores_sigterm_is_killed(remote: Remote) -> None:
     with pytest.raises(DeadlineError):
-        remote.run(f"trap '' TERM; while :; do sleep {NAP}; done", seconds=0.5)
-    assert eventually(lambda: not running(NAP))
+        remote.run(f"trap '' TERM; while :; do sleep {UNIQUE_SLEEP}; done", seconds=0.5)
+    assert becomes_true(lambda: not running(UNIQUE_SLEEP))
 
 
 def test_exit_code_124_of_the_script_is_its_own(remote: Remote) -> None:
@@ -186,33 +188,33 @@ def test_exit_code_124_of_the_script_is_its_own(remote: Remote) -> None:
 
 def test_read_whose_connection_drops_is_repeated_once(remote: Remote, tmp_path: Path) -> None:
     log = tmp_path / "log"
-    script = f"echo x >> {log}; echo half; if [ $(wc -l < {log}) = 1 ]; then {CUT} sleep 5; fi; echo whole"
+    script = f"echo x >> {log}; echo half; if [ $(wc -l < {log}) = 1 ]; then {DROP_CONNECTION} sleep 5; fi; echo whole"
     assert remote.run(script).stdout == "half\nwhole\n"
     assert log.read_text() == "x\nx\n"
 
 
-def test_read_that_always_drops_ends(remote: Remote, tmp_path: Path, told: list[CommandEnded]) -> None:
+def test_read_that_always_drops_ends(remote: Remote, tmp_path: Path, reported: list[CommandEnded]) -> None:
     with pytest.raises(ConnectionLostError, match="may or may not have run"):
-        remote.run(f"echo x >> {tmp_path / 'log'}; echo half; {CUT} sleep 5")
+        remote.run(f"echo x >> {tmp_path / 'log'}; echo half; {DROP_CONNECTION} sleep 5")
     assert (tmp_path / "log").read_text() == "x\nx\n"
-    assert [event.exit for event in told] == [None]
-    assert "half" in told[0].stdout
+    assert [event.exit for event in reported] == [None]
+    assert "half" in reported[0].stdout
 
 
 def test_change_whose_connection_drops_is_never_repeated(
-    remote: Remote, tmp_path: Path, told: list[CommandEnded]
+    remote: Remote, tmp_path: Path, reported: list[CommandEnded]
 ) -> None:
     log = tmp_path / "log"
     with pytest.raises(ConnectionLostError, match="may or may not have run"):
-        remote.run(f"echo x >> {log}; {CUT} sleep 0.5; echo y >> {log}", change=True)
-    assert eventually(lambda: log.read_text() == "x\ny\n")  # it went on: unknown is the right word
-    assert [(event.exit, event.change) for event in told] == [(None, True)]
+        remote.run(f"echo x >> {log}; {DROP_CONNECTION} sleep 0.5; echo y >> {log}", change=True)
+    assert becomes_true(lambda: log.read_text() == "x\ny\n")  # it kept running, so the outcome really was unknown
+    assert [(event.exit, event.change) for event in reported] == [(None, True)]
     assert remote.run("echo again", change=True).stdout == "again\n"
 
 
 def test_connection_that_dropped_while_idle_is_opened_again_also_for_a_change(remote: Remote, tmp_path: Path) -> None:
     with pytest.raises(ConnectionLostError):
-        remote.run(CUT + "sleep 1", change=True)
+        remote.run(DROP_CONNECTION + "sleep 1", change=True)
     assert remote.run(f"echo x >> {tmp_path / 'log'}", change=True).exit == 0
     assert (tmp_path / "log").read_text() == "x\n"
 
@@ -220,14 +222,14 @@ def test_connection_that_dropped_while_idle_is_opened_again_also_for_a_change(re
 def test_connection_that_drops_before_a_change_is_sent(
     remote: Remote, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The session was open: a run that stood still meanwhile said *unknown* of what the host never had."""
+    """The session was open, but the host never received the command, so its outcome is not unknown."""
     sessions: list[paramiko.Channel] = []
 
     def open_and_drop(transport: paramiko.Transport, seconds: float) -> paramiko.Channel:
         sessions.append(open_session(transport, seconds))
         if len(sessions) <= drops:
             transport.close()
-            assert eventually(lambda: sessions[-1].closed)
+            assert becomes_true(lambda: sessions[-1].closed)
         return sessions[-1]
 
     monkeypatch.setattr("requorum.remote.client.open_session", open_and_drop)
@@ -235,7 +237,7 @@ def test_connection_that_drops_before_a_change_is_sent(
     assert remote.run(f"echo x >> {tmp_path / 'log'}", change=True).exit == 0
     assert (tmp_path / "log").read_text() == "x\n"
     drops = 4
-    with pytest.raises(UnreachableError, match="the command was not sent"):
+    with pytest.raises(UnreachableError, match="The command was not sent"):
         remote.run(f"echo y >> {tmp_path / 'log'}", change=True)
     assert (tmp_path / "log").read_text() == "x\n"
 
@@ -245,18 +247,18 @@ def test_host_that_is_gone_when_the_read_is_repeated(start_sshd: Start, connect_
     remote = connect_to(server.host())
     remote.connect()
     with pytest.raises(UnreachableError, match="refuses"):
-        remote.run(f"kill {server.process.pid}; {CUT} sleep 5")
+        remote.run(f"kill {server.process.pid}; {DROP_CONNECTION} sleep 5")
 
 
-def test_frozen_host_is_not_waited_for_without_end(
-    start_sshd: Start, connect_to: Connect, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Stopped, not killed: the connection stands and nothing answers, as after a loss of power."""
+def test_a_frozen_host_times_out(start_sshd: Start, connect_to: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
+    """sshd is stopped, not killed: the connection stays open and nothing responds, as after a power loss."""
     monkeypatch.setattr("requorum.remote.client.GRACE_SECONDS", 0)
     monkeypatch.setattr(wire, "KILL_SECONDS", 1)
     remote = connect_to(start_sshd().host())
-    freeze = CUT.replace("kill -9 $pid", "echo $pid; (sleep 4; kill -CONT $pid) >/dev/null 2>&1 & kill -STOP $pid")
-    with pytest.raises(ConnectionLostError, match="no answer in 2 s"):
+    freeze = DROP_CONNECTION.replace(
+        "kill -9 $pid", "echo $pid; (sleep 4; kill -CONT $pid) >/dev/null 2>&1 & kill -STOP $pid"
+    )
+    with pytest.raises(ConnectionLostError, match="no response in 2 s"):
         remote.run(freeze, seconds=1)
 
 
@@ -286,7 +288,7 @@ def test_change_that_waits_too_long_for_another(
     holder, other = connect_to(sshd.host()), connect_to(sshd.host())
     thread = threading.Thread(target=holder.run, args=(f"touch {tmp_path / 'held'}; sleep 3",), kwargs={"change": True})
     thread.start()
-    assert eventually((tmp_path / "held").exists)
+    assert becomes_true((tmp_path / "held").exists)
     with pytest.raises(RemoteError, match="another change still running") as caught:
         other.run(f"touch {tmp_path / 'no'}", change=True)
     assert str(lock) in caught.value.advice
@@ -296,54 +298,54 @@ def test_change_that_waits_too_long_for_another(
 
 
 FAKE_SUDO = """
-folder=$(mktemp -d); trap 'rm -r $folder' EXIT
-cat > $folder/sudo <<'SUDO'
+dir=$(mktemp -d); trap 'rm -r $dir' EXIT
+cat > $dir/sudo <<'SUDO'
 #!/bin/bash
 {body}
 SUDO
-chmod +x $folder/sudo; PATH=$folder:$PATH /bin/bash -c "$SSH_ORIGINAL_COMMAND"; exit $?
+chmod +x $dir/sudo; PATH=$dir:$PATH /bin/bash -c "$SSH_ORIGINAL_COMMAND"; exit $?
 """
-ADMITS = '[ "$1 $2" = "-n --" ] || exit 99; shift 2; RQ_SUDO=yes exec "$@"'
+SUDO_ALLOWS = '[ "$1 $2" = "-n --" ] || exit 99; shift 2; RQ_SUDO=yes exec "$@"'
 
 
 def test_sudo_runs_the_whole_command(start_sshd: Start, connect_to: Connect) -> None:
-    remote = connect_to(start_sshd(force=FAKE_SUDO.format(body=ADMITS)).host(sudo=True))
+    remote = connect_to(start_sshd(force=FAKE_SUDO.format(body=SUDO_ALLOWS)).host(sudo=True))
     assert remote.run("cat; echo $RQ_SUDO", stdin=b"in ").stdout == "in yes\n"
     assert remote.run("echo $RQ_SUDO", change=True).stdout == "yes\n"
     assert remote.batch({"a": "echo $RQ_SUDO"})["a"].stdout == "yes\n"
 
 
 @pytest.mark.parametrize(
-    ("said", "advice"),
+    ("output", "advice"),
     [
         ("sudo: a password is required", "NOPASSWD"),
         ("sudo: sorry, you must have a tty to run sudo", "!requiretty"),
         ("Sorry, user etcd is not allowed to execute '/bin/bash' as root on etcd-0.", "NOPASSWD"),
-        ("bash: line 1: sudo: command not found", "install sudo"),
-        ("sh: 1: sudo: not found", "install sudo"),
+        ("bash: line 1: sudo: command not found", "Install sudo"),
+        ("sh: 1: sudo: not found", "Install sudo"),
     ],
 )
-def test_sudo_that_refuses(start_sshd: Start, connect_to: Connect, said: str, advice: str, tmp_path: Path) -> None:
-    remote = connect_to(start_sshd(force=FAKE_SUDO.format(body=f'echo "{said}" >&2; exit 1')).host(sudo=True))
+def test_sudo_that_refuses(start_sshd: Start, connect_to: Connect, output: str, advice: str, tmp_path: Path) -> None:
+    remote = connect_to(start_sshd(force=FAKE_SUDO.format(body=f'echo "{output}" >&2; exit 1')).host(sudo=True))
     with pytest.raises(SudoRefusedError, match=advice) as caught:
         remote.run(f"touch {tmp_path / 'no'}")
-    assert caught.value.found == said
+    assert caught.value.found == output
     assert not (tmp_path / "no").exists()
     with pytest.raises(SudoRefusedError):
         remote.batch({"a": "true"})
 
 
-def test_login_shell_that_lets_nobody_in(start_sshd: Start, connect_to: Connect) -> None:
+def test_a_nologin_shell_is_reported(start_sshd: Start, connect_to: Connect) -> None:
     remote = connect_to(start_sshd(force="echo This account is currently not available.; exit 1").host())
     with pytest.raises(RemoteError, match="This account is currently not available") as caught:
         remote.run("true")
     assert type(caught.value) is RemoteError
 
 
-def test_secrets_are_not_told(remote: Remote, told: list[CommandEnded]) -> None:
+def test_secrets_are_not_reported(remote: Remote, reported: list[CommandEnded]) -> None:
     remote.run("echo --user root:hunter2; echo ETCD_INITIAL_CLUSTER_TOKEN=etcd-cluster-1")
-    assert "hunter2" not in told[0].command + told[0].stdout
-    assert "etcd-cluster-1" in told[0].stdout
+    assert "hunter2" not in reported[0].command + reported[0].stdout
+    assert "etcd-cluster-1" in reported[0].stdout
 
 
 def test_more_commands_than_sessions(remote: Remote) -> None:
@@ -356,16 +358,16 @@ def test_more_commands_than_sessions(remote: Remote) -> None:
     assert results == [0] * 20
 
 
-def test_interrupt_is_told_as_unknown(remote: Remote, told: list[CommandEnded]) -> None:
+def test_an_interrupt_is_reported_as_an_unknown_outcome(remote: Remote, reported: list[CommandEnded]) -> None:
     remote.connect()
     timer = threading.Timer(0.7, signal.raise_signal, (signal.SIGINT,))
     timer.start()
     with pytest.raises(KeyboardInterrupt):
         remote.run("echo before; sleep 2")
-    assert [(event.exit, event.stderr) for event in told] == [(None, "KeyboardInterrupt")]
+    assert [(event.exit, event.stderr) for event in reported] == [(None, "KeyboardInterrupt")]
 
 
-def test_errors_cross_process_borders() -> None:
+def test_errors_survive_pickling() -> None:
     error = SudoRefusedError("h", expected="e", found="f", advice="a")
     copy = pickle.loads(pickle.dumps(error))
     assert (type(copy), str(copy)) == (SudoRefusedError, "h: expected e; found f. Next: a")

@@ -1,4 +1,4 @@
-"""Testinfra's modules work through a Remote, and only through it."""
+"""testinfra's modules run their commands through a Remote."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import requorum.remote as r
 from requorum.remote import CommandEnded, Remote, RemoteError
 
 
-def test_modules(remote: Remote, told: list[CommandEnded]) -> None:
+def test_modules(remote: Remote, reported: list[CommandEnded]) -> None:
     host = r.testinfra_host(remote)
     assert host.file("/etc/passwd").exists
     assert host.file("/etc/passwd").user == "root"
@@ -21,7 +21,7 @@ def test_modules(remote: Remote, told: list[CommandEnded]) -> None:
     assert host.process.filter(comm="sshd")
     assert host.check_output("echo %s", "it's") == "it's"
     assert host.exists("bash")
-    assert all(event.host == remote.name for event in told)
+    assert all(event.host == remote.name for event in reported)
     assert host.backend.get_pytest_id() == f"requorum://{remote.name}"
     assert isinstance(host, testinfra.host.Host)
 
@@ -35,13 +35,13 @@ def test_results(remote: Remote) -> None:
         host.check_output("false")
 
 
-def test_sudo_never_asks(remote: Remote) -> None:
+def test_sudo_never_prompts(remote: Remote) -> None:
     backend = r.testinfra_host(remote).backend
     assert backend.get_sudo_command("id -u", None) == "sudo -n -- /bin/sh -c 'id -u'"
     assert backend.get_sudo_command("id -u", "etcd") == "sudo -n -u etcd -- /bin/sh -c 'id -u'"
 
 
-def test_errors_are_ours(remote: Remote, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_remote_errors_are_raised(remote: Remote, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("requorum.remote.testinfra.COMMAND_SECONDS", 0.5)
     with pytest.raises(RemoteError, match="to end within"):
         r.testinfra_host(remote).run("sleep 20")

@@ -1,4 +1,4 @@
-"""Ways to a host that fail, with the reason; and ways that ssh_config describes."""
+"""Connection failures and their explanations, and routes that ssh_config defines."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from requorum.facts.host import UnreachableHost
 from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, LoginRefusedError, Remote, RemoteError, UnreachableError
 from requorum.remote.endpoint import resolve
-from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, eventually, free_port, keygen
+from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true, free_port, keygen
 
 Connect = Callable[[EtcdHost], Remote]
 
 
-def test_wrong_port(sshd: Sshd, connect_to: Connect, told: list[CommandEnded]) -> None:
+def test_wrong_port(sshd: Sshd, connect_to: Connect, reported: list[CommandEnded]) -> None:
     port = free_port()
     with pytest.raises(UnreachableError) as caught:
         connect_to(sshd.host(port=port)).run("true")
     assert f"127.0.0.1 port {port} refuses" in caught.value.found
     assert "`port:`" in caught.value.advice
-    assert [event.exit for event in told] == [None]  # also what did not begin is told
+    assert [event.exit for event in reported] == [None]  # a command that did not start is reported too
 
 
 def test_name_that_does_not_resolve(sshd: Sshd, connect_to: Connect) -> None:
@@ -37,9 +37,9 @@ def test_name_that_does_not_resolve(sshd: Sshd, connect_to: Connect) -> None:
         connect_to(replace(sshd.host(), address="no-such-host.invalid")).run("true")
 
 
-def test_a_port_that_accepts_and_says_nothing(sshd: Sshd) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        remote = Remote(sshd.host(port=silent.getsockname()[1]), connect_seconds=1)
+def test_a_port_that_accepts_but_sends_nothing(sshd: Sshd) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as unresponsive:
+        remote = Remote(sshd.host(port=unresponsive.getsockname()[1]), connect_seconds=1)
         began = time.monotonic()
         with pytest.raises(UnreachableError, match="no SSH handshake"):
             remote.connect()
@@ -49,10 +49,10 @@ def test_a_port_that_accepts_and_says_nothing(sshd: Sshd) -> None:
 def test_key_that_is_not_accepted(
     sshd: Sshd, connect_to: Connect, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    stranger = keygen(tmp_path / "stranger")
+    wrong_key = keygen(tmp_path / "wrong_key")
     with caplog.at_level(logging.DEBUG), pytest.raises(LoginRefusedError) as caught:
-        connect_to(sshd.host(identity_file=stranger)).run("true")
-    assert str(stranger) in caught.value.found
+        connect_to(sshd.host(identity_file=wrong_key)).run("true")
+    assert str(wrong_key) in caught.value.found
     assert f"ssh -p {sshd.port}" in caught.value.advice
     assert isinstance(caught.value, UnreachableError)
     assert not [record for record in caplog.records if record.name.startswith("paramiko")]
@@ -63,9 +63,7 @@ def test_no_key_at_all(sshd: Sshd, connect_to: Connect) -> None:
         connect_to(sshd.host(identity_file=None)).connect()
 
 
-@pytest.mark.parametrize(
-    ("content", "problem"), [(None, "there is no such file"), ("garbage", "is no private key that can be used")]
-)
+@pytest.mark.parametrize(("content", "problem"), [(None, "does not exist"), ("garbage", "is not a usable private key")])
 def test_key_file_that_cannot_be_used(
     sshd: Sshd, connect_to: Connect, tmp_path: Path, content: str | None, problem: str
 ) -> None:
@@ -76,18 +74,18 @@ def test_key_file_that_cannot_be_used(
         connect_to(sshd.host(identity_file=file)).connect()
 
 
-def test_locked_key_and_then_the_agent_that_holds_it(
+def test_an_encrypted_key_works_once_the_agent_has_it(
     start_sshd: Start, connect_to: Connect, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = start_sshd()
     locked = keygen(tmp_path / "locked", passphrase="secret")
-    (server.folder / "authorized_keys").write_text(Path(f"{locked}.pub").read_text())
-    with pytest.raises(LoginRefusedError, match="locked with a passphrase: unlock it with ssh-add"):
+    (server.directory / "authorized_keys").write_text(Path(f"{locked}.pub").read_text())
+    with pytest.raises(LoginRefusedError, match="protected by a passphrase: load it with ssh-add"):
         connect_to(server.host(identity_file=locked)).connect()
     agent = tmp_path / "agent"
     process = subprocess.Popen(["ssh-agent", "-D", "-a", str(agent)], stdout=subprocess.DEVNULL)
     try:
-        assert eventually(agent.exists)
+        assert becomes_true(agent.exists)
         monkeypatch.setenv("SSH_AUTH_SOCK", str(agent))
         ask = tmp_path / "ask"
         ask.write_text("#!/bin/sh\necho secret\n")
@@ -101,14 +99,14 @@ def test_locked_key_and_then_the_agent_that_holds_it(
         process.wait()
 
 
-def test_usual_key_files(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
+def test_default_key_files(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
     (operator_home / ".ssh/id_ed25519").write_bytes(sshd.user_key.read_bytes())
     connect_to(sshd.host(identity_file=None)).connect()
 
 
-def test_hosts_that_are_silent_cost_one_deadline_together(sshd: Sshd) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        port = silent.getsockname()[1]
+def test_unresponsive_hosts_share_one_timeout(sshd: Sshd) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as unresponsive:
+        port = unresponsive.getsockname()[1]
         hosts = [replace(sshd.host(port=port), name=f"host-{i}") for i in range(5)]
         remotes = {host.name: Remote(host, connect_seconds=1) for host in hosts}
         began = time.monotonic()
@@ -122,7 +120,7 @@ def config(home: Path, text: str) -> None:
 
 
 def through_config(sshd: Sshd) -> EtcdHost:
-    """The host as an inventory has it that leaves everything to ssh_config."""
+    """Return a host whose inventory entry leaves everything to ssh_config."""
     return replace(sshd.host(port=None, identity_file=None, known_hosts=None), address=NAME)
 
 
@@ -142,13 +140,13 @@ def test_the_inventory_wins_over_ssh_config(sshd: Sshd, connect_to: Connect, ope
 
 
 @pytest.mark.parametrize(
-    ("said", "configured", "user"),
+    ("declared", "configured", "user"),
     [(None, "  User ops\n", "ops"), ("ada", "  User ops\n", "ada"), (None, "", "root")],
-    ids=["ssh_config", "the inventory wins", "nobody says"],
+    ids=["ssh_config", "the inventory wins", "default"],
 )
-def test_who_logs_in(sshd: Sshd, operator_home: Path, said: str | None, configured: str, user: str) -> None:
+def test_who_logs_in(sshd: Sshd, operator_home: Path, declared: str | None, configured: str, user: str) -> None:
     config(operator_home, f"Host {NAME}\n{configured}")
-    assert resolve(sshd.host(user=said)).user == user
+    assert resolve(sshd.host(user=declared)).user == user
 
 
 @pytest.mark.parametrize("hops", [1, 2])
@@ -169,7 +167,7 @@ def test_jump_host_that_refuses_is_named(sshd: Sshd, connect_to: Connect, operat
     config(operator_home, f"Host {NAME}\n  ProxyJump nobody@127.0.0.1:{free_port()}\n")
     with pytest.raises(
         UnreachableError,
-        match=r"found the jump host 127\.0\.0\.1 \(.*\), on the way to etcd-0\.example\.com: .* refuses",
+        match=r"found the jump host 127\.0\.0\.1 \(.*\), on the route to etcd-0\.example\.com: .* refuses",
     ):
         connect_to(sshd.host()).connect()
 
@@ -212,7 +210,7 @@ def test_proxy_command_that_fails(sshd: Sshd, connect_to: Connect, operator_home
         connect_to(sshd.host()).connect()
 
 
-def test_ssh_config_that_makes_no_sense(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
+def test_invalid_ssh_config(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
     config(operator_home, "Host *\n  Port many\n")
-    with pytest.raises(RemoteError, match="ssh_config that can be read"):
+    with pytest.raises(RemoteError, match="a valid ssh_config"):
         connect_to(sshd.host(port=None)).connect()
