@@ -21,7 +21,7 @@ from requorum.etcd.storage.data_dir import inspect_data
 MIB = 1 << 20
 SIZES = (40, 400, 10_000)
 """Value sizes in bytes: small, medium and large."""
-DATABASE = Db(4096, 1, 1, None, 1 << 20, 0, (), (), None, False, None, ())
+DATABASE = Db(4096, 1, 1, None, 1 << 20, 0, (), (), None, False, ())
 """A placeholder database. Only its consistent index matters here."""
 
 

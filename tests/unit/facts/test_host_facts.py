@@ -222,7 +222,7 @@ def test_machine_without_a_value_is_an_error(gone: str, instead: str | None) -> 
     lines = [found for found in printed("healthy", "machine").splitlines() if not found.startswith(gone + "=")]
     if instead is not None and gone not in ("boot", "ports"):
         lines.append(f"{gone}={instead}")
-    with pytest.raises(ValueError, match="expected the facts of a machine"):
+    with pytest.raises(ValueError, match="expected machine facts"):
         machine.parse("\n".join(lines))
 
 
@@ -298,7 +298,7 @@ def test_response_with_a_banner_is_an_error() -> None:
 
 
 def test_the_last_line_of_the_error_is_kept() -> None:
-    assert members.parse_api("status=null\n", "a warning\nit knows no leader\n").error == "it knows no leader"
+    assert members.parse_api("status=null\n", "a warning\nthe member has no leader\n").error == "the member has no leader"
 
 
 CONF = env_file.parse(printed("healthy", "conf"))

@@ -102,7 +102,8 @@ WHERE = r"/etc/sysconfig/flanneld, line "
         ("FLANNEL_ETCD=http://a:2379,,http://b:2379\n", WHERE + "1: expected a URL .* found ''"),
         ("FLANNEL_ETCD=http://a:2379\nFLANNEL_OPTIONS=-etcd-endpoints=http://b:2379\n",
          WHERE + "2: expected this setting only in FLANNEL_ETCD_ENDPOINTS"),
-        ("FLANNEL_ETCD=http://a:2379\nFLANNEL_OPTIONS='--etcd-prefix /x'\n", WHERE + "2: expected this setting only in FLANNEL_ETCD_PREFIX"),
+        ("FLANNEL_ETCD=http://a:2379\nFLANNEL_OPTIONS='--etcd-prefix /x'\n",
+         WHERE + "2: expected this setting only in FLANNEL_ETCD_PREFIX"),
         ("FLANNEL_ETCD=http://a:2379\nFLANNEL_ETCD_KEY='/a;reboot'\n", WHERE + "2: expected an etcd key"),
     ],
 )  # fmt: skip
