@@ -228,11 +228,6 @@ class Certificates:
             if f.exposed
         ]
 
-    @property
-    def exposed(self) -> list[Problem]:
-        """`exposed_keys` without a host name."""
-        return self.exposed_keys("")
-
     def unnamed(self, names: Iterable[str]) -> tuple[str, ...]:
         """Return those of the given host names and addresses that the server certificate does not cover."""
         chain = self.held(PAIRS["server"].cert)

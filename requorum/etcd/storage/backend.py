@@ -67,7 +67,6 @@ class Db:
     alarms: tuple[Alarm, ...]
     size: int = 0
     """The size in bytes, including free pages. etcd compares this with its quota."""
-    cluster_version: str | None = None
 
 
 def read_db() -> Generator[list[Range], list[bytes], Db]:
