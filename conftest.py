@@ -1,4 +1,7 @@
-"""The `host` fixture. It is written here because anywhere else testinfra's own wins, and yields this machine."""
+"""Load Requorum's plugin and define the `host` fixture.
+
+The fixture has to be here. Anywhere else, testinfra's own `host` takes precedence, and that is the control node.
+"""
 
 from __future__ import annotations
 
@@ -13,5 +16,5 @@ pytest_plugins = ("requorum.plugin.hooks",)
 
 @pytest.fixture
 def host(request: pytest.FixtureRequest, target: str) -> testinfra.host.Host:
-    """The host that a step is for, through Requorum's own connection."""
+    """Return the step's host as a testinfra host that uses Requorum's SSH connection."""
     return testinfra_host(run_of(request.config).remotes[target])

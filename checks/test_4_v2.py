@@ -1,18 +1,20 @@
-"""Do the members agree on what the v2 API holds? Read-only; nothing is asked where no member is to serve it."""
+"""Do the members agree on their v2 data? This check changes nothing, and runs only if the v2 API is enabled."""
 
 from __future__ import annotations
 
-from requorum.engine.v2_store import V2Store
-from requorum.plugin import ANSWERS, eventually, postcondition, step
+from requorum.api import ANSWERS, Role, V2Store, postcondition, step, wait_for
 
 
-@step(40, "The members hold the same v2 keys", on="v2", when=ANSWERS)
+@step(40, "The members have the same v2 keys", on=Role.V2_SURVIVOR, when=ANSWERS)
 def test_same_v2_keys(v2: V2Store) -> None:
-    """A hash of the v3 store says nothing of them: Flannel's configuration, an old application's keys."""
-    advice = "compare `etcdctl ls -r -p /` (ETCDCTL_API=2) on each of them; do not restart anything before"
-    with postcondition("one set of keys and values on all members that answer", otherwise=advice):
-        assert eventually(v2.differing, within=15) == []
+    """The hash of the v3 store does not cover the keys of clients that still use the v2 API."""
     with postcondition(
-        "the member list of the v2 API is the v3 API's", otherwise="find out which of them etcd goes by"
+        "all healthy members have the same v2 keys and values",
+        otherwise="Do not restart anything yet. Compare this listing on each member:\nETCDCTL_API=2 etcdctl ls -r -p /",
+    ):
+        wait_for(v2.differing, [], timeout=15)
+    with postcondition(
+        "the v2 API and the v3 API report the same member list",
+        otherwise="Find out which of the two lists etcd is using.",
     ):
         assert v2.lists_that_differ() == []

@@ -1,0 +1,259 @@
+"""Everything that a step or a check needs. Steps import this module and nothing else from Requorum.
+
+See docs/reference/step-api.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Literal
+
+from requorum import operations
+from requorum.audit.records import NoteTopic
+from requorum.diagnosis.capacity import (
+    NOSPACE,
+    NOSPACE_NOTE,
+    check_capacity,
+    check_quota,
+    has_alarm,
+    nospace_remedy,
+    seconds_to_load,
+)
+from requorum.diagnosis.endpoints import host_addresses
+from requorum.diagnosis.hazards.deleted_data import deleted_data_warning
+from requorum.diagnosis.health import (
+    CERTIFICATE_DAYS,
+    boot_state_note,
+    check_compatible,
+    check_no_extra_initial_members,
+    check_no_leftovers,
+    check_no_missing_initial_members,
+    check_no_pending_restarts,
+    check_not_declared_lost,
+    check_same_member_list,
+    check_starts_at_boot,
+    inventory_cleanup_notes,
+    reachability,
+)
+from requorum.diagnosis.lineage import check_advertised_address, describe_wal_growth
+from requorum.diagnosis.preflight import (
+    check_backup_not_shared,
+    check_forceable,
+    check_host,
+    check_image_version,
+    check_joinable,
+    check_not_forced,
+    consistent_index_notes,
+    host_binary_note,
+    unknown_version_notes,
+)
+from requorum.diagnosis.runtime import probe_needs_all_members
+from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
+from requorum.engine.ca import Authority
+from requorum.engine.client_host import ClientHost
+from requorum.engine.cluster import Cluster, EtcdMember, commit_wal_advice
+from requorum.engine.join import Learner, unhealthy_peers
+from requorum.engine.join_rollback import dropped_voter, require_no_other_voters
+from requorum.engine.roles import Role
+from requorum.engine.stale_members import (
+    check_no_data_returned,
+    check_none_returned,
+    check_quorum_still_lost,
+    check_unreachable_stopped,
+    compare_stale_member,
+    do_not_force_advice,
+    returned_stale_members,
+    stop_manually_advice,
+)
+from requorum.engine.v2_store import V2Store
+from requorum.engine.verify_backup import check_copy_complete, discard_advice, verified_revision
+from requorum.engine.verify_survivor import compare_with_backup, not_compared_note
+from requorum.facts.host import HostFacts
+from requorum.platforms.ansible.fixture import AnsibleGroup
+from requorum.platforms.flannel.fixture import FlannelHosts
+from requorum.platforms.openshift.fixture import Masters
+from requorum.plugin import (
+    ABORT,
+    ACTS,
+    ALWAYS,
+    ANSWERS,
+    LOST,
+    QUORUM,
+    Executor,
+    action,
+    becomes_true,
+    note,
+    postcondition,
+    precondition,
+    record_backup,
+    require,
+    step,
+    wait_for,
+    wait_until,
+)
+from requorum.problems import Problem
+from requorum.runtimes.static_pod import probe as liveness_probe
+
+__all__ = [
+    "ABORT",
+    "ACTS",
+    "ALWAYS",
+    "ANSWERS",
+    "CERTIFICATE_DAYS",
+    "LOST",
+    "NOSPACE",
+    "NOSPACE_NOTE",
+    "QUORUM",
+    "AnsibleGroup",
+    "Authority",
+    "ClientBaselines",
+    "ClientHost",
+    "Cluster",
+    "Diagnosis",
+    "EtcdMember",
+    "Executor",
+    "FlannelHosts",
+    "HostBaseline",
+    "HostFacts",
+    "Learner",
+    "Masters",
+    "Problem",
+    "Role",
+    "V2Store",
+    "Verdict",
+    "action",
+    "becomes_true",
+    "boot_state_note",
+    "check_advertised_address",
+    "check_backup_not_shared",
+    "check_capacity",
+    "check_compatible",
+    "check_copy_complete",
+    "check_forceable",
+    "check_host",
+    "check_image_version",
+    "check_joinable",
+    "check_no_data_returned",
+    "check_no_extra_initial_members",
+    "check_no_leftovers",
+    "check_no_missing_initial_members",
+    "check_no_pending_restarts",
+    "check_none_returned",
+    "check_not_declared_lost",
+    "check_not_forced",
+    "check_quorum_still_lost",
+    "check_quota",
+    "check_reaches_peer",
+    "check_same_member_list",
+    "check_starts_at_boot",
+    "check_unmarked_survivor",
+    "check_unreachable_stopped",
+    "check_verdict",
+    "commit_wal_advice",
+    "compare_stale_member",
+    "compare_with_backup",
+    "consistent_index_notes",
+    "deleted_data_warning",
+    "describe_wal_growth",
+    "discard_advice",
+    "do_not_force_advice",
+    "dropped_voter",
+    "fence",
+    "has_alarm",
+    "host_addresses",
+    "host_binary_note",
+    "inventory_cleanup_notes",
+    "liveness_probe",
+    "nospace_remedy",
+    "not_compared_note",
+    "note",
+    "note_each",
+    "operations",
+    "postcondition",
+    "precondition",
+    "probe_needs_all_members",
+    "reachability",
+    "record_backup",
+    "record_snapshot",
+    "remove_partial_copies",
+    "require",
+    "require_no_other_voters",
+    "returned_stale_members",
+    "seconds_to_load",
+    "step",
+    "stop_manually_advice",
+    "unhealthy_peers",
+    "unknown_version_notes",
+    "verified_revision",
+    "wait_for",
+    "wait_until",
+    "wait_until_writable",
+]
+
+
+def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
+    """Add a note for each line or problem. Empty lines are skipped."""
+    for line in filter(None, lines):
+        note(str(line), topic)
+
+
+def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -> list[Problem]:
+    """Return a problem unless the diagnosis has the expected verdict and, if one is given, this survivor."""
+    if diagnosis.verdict is not expected:
+        headline = f"The verdict is {diagnosis.verdict.value}, not {expected.value}."
+    elif survivor and diagnosis.survivor != survivor:
+        headline = f"The survivor is now {diagnosis.survivor or 'undetermined'}, not {survivor}."
+    else:
+        return []
+    return [Problem("verdict-unexpected", "", "\n".join((headline, *diagnosis.proof)), "\n".join(diagnosis.advice))]
+
+
+def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:
+    """Return a problem for each peer address of `peer` that cannot be reached from `etcd`."""
+    return [
+        Problem(
+            "peer-port-blocked",
+            etcd.name,
+            f"{address} ({peer.name}) cannot be reached from this host.",
+            "Open the peer port (2380 by default) between the hosts, in both directions. Then rerun.",
+        )
+        for address in etcd.unreachable_peer_urls(peer)
+    ]
+
+
+# Parts of steps that several stages share
+
+
+def fence(etcd: EtcdMember, *, remove_probe: bool = False, otherwise: str = "") -> None:
+    """Stop etcd, keep it from starting again, and verify both. This is a step's action and postcondition.
+
+    Args:
+        etcd: the member to fence.
+        remove_probe: also remove a static pod's liveness probe, so that the pod later starts without it.
+        otherwise: what to do if the host cannot be fenced.
+    """
+    with action("fence the host and stop etcd", otherwise=otherwise) as executor:
+        executor.apply(operations.fence.fence_host(etcd.surveyed))
+        if remove_probe:
+            executor.apply(liveness_probe.remove_probe(etcd.surveyed))
+    with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
+        wait_until(etcd.is_fenced, timeout=30)
+
+
+def wait_until_writable(etcd: EtcdMember) -> None:
+    """Wait until a test key can be written, read back and deleted through this member."""
+    wait_for(etcd.writes, etcd.surveyed.machine.hostname, timeout=30)
+
+
+def record_snapshot(etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"], revision: int) -> None:
+    """Record the verified snapshot from before or after the recovery, and note if a fallback method saved it."""
+    directory = cluster.backup.snapshot(when, etcd.surveyed)
+    record_backup(directory, cluster.backup.fetched_copy(etcd.name, f"snapshot-{when}"), f"revision {revision}")
+    note_each([ClientHost(cluster.run, etcd.name).snapshot_fallback(directory)])
+
+
+def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
+    """Remove the incomplete backups of interrupted runs. A failure is noted and does not stop the run."""
+    if error := executor.attempt(operations.backup.remove_partial_copies(facts)):
+        note(f"Incomplete copies remain in the backup directory: {error}")

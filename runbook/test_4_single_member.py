@@ -1,0 +1,192 @@
+"""Stage 4: start a single-member cluster on the survivor."""
+
+from __future__ import annotations
+
+from requorum.api import (
+    ACTS,
+    LOST,
+    NOSPACE,
+    NOSPACE_NOTE,
+    Cluster,
+    EtcdMember,
+    Role,
+    V2Store,
+    Verdict,
+    action,
+    check_no_data_returned,
+    check_none_returned,
+    check_not_forced,
+    check_verdict,
+    commit_wal_advice,
+    compare_stale_member,
+    compare_with_backup,
+    describe_wal_growth,
+    do_not_force_advice,
+    has_alarm,
+    liveness_probe,
+    nospace_remedy,
+    not_compared_note,
+    note,
+    operations,
+    postcondition,
+    precondition,
+    require,
+    seconds_to_load,
+    step,
+    wait_for,
+    wait_until_writable,
+)
+
+
+@step(40, "Stop etcd on the survivor", on=Role.SURVIVOR, when=LOST)
+def test_stop_survivor(etcd: EtcdMember, cluster: Cluster) -> None:
+    """Every fence is verified first. Otherwise wiped peers would bootstrap a new cluster under the old IDs."""
+    with precondition("every other reachable host is fenced", after=30):
+        assert cluster.unfenced() == []
+    with precondition(
+        "quorum is still lost, and the survivor is still the best choice", otherwise=do_not_force_advice()
+    ):
+        diagnosis = cluster.diagnose_again()
+        require(check_verdict(diagnosis, Verdict.LOST, survivor=etcd.name))
+    with precondition("no host has come back since the survey", otherwise="Rerun. The new run fences that host first."):
+        assert diagnosis.others == cluster.diagnosis.others
+    with action(
+        "stop etcd, so that it saves its commit index, and remove a pod's liveness probe",
+        otherwise=f"Check etcd's log and the free disk space on the host:\n{etcd.log_command}\ndf -h\n{unexpected_start_advice()}",
+    ) as executor:
+        executor.apply(operations.etcd.stop(etcd.surveyed))
+        executor.apply(liveness_probe.remove_probe(etcd.surveyed))
+    with postcondition("etcd is stopped", otherwise=unexpected_start_advice()):
+        wait_for(etcd.leftover_processes, [], timeout=30)
+
+
+@step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
+def test_commit_wal(etcd: EtcdMember, cluster: Cluster) -> None:
+    """A forced start discards WAL entries above the saved commit index. That index lags behind acknowledged writes."""
+    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice()):
+        assert etcd.processes == ()
+    data, expected, keep_tail = etcd.data, None, cluster.keeps_tail
+    with precondition("no leader has extended the survivor's WAL since the survey"):
+        require(describe_wal_growth(etcd.surveyed.data, data, etcd.name))
+    with precondition(
+        "the survivor's resulting data can be predicted from its WAL", after=40, otherwise=commit_wal_advice()
+    ):
+        expected = cluster.expected_state(data)
+    if expected and data.tail and data.tail.count:
+        note(
+            f"Keeping the uncommitted WAL entries: {data.tail.description}. "
+            "They may include writes that timed out for the client, or that the lost majority overwrote."
+        )
+    with action(
+        "commit the WAL, after testing the result on a copy in a sandbox etcd",
+        otherwise=f"{commit_wal_advice()}\n{unexpected_start_advice()}",
+    ) as executor:
+        executor.apply(operations.etcd.commit_wal(etcd.surveyed, data, cluster.backup, whole=keep_tail, proof=expected))
+    with postcondition("the WAL is intact, and every entry that must be kept is committed"):
+        result = etcd.data if executor.began else data
+        assert not result.error, result.error
+        assert (result.commit or 0) >= (data.end_of_tail if keep_tail else data.settled), result.description
+        if expected and etcd.uses_host_binary():
+            note("The image's etcd could not be extracted. The test used the host's etcd, which has the same version.")
+
+
+@step(42, "Force a new cluster on the survivor", on=Role.SURVIVOR, when=LOST, destructive=True)
+def test_force_new_cluster(etcd: EtcdMember, cluster: Cluster) -> None:
+    """With --force-new-cluster etcd keeps its data and drops the other members. This is the point of no return."""
+    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice()):
+        assert etcd.processes == ()
+    with precondition("every other reachable host is fenced", after=30):
+        assert cluster.unfenced() == []
+    with precondition("no unreachable host has come back"):
+        require(check_none_returned(cluster))
+    with precondition("no fenced host has regained its data"):
+        require(check_no_data_returned(cluster))
+    with precondition("the forced start would lose nothing that is in the survivor's database", after=40):
+        require(cluster.survivor_refusal())
+    with action("start etcd with --force-new-cluster") as executor:
+        executor.apply(operations.marker.write_force_marker(etcd.surveyed, cluster.marker))
+        executor.apply(operations.etcd.force_new_cluster(etcd.read_facts("unit"), seconds_to_load(etcd.surveyed)))
+    with postcondition(
+        "etcd is running with --force-new-cluster",
+        otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
+        "systemctl cat etcd",
+    ):
+        assert etcd.forced(), "etcd is running without the flag."
+    with postcondition("the survivor is the only voting member"):
+        wait_for(etcd.voter_names, [etcd.surveyed.conf.name], timeout=60)
+
+
+@step(43, "Remove leftover learners", on=Role.SURVIVOR, when=LOST)
+def test_remove_learners(etcd: EtcdMember) -> None:
+    """A forced start of etcd 3.4 or 3.5 keeps learners, and no learner can be added while another exists."""
+    with action("remove every other member") as executor:
+        executor.apply(operations.membership.remove_all_but_itself(etcd.read_facts("api")))
+    with postcondition("the survivor is the only member"):
+        assert etcd.member_names() == [etcd.surveyed.conf.name]
+
+
+@step(44, "Restart without --force-new-cluster", on=Role.SURVIVOR, when=ACTS)
+def test_restart_without_force(etcd: EtcdMember) -> None:
+    """If the flag stayed, the next start would drop every member that has joined by then.
+
+    The restart also verifies the forced start: the removals are not committed if etcd is killed before its election.
+    A voter that was added manually in the meantime stays a member, and the two hold an election.
+    """
+    facts = etcd.surveyed
+    with action("remove --force-new-cluster and restart etcd") as executor:
+        executor.apply(operations.etcd.restart_without_force(etcd.read_facts("process"), seconds_to_load(facts)))
+        executor.apply(operations.etcd.disarm_nospace(facts))
+    if has_alarm(facts, NOSPACE):
+        note(NOSPACE_NOTE)
+    with postcondition("--force-new-cluster is neither configured nor in use"):
+        require(check_not_forced(etcd.read_facts("unit", "process")))
+    with postcondition(
+        "the survivor accepts writes",
+        otherwise=f"Read etcd's log:\n{etcd.log_command}\nIf it reports NOSPACE:\n{nospace_remedy(facts.conf)}",
+    ):
+        wait_until_writable(etcd)
+        note("The cluster accepts writes again.", topic="writable")
+
+
+@step(45, "Compare the survivor with the backup", on=Role.UNVERIFIED_SURVIVOR, when=ACTS)
+def test_compare_with_backup(etcd: EtcdMember, cluster: Cluster, v2: V2Store) -> None:
+    """At the backup's revision the survivor must have the same keys as the backup.
+
+    If the run that forced the cluster was interrupted earlier, the resumed run compares them before any host joins.
+    """
+    with postcondition("no key differs at the backup's revision, as far as it can still be compared"):
+        problems, skipped = compare_with_backup(cluster)
+        require(problems)
+        if skipped:
+            note(not_compared_note(skipped))
+    with postcondition("no v2 key differs or is missing, unless it was written since"):
+        problems, skipped = v2.compare_with_backup(etcd)
+        require(problems)
+        if skipped:
+            note(skipped)
+
+
+@step(46, "Correct the survivor's peer URLs", on=Role.SURVIVOR, when=ACTS)
+def test_peer_urls(etcd: EtcdMember) -> None:
+    """After a forced start the member list may give the peer URL as http://localhost:2380."""
+    with action("update the peer URLs in the member list if they are not the advertised ones") as executor:
+        executor.apply(operations.membership.update_peer_urls(etcd.read_facts("api")))
+    with postcondition("the member list has the advertised peer URLs"):
+        assert etcd.peer_urls() == set(etcd.surveyed.conf.peer_urls)
+
+
+@step(47, "Compare the removed member's data", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
+def test_compare_stale_member(etcd: EtcdMember, cluster: Cluster) -> None:
+    """Report whether the removed member accepted writes that the survivor lacks. Nothing is merged."""
+    with postcondition("its keys have been compared with the survivor's"):
+        note(compare_stale_member(cluster, etcd))
+
+
+def unexpected_start_advice() -> str:
+    """Return what to do if etcd is running on the survivor although it was stopped."""
+    return (
+        "If etcd is running again, something else starts it. Check cron and the output of:\n"
+        "systemctl list-dependencies --reverse etcd\n"
+        "systemctl list-timers\n"
+        "Disable whatever starts etcd, then rerun. The new run stops etcd."
+    )

@@ -1,0 +1,78 @@
+"""Steps for Flannel: keep flanneld's endpoints in line with the member list, and verify its leases."""
+
+from __future__ import annotations
+
+from requorum.api import (
+    ACTS,
+    ClientHost,
+    Cluster,
+    FlannelHosts,
+    Role,
+    Verdict,
+    action,
+    note_each,
+    postcondition,
+    precondition,
+    require,
+    step,
+    wait_for,
+    wait_until,
+)
+
+
+@step(17, "Check Flannel's configuration", on=Role.FLANNEL, when=ACTS, parallel=True)
+def test_flannel(client: ClientHost, flannel: FlannelHosts) -> None:
+    """Flannel has its own list of etcd endpoints, and keeps its data in the v2 store."""
+    with precondition("flanneld's endpoints are hosts of the inventory, and docker is not waiting for flanneld"):
+        require(flannel.problems(client))
+    note_each(flannel.notes(client))
+
+
+@step(35, "Point Flannel at remaining members", on=Role.FLANNEL, when=ACTS, parallel=True)
+def test_flannel_remaining_members(client: ClientHost, cluster: Cluster, flannel: FlannelHosts) -> None:
+    """The restart follows in step 71, once every available host is a member again."""
+    restart = cluster.diagnosis.verdict is Verdict.LOST or client.was_unreachable
+    with action(
+        "edit /etc/sysconfig/flanneld, and record the leases and the pending restart",
+        otherwise="Check the host for a full or read-only file system, correct it, and rerun.\n"
+        "A host without etcd can instead be removed from the inventory. Edit and restart its flanneld manually afterwards.",
+    ) as executor:
+        executor.apply(flannel.set_endpoints(client, flannel.remaining, restart=restart))
+    with postcondition("flanneld's endpoints are exactly the remaining members"):
+        assert flannel.named(client) == set(flannel.remaining)
+
+
+@step(70, "Point Flannel at all members", on=Role.FLANNEL, when=ACTS, parallel=True)
+def test_flannel_all_members(client: ClientHost, flannel: FlannelHosts) -> None:
+    """List every member again, in the order that this host originally had."""
+    with action("edit /etc/sysconfig/flanneld, and record the leases and the pending restart") as executor:
+        executor.apply(flannel.set_all_endpoints(client))
+    with postcondition("flanneld's endpoints are exactly the members"):
+        require(flannel.disagreements(client))
+
+
+@step(71, "Restart flanneld", on=Role.FLANNEL, when=ACTS)
+def test_restart_flannel(client: ClientHost, flannel: FlannelHosts) -> None:
+    """Restart a running flanneld once, one host at a time. A new subnet also restarts docker and a containerized etcd."""
+    otherwise = (
+        "Only Flannel is left to do. Inspect it on that host, correct the fault, and rerun:\n"
+        "systemctl status flanneld\njournalctl -u flanneld"
+    )
+    with action("restart flanneld and find its lease in etcd", otherwise=otherwise) as executor:
+        executor.apply(flannel.restart(client))
+    with postcondition("the cluster has quorum, including this host's member if it has one", otherwise=otherwise):
+        wait_until(flannel.member_beside(client).is_healthy, timeout=60)
+    with postcondition("every recorded lease still exists or has expired"):
+        wait_for(lambda: flannel.lost_leases(client), [], timeout=15)
+        note_each(flannel.ended_leases(client))
+
+
+@step(72, "Remove Flannel's saved state", on=Role.FLANNEL, when=ACTS, parallel=True)
+def test_remove_saved_flannel_state(client: ClientHost, cluster: Cluster, flannel: FlannelHosts) -> None:
+    """The saved configuration is kept while a host is missing, because it has this host's order of members."""
+    with action("remove the recorded leases, and the saved configuration if every host is a member") as executor:
+        executor.apply(flannel.remove_saved_leases(client))
+        executor.apply(flannel.remove_original(client, complete=cluster.ends_complete))
+    with postcondition("the saved configuration is gone if every host is a member"):
+        if cluster.ends_complete:
+            assert flannel.now(client).original is None
