@@ -1,3 +1,7 @@
-"""Requorum brings an etcd cluster back from lost quorum, and proves it."""
+"""Requorum recovers an etcd cluster that has lost quorum, and records what it did."""
+
+from requorum import _compat
 
 __version__ = "0.1.0"
+
+_compat.install()

@@ -52,7 +52,8 @@ def test_stop_survivor(etcd: EtcdMember, cluster: Cluster) -> None:
         assert diagnosis.others == cluster.diagnosis.others
     with action(
         "stop etcd, so that it saves its commit index, and remove a pod's liveness probe",
-        otherwise=f"Check etcd's log and the free disk space on the host:\n{etcd.log_command}\ndf -h\n{unexpected_start_advice()}",
+        otherwise=f"Check etcd's log and the free disk space on the host:\n{etcd.log_command}\ndf -h\n"
+        f"{unexpected_start_advice()}",
     ) as executor:
         executor.apply(operations.etcd.stop(etcd.surveyed))
         executor.apply(liveness_probe.remove_probe(etcd.surveyed))

@@ -1,36 +1,78 @@
-"""The table of steps in docs/recover.md against the steps of the runbook."""
+"""docs/reference/steps.md lists the steps and checks as they are declared.
+
+To regenerate its tables: python -m tests.unit.docs.test_step_table
+"""
 
 from __future__ import annotations
 
 import ast
 import re
+import sys
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 
+from requorum import api
+from requorum.plugin.step import ATTRIBUTE, Step
+
 PROJECT = Path(__file__).parents[3]
-ROWS = re.findall(
-    r"^\| (\d) [a-z ]+ \| (\d+)–(\d+) \|", (PROJECT / "docs/recover.md").read_text(encoding="utf-8"), re.M
-)
+PAGE = PROJECT / "docs/reference/steps.md"
+FILES = sorted([*PROJECT.glob("runbook/*.py"), *PROJECT.glob("checks/*.py")])
+WHEN = {getattr(api, name): name for name in ("ABORT", "ACTS", "ALWAYS", "ANSWERS", "LOST", "QUORUM")}
 
 
-def numbers(stage: str) -> list[int]:
-    """The numbers of the steps in the file of one stage, as they stand there."""
-    (path,) = (PROJECT / "runbook").glob(f"test_{stage}_*.py")
-    called = [node for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))) if isinstance(node, ast.Call)]
-    steps = [call.args[0] for call in called if isinstance(call.func, ast.Name) and call.func.id == "step"]
-    return [one.value for one in steps if isinstance(one, ast.Constant) and isinstance(one.value, int)]
+def steps_in(path: Path) -> list[Step]:
+    module = import_module(f"{path.parent.name}.{path.stem}")
+    return [getattr(function, ATTRIBUTE) for function in vars(module).values() if hasattr(function, ATTRIBUTE)]
 
 
-@pytest.mark.parametrize(("stage", "first", "last"), ROWS, ids=[stage for stage, _, _ in ROWS])
-def test_the_steps_of_each_stage_are_those_that_are_told(stage: str, first: str, last: str) -> None:
-    assert (numbers(stage)[0], numbers(stage)[-1]) == (int(first), int(last))
+def steps_of(directory: str) -> list[Step]:
+    steps = [step for path in FILES if path.parent.name == directory for step in steps_in(path)]
+    return sorted(steps, key=lambda step: step.number)
 
 
-@pytest.mark.parametrize("stage", ["1", "2", "3", "4", "5", "6", "9"])
-def test_the_steps_stand_in_the_order_in_which_they_run(stage: str) -> None:
-    assert numbers(stage) == sorted(set(numbers(stage)))
+def table(directory: str) -> str:
+    rows = [
+        f"| {step.number} | {step.title} | {api.Role(step.on).name} | {WHEN[step.when]} | {'yes' if step.parallel else 'no'} |\n"
+        for step in steps_of(directory)
+    ]
+    return "".join(["| Number | Title | Hosts | When | Parallel |\n", "|---|---|---|---|---|\n", *rows])
 
 
-def test_each_stage_of_a_recovery_is_told() -> None:
-    assert [stage for stage, _, _ in ROWS] == ["1", "2", "3", "4", "5", "6"]
+def regenerated_page() -> str:
+    tables = [table("runbook"), table("checks")]
+    page = re.sub(
+        r"^\| Number \|.*\n(?:\|.*\n)*", lambda _: tables.pop(0), PAGE.read_text(encoding="utf-8"), flags=re.M
+    )
+    assert not tables, "The page needs one table for the runbook and one for the checks."
+    return page
+
+
+def test_the_page_is_up_to_date() -> None:
+    assert PAGE.read_text(encoding="utf-8") == regenerated_page(), __doc__
+
+
+def test_the_page_explains_every_role() -> None:
+    explained = re.findall(r"`([A-Z0-9_]+)`", PAGE.read_text(encoding="utf-8"))
+    assert {role.name for role in api.Role} - set(explained) == set()
+
+
+@pytest.mark.parametrize("directory", ["runbook", "checks"])
+def test_step_numbers_are_unique(directory: str) -> None:
+    numbers = [step.number for step in steps_of(directory)]
+    assert len(numbers) == len(set(numbers))
+
+
+@pytest.mark.parametrize("path", FILES, ids=lambda path: f"{path.parent.name}/{path.name}")
+def test_a_file_lists_its_steps_in_order_and_imports_only_the_api(path: Path) -> None:
+    numbers = [step.number for step in steps_in(path)]
+    assert numbers == sorted(numbers)
+    nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
+    imported = {node.module for node in nodes if isinstance(node, ast.ImportFrom)}
+    imported |= {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
+    assert {name for name in imported if name.partition(".")[0] not in sys.stdlib_module_names} == {"requorum.api"}
+
+
+if __name__ == "__main__":
+    PAGE.write_text(regenerated_page(), encoding="utf-8")

@@ -109,7 +109,8 @@ def test_host_variables_in_another_group_count() -> None:
     [
         (PLAIN, ""),
         ("[nodes]\nn1\n", "no group [etcd]"),
-        (f"[etcd]\n{name(0)}\nx\n", f"{name(1)}, {name(2)} must leave [etcd] but cannot be found in it. These entries may be the same hosts: x (line 3)"),
+        (f"[etcd]\n{name(0)}\nx\n", f"{name(1)}, {name(2)} must leave [etcd] but cannot be found in it. "
+         "These entries may be the same hosts: x (line 3)"),
         (f"[etcd]\n{name(0)}\n", ""),
         (f"[etcd]\n{name(1)}\n{name(2)}\n", "[etcd] would be empty"),
         (f"[etcd]\n{name(0)}\nx ansible_host=10.0.0.11\ny etcd_ip=10.0.0.11\n{name(2)}\n", "may be any of x, y"),
