@@ -37,7 +37,7 @@ RELEASES = {"bullseye": "3.3.25", "bookworm": "3.4.23", "trixie": "3.5.16"}
 """Each with its etcd."""
 RATIO = 1.3
 LOSSES = {"empty": "back empty", "later": "silent, later back"}
-RESTARTING = ("test_restart_api", "test_restart_controllers", "test_return_probe")
+RESTARTING = ("test_restart_api", "test_restart_controllers", "test_restore_probe")
 """The beginnings of the steps that restart, prove, and do nothing else."""
 RESTART = re.compile(r"systemctl (start|stop|restart) |mv \S*/etcd\.yaml ")
 """How the changes of other steps begin that have etcd ended or started."""

@@ -27,11 +27,11 @@ Labs = Callable[..., Lab]
 State = dict[str, dict[str, str]]
 
 STAGE_2 = "test_back_up_data[etcd-0.example.com] change 1"
-STAGE_3 = "test_drop_others[etcd-0.example.com] change 1"
+STAGE_3 = "test_list_only_survivor[etcd-0.example.com] change 1"
 STOPPED = "test_stop_survivor[etcd-0.example.com] change 1"
 BEFORE_THE_FORCE = "test_force_new_cluster[etcd-0.example.com] change 7"
 FORCED = "test_force_new_cluster[etcd-0.example.com] change 8"
-FORCE_TAKEN_AWAY = "test_take_force_away[etcd-0.example.com] change 7"
+FORCE_TAKEN_AWAY = "test_restart_without_force[etcd-0.example.com] change 7"
 UNDONE = ("undone: every host is as it was found", "the backups stay on the hosts: /backup/etcd-*-")
 
 full = pytest.mark.full
@@ -99,8 +99,8 @@ def test_an_abort_that_is_killed_is_carried_on(lab3: Lab) -> None:
     for point, how in (
         ("test_restore_configuration[etcd-0.example.com] change 1", "after"),
         ("test_start_survivor[etcd-0.example.com] change 3", "before"),
-        ("test_lift_fence[etcd-1.example.com] change 1", "after"),
-        ("test_strike_after_abort[etcd-0.example.com] change 3", "after"),  # the survivor alone bears no mark
+        ("test_remove_fence[etcd-1.example.com] change 1", "after"),
+        ("test_remove_marker_after_abort[etcd-0.example.com] change 3", "after"),  # the survivor alone bears no mark
     ):
         killed(lab3, point, how, "--abort")
     assert_undone(run(lab3, "--abort"), before, lab3)

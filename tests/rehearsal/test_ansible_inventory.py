@@ -175,7 +175,7 @@ def test_other_topologies(labs: Callable[..., Lab], tmp_path: Path, topology: st
 @pytest.mark.parametrize(
     "point",
     [
-        Point("test_keep_ansible_inventory"),
+        Point("test_back_up_ansible_inventory"),
         Point("test_leave_group", 1),
         Point("test_leave_group", 2),
         Point("test_rejoin_group", 1),

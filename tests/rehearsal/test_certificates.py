@@ -32,7 +32,7 @@ Labs = Callable[..., Lab]
 NEW, OTHER = "etcd-2", "etcd-1"
 CA_HOST = "etcd-0"
 KINDS = ("server", "peer")
-STEP = f"test_make_certificates[{NEW}.example.com]"
+STEP = f"test_issue_certificates[{NEW}.example.com]"
 MAKING = "its certificates (server, peer) are made in step 39, and signed on etcd-0.example.com"
 FOLDER = "/var/lib/requorum/certificates"
 
@@ -199,7 +199,9 @@ def test_killed_in_the_middle_of(lab3: Lab, point: str) -> None:
         lab3.power_off(NEW)
         lab3.boot(NEW)
     else:
-        first = sabotaged(lab3, {"point": f"test_forget_issuing[{NEW}.example.com] change 1", "how": "before"})
+        first = sabotaged(
+            lab3, {"point": f"test_remove_certificate_requests[{NEW}.example.com] change 1", "how": "before"}
+        )
         assert first.returncode == -9, first.stdout
         assert lab3.run(NEW, f"ls {FOLDER}").stdout
     done = run(lab3)

@@ -206,7 +206,9 @@ def test_a_recovery_is_undone_before_the_force(apart: Lab) -> None:
     for host in lab.record.beside:
         assert [line for line in edited if line.startswith(f"{host.name}: {flannel.CONF}")]
     # Cut off behind the edit of a master beside the cluster, which bears no mark.
-    killed = sabotaged(lab, {"point": "test_restore_beside[master-1.example.com] change 1", "how": "after"}, "--abort")
+    killed = sabotaged(
+        lab, {"point": "test_restore_client_host[master-1.example.com] change 1", "how": "after"}, "--abort"
+    )
     assert killed.returncode == -9, killed.stdout
     done = assert_undone(lab, before)
     assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "it was never restarted"
@@ -216,8 +218,8 @@ def test_a_recovery_is_undone_before_the_force(apart: Lab) -> None:
 @pytest.mark.parametrize(
     "point",
     [
-        "test_name_remaining[master-1.example.com] change 1",
-        "test_flannel_names_remaining[node-0.example.com] change 2",
+        "test_master_remaining_members[master-1.example.com] change 1",
+        "test_flannel_remaining_members[node-0.example.com] change 2",
         "test_restart_api[master-1.example.com] change 1",
         "test_restart_flannel[node-0.example.com] change 1",
     ],

@@ -239,8 +239,8 @@ def test_a_master_of_three_is_back_empty(labs: Labs, arguments: tuple[str, ...])
         pids = processes(lab, clients.left)
         done = clients.run(*arguments, verdict="degraded", says=["3 of 3 members"])
     url = f"https://{lab.host(gone[0]).name}:2379"
-    assert urls_changed(done, "test_name_remaining[") == {host.name: [f"-{url}"] for host in lab.hosts}
-    assert urls_changed(done, "test_name_all_in_master_config[") == {host.name: [f"+{url}"] for host in lab.hosts}
+    assert urls_changed(done, "test_master_remaining_members[") == {host.name: [f"-{url}"] for host in lab.hosts}
+    assert urls_changed(done, "test_master_all_members[") == {host.name: [f"+{url}"] for host in lab.hosts}
     assert_untouched(lab, pids)
     clients.assert_all_there()
     assert left_behind(lab) == []
@@ -295,7 +295,7 @@ def test_a_probe_that_wants_every_member_kills_nobody_while_a_host_joins(labs: L
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert kills() == already
     journal = done.journal.read_text(encoding="utf-8")
-    assert all(f"test_take_probe_out[{lab.host(host).name}]" in journal for host in left)
+    assert all(f"test_remove_member_probe[{lab.host(host).name}]" in journal for host in left)
     assert_whole(lab, writes)
     assert left_behind(lab) == []
     assert {host.short: lab.run(host, f"sha256sum {manifest}").stdout for host in lab.hosts} == before
@@ -316,11 +316,11 @@ def test_an_abort_returns_the_probes_that_were_taken_out(labs: Labs, tmp_path: P
     remove_member(lab, gone)
     strict(lab)
     before = lab.checksums()
-    first = stopped(lab, "kill-group", Point("test_take_probe_out", 2).reached, output=tmp_path / "first")
-    assert "test_take_probe_out" in first.journal.read_text(encoding="utf-8")
+    first = stopped(lab, "kill-group", Point("test_remove_member_probe", 2).reached, output=tmp_path / "first")
+    assert "test_remove_member_probe" in first.journal.read_text(encoding="utf-8")
     done = run(lab, "--abort")
     assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["as it was found"])
-    assert "test_return_probe_of_living" in done.journal.read_text(encoding="utf-8")
+    assert "test_restore_running_probe" in done.journal.read_text(encoding="utf-8")
     lab.wait_healthy(left)
     assert [one for one in not_undone(before, lab.checksums()) if "/etc/" in one and not one.startswith(gone)] == []
     assert_whole(lab, writes, left)

@@ -337,7 +337,7 @@ def test_a_way_back_that_was_left_behind(lab3: Lab, tmp_path: Path) -> None:
     voter_mended(lab3, "etcd")
     start(lab3, [SURVIVOR, JOINER])
     lab3.wait_healthy([SURVIVOR, JOINER])
-    killed = sabotaged(lab3, {"point": f"test_strike[{SURVIVOR}.example.com] change 1", "how": "before"})
+    killed = sabotaged(lab3, {"point": f"test_remove_marker[{SURVIVOR}.example.com] change 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
     assert '"way_back"' not in lab3.run(SURVIVOR, survivors).stdout
     assert_whole(lab3, writes)

@@ -215,8 +215,8 @@ def test_a_recovery_is_undone_before_the_force(flannel3: Lab) -> None:
 @pytest.mark.parametrize(
     "point",
     [
-        "test_flannel_names_remaining[{survivor}] change 3",
-        "test_name_all_to_flannel[{survivor}] change 1",
+        "test_flannel_remaining_members[{survivor}] change 3",
+        "test_flannel_all_members[{survivor}] change 1",
         "test_restart_flannel[{survivor}] change 1",
     ],
 )

@@ -270,7 +270,7 @@ def test_an_emptied_member_rejoined_under_its_old_identity(lab3: Lab) -> None:
         lab3.run(host, "systemctl restart etcd")
     start(lab3, ["etcd-2"])
     lab3.wait_healthy()
-    done = healthy(lab3, ["3 of 3 members", "Compare the members that answer"])
+    done = healthy(lab3, ["3 of 3 members", "Compare the healthy members"])
     assert done.journal.read_text(encoding="utf-8").count("hashkv") >= 3
     assert_whole(lab3, writes)
     change_a_value(lab3, "etcd-2")

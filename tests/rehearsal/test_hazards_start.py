@@ -108,7 +108,7 @@ def test_the_survivor_could_not_start_again(lab3: Lab, cause: str, runs: bool) -
     stop(lab3, LOST if runs else ["etcd-0", *LOST])
     make, says = CAUSES[cause]
     make(lab3)
-    done = refused(lab3, "lost", ["etcd-0.example.com", "Check that the host may be changed", *says])
+    done = refused(lab3, "lost", ["etcd-0.example.com", "Check that the host can be changed", *says])
     assert "its CA is not the one that" not in done.output
 
 
@@ -149,7 +149,7 @@ def test_a_run_is_killed_before_it_lifts_the_alarm(lab3: Lab) -> None:
     writes = _used_up(lab3)
     for host in lab3.hosts:
         write_conf(lab3, host, "ETCD_QUOTA_BACKEND_BYTES", "8589934592")
-    first = sabotaged(lab3, {"point": "test_take_force_away[etcd-0.example.com] change 6", "how": "before"})
+    first = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 6", "how": "before"})
     assert first.returncode == -9, first.stdout
     assert "NOSPACE" in lab3.etcdctl("etcd-0", "alarm list").stdout
     says = ["that alarm is lifted", "3 of 3 members"]
@@ -175,7 +175,7 @@ def test_another_unit_keeps_starting_the_survivor(lab3: Lab) -> None:
     put(lab3, "etcd-0", "/etc/systemd/system/other.service", WANTS)
     lab3.run("etcd-0", "systemctl daemon-reload; systemctl start other")
     done = run(lab3)
-    says = ["something starts etcd there again", "list-dependencies --reverse etcd"]
+    says = ["something else starts it", "list-dependencies --reverse etcd"]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert "Process(" not in done.output
     lab3.run("etcd-0", "systemctl stop other; rm /etc/systemd/system/other.service; systemctl daemon-reload")

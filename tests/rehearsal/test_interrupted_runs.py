@@ -41,14 +41,14 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.sabotage import sabotaged
 
 POINTS: dict[int, tuple[Point, ...]] = {
-    3: (Point("test_fence"), Point("test_fence", 3), Point("test_fence", 6), Point("test_drop_others")),
+    3: (Point("test_fence"), Point("test_fence", 3), Point("test_fence", 6), Point("test_list_only_survivor")),
     4: (
         Point("test_stop_survivor"),
         Point("test_force_new_cluster"),
         Point("test_force_new_cluster", 5),
-        Point("test_take_force_away"),
-        Point("test_take_force_away", 4),
-        Point("test_take_force_away", 5),
+        Point("test_restart_without_force"),
+        Point("test_restart_without_force", 4),
+        Point("test_restart_without_force", 5),
     ),
     5: (Point("test_move_data_aside"), *(Point("test_join", change) for change in (1, 2, 3, 5, 6, 7, 9))),
 }
@@ -86,8 +86,8 @@ def test_the_same_command_carries_on(lab3: Lab, tmp_path: Path, how: str, worker
     assert left_behind(lab3) == []
 
 
-PROOF_OF_DATA = "test_data_is_the_backups[etcd-0.example.com]"
-BEFORE_ITS_START = "test_take_force_away[etcd-0.example.com] change 5"
+PROOF_OF_DATA = "test_compare_with_backup[etcd-0.example.com]"
+BEFORE_ITS_START = "test_restart_without_force[etcd-0.example.com] change 5"
 """Stopped, and not started again: the survivor answers nothing when the same command looks."""
 NOT_MADE = "The survivor's data was not fully compared with the backup"
 
@@ -121,7 +121,7 @@ def test_killed_before_the_data_is_held_against_the_backup(lab3: Lab, point: str
 def test_a_voter_was_added_by_hand_after_the_force(lab3: Lab) -> None:
     """Killed right after the forced start. A crash of the survivor throws nobody out, before the same command and after it."""
     writes = broken(lab3, LOST, "destroyed")
-    killed = sabotaged(lab3, {"point": "test_take_force_away[etcd-0.example.com] change 1", "how": "before"})
+    killed = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
 
     empty(lab3, ["etcd-1"])
@@ -242,7 +242,7 @@ def test_a_fence_is_left_on_a_member_that_answers(lab3: Lab, read: bool) -> None
 def test_a_mark_of_another_cluster(lab3: Lab, tmp_path: Path) -> None:
     """The recovery of one cluster, killed after its force, and the same hosts under another cluster's name."""
     broken(lab3, LOST, "destroyed")
-    killed = sabotaged(lab3, {"point": "test_take_force_away[etcd-0.example.com] change 5", "how": "after"})
+    killed = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 5", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     name = lab3.record.spec.name
     inventory = edited(lab3, tmp_path / "i.yaml", (f"cluster: {name}\n", "cluster: other\n"))
@@ -261,7 +261,7 @@ def test_a_run_was_to_force_another_survivor(labs: Callable[..., Lab], tmp_path:
     lab5 = labs(members=5)
     writes = stale_runs(lab5)
     stale = naming_survivor(lab5, tmp_path / "stale.yaml", "etcd-4", "  accept_loss: true\n")
-    step = "test_take_force_away" if forced else "test_stop_survivor"
+    step = "test_restart_without_force" if forced else "test_stop_survivor"
     killed = sabotaged(lab5, {"point": f"{step}[etcd-4.example.com] change 1", "how": "before"}, inventory=stale)
     assert killed.returncode == -9, killed.stdout
     for host in lab5.hosts:

@@ -58,7 +58,7 @@ def test_a_probe_returns(labs: Labs, how: str) -> None:
     manifest = f"sha256sum /{pods.FOLDER}/etcd.yaml"
     before = [lab.run(host, manifest).stdout for host in lab.hosts]
     writes = broken(lab, [host.short for host in lab.hosts[1:]], "destroyed")
-    killed(lab, f"test_return_probe[{lab.hosts[0].name}] change 1", how)
+    killed(lab, f"test_restore_probe[{lab.hosts[0].name}] change 1", how)
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
     assert_whole(lab, writes)

@@ -18,10 +18,10 @@ from tests.rehearsal.sabotage import KILLS, Point, one_round
 
 CHANGES = {
     ("test_fence", "etcd-4"): 3,
-    ("test_drop_others", "etcd-0"): 1,
+    ("test_list_only_survivor", "etcd-0"): 1,
     ("test_stop_survivor", "etcd-0"): 1,
     ("test_force_new_cluster", "etcd-0"): 8,
-    ("test_take_force_away", "etcd-0"): 7,
+    ("test_restart_without_force", "etcd-0"): 7,
     ("test_move_data_aside", "etcd-4"): 1,
     ("test_join", "etcd-4"): 7,
 }

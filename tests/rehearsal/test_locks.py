@@ -43,7 +43,7 @@ OTHERS = ["another run is under way on etcd-0.example.com, etcd-1.example.com, e
 def standing_still(lab: Lab, output: Path) -> Iterator[tuple[Popen[bytes], str]]:
     """A run that has signed one host and was stopped (SIGSTOP) right before its next change, and its name; killed at the end."""
     before = folders(lab)
-    wanted = {"point": "test_sign[etcd-1.example.com] change 1", "how": "meet", "meet": str(output.parent)}
+    wanted = {"point": "test_write_marker[etcd-1.example.com] change 1", "how": "meet", "meet": str(output.parent)}
     with started(lab, "-p", "saboteur", output=output, beside=for_saboteur(wanted)) as process:
         _until((output.parent / "reached").exists, process, output)
         os.killpg(process.pid, signal.SIGSTOP)

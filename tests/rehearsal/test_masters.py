@@ -228,9 +228,9 @@ def test_a_recovery_is_undone_before_the_force(colocated: Lab) -> None:
 @pytest.mark.parametrize(
     "point",
     [
-        "test_name_remaining[{last}] change 1",
+        "test_master_remaining_members[{last}] change 1",
         "test_restart_api[{last}] change 1",
-        "test_name_all_in_master_config[{last}] change 1",
+        "test_master_all_members[{last}] change 1",
         "test_restart_api_again[{last}] change 1",
         "test_restart_controllers_again[{last}] change 1",
     ],

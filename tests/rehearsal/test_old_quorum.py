@@ -38,7 +38,7 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
     old_quorum_writes(lab3, LOST)
     if survivor == "is stopped":
         lab3.run(SURVIVOR, "systemctl stop etcd")
-    begun, mended, signed = Point("test_fence_old_peer"), list[bool](), Point("test_back_up_configuration")
+    begun, mended, signed = Point("test_fence_stale_member"), list[bool](), Point("test_back_up_configuration")
 
     def reached(found: list[Entry]) -> bool:
         """They are seen as they answer; step 13 needs the way between the hosts."""
@@ -80,7 +80,7 @@ def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: st
     """A run fences the old peers before anything else, and stops at the firewall that keeps them from joining."""
     done = run(lab, inventory=inventory)
     assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "open port 2380 between the hosts"])
-    assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_old_peer"}
+    assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_stale_member"}
     for host in old:
         assert not lab.run(host, "pidof etcd", check=False).stdout
 
@@ -105,7 +105,7 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
             lab.run(SURVIVOR, "systemctl stop etcd")
         assert_fences_and_stops(lab, inventory, lost, "has a quorum of its own")
     else:
-        point = f"test_take_force_away[{SURVIVOR}.example.com] change 1"
+        point = f"test_restart_without_force[{SURVIVOR}.example.com] change 1"
         act = lambda: old_quorum_writes(lab, lost)  # noqa: E731
         done = met(lab, point, act, tmp_path / "meet", inventory=inventory)
         assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["are back: run the same command again"])
@@ -114,7 +114,7 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
     mend_firewall(lab, SURVIVOR)
     if when != "after the end":
         planned = run(lab, "--plan", inventory=inventory)
-        assert_told(planned, exit=0, outcome="plan", verdict="unfinished", says=["Fence the host of a removed member"])
+        assert_told(planned, exit=0, outcome="plan", verdict="unfinished", says=["Fence the removed member"])
     done = run(lab, inventory=inventory)
     assert_taken_in(lab, done, writes, lost, "30 of them only here", "nothing is merged")
     kept = lab.run(lost[0], "find /var/lib/etcd/openshift-backup-requorum-*/1/member/snap/db").stdout

@@ -19,9 +19,9 @@ from tests.rehearsal.test_static_pods import set_times
 
 pytestmark = pytest.mark.full
 
-AFTER_THE_FORCE = Point("test_take_force_away")
+AFTER_THE_FORCE = Point("test_restart_without_force")
 SNAPSHOT = "test_fresh_snapshot[{}.example.com] change 1"
-FENCE = "test_fence_latecomers[bastion] change"
+FENCE = "test_fence_returned_members[bastion] change"
 CHANGES = 6
 """Three for each of the two."""
 
@@ -98,7 +98,7 @@ SHUT = {
     "no sshd": "systemctl stop ssh.socket ssh",
     "another host key": "rm /etc/ssh/ssh_host_* && ssh-keygen -A && systemctl restart ssh",
 }
-LIVES = "no etcd listens on a host that was silent, and is no member"
+LIVES = "no etcd is listening on an unreachable host that is not a member"
 
 
 @pytest.mark.parametrize("how", SHUT)

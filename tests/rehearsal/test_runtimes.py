@@ -278,8 +278,8 @@ def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> Non
         "test_stop_survivor[{survivor}] change 1",
         "test_force_new_cluster[{survivor}] change {forced}",
         "test_force_new_cluster[{survivor}] change {started}",
-        "test_take_force_away[{survivor}] change 1",
-        "test_take_force_away[{survivor}] change 2",
+        "test_restart_without_force[{survivor}] change 1",
+        "test_restart_without_force[{survivor}] change 2",
     ],
 )
 def test_killed_and_typed_again(labs: Labs, runtime: str, point: str) -> None:
@@ -302,7 +302,7 @@ def test_killed_while_the_probe_leaves(labs: Labs, change: int) -> None:
     lab = given(labs, "static-pod")
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
-    point = f"test_let_live[{lab.host(survivor_of(lab)).name}] change {change}"
+    point = f"test_remove_survivor_probe[{lab.host(survivor_of(lab)).name}] change {change}"
     killed = sabotaged(lab, {"point": point, "how": "after"})
     assert killed.returncode == -9, killed.stdout
     assert_recovered(lab, run(lab), writes, before)

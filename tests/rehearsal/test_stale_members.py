@@ -63,7 +63,7 @@ def assert_not_forced(lab: Lab, writes: list[Write], hosts: list[str] = LOST) ->
 def assert_refuses_to_force(done: Done, *says: str) -> None:
     """Step 40 or 42 stops the run, and says what to do."""
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=[*says, DO_NOT_FORCE])
-    assert "the force reached the live process" not in done.journal.read_text(encoding="utf-8")
+    assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
 
 
 def start_as_told(lab: Lab, done: Done) -> None:
@@ -86,7 +86,7 @@ def killed(lab: Lab, point: str, inventory: Path, how: str = "before") -> None:
 @pytest.mark.parametrize(
     ("point", "how"),
     [
-        pytest.param(f"test_sign[{SURVIVOR}.example.com] change 1", "after", id="test_sign"),
+        pytest.param(f"test_write_marker[{SURVIVOR}.example.com] change 1", "after", id="test_write_marker"),
         pytest.param(f"test_stop_survivor[{SURVIVOR}.example.com] change 1", "before", id="test_stop_survivor"),
         pytest.param(FORCE_IS_SET, "after", id="test_force_new_cluster"),
     ],
@@ -107,7 +107,7 @@ def test_between_an_interrupted_run_and_the_next(
             assert_told(again, exit=6, outcome="refused", verdict="restartable", says=says)
             start_as_told(lab3, again)
         else:  # enough of them run to elect, and did so while it looked
-            assert back == LOST or "test_sign" in point
+            assert back == LOST or "test_write_marker" in point
             assert changes(again) == []
         lab3.wait_healthy([SURVIVOR, *back])
         again = run(lab3, inventory=inventory)
@@ -119,7 +119,7 @@ def test_between_an_interrupted_run_and_the_next(
         assert_whole(lab3, writes, [SURVIVOR, *back])
 
 
-STILL_LOST = "quorum is still lost, and the survivor is still the best"
+STILL_LOST = "quorum is still lost, and the survivor is still the best choice"
 
 
 @pytest.mark.full
@@ -143,7 +143,7 @@ def test_during_the_first_stage(lab3: Lab, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("step", ["test_back_up_data", "test_drop_others"], ids=["stage 2", "stage 3"])
+@pytest.mark.parametrize("step", ["test_back_up_data", "test_list_only_survivor"], ids=["stage 2", "stage 3"])
 def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
     writes, inventory = given_up(lab3, tmp_path)
 
@@ -166,7 +166,7 @@ def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     back = LOST[0]
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(back), tmp_path / "meet", inventory=inventory)
     seen = f"{back}.example.com is reached by SSH"
-    assert_refuses_to_force(done, "no silent host has come back", seen, "the verdict is now: restartable")
+    assert_refuses_to_force(done, "no unreachable host has come back", seen, "the verdict is now: restartable")
     start_as_told(lab3, done)
     lab3.wait_healthy([SURVIVOR, back])
     assert len(lab3.etcdctl(SURVIVOR, "member list").stdout.splitlines()) == 3, "the old cluster answers"
@@ -178,7 +178,7 @@ def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> Non
     """They make a quorum without the survivor, which is stopped, and whose log may be that of a cluster of one already."""
     writes, inventory = given_up(lab3, tmp_path)
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST), tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no silent host has come back", f"{LOST[0]}.example.com is reached by SSH")
+    assert_refuses_to_force(done, "no unreachable host has come back", f"{LOST[0]}.example.com is reached by SSH")
     lab3.wait_healthy(LOST)
     again = run(lab3, inventory=inventory)
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
@@ -220,7 +220,7 @@ def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_pat
         lab.wait_healthy(["etcd-0", "etcd-1", "etcd-2"])
 
     done = met(lab, "test_fence[etcd-1.example.com] read 1", back, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "FAILED   30", "no quorum has come back since the survey")
+    assert_refuses_to_force(done, "FAILED   30", "quorum has not returned since the survey")
     lab.wait_healthy(["etcd-0", "etcd-1", "etcd-2"])
     lab.boot("etcd-3", "etcd-4")
     assert_told(run(lab, "--abort"), exit=0, outcome="aborted", verdict="unfinished", says=["undone: "])
@@ -262,7 +262,7 @@ def test_it_meets_its_old_peers_with_the_log_as_it_was(lab3: Lab, tmp_path: Path
         writes.extend(written(lab3, later, LOST) if later else ())
 
     done = met(lab3, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no silent host has come back", "the verdict is now: unfinished")
+    assert_refuses_to_force(done, "no unreachable host has come back", "the verdict is now: unfinished")
     assert is_down(lab3)
     again = run(lab3, inventory=inventory)
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
@@ -276,7 +276,7 @@ def test_it_is_undone_once_it_runs_as_the_run_has_said(lab3: Lab, tmp_path: Path
     """What is typed puts the log back already: `--abort` has nothing left to do about it, and does the rest."""
     writes, inventory = with_a_tail_of_its_own(lab3, tmp_path)
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST[:1]), tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no silent host has come back", "the verdict is now: restartable")
+    assert_refuses_to_force(done, "no unreachable host has come back", "the verdict is now: restartable")
     assert is_down(lab3)
     assert f"{SURVIVOR}.example.com: cp -a " in done.output
     start_as_told(lab3, done)
@@ -354,7 +354,7 @@ def assert_taken_in(lab: Lab, done: Done, writes: list[Write], old: list[str], *
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("at", ["test_take_force_away", "test_fresh_snapshot"])
+@pytest.mark.parametrize("at", ["test_restart_without_force", "test_fresh_snapshot"])
 @pytest.mark.parametrize("members", [3, 5])
 def test_while_the_run_goes_on(labs: Labs, tmp_path: Path, members: int, at: str) -> None:
     """They reach the survivor, learn that they were removed, and end by themselves; the run fences them at its end."""
@@ -392,7 +392,7 @@ def test_old_peers_that_are_fenced_while_the_survivor_is_silent(lab3: Lab, tmp_p
     assert run(lab3, inventory=inventory).exit == 0
     writes += written(lab3, 20, [SURVIVOR])
     boot_in_vain(lab3, LOST)
-    killed(lab3, f"test_sign[{SURVIVOR}.example.com] change 1", inventory)
+    killed(lab3, f"test_write_marker[{SURVIVOR}.example.com] change 1", inventory)
     stays = [f"{host}.example.com stays fenced: it bears no mark" for host in LOST]
     aborted = run(lab3, "--abort", inventory=inventory)
     assert_told(aborted, exit=0, outcome="aborted", verdict="unfinished", says=["nothing to undo", *stays])

@@ -60,7 +60,7 @@ def test_a_fenced_host_gets_its_disk_back_right_before_the_force(labs: Labs, tmp
     done = met(lab, point, lambda: lab.run(unmounted, MOUNT), tmp_path / "meet", inventory=inventory)
     says = [f"{lab.host(unmounted).name} has data again", "the verdict is now: restartable", DO_NOT_FORCE]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
-    assert "the force reached the live process" not in done.journal.read_text(encoding="utf-8")
+    assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
     undone = run(lab, "--abort", inventory=inventory)
     assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]))
     start(lab, [unmounted])  # what the run has told to do; its data was gone when it was found

@@ -81,7 +81,7 @@ def test_two_of_three_are_back_empty(labs: Labs, release: str, deaf: bool) -> No
         lab.wait_healthy()
     assert_served(lab, {})
     checked = run(lab, "checks/")
-    assert_told(checked, exit=0, outcome="checks", verdict="healthy", says=["The members hold the same v2 keys"])
+    assert_told(checked, exit=0, outcome="checks", verdict="healthy", says=["The members have the same v2 keys"])
 
 
 def snapshotted(lab: Lab) -> list[Write]:
@@ -140,7 +140,7 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
     writes = written(lab)
     lab.break_hosts(lab.hosts[1:], "destroyed")
     assert_recovered(lab, run(lab), writes)
-    assert_told(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy", says=["hold the same v2 keys"])
+    assert_told(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy", says=["have the same v2 keys"])
 
 
 @pytest.mark.full
@@ -255,7 +255,7 @@ def test_killed_before_its_keys_are_held_against_the_copy(labs: Labs) -> None:
     """The same command does it; here the copy holds what the survivor does not. With that copy away it says that nobody did."""
     lab = lab_of(labs, "bookworm")
     writes = lost(lab)
-    killed = sabotaged(lab, {"point": f"test_data_is_the_backups[{SURVIVOR}.example.com] read 1", "how": "before"})
+    killed = sabotaged(lab, {"point": f"test_compare_with_backup[{SURVIVOR}.example.com] read 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
     lab.run(SURVIVOR, 'sed -i \'s/"value":"value 1"/"value":"another"/\' /backup/etcd-v2-*/copy.keys')
     says = ["FAILED   45", "no v2 key differs", "/app/many/01: ", "move that copy away"]
