@@ -383,7 +383,7 @@ def _activate(imported: str) -> None:
             setattr(import_module("requorum.operations"), name.partition(".")[2], _new_module(f"requorum.{name}"))
     for old, new in ATTRIBUTES:
         owner = resolve_name(new.rpartition(".")[0])
-        setattr(owner, old, _OldAttribute(new, vars(owner)[old] if new.endswith(f".{old}") else None))
+        setattr(owner, old, _OldAttribute(new, inspect.getattr_static(owner, old) if new.endswith(f".{old}") else None))
     for owner_name, old, value in _REMOVED_ATTRIBUTES:
         setattr(resolve_name(owner_name), old, value)
 

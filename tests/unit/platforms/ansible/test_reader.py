@@ -14,7 +14,6 @@ from requorum.platforms.ansible import reader as ansible_reader
 from requorum.platforms.ansible.original import NAME, Original
 from requorum.remote import CommandEnded, ConnectionLostError, LocalRunner
 
-CONCURRENT_EDIT = "somebody else edits it"
 TEXT = b"# \xe9\n[etcd]\r\na ansible_ssh_pass=hush\nb\n"
 
 
@@ -123,7 +122,7 @@ def test_a_file_of_any_size_is_written(hosts: Path, local: tuple[LocalRunner, li
 
 def test_a_concurrent_edit_is_never_overwritten(hosts: Path, local: tuple[LocalRunner, list[CommandEnded]]) -> None:
     hosts.write_bytes(b"theirs")
-    with pytest.raises(ChangeFailedError, match=CONCURRENT_EDIT):
+    with pytest.raises(ChangeFailedError, match="has changed since it was read"):
         edit(hosts).do(local[0])
     assert hosts.read_bytes() == b"theirs"
 
@@ -146,7 +145,7 @@ def test_a_copy_is_verified(hosts: Path, local: tuple[LocalRunner, list[CommandE
     assert change.do(local[0]) is False
     assert (to.read_bytes(), to.stat().st_mode & 0o777) == (TEXT, 0o640)
     other = CopyLocalFile("bastion", str(hosts), str(to) + "2", "0" * 64)
-    with pytest.raises(ChangeFailedError, match=CONCURRENT_EDIT):
+    with pytest.raises(ChangeFailedError, match="was changed by something else"):
         other.do(local[0])
     assert os.listdir(to.parent) == ["ansible-inventory"]
 
