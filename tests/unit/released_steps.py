@@ -41,6 +41,7 @@ class Instance:
 @dataclass(frozen=True)
 class Method:
     function: Any
+    owner: Any
 
 
 UNKNOWN = Instance(None)
@@ -130,7 +131,7 @@ class Checker(ast.NodeVisitor):
                 self._attribute_of(node, arguments[0].type, name)
             return arguments[0]
         function = called.function if isinstance(called, Method) else called
-        if isinstance(function, Instance) or not getattr(function, "__module__", "").startswith("requorum"):
+        if isinstance(function, Instance) or not str(getattr(function, "__module__", "")).startswith("requorum"):
             return UNKNOWN
         try:
             inspect.signature(function).bind(*[None] * isinstance(called, Method), *arguments, **keywords)
@@ -140,7 +141,10 @@ class Checker(ast.NodeVisitor):
             return Instance(function)
         if not isinstance(called, Method):
             self._reject_problems(node, function, converted=hasattr(function, "__wrapped__"))
-        return instance_of(annotation_of(function, "return"))
+        result = annotation_of(function, "return")
+        if isinstance(result, typing.TypeVar):  # The method is inherited from a generic base class.
+            result = typing.get_args(called.owner.__orig_bases__[0])[0]
+        return instance_of(result)
 
     def visit_Attribute(self, node: ast.Attribute) -> Any:
         self.checked += 1
@@ -167,7 +171,7 @@ class Checker(ast.NodeVisitor):
         fallback = Instance(resolve_name(known)) if known else UNKNOWN
         if inspect.isfunction(member):
             self._reject_problems(node, member, converted=converted)
-            return Method(member)
+            return Method(member, owner)
         if getter := getattr(member, "fget", None) or getattr(member, "func", None):
             self._reject_problems(node, getter, converted=converted)
             return fallback if known else instance_of(annotation_of(getter, "return"))

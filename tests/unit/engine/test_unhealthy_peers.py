@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from types import SimpleNamespace
 from typing import cast
@@ -32,7 +33,7 @@ def test_no_probe_is_restored_while_a_member_is_unhealthy(monkeypatch: pytest.Mo
     """With two of three members healthy, restarting one would stop all writes. Since etcdctl 3.3 the probe would kill both."""
     from importlib.util import module_from_spec, spec_from_file_location
 
-    spec = spec_from_file_location("test_6_close", RUNBOOK / "test_6_close.py")
+    spec = spec_from_file_location("test_6_finish", RUNBOOK / "test_6_finish.py")
     assert spec is not None
     assert spec.loader is not None
     close = module_from_spec(spec)
@@ -46,10 +47,14 @@ def test_no_probe_is_restored_while_a_member_is_unhealthy(monkeypatch: pytest.Mo
 
     for one, fake in (("precondition", phase), ("action", changed), ("note", phase)):
         monkeypatch.setattr(close, one, fake)
-    monkeypatch.setattr(close, "eventually", lambda read, within: read())
+
+    def read_once(read: Callable[[], object], expected: object, timeout: float) -> None:
+        assert read() == expected
+
+    monkeypatch.setattr(close, "wait_for", read_once)
     one = SimpleNamespace(name=name(0))
     with pytest.raises(AssertionError):
-        close.test_return_probe(one, cluster(0, 1))
+        close.test_restore_probe(one, cluster(0, 1))
     for allowed in (cluster(0, 1, 2), cluster(0, 1, whole=False)):
         with pytest.raises(RuntimeError, match="a change is made"):
-            close.test_return_probe(one, allowed)
+            close.test_restore_probe(one, allowed)
