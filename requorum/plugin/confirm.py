@@ -1,254 +1,248 @@
-"""The operator's word before the first change."""
+"""Describe what a run will do, and get the operator's confirmation before the first change."""
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Iterator, Sequence
 
 import pytest
 
 from requorum import operations
 from requorum.audit.records import Confirmed
-from requorum.diagnosis.endpoints import disagreements, host_addresses, hosts_of
 from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict import Diagnosis, Verdict
-from requorum.engine.client_host import ClientHost
+from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.platforms.ansible.edits import absent, taken_out
-from requorum.platforms.ansible.fixture import AnsibleGroup
-from requorum.plugin.signals import WORDS
+from requorum.plugin.layout import wrap
+from requorum.plugin.screen import Write
+from requorum.plugin.signals import STOP_SIGNALS
 from requorum.plugin.uncaptured import uncaptured
 
 FRESH_SECONDS = 5.0
-"""For so long a survey is taken to be what there is, where no other run was on these hosts."""
+"""For this long a survey counts as current, unless another run has been on the hosts."""
+
+Item = tuple[str, str]
+"""A label and its text. An item without a label is a paragraph of its own."""
 
 
 class NotConfirmedError(Exception):
-    """The operator did not agree, or could not be asked; `advice` says how to agree."""
+    """The operator did not confirm, or could not be asked."""
 
     def __init__(self, why: str, advice: str) -> None:
         super().__init__(why)
         self.advice = advice
+        """How to confirm."""
 
 
 def asked(run: Run) -> str:
-    """What the operator agrees to; the proof of it was shown right before."""
-    return "\n".join([*_planned(run), *_broken(run)])
+    """Return the text that the operator confirms: what will happen and what may be lost."""
+    return _render([*_consequences(run), *_broken_locks(run)])
 
 
-def _planned(run: Run) -> list[str]:
-    return _undoing(run) if run.mode == "abort" else _recovery(run)
+def plan_summary(run: Run) -> str:
+    """Return the summary that ends `--plan`. It is the confirmation without the locks, which a plan never breaks."""
+    return _render([("", f"Summary: what a recovery of cluster {run.inventory.cluster} will do"), *_recovery(run)])
 
 
-def _undoing(run: Run) -> list[str]:
-    return [
-        f"Cluster {run.inventory.cluster}: that recovery is undone, host by host as above.",
-        *([f"{run.ansible.path}: [etcd] is put back."] if run.ansible and AnsibleGroup(run).to_undo else []),
-        *(f"Left as it is: {line}." for line in run.rollback_plan.left),
-        "The loss is then what it was; the backups stay.",
-    ]
+def _render(items: Sequence[Item]) -> str:
+    return "\n".join(wrap(text, f"{label + ':':10} " if label else "") for label, text in items)
 
 
-def _recovery(run: Run) -> list[str]:
-    found = run.current_diagnosis
-    lines = [f"Cluster {run.inventory.cluster}: {found.verdict.value}."]
-    survivor = "its data becomes the cluster" if found.verdict is Verdict.LOST else "it speaks for the cluster"
-    lines += [f"Survivor:  {found.survivor}: {survivor}.", f"Loss:      {found.loss}."]
-    fenced = [name for name in found.others if name not in run.reached or not run.reached[name].fenced]
-    none = "no further host" if found.others else "no host"
-    stopped = f"{', '.join(fenced)} (etcd stopped, across reboots too, until they join)"
-    lines.append(f"Fenced:    {stopped if fenced else none}.")
-    unreached = [name for name in run.inventory.host_names if name not in run.reached]
-    if unreached:
-        lines.append(f"Silent:    {', '.join(unreached)}: not fenced, unless back with old data before this run ends.")
-    if run.unseen:
-        lines.append(f"Silent:    {', '.join(run.unseen)}: what names members there is edited when they are back.")
-    if found.removals:
-        lines.append(f"Removed:   {', '.join(m.name for m in found.removals)}, from the member list.")
-    lines += _removed_before(run, found)
-    newcomers = run.hosts("newcomers")
-    if newcomers:
-        lines.append(f"Rejoining: {', '.join(newcomers)}. Their old data is moved aside, never deleted.")
-    if listed := [name for name in found.joiners if name not in newcomers]:
-        lines.append(f"Rejoining: {', '.join(listed)}, in the member list already, with the data that is there.")
-    for one in (order for order in run.orders() if not order.problems):
-        lines.append(
-            f"Made:      certificates ({', '.join(one.kinds)}) for {one.host}, signed on {one.authority}; old ones are kept."
-        )
-    if killed := run.hosts("killed"):
-        what = (
-            "etcd restarts without its liveness probe before its data is copied; its return at the end restarts the pod"
-        )
-        lines.append(f"Pods:      {', '.join(killed)}: {what}.")
-    living = [name for name in run.hosts("probed") if run.reached[name].unit.probed]
-    if pods := [n for n in run.hosts("pods") if run.reached[n].unit.probed and n not in (*living, *killed)]:
-        what = "etcd's liveness probe leaves the manifest while etcd is stopped; its return at the end restarts the pod"
-        lines.append(f"Pods:      {', '.join(pods)}: {what}.")
-    if living:
-        what = "etcd's liveness probe wants every member; it leaves the manifest before a host joins, and returns at the end"
-        lines.append(f"Pods:      {', '.join(living)}: {what}. Each restarts the pod, one after the other.")
-    if disabled := _disabled(run):
-        units = sorted({run.reached[name].unit.runtime.short for name in disabled})
-        lines.append(f"At boot:   {', '.join(disabled)}: systemctl enable {' '.join(units)}, which is disabled there.")
-    if masters := _masters_to_change(run, found):
-        what = "master-config.yaml is edited; API and controllers are restarted, one master at a time"
-        lines.append(f"Masters:   {', '.join(masters)}: {what}.")
-    if flannel := run.hosts("flannel"):
-        what = "its endpoints are edited; flanneld is restarted, one host at a time (and docker, where it gets another subnet)"
-        lines.append(f"Flannel:   {', '.join(flannel)}: {what}.")
-    return [*lines, *_group(run), _point_of_no_return(run, found)]
+def _consequences(run: Run) -> list[Item]:
+    if run.mode == "abort":
+        return list(_abort(run))
+    verdict = run.current_diagnosis.verdict.value
+    return [("", f"This run will recover cluster {run.inventory.cluster} (verdict: {verdict})."), *_recovery(run)]
 
 
-def _removed_before(run: Run, found: Diagnosis) -> list[str]:
-    """The hosts whose members an earlier force has removed: with data of their own, or without any."""
-    emptied = [
-        name for name in found.stale_members if name in run.reached and is_freshly_bootstrapped(run.reached[name])
-    ]
-    old = [name for name in found.stale_members if name not in emptied]
-    lines = []
-    if old:
-        first = "" if _all_fenced(run, old) else " They are fenced first."
-        lines.append(f"Old peers: {', '.join(old)}.{first} What they wrote by themselves is shown, not merged.")
-    if emptied:
-        first = "" if _all_fenced(run, emptied) else " They are fenced first."
-        lines.append(f"Emptied:   {', '.join(emptied)}: etcd has started there by itself, and holds nothing.{first}")
-    return lines
+def _abort(run: Run) -> Iterator[Item]:
+    yield "", f"This run will roll back that recovery of cluster {run.inventory.cluster}, as listed above."
+    yield from run.planned_client_changes()
+    yield from (("Unchanged", line) for line in run.rollback_plan.left)
+    yield "", "The cluster will be in the same failed state as before the recovery. The backups will stay."
 
 
-def _all_fenced(run: Run, names: Sequence[str]) -> bool:
-    return all(name in run.reached and run.reached[name].fenced for name in names)
-
-
-def _disabled(run: Run) -> list[str]:
-    """The hosts whose member is, and stays, one, and is not started by any boot: step 61 changes that."""
-    stay = [name for name in run.hosts("whole") if name not in run.hosts("joiners")]
-    members = [run.reached[name] for name in stay if name in run.reached]
-    return [facts.name for facts in members if facts.unit.file_state == "disabled" and facts.unit.runtime.runs_at_boot]
-
-
-def _masters_to_change(run: Run, found: Diagnosis) -> tuple[str, ...]:
-    """The masters, where the member list changes, or an earlier run has left something undone on one of them."""
-    names = run.hosts("masters")
-    listed = run.reached[found.survivor].api.members if found.survivor in run.reached else None
-    if found.verdict is Verdict.LOST or found.joiners or found.removals or listed is None:
-        return names
-    known = host_addresses(run.inventory, run.survey)
-    wanted = hosts_of(listed.members, known)
-    on = {name: master for name in names if (master := run.all_reached[name].master) is not None}
-    return tuple(
-        name
-        for name, master in on.items()
-        if master.pending_restarts
-        or disagreements(name, master, wanted, known)
-        or ClientHost(run, name).was_unreachable
-    )
-
-
-def _group(run: Run) -> list[str]:
-    """Who leaves the group [etcd], and who returns to it: those who are out of it already leave it no more."""
-    if run.ansible is None or run.ansible.wrong or (group := AnsibleGroup(run)).aside:
-        return []
-    gone = absent(run.inventory, run.ansible)
-    out = taken_out(run.inventory, run.ansible)
-    leaving = [name for name in group.leaving if name not in gone]
-    back = [name for name in out if name in {*run.current_diagnosis.joiners, *run.current_diagnosis.members}]
-    lines = []
-    if leaving:
-        lines.append(f"Ansible:   {', '.join(leaving)} leave [etcd] in {group}, and return as members; a copy is kept.")
-    if back:
-        lines.append(f"Ansible:   {', '.join(back)} return to [etcd] in {group} as members.")
-    return lines
-
-
-def _point_of_no_return(run: Run, found: Diagnosis) -> str:
-    speaker = run.reached.get(found.survivor)
-    if (
-        speaker
-        and speaker.marker
-        and speaker.marker.members
-        and member_lines(speaker) not in ((), speaker.marker.members)
-    ):
-        return "Point of no return: it has passed, the member list has changed; --abort cannot undo this recovery."
-    if found.verdict is Verdict.LOST:
-        step = "step 42, which forces a new cluster on the survivor"
-    elif found.removals:
-        step = "step 31, which removes members"
-    elif speaker and speaker.api.is_healthy and speaker.api.members and operations.membership.update_peer_urls(speaker):
-        step = f"step 46, which corrects the peer URL of {found.survivor} in the member list"
-    elif found.joiners:
-        step = "step 51, which adds the first member"
+def _recovery(run: Run) -> Iterator[Item]:
+    diagnosis = run.current_diagnosis
+    if diagnosis.verdict is Verdict.LOST:
+        yield "Survivor", f"{diagnosis.survivor}. A new cluster will be forced from its data."
     else:
-        return "The member list stays as it is."
-    return f"Point of no return: {step}. There is no way back from there; until then --abort undoes everything."
+        yield "Survivor", f"{diagnosis.survivor}. Membership changes will go through it."
+    yield "Data loss", diagnosis.loss
+    yield from _exclusions(run, diagnosis)
+    yield from _stale_members(run, diagnosis)
+    yield from _joins(run, diagnosis)
+    yield from _runtime_changes(run)
+    yield from run.planned_client_changes()
+    yield "", _point_of_no_return(run, diagnosis)
 
 
-def _broken(run: Run) -> list[str]:
-    """Whose locks are broken by this, where any are: the refusal of any other came before."""
-    return [f"Broken:    the lock of {who}, on {', '.join(names)}." for who, names in run.holders().items()]
+def _about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
+    """Return an item that lists hosts and says what will happen to them; nothing if there are no hosts."""
+    return [(label, f"{', '.join(hosts)}. {text}")] if hosts else []
 
 
-def confirm(run: Run, config: pytest.Config, write: Callable[[str, str], None]) -> None:
-    """Get the operator's word and write it down; `write` shows what is agreed to, asked or not. Raises NotConfirmed."""
+def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+    """Yield the hosts that will be fenced, are unreachable, or will lose their member."""
+    to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
+    yield from _about(to_fence, "Fence", "etcd will stay stopped there, even across reboots, until the host rejoins.")
+    if not to_fence:
+        yield "Fence", "No further host will be fenced." if diagnosis.others else "No host will be fenced."
+    yield from _about(
+        [name for name in run.inventory.host_names if name not in run.reached],
+        "No SSH",
+        "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
+    )
+    yield from _about(run.unseen, "No SSH", "A later run will update the etcd endpoints there once the host is back.")
+    removed = [member.name or member.hex_id for member in diagnosis.removals]
+    yield from _about(removed, "Remove", "These entries will be removed from the member list.")
+
+
+def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+    """Yield the hosts whose members were removed earlier: those with data of their own, and those without."""
+    emptied = [n for n in diagnosis.stale_members if n in run.reached and is_freshly_bootstrapped(run.reached[n])]
+    with_data = [name for name in diagnosis.stale_members if name not in emptied]
+    for hosts, label, text in (
+        (with_data, "Stale", "Removed earlier, but the old data is still there. Writes found only there will be "
+                             "reported, not merged."),
+        (emptied, "Emptied", "etcd started there by itself and contains no data."),
+    ):  # fmt: skip
+        first = "" if all(_is_fenced(run, name) for name in hosts) else " Fencing will come first."
+        yield from _about(hosts, label, text + first)
+
+
+def _is_fenced(run: Run, name: str) -> bool:
+    return name in run.reached and run.reached[name].fenced
+
+
+def _joins(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
+    new = run.hosts(Role.NEW_MEMBERS)
+    yield from _about(new, "Rejoin", "Old data there will be moved aside, never deleted.")
+    listed = [name for name in diagnosis.joiners if name not in new]
+    yield from _about(listed, "Rejoin", "Already in the member list. etcd will start with the data that is there.")
+    for order in run.orders():
+        if not order.problems:
+            issued = f"New certificates ({', '.join(order.kinds)}) will be signed on {order.authority}."
+            yield "Certs", f"{order.host}. {issued} The old ones will be backed up."
+
+
+def _runtime_changes(run: Run) -> Iterator[Item]:
+    """Yield the changes to liveness probes and to what starts at boot."""
+    restore = "Restoring the probe at the end will restart the pod."
+    killed = run.hosts("killed")
+    running = [name for name in run.hosts("probed") if run.reached[name].unit.probed]
+    stopped = [n for n in run.hosts("pods") if run.reached[n].unit.probed and n not in (*running, *killed)]
+    yield from _about(
+        killed, "Pods", f"etcd will restart without its liveness probe before its data is copied. {restore}"
+    )
+    yield from _about(stopped, "Pods", f"The liveness probe will be removed while etcd is stopped. {restore}")
+    yield from _about(
+        running,
+        "Pods",
+        "The liveness probe fails unless every member is up. It will be removed before a host joins and restored at the "
+        "end. Each edit will restart the pod, one host at a time.",
+    )
+    staying = [name for name in run.hosts(Role.FINAL_MEMBERS) if name not in run.hosts(Role.JOINERS)]
+    units = {name: run.reached[name].unit for name in staying if name in run.reached}
+    disabled = [name for name, unit in units.items() if unit.file_state == "disabled" and unit.runtime.runs_at_boot]
+    names = ", ".join(sorted({units[name].runtime.short for name in disabled}))
+    yield from _about(disabled, "At boot", f"The unit {names} is disabled there and will be enabled.")
+
+
+def _point_of_no_return(run: Run, diagnosis: Diagnosis) -> str:
+    survivor = run.reached.get(diagnosis.survivor)
+    original = survivor.marker.members if survivor and survivor.marker else ()
+    if survivor and original and member_lines(survivor) not in ((), original):
+        return "The point of no return has passed: the member list has changed. --abort cannot undo this recovery."
+    if diagnosis.verdict is Verdict.LOST:
+        what = "forcing the new cluster"
+    elif diagnosis.removals:
+        what = "removing the first member"
+    elif survivor and survivor.api.is_healthy and operations.membership.update_peer_urls(survivor):
+        what = f"correcting the peer URL of {diagnosis.survivor} in the member list"
+    elif diagnosis.joiners:
+        what = "adding the first member"
+    else:
+        return "The member list will not change."
+    return f"The point of no return is {what}.\nUntil then, --abort undoes everything. After that, it cannot."
+
+
+def _broken_locks(run: Run) -> Iterator[Item]:
+    """Yield the locks that `--break-lock` breaks. Any other lock has already made the run refuse."""
+    for holder, hosts in run.holders().items():
+        yield from _about(hosts, "Unlock", f"The lock of {holder} will be broken.")
+
+
+def confirm(run: Run, config: pytest.Config, write: Write) -> None:
+    """Show what will happen, get the confirmation and record it in the journal.
+
+    The text is shown even if the confirmation comes from the command line or the inventory.
+
+    Raises:
+        NotConfirmedError: the operator typed something else, or there is no terminal.
+    """
+    cluster = run.inventory.cluster
     write(f"\n{asked(run)}", "")
-
-    def agreed(how: str) -> None:
-        write(f"agreed: {how}", "")
+    if not run.inventory.confirm or config.option.confirm == cluster:
+        how = f"--confirm {cluster}" if run.inventory.confirm else "`confirm: false` in the inventory"
+        write(f"\nConfirmed by {how}.", "")
         run.journal.add(Confirmed(how, run.operator, True))
-
-    if not run.inventory.confirm:
-        return agreed("`confirm: false` in the inventory")
-    if config.option.confirm == run.inventory.cluster:
-        return agreed(f"--confirm {config.option.confirm}")
+        return
     try:
-        typed = _typed(f"\nType the cluster's name to go on ({run.inventory.cluster}): ", config)
+        typed = _prompt(f"\nType the cluster's name to continue ({cluster}): ", config)
     except KeyboardInterrupt:
-        run.journal.add(Confirmed(f"stopped by {WORDS} while it asked", run.operator, False))
+        run.journal.add(Confirmed(f"interrupted at the prompt by {STOP_SIGNALS}", run.operator, False))
         raise
     if typed is None:
         run.journal.add(Confirmed("no terminal to ask on", run.operator, False))
         raise NotConfirmedError(
-            "this has to be agreed to, and there is no terminal to ask on",
-            f"read what it does, above; then agree with the same command and --confirm {run.inventory.cluster}",
+            "This run needs confirmation, but there is no terminal to ask on.",
+            f"Read above what it will do. Then run the same command with `--confirm {cluster}`.",
         )
-    run.journal.add(Confirmed("typed on the terminal", run.operator, typed.strip() == run.inventory.cluster))
-    if typed.strip() != run.inventory.cluster:
+    run.journal.add(Confirmed("typed on the terminal", run.operator, typed == cluster))
+    if typed != cluster:
         raise NotConfirmedError(
-            f"expected the cluster's name, {run.inventory.cluster!r}, found {typed.strip()!r}",
-            "run the same command again, and type the name",
+            f"You typed {typed!r}, but the cluster's name is {cluster!r}.",
+            "Run the same command again and type the cluster's name.",
         )
-    return None
 
 
-def look_again(run: Run, breaking: str) -> None:
-    """Look once more where the survey may be old by now: the hosts' locks are ours, so no other run changes it any more.
+def resurvey_if_stale(run: Run, breaking: str) -> None:
+    """Survey again if the confirmed survey may be out of date. Call this while holding the hosts' locks.
 
-    The operator was waited for, however long; or a run whose connections were lost has gone on under the lock that nobody
-    seemed to hold. Raises NotConfirmed where what was agreed to is not what would be asked now, and what `Run.look` raises.
+    The operator may have taken a long time to confirm. Or another run may have lost its connections and continued under
+    a lock that looked abandoned.
+
+    Raises:
+        NotConfirmedError: the run would now do something other than what was confirmed.
+        RemoteError: the survey failed.
     """
-    fresh = time.monotonic() - run.looked <= FRESH_SECONDS
-    if fresh and not any(facts.lock.run for facts in run.all_reached.values()):
+    is_fresh = time.monotonic() - run.looked <= FRESH_SECONDS
+    if is_fresh and not any(facts.lock.run for facts in run.all_reached.values()):
         return
-    agreed, recovery = _planned(run), run.recovery
+    confirmed, recovery = _consequences(run), run.recovery
     run.inspect_hosts(breaking)
     run.record_verdict()
-    found = _planned(run)
-    if found == agreed and run.acts and run.recovery == recovery:
+    current = _consequences(run)
+    if current == confirmed and run.acts and run.recovery == recovery:
         return
-    new = [line for line in found if line not in agreed]
-    if run.recovery != recovery:
-        new.insert(0, f"Under way: recovery {run.recovery}.")
+    news = [f"Recovery {run.recovery} is now in progress."] if run.recovery != recovery else []
+    if run.acts:
+        news += [f"{label}: {text}" if label else text for label, text in current[1:] if (label, text) not in confirmed]
+    if current[0] != confirmed[0]:
+        news.insert(0, f"The verdict is now {run.current_diagnosis.verdict.value}.")
     raise NotConfirmedError(
-        f"what was agreed to is no longer what there is; found now: {' '.join(new) or 'less than before'}",
-        "run the same command again: it looks anew, and asks again",
+        "\n".join(["The cluster has changed since you confirmed.", *(news or ["There is less to do now."])]),
+        "Run the same command again. It will survey the hosts and ask again.",
     )
 
 
-def _typed(question: str, config: pytest.Config) -> str | None:
-    """What the operator typed, empty at the end of the input; None without a terminal to ask on."""
-    with uncaptured(config):  # first: what pytest puts in the place of a terminal is none
+def _prompt(question: str, config: pytest.Config) -> str | None:
+    """Return what the operator typed, stripped; empty at the end of input; None if there is no terminal."""
+    with uncaptured(config):  # needed for isatty too: pytest's replacement for stdin is not a terminal
         try:
-            return input(question) if sys.stdin.isatty() else None
+            return input(question).strip() if sys.stdin.isatty() else None
         except EOFError:
             return ""

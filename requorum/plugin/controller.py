@@ -1,22 +1,16 @@
-"""The process that leads a run: it surveys, asks the operator, and tells how it ended."""
+"""The process that leads a run: it surveys the hosts, asks for confirmation and reports the outcome."""
 
 from __future__ import annotations
 
-import io
-import os
 import pickle
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 import pytest
-from _pytest._io import TerminalWriter
-from _pytest.config import create_terminal_writer
 
 from requorum.audit.journal import MAKE_ROOM, JournalError
 from requorum.audit.records import Mode, StepOutcome
@@ -26,327 +20,334 @@ from requorum.engine.cluster import Cluster
 from requorum.engine.lock import LockedError
 from requorum.engine.run import SETTLE_SECONDS, new_run
 from requorum.inventory import Inventory
-from requorum.plugin import barriers, options, signals
-from requorum.plugin.confirm import NotConfirmedError, confirm, look_again
+from requorum.platforms.registry import platforms_for
+from requorum.plugin import barriers, last_block, options, signals
+from requorum.plugin.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
+from requorum.plugin.failure import failure_block
+from requorum.plugin.layout import labelled, sentence
 from requorum.plugin.other_runs import refuse_beside_another
-from requorum.plugin.outcome import end_of, has_begun, outcome
-from requorum.plugin.runner import Steps
-from requorum.plugin.terminal import PATIENCE, Follower
+from requorum.plugin.outcome import RERUN, UNCHANGED, end_of, has_begun, outcome, tally
+from requorum.plugin.runner import StepRunner, failure_of, step_id
+from requorum.plugin.screen import Screen
+from requorum.plugin.survey_output import describe_abort, describe_survey, reporting_progress
+from requorum.plugin.terminal import Follower, display_name
 from requorum.remote import RemoteError
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController
 
-HANDED = "requorum_run"
-"""Under which name xdist hands a worker the run."""
+WORKER_INPUT_KEY = "requorum_run"
+"""The key under which xdist passes the run to a worker."""
 LOCK_SECONDS = 180.0
-"""How long workers of a killed run are waited for.
+"""How long to wait for the workers of a killed run.
 
-Longer than a start or a stop of etcd can take (90 s, and 60 s for the lock on the host); a worker that copies a backup
-may take longer, and the refusal then names its run.
+This exceeds the longest start or stop of etcd (90 s, plus 60 s for the host's lock). A worker that is copying a backup
+may take longer; the refusal then names its run.
 """
 
 
-class Controller(Steps):
-    """The process that leads: it surveys, asks the operator, and tells how it ended."""
+class Controller(StepRunner):
+    """The plugin of the leading process: the only process, or xdist's controller."""
 
     def __init__(self, config: pytest.Config, mode: Mode, inventory: Inventory) -> None:
-        reports = self._reports(config)
+        reports = self._reports_directory(config)
         try:
-            run = new_run(mode, inventory, reports, tuple(sys.argv))
+            run = new_run(mode, inventory, reports, tuple(sys.argv), platforms_for(inventory))
         except OSError as error:
-            raise pytest.UsageError(
-                f"no folder for this run can be made in {reports} ({error.strerror or error}): free space there, or "
-                "name another with --reports FOLDER; nothing was done"
+            raise options.usage_error(
+                f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
+                f"Free space there, or choose another directory with `--reports DIR`. {UNCHANGED}",
             ) from None
         super().__init__(config, run)
-        self._terminal = self._open_terminal()
+        self._screen = Screen(config)
+        self._write = self._screen.write
         self._follower: Follower | None = None
-        self._stopped = self._unwritten = False
-        self._cut: list[pytest.TestReport] = []
+        self._stopped = self._journal_error_shown = False
+        self._failed: list[pytest.TestReport] = []
+        self._cut_short: list[pytest.TestReport] = []
         self._refused: pytest.Session | None = None
+        self._plan_summary = ""
 
     @staticmethod
-    def _reports(config: pytest.Config) -> Path:
-        """An outline (--collect-only) is no run: what it writes goes away with it."""
+    def _reports_directory(config: pytest.Config) -> Path:
+        """Return where the run's directory goes. `--collect-only` is not a run, so it gets a temporary one."""
         if not config.option.collectonly:
             return options.reports_of(config)
-        folder = tempfile.TemporaryDirectory(prefix="requorum-")
-        config.add_cleanup(folder.cleanup)
-        return Path(folder.name)
+        directory = tempfile.TemporaryDirectory(prefix="requorum-")
+        config.add_cleanup(directory.cleanup)
+        return Path(directory.name)
+
+    # Before the steps
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self, session: pytest.Session) -> None:
-        """Survey, diagnose, ask; before any worker starts."""
-        signals.heed()
-        reporter = self._config.pluginmanager.getplugin("terminalreporter")
-        reporter.showfspath = False
-        reporter.reportchars = "w"
-        reporter._show_progress_info = False
-        self._config._inicache["verbosity_test_cases"] = 0  # with -v pytest would name each step, right before we do
-        run, acts = self.run, self.run.changes and not self._config.option.collectonly
+        """Survey, diagnose and get the confirmation, before any worker starts."""
+        signals.install_handlers()
+        self._quieten_pytest()
         try:
-            run.begin()
-            if acts:
-                run.take_lock(seconds=LOCK_SECONDS)
-                self._report_killed_runs()
-            breaking = self._config.option.break_lock or ""
-            with self._patience():
-                run.inspect_hosts(breaking)
-            run.record_survey()
-            self._write("", "")
-            self._write(f"cluster  {run.inventory.cluster}: {run.current_diagnosis.verdict.value}", "bold")
-            for line in run.current_diagnosis.proof:
-                self._write(f"         {line}", "")
-            if self.mode == "abort":
-                self._tell_undoing()
-            if not acts:
-                for who, names in run.holders().items():
-                    self._write(f"locked   {', '.join(names)}: {who}", "")
-            elif run.acts or breaking or self.mode == "abort":  # another run that has just begun has left no mark yet
-                refuse_beside_another(run, breaking)
-                if breaking and not run.locked_by(breaking):
-                    why = f"run {breaking} holds the lock of no host that was reached, nor does any other run"
-                    self._write(f"locked   by nobody: {why}; --break-lock has nothing to break", "bold")
-            if acts and run.acts:
-                confirm(run, self._config, self._write)
-                run.lock_hosts(run.all_reached)
-                look_again(run, breaking)
+            self._prepare()
         except RemoteError as error:
-            self._refuse(session, f"{error.host}: expected {error.expected}; found {error.found}", error.advice)
+            why = f"The survey of {error.host} failed.\nExpected: {sentence(error.expected)}\nFound: {error.found}"
+            self._refuse(session, why, error.advice)
         except KeyboardInterrupt:
             self.interrupt()
-            self._refuse(session, f"{signals.WORDS}, before anything was begun", "to go on, run the same command again")
+            self._refuse(session, f"The run was stopped by {signals.STOP_SIGNALS} before any step started.", RERUN)
         except (NotConfirmedError, LockedError) as error:
             self._refuse(session, str(error), error.advice)
         except JournalError as error:
             self._refuse(session, str(error), MAKE_ROOM)
-        self._write("", "")
-        if not self._config.option.collectonly:  # no step runs, and the journal goes away under a reader's hands
-            workers = getattr(self._config.option, "dist", "no") != "no"
-            self._follower = Follower(run.journal, self._write, self.mode, refusals=workers)
+        self._write("")
+        option = self._config.option
+        if not option.collectonly:  # otherwise no step runs, and the journal would be deleted while it is followed
+            self._follower = Follower(
+                self.run.journal,
+                self._write,
+                self.mode,
+                refusals=getattr(option, "dist", "no") != "no",
+                verbose=option.verbose > 0,
+                columns=self._screen.columns,
+            )
             self._follower.start()
 
-    def _report_killed_runs(self) -> None:
-        """A run that was killed could not make its reports: they are made from its journal now, under the lock.
+    def _quieten_pytest(self) -> None:
+        """Turn off pytest's header and its progress output, which the follower replaces."""
+        reporter = self._config.pluginmanager.getplugin("terminalreporter")
+        reporter.showfspath = False
+        reporter.reportchars = "w"
+        reporter._show_progress_info = False
+        self._config.option.no_header = True
+        self._config._inicache["verbosity_test_cases"] = 0  # with -v, pytest would also print a line for each step
 
-        Those that still cannot be made are told, and hold nothing up.
+    def _prepare(self) -> None:
+        run, option = self.run, self._config.option
+        may_change, breaking = run.changes and not option.collectonly, option.break_lock or ""
+        run.begin()
+        if may_change:
+            run.take_lock(seconds=LOCK_SECONDS)
+            self._write_missing_reports()
+        with reporting_progress(run, self._write):
+            run.inspect_hosts(breaking)
+        run.record_survey()
+        self._show_survey()
+        if not may_change:
+            for holder, hosts in run.holders().items():
+                self._write(labelled("locked", f"{', '.join(hosts)}: {holder}"))
+        elif run.acts or breaking or self.mode == "abort":  # a run that has only just started has no marker yet
+            refuse_beside_another(run, breaking)
+            if breaking and not run.locked_by(breaking):
+                unlocked = f"No reachable host is locked, by run {breaking} or any other."
+                self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
+        if self.mode == "plan" and run.acts:
+            self._plan_summary = plan_summary(run)  # now, because the steps change the simulated hosts
+        if may_change and run.acts:
+            confirm(run, self._config, self._write)
+            run.lock_hosts(run.all_reached)
+            with reporting_progress(run, self._write):
+                resurvey_if_stale(run, breaking)
+
+    def _show_survey(self) -> None:
+        has_failure_blocks = not self._config.option.collectonly
+        for text, tone in describe_survey(self.run, last_block.blocking_problems(self.run) * has_failure_blocks):
+            self._write(text, tone)
+        if self.mode == "abort":
+            self._write(f"\n{describe_abort(self.run)}")
+        if not has_failure_blocks:
+            for text in last_block.unshown_refusal(self.run, self._screen.is_shown):
+                self._write(text)
+
+    def _write_missing_reports(self) -> None:
+        """Write the reports of earlier runs that were killed, from their journals. Call this while holding the lock.
+
+        A report that still cannot be written is mentioned and does not delay the recovery.
         """
         own = self.run.folder
-        for folder in sorted(journal.parent for journal in own.parent.glob("*/journal.jsonl")):
-            if folder != own and not (folder / "allure-results").exists():  # the last of them
+        for directory in sorted(journal.parent for journal in own.parent.glob("*/journal.jsonl")):
+            if directory != own and not (directory / "allure-results").exists():  # these results are written last
                 try:
-                    _report(folder)
+                    _write_reports(directory)
                 except OSError as error:
-                    self._write(f"report    of run {folder.name}: {_unwritten(folder, error)}", "")
+                    self._write(labelled("warning", _unwritten_report(directory, error)))
 
-    @contextmanager
-    def _patience(self) -> Iterator[None]:
-        """A look that takes its time is said, once; no step has begun, and nothing else is printed meanwhile."""
-        names = ", ".join(self.run.inventory.all_names)
-        said = f"looking  at {names}; who is silent is waited for, and so are an election and another run"
-        timer = threading.Timer(PATIENCE, self._write, (said, ""))
-        timer.start()
-        try:
-            yield
-        finally:
-            timer.cancel()
-            timer.join()
-
-    def _tell_undoing(self) -> None:
-        rollback_plan = self.run.rollback_plan
-        if rollback_plan.hosts:
-            self._write(
-                f"abort    recovery {rollback_plan.recovery} by {rollback_plan.operator}, survivor {rollback_plan.survivor}",
-                "bold",
-            )
-        elif rollback_plan.problems:
-            self._write("abort    no host that could be looked at bears the mark of a recovery", "bold")
-        else:
-            self._write("abort    nothing to undo: no host bears the mark of a recovery", "bold")
-        for line in rollback_plan.problems or rollback_plan.words:
-            self._write(f"         {line}", "")
-
-    def _advice(self) -> tuple[str, ...]:
-        """What to do next, where the run could not do it."""
-        if self.mode == "abort":
-            return self.run.rollback_plan.advice
-        return () if self.run.current_diagnosis.path else self.run.current_diagnosis.advice
-
-    def _refuse(self, session: pytest.Session, why: str, advice: str = "") -> NoReturn:
-        self._end(self.run.diagnosis, refused=f"{why}. Next: {advice}" if advice else why)
-        self._write("", "")
-        self._write(f"{'stopped' if self._stopped else 'refused'}   {why}", "failed")
-        if advice:
-            self._write(f"next      {advice}", "")
-        self._write("result    nothing was changed", "bold")
-        self._write(f"report    {self._report}", "")
+    def _refuse(self, session: pytest.Session, why: str, advice: str) -> NoReturn:
+        """End the run before any step has started."""
+        self._end(self.run.diagnosis, refused=f"{sentence(why)}\nNext: {advice}")
+        self._write("")
+        self._write(*last_block.outcome_line(self._last_record, UNCHANGED))
+        verdict = [labelled("verdict", self._last_record.verdict)] if self._last_record.verdict else []
+        reasons = [labelled("reason", why), labelled("next", advice)]
+        others = last_block.unshown_refusal(self.run, self._screen.is_shown)
+        self._write("\n".join([*reasons, *others, *verdict, labelled("report", self._report)]))
         self._refused = session
-        raise session.Failed(why)  # unlike pytest.exit it ends the session without a word of pytest's own
-
-    def pytest_unconfigure(self) -> None:
-        """Close what is open; what `session.Failed` ended has the exit code 1 until here."""
-        super().pytest_unconfigure()
-        if self._refused is not None:
-            self._refused.exitstatus = self._ended_record.exit
-
-    def _open_terminal(self) -> TerminalWriter:
-        """A writer to the real standard output: the follower prints while a step's own output is captured.
-
-        In a file or a pipe pytest's own lines would stay in the buffer of its `sys.stdout`, and come after ours.
-        """
-        capture = self._config.pluginmanager.getplugin("capturemanager")
-        with capture.global_and_fixture_disabled():
-            if isinstance(sys.stdout, io.TextIOWrapper):
-                sys.stdout.reconfigure(line_buffering=True)
-            stream = os.fdopen(os.dup(sys.stdout.fileno()), "w", encoding="utf-8", errors="replace")
-        return create_terminal_writer(self._config, stream)
-
-    def _write(self, line: str, tone: str) -> None:
-        """One line, at once: the follower's thread writes too. What hosts said is in it."""
-        colours = {"failed": "red", "interrupted": "red", "blocked": "yellow", "passed": "green", "bold": "bold"}
-        marked = self._terminal.markup(visible(line), **({colours[tone]: True} if tone in colours else {}))
-        self._terminal.write(f"{marked}\n", flush=True)
+        raise session.Failed(why)  # unlike pytest.exit, this ends the session without a message from pytest
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_configure_node(self, node: WorkerController) -> None:
-        """Hand each worker the run: only the controller surveys."""
-        node.workerinput[HANDED] = pickle.dumps(self.run)
+        """Pass the run to each worker: only the controller surveys."""
+        node.workerinput[WORKER_INPUT_KEY] = pickle.dumps(self.run)
+
+    # During the steps
 
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:
-        """Count, and print nothing: the follower does."""
+        """Let pytest count the results without printing them."""
         if report.when == "call" or report.failed or report.skipped:
             return report.outcome, "", ""
         return "", "", ""
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Write down what only the order of steps knows: blocked, and lost with its worker."""
-        if report.skipped and isinstance(report.longrepr, tuple) and barriers.BLOCKED in report.longrepr[2]:
-            self._ended(report.nodeid, "blocked", report.longrepr[2].removeprefix(barriers.BLOCKED))
-        elif report.failed and str(report.longrepr).startswith(barriers.INTERRUPTED):
-            self._cut.append(report)  # its own process may be about to write its end down
+        """Record what only the barriers know: that a step was blocked, or was lost with its worker."""
+        status, reason = barriers.status_of(report)
+        if status == "blocked":
+            self._record_end(report.nodeid, "blocked", reason)
+        elif status == "interrupted":
+            self._cut_short.append(report)  # not recorded yet: its own process may be about to do that
+        elif report.failed:
+            self._failed.append(report)
 
-    def _settle(self) -> None:
-        """Tell of the steps that were cut off, now that no worker lives: what a step wrote down itself counts."""
-        for report in self._cut:
-            step, why = report.nodeid.rpartition("::")[2], str(report.longrepr)
-            try:
-                if not has_begun(self.run.journal, step):
-                    why = (
-                        f"its turn had come on {step.partition('[')[2].rstrip(']')}, and the run ended before it began"
-                    )
-                    self.not_run(report.nodeid, why)
-                elif end_of(self.run.journal, step) is None:
-                    self._cut_off(report.nodeid, why.removeprefix(barriers.INTERRUPTED))
-                end = end_of(self.run.journal, step)
-            except JournalError as error:
-                self._write(f"not written down: {step} was cut off: {error}", "failed")
-                continue
-            told = end.reason if end and end.reason else "its own record says that it came to its end"
-            report.longrepr = f"{why}\n  changed:  {told}\n  next:     run the same command again: it looks first"
-
-    def _ended(self, nodeid: str, how: StepOutcome, reason: str) -> None:
-        """Steps that ran know of a full disk by themselves; the account of the others must not end in an error."""
+    def _record_end(self, nodeid: str, how: StepOutcome, reason: str) -> None:
+        """Record a step's end. A running step reports a full disk itself; for the other steps it is not an error."""
         try:
-            super()._ended(nodeid, how, reason)
+            super()._record_end(nodeid, how, reason)
         except JournalError as error:
             if self.run.step:
                 raise
-            if not self._unwritten:
-                self._write(
-                    f"not written down: {nodeid.rpartition('::')[2]} {how}, and what follows: {error}", "failed"
-                )
-            self._unwritten = True
+            if not self._journal_error_shown:
+                lost = f"The results from {step_id(nodeid)} ({how}) onwards are missing from the journal."
+                self._write(labelled("error", lost, *self._unshown(error)), "failed")
+            self._journal_error_shown = True
+
+    def _unshown(self, error: Exception) -> list[str]:
+        return [] if self._screen.is_shown(str(error)) else [str(error)]
 
     def interrupt(self) -> None:
-        """The run ends here, whatever its steps say; pressed again, Ctrl-C would cost the account of it."""
+        """Mark the run as interrupted, and ignore further signals: a second Ctrl-C would lose the report."""
         signals.ignore()
         self._stopped = True
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_keyboard_interrupt(self) -> None:
-        """Ctrl-C that came before the steps, or after them."""
+        """Handle a Ctrl-C that arrives before or after the steps."""
         self.interrupt()
+
+    # After the steps
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        """Look once more, write the last record and the reports, set the exit code."""
+        """Survey once more, write the last record and the reports, and set the exit code."""
         if self._config.option.collectonly:
             return
-        self._settle()
+        self._resolve_interrupted_steps()
         final: Diagnosis | None = self.run.current_diagnosis
         if self.run.changes and self.run.acts:
-            serves = self.mode == "recovery" and not session.testsfailed  # an abort may leave the loss that it found
-            final = None if self._stopped else self._looked_again(patient=serves)
-        ended = self._end(final, status=int(session.exitstatus))
+            # After an abort the cluster may be without quorum, as it was before the recovery.
+            should_serve = self.mode == "recovery" and not session.testsfailed
+            final = None if self._stopped else self._final_diagnosis(wait_for_election=should_serve)
+        code = self._end(final, status=int(session.exitstatus))
+        self._remove_repeats_from_failures()
         if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
-            session.exitstatus = ended
+            session.exitstatus = code
 
-    def _looked_again(self, *, patient: bool) -> Diagnosis | None:
-        """The diagnosis at the end; who is `patient` waits for members that do not answer at this moment: an election."""
-        until = time.monotonic() + (SETTLE_SECONDS if patient else 0)
+    def _resolve_interrupted_steps(self) -> None:
+        """Record the interrupted steps, now that every worker has exited. A step's own record takes precedence."""
+        for report in self._cut_short:
+            step, why = step_id(report.nodeid), barriers.status_of(report)[1]
+            try:
+                if not has_begun(self.run.journal, step):
+                    host = display_name(step.partition("[")[2].rstrip("]"))
+                    why = f"this step was next on {host}, but the run ended before it started"
+                    self.not_run(report.nodeid, why)
+                    changed = "This step changed nothing."
+                else:
+                    if end_of(self.run.journal, step) is None:
+                        self._record_interruption(report.nodeid, why)
+                    end = end_of(self.run.journal, step)
+                    changed = end.reason if end and end.reason else "The journal shows that this step finished."
+            except JournalError as error:
+                lost = f"The interruption of {step} is missing from the journal."
+                self._write(labelled("error", lost, *self._unshown(error)), "failed")
+                continue
+            report.longrepr = visible(failure_block(f"Interrupted: {why}.", changed=changed))
+
+    def _final_diagnosis(self, *, wait_for_election: bool) -> Diagnosis | None:
+        """Survey again and return the diagnosis, or None if that fails or is interrupted."""
+        deadline = time.monotonic() + (SETTLE_SECONDS if wait_for_election else 0)
         try:
-            while True:
-                found = Cluster(self.run).diagnose_again()
-                if not (found.settling or found.down) or time.monotonic() >= until:
-                    return found
-                time.sleep(0.5)
+            with reporting_progress(self.run, self._write):
+                while True:
+                    diagnosis = Cluster(self.run).diagnose_again()
+                    if not (diagnosis.settling or diagnosis.down) or time.monotonic() >= deadline:
+                        return diagnosis
+                    time.sleep(0.5)
         except (RemoteError, JournalError) as error:
-            self._write(f"the last look failed: {error}", "failed")
+            self._write(labelled("error", "The final survey failed.", *self._unshown(error)), "failed")
             return None
         except KeyboardInterrupt:
-            # Pytest heeds none any more: it would end in a traceback, without an account of the run.
+            # pytest no longer handles it at this point: the run would end in a traceback, without its last record.
             self.interrupt()
             return None
 
     def _end(self, final: Diagnosis | None, *, refused: str = "", status: int = 0) -> int:
-        signals.ignore()  # the account is written now
-        self._ended_record = outcome(
-            self.run, final, stopped=self._stopped or bool(self._cut), refused=refused, status=status
-        )
+        """Write the last record and the reports. Return the exit code."""
+        signals.ignore()
+        stopped = self._stopped or bool(self._cut_short)
+        self._final = final
+        self._last_record = outcome(self.run, final, stopped=stopped, refused=refused, status=status)
         try:
-            self.run.journal.add(self._ended_record)
+            self.run.journal.add(self._last_record)
         except JournalError as error:
-            self._write(str(error), "failed")
-        if self._follower is not None and self._follower.started:
+            self._write(labelled("error", "The outcome is missing from the journal.", *self._unshown(error)), "failed")
+        if self._follower is not None and self._follower.has_started:
             self._follower.stop()
         try:
-            self._report = str(_report(self.run.folder))
+            self._report = str(_write_reports(self.run.folder))
         except OSError as error:
-            self._report = _unwritten(self.run.folder, error)
-        return self._ended_record.exit
+            self._report = _unwritten_report(self.run.folder, error)
+        return self._last_record.exit
+
+    def _remove_repeats_from_failures(self) -> None:
+        """Rewrite the failure blocks that pytest is about to print, so that each message appears only once."""
+        if self._config.option.tbstyle in ("no", "line"):  # pytest prints no blocks
+            return
+        for report in self._failed:
+            if attached := failure_of(report):
+                failure, run_changes = attached
+                report.longrepr = visible(failure.block(run_changes, self._screen.is_shown))
+            self._screen.remember(str(report.longrepr))
 
     def pytest_terminal_summary(self) -> None:
-        """The answer, last."""
+        """Print the last block."""
         if self._config.option.collectonly:
             return
-        ended = self._ended_record
-        self._write("", "")
-        acted = self.run.changes and self.run.acts
-        self._write(f"verdict   {ended.verdict}{' (at the start)' if acted and ended.verdict else ''}", "")
-        if ended.survivor and self.run.acts:
-            self._write(f"survivor  {ended.survivor}", "")
-        members = f"{len(ended.healthy)} of {len(ended.healthy) + len(ended.missing)} healthy"
-        self._write(f"members   {members if ended.healthy or ended.missing else 'not looked at'}", "")
-        if ended.writable_at and (ended.healthy or not ended.missing):  # no more, where the last look found none
-            now = "" if ended.healthy else "; not looked at since"
-            self._write(f"writable  since {ended.writable_at[:19]}Z{now}", "")
-        self._write(f"result    {ended.answer}", "bold")
-        for line in ended.by_hand:
-            self._write(f"by hand   {line}", "")
-        for line in self._advice():
-            self._write(f"next      {line}", "")
-        self._write(f"report    {self._report}", "")
+        ended = self._last_record
+        if self._plan_summary:
+            hint = "" if self._config.option.verbose > 0 else "\nAdd -v to see the contents of the changed files."
+            self._write(f"\n{self._plan_summary}{hint}")
+        lines = last_block.unshown_refusal(self.run, self._screen.is_shown)
+        with suppress(JournalError):  # the outcome matters more than the list of failed steps
+            lines = [*last_block.failed_steps(tally(self.run.journal).failed), *lines]
+        lines += last_block.cluster_state(self.run, ended, self._final)
+        answer = ended.answer
+        if self.mode == "abort" and self.run.acts:  # the confirmation has listed what is left unchanged
+            answer = answer.removesuffix("".join(f"\n{line}" for line in self.run.rollback_plan.left))
+        self._write("")
+        self._write(*last_block.outcome_line(ended, answer))
+        self._write("\n".join([*lines, labelled("report", self._report)]))
+
+    def pytest_unconfigure(self) -> None:
+        """Close the connections. Set the exit code of a refused run, which `session.Failed` has left at 1."""
+        super().pytest_unconfigure()
+        if self._refused is not None:
+            self._refused.exitstatus = self._last_record.exit
 
 
-def _report(folder: Path) -> Path:
-    """The reports of a run, from its journal. Raises OSError."""
-    from requorum.audit.render import (
-        write_all,  # here, since a look or an outline has no use for it before its end, or at all
+def _write_reports(directory: Path) -> Path:
+    """Write a run's reports from its journal, and return the path of the HTML report. Raises OSError."""
+    from requorum.audit.render import write_all  # imported late to keep the start fast
+
+    return write_all(directory)
+
+
+def _unwritten_report(directory: Path, error: OSError) -> str:
+    return (
+        f"The report of run {directory.name} was not written: {error}.\n"
+        f"To write it from the journal, run:\n  python -m requorum.audit {directory}"
     )
-
-    return write_all(folder)
-
-
-def _unwritten(folder: Path, error: OSError) -> str:
-    return f"not written: {error}; python -m requorum.audit {folder} makes it from the journal"

@@ -1,4 +1,4 @@
-"""Where a disk is full, asked once a word of a step has failed: a full disk has many ways to say so, and some say less."""
+"""Look for full disks after a phase has failed. A full disk causes many errors that do not mention it."""
 
 from __future__ import annotations
 
@@ -8,59 +8,67 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from requorum.audit.journal import JournalError
+from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts import disk
 from requorum.remote import THIS_NODE, RemoteError
 
-PLACES = ("/etc/etcd", "/etc/systemd/system", "/run", "/var/lib")
-"""Beside the data directory and the backup directory."""
-BESIDE = ("/etc/origin/master", "/etc/sysconfig", "/run", "/var/lib")
-"""On a host beside the cluster."""
+MEMBER_PATHS = ("/etc/etcd", "/etc/systemd/system", "/run", "/var/lib")
+"""Where a recovery writes on an etcd host, apart from the data directory and the backup directory."""
+CLIENT_PATHS = ("/etc/origin/master", "/etc/sysconfig", "/run", "/var/lib")
+"""Where a recovery writes on a client-only host."""
 
 
 @dataclass(frozen=True)
 class FullDisks:
-    """What to add to a failure's words: what was found, and what to do first; both empty where no disk is full."""
+    """What to add to a failure. Both fields are empty if no disk is full."""
 
     found: str = ""
     advice: str = ""
 
 
-def find(run: Run, host: str, said: str) -> FullDisks:
-    """Ask every host that the survey reached, all at once, and look here; `said` is what the failure says of `host`."""
-    places = _places(run)
-    with ThreadPoolExecutor(max_workers=max(1, len(places))) as pool:
-        found = pool.map(lambda name: _full_on(run, name, places[name]), places)
-        full = {name: paths for name, paths in zip(places, found, strict=True) if paths}
-    if _full_here(run):
+def find(run: Run, host: str, error_text: str) -> FullDisks:
+    """Check the control node and, in parallel, every host that the survey reached.
+
+    Args:
+        host: where the failure happened.
+        error_text: the failure's text. The operating system's error in it reveals a disk that was full only briefly.
+    """
+    paths = _paths(run)
+    with ThreadPoolExecutor(max_workers=max(1, len(paths))) as pool:
+        results = pool.map(lambda name: _full_paths(run, name, paths[name]), paths)
+        full = {name: result for name, result in zip(paths, results, strict=True) if result}
+    if _is_full_locally(run):
         full[THIS_NODE] = [str(run.folder)]
     if full:
-        lines = [f"the disk of {', '.join(paths)} on {name} is full" for name, paths in full.items()]
+        lines = [f"The disk for {', '.join(result)} on {name} is full." for name, result in full.items()]
         return FullDisks("\n".join(lines), _advice(full))
-    if any(words in said for words in disk.SAID):
-        return FullDisks(f"a disk on {host} was full", _advice([host]))
+    if any(message in error_text for message in disk.SAID):
+        return FullDisks(f"A disk on {host} was full.", _advice([host]))
     return FullDisks()
 
 
 def _advice(hosts: Iterable[str]) -> str:
-    return f"make room on {', '.join(hosts)} first (df, df -i): what is half written there is not used"
+    return (
+        f"First free disk space on {', '.join(hosts)}. Check `df` and `df -i`. Partly written files will not be used."
+    )
 
 
-def _places(run: Run) -> dict[str, list[str]]:
-    """Where a recovery writes, for each host that the survey reached."""
+def _paths(run: Run) -> dict[str, list[str]]:
+    """Return where a recovery writes, for each host that the survey reached."""
     backup = str(run.inventory.backup.directory)
-    found = {name: [*PLACES, facts.conf.data_dir, backup] for name, facts in run.reached.items()}
-    return found | {name: [*BESIDE] for name in run.hosts("beside")}
+    members = {name: [*MEMBER_PATHS, facts.conf.data_dir, backup] for name, facts in run.reached.items()}
+    return members | {name: [*CLIENT_PATHS] for name in run.hosts(Role.CLIENT_HOSTS)}
 
 
-def _full_on(run: Run, name: str, places: Iterable[str]) -> list[str]:
-    """The full ones; none where the host cannot be asked: that is told already."""
+def _full_paths(run: Run, name: str, paths: Iterable[str]) -> list[str]:
+    """Return the paths whose disks are full. An unreachable host has none; that failure is reported elsewhere."""
     try:
-        return disk.parse(run.remotes[name].run(disk.command(places), seconds=10).stdout)
+        return disk.parse(run.remotes[name].run(disk.command(paths), seconds=10).stdout)
     except (RemoteError, JournalError, ValueError):
         return []
 
 
-def _full_here(run: Run) -> bool:
-    found = os.statvfs(run.folder)
-    return disk.is_full(found.f_bavail * found.f_frsize, found.f_files, found.f_favail)
+def _is_full_locally(run: Run) -> bool:
+    stats = os.statvfs(run.folder)
+    return disk.is_full(stats.f_bavail * stats.f_frsize, stats.f_files, stats.f_favail)

@@ -1,4 +1,4 @@
-"""What must be true of the collected steps before the first of them begins: ours, whole, and nobody else's `host`."""
+"""Checks on the collected steps before the first one starts: none is missing, and `host` is Requorum's fixture."""
 
 from __future__ import annotations
 
@@ -8,41 +8,51 @@ from pathlib import Path
 
 import pytest
 
+from requorum.plugin.layout import plural
+from requorum.plugin.options import usage_error
+from requorum.plugin.outcome import UNCHANGED
+
 
 def require_own_host(items: Iterable[pytest.Function], conftest: Path) -> None:
-    """Raise UsageError where a step's `host` is not the fixture that `conftest` defines."""
+    """Raise UsageError if a step's `host` fixture is not the one defined in `conftest`."""
     for item in items:
-        # Also where no step asks for it: testinfra's own fixtures and modules would.
+        # This applies even if no step requests `host`, because testinfra's own fixtures and modules do.
         for definition in (item.session._fixturemanager.getfixturedefs("host", item) or ())[-1:]:
-            if Path(definition.func.__code__.co_filename).resolve() != conftest:
-                raise pytest.UsageError(
-                    f"the `host` fixture of {item.nodeid} is not Requorum's (it comes from "
-                    f"{definition.func.__code__.co_filename}): it would act on this machine. Remove whatever defines "
-                    "it; nothing was done"
+            file = definition.func.__code__.co_filename
+            if Path(file).resolve() != conftest:
+                raise usage_error(
+                    f"The `host` fixture of {item.nodeid} comes from {file}, not from Requorum.",
+                    f"It would act on the control node. Remove that definition. {UNCHANGED}",
                 )
 
 
-def require_whole(folder: Path, collected: Sequence[pytest.Function], left: Sequence[pytest.Item]) -> None:
-    """Raise UsageError where a step is missing: `collected` at first, `left` after every plugin had its say.
+def require_all_steps(directory: Path, collected: Sequence[pytest.Function], selected: Sequence[pytest.Item]) -> None:
+    """Raise UsageError if a step of the runbook is missing.
 
-    Options, settings (``-o python_functions=…``) and other plugins can all leave steps out; a recovery runs whole.
+    Options, settings (``-o python_functions=...``) and other plugins can all drop steps.
+
+    Args:
+        directory: the runbook.
+        collected: the steps that pytest collected.
+        selected: the steps that remain after every plugin has had its turn.
     """
     names = {(item.path.name, item.originalname) for item in collected}
-    missing = [f"{file}::{name}" for file, name in _written(folder) if (file, name) not in names]
-    kept = {item.nodeid for item in left}
-    missing += [item.nodeid for item in collected if item.nodeid not in kept]
+    missing = [f"{file}::{name}" for file, name in _steps_in_source(directory) if (file, name) not in names]
+    remaining = {item.nodeid for item in selected}
+    missing += [item.nodeid for item in collected if item.nodeid not in remaining]
     if missing:
-        raise pytest.UsageError(
-            f"a recovery runs whole and in order, and {len(missing)} steps would be left out, first {missing[0]}: "
-            "remove the option, the setting or the plugin that leaves them out; nothing was done"
+        raise usage_error(
+            "A recovery must run every step, in order.",
+            f"{plural(len(missing), 'step')} would be left out, starting with {missing[0]}.",
+            f"Remove the option, setting or plugin that causes this. {UNCHANGED}",
         )
 
 
-def _written(folder: Path) -> list[tuple[str, str]]:
-    """File and name of every step as the files of the runbook have it."""
-    found: list[tuple[str, str]] = []
-    for path in sorted(folder.glob("test_*.py")):
-        for node in ast.parse(path.read_bytes()).body:
-            if isinstance(node, ast.FunctionDef) and node.name.startswith("test_"):
-                found.append((path.name, node.name))
-    return found
+def _steps_in_source(directory: Path) -> list[tuple[str, str]]:
+    """Return the file and function name of every step, by parsing the runbook's source."""
+    return [
+        (path.name, node.name)
+        for path in sorted(directory.glob("test_*.py"))
+        for node in ast.parse(path.read_bytes()).body
+        if isinstance(node, ast.FunctionDef) and node.name.startswith("test_")
+    ]

@@ -1,4 +1,4 @@
-"""The pytest plugin. It is active only where all arguments lie in runbook/ or checks/."""
+"""The plugin's entry points and fixtures. It is active only if all paths are in runbook/, or all are in checks/."""
 
 from __future__ import annotations
 
@@ -20,68 +20,67 @@ from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin import barriers, multi_cluster, options, signals
-from requorum.plugin.controller import HANDED, Controller
-from requorum.plugin.runner import Steps
+from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
+from requorum.plugin.runner import StepRunner
 from requorum.plugin.state import RUN, run_of
 
 NAME = "requorum-steps"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Requorum's options."""
+    """Add Requorum's options."""
     options.add_options(parser)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> int | None:
-    """Refuse what would begin before anything is configured; check each of several clusters by itself."""
+    """Refuse options that act before configuration, and run the checks of several clusters separately."""
     options.refuse_watching(config)
     return multi_cluster.check_each(config)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    """Look at the command line; become active, or leave pytest as it is."""
-    handed = getattr(config, "workerinput", {}).get(HANDED)
-    if handed is not None:
-        # Ctrl-C may reach a worker while Python collects garbage (seen): nothing is lost, and no traceback is owed.
+    """Check the command line and activate the plugin, or leave pytest as it is."""
+    pickled = getattr(config, "workerinput", {}).get(WORKER_INPUT_KEY)
+    if pickled is not None:
+        # Ctrl-C can reach a worker during garbage collection. Nothing is lost, so no traceback is needed.
         warnings.simplefilter("ignore", pytest.PytestUnraisableExceptionWarning)
-        # A controller that was killed cannot be told anything: the journal has it, and the prompt is the operator's.
+        # Reports cannot reach a killed controller. The journal has them, so do not print over the operator's prompt.
         warnings.simplefilter("ignore", PluggyTeardownRaisedWarning)
         signals.leave_hang_up_to_controller()
-        # Made by our own controller a moment ago, and handed over a pipe of ours.
-        run = pickle.loads(handed)
+        # Made by our own controller a moment ago, and pickled over a pipe of ours.
+        run = pickle.loads(pickled)
         if run.changes:
             run.share_lock()
-        _activate(config, Steps(config, run))
+        _activate(config, StepRunner(config, run))
         return
     where = options.place(config)
     if where == "elsewhere" or hasattr(config, "workerinput"):
         return
     mode = options.mode_of(config, where)
     inventory = options.inventory_of(config)
-    # In a plan a step sees what the steps before it would leave: they are believed in one process.
+    # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))
-    _leave_other_sessions_alone(config)
+    _use_private_basetemp(config)
     _activate(config, Controller(config, mode, inventory))
 
 
-def _leave_other_sessions_alone(config: pytest.Config) -> None:
-    """Give the workers' folder a place of its own.
+def _use_private_basetemp(config: pytest.Config) -> None:
+    """Give the workers a temporary directory of their own.
 
-    In its usual place pytest deletes what earlier sessions have left in /tmp, whosever tests they were, before the
-    verdict is told; minutes were seen.
+    In the default location, pytest first deletes what earlier sessions left in /tmp. That can delay the verdict by minutes.
     """
     if not config.option.basetemp:
-        folder = tempfile.mkdtemp(prefix="requorum-")
-        config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))
-        config.option.basetemp = f"{folder}/workers"
+        directory = tempfile.mkdtemp(prefix="requorum-")
+        config.add_cleanup(lambda: shutil.rmtree(directory, ignore_errors=True))
+        config.option.basetemp = f"{directory}/workers"
 
 
-def _activate(config: pytest.Config, steps: Steps) -> None:
+def _activate(config: pytest.Config, steps: StepRunner) -> None:
     options.refuse_without(config, (NAME, barriers.NAME))
-    config._inicache["verbosity_assertions"] = 2  # a failure shows all that it found; pytest.ini may not be in use
-    gc.freeze()  # what is imported by now stays to the end: no collection has to look at it
+    config._inicache["verbosity_assertions"] = 2  # never truncate a failure, even if pytest.ini is not in use
+    gc.freeze()  # everything imported so far lives until exit, so garbage collection can skip it
     config.stash[RUN] = steps.run
     config.pluginmanager.register(steps, NAME)
     barriers.install(
@@ -95,55 +94,55 @@ def _activate(config: pytest.Config, steps: Steps) -> None:
 
 @pytest.fixture
 def target(request: pytest.FixtureRequest) -> str:
-    """The name of the host that a step is for."""
+    """The name of the step's host."""
     return str(request.param)
 
 
 @pytest.fixture
 def etcd(request: pytest.FixtureRequest, target: str) -> EtcdMember:
-    """The etcd of the host that a step is for."""
+    """The etcd member on the step's host."""
     return EtcdMember(run_of(request.config), target)
 
 
 @pytest.fixture
 def client(request: pytest.FixtureRequest, target: str) -> ClientHost:
-    """The host that a step is for, where its master or its flanneld is what counts."""
+    """The step's host as a client of etcd."""
     return ClientHost(run_of(request.config), target)
 
 
 @pytest.fixture
 def former(request: pytest.FixtureRequest, target: str) -> HostBaseline:
-    """The host that a step is for, as the recovery that is to be undone found it."""
+    """The step's host as it was before the recovery that is being rolled back."""
     return HostBaseline(run_of(request.config), target)
 
 
 @pytest.fixture
 def former_clients(request: pytest.FixtureRequest) -> ClientBaselines:
-    """The hosts beside the cluster, as the recovery that is to be undone found them."""
+    """The client-only hosts as they were before the recovery that is being rolled back."""
     return ClientBaselines(run_of(request.config))
 
 
 @pytest.fixture
 def ansible(request: pytest.FixtureRequest) -> AnsibleGroup:
-    """The group [etcd] of the operator's Ansible inventory."""
+    """The [etcd] group of the operator's Ansible inventory."""
     return AnsibleGroup(run_of(request.config))
 
 
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest) -> Cluster:
-    """Every host at once."""
+    """The cluster as a whole."""
     return Cluster(run_of(request.config))
 
 
 @pytest.fixture
 def v2(request: pytest.FixtureRequest) -> V2Store:
-    """The v2 keys of the cluster, and their backup."""
+    """The cluster's v2 keys and their backup."""
     return V2Store(run_of(request.config))
 
 
 @pytest.fixture
 def authority(request: pytest.FixtureRequest) -> Authority:
-    """The CA, and the certificates of hosts that join."""
+    """The CA, and the certificates of joining hosts."""
     return Authority(run_of(request.config))
 
 

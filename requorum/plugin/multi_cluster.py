@@ -1,4 +1,4 @@
-"""Checks of several clusters: one pytest for each of them, one after the other, as if each had been typed alone."""
+"""Check several clusters by running one pytest for each, in turn."""
 
 from __future__ import annotations
 
@@ -16,57 +16,62 @@ from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, NONE_CHOSEN
 from requorum.plugin.uncaptured import uncaptured
 
 OPTION = "--inventory"
-_SAID = {DONE: "all is well", FAILED: "a check failed", INTERRUPTED: "interrupted", NONE_CHOSEN: "no check was chosen"}
+_RESULTS = {
+    DONE: "every check passed",
+    FAILED: "a check failed",
+    INTERRUPTED: "interrupted",
+    NONE_CHOSEN: "no check was selected",
+}
 
 
 def check_each(config: pytest.Config) -> int | None:
-    """Run the checks of each inventory, where several are given for checks/; else None.
+    """Run the checks for each inventory and return the exit code; None unless checks/ got several inventories.
 
-    The exit code is the highest of theirs; an interruption ends all, and one that was killed counts as interrupted. Raises
-    UsageError where an inventory is not right, before anything is looked at.
+    The exit code is the highest of all runs. An interruption stops the rest. A killed run counts as interrupted.
+    Raises UsageError for an invalid inventory, before any host is contacted.
     """
     if len(config.option.inventory or ()) < 2 or options.place(config) != "checks":
         return None
     options.refuse_without_needed(config)
     inventories = options.inventories_of(config)
-    words, given = _without_inventories(config.invocation_params.args)
+    arguments, given = _without_inventories(config.invocation_params.args)
     if len(given) != len(inventories):
-        raise pytest.UsageError(f"several {OPTION}: write them all on the command line itself, not in PYTEST_ADDOPTS")
+        raise options.usage_error(f"Give every {OPTION} on the command line itself, not in PYTEST_ADDOPTS.")
     codes: dict[str, int] = {}
     with uncaptured(config):
         for path, inventory in zip(given, inventories, strict=True):
-            codes[inventory.cluster] = _run([*words, OPTION, path])
+            codes[inventory.cluster] = _run([*arguments, OPTION, path])
             if codes[inventory.cluster] == INTERRUPTED:
                 break
-        _tell(codes, inventories)
+        _print_summary(codes, inventories)
     return INTERRUPTED if INTERRUPTED in codes.values() or min(codes.values()) < 0 else max(codes.values())
 
 
 def _without_inventories(args: Sequence[str]) -> tuple[list[str], list[str]]:
-    """The command line without its inventories, and these."""
-    words, given = list[str](), list[str]()
+    """Split the command line into the other arguments and the inventory paths."""
+    arguments, given = list[str](), list[str]()
     left = iter(args)
-    for word in left:
-        name, has_value, value = word.partition("=")
+    for argument in left:
+        name, has_value, value = argument.partition("=")
         if name != OPTION:
-            words.append(word)
+            arguments.append(argument)
         else:
             given.append(value if has_value else next(left))
-    return words, given
+    return arguments, given
 
 
 def _run(args: Sequence[str]) -> int:
-    """Run one pytest to its end. Ctrl-C reaches it by itself, SIGTERM through us: it says how it ended, not we.
+    """Run one pytest and return its exit code, which is negative if it was killed (for example, out of memory).
 
-    The code is below 0 where it was killed (no memory).
+    Ctrl-C reaches it directly and SIGTERM is forwarded, so that it reports its own outcome.
     """
     child = subprocess.Popen([sys.executable, "-m", "pytest", *args])
 
-    def hand_on(number: int, frame: FrameType | None) -> None:
+    def forward(number: int, frame: FrameType | None) -> None:
         if number == signal.SIGTERM:
             child.send_signal(number)
 
-    before = {number: signal.signal(number, hand_on) for number in (signal.SIGINT, signal.SIGTERM)}
+    before = {number: signal.signal(number, forward) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         return child.wait()
     finally:
@@ -74,13 +79,13 @@ def _run(args: Sequence[str]) -> int:
             signal.signal(number, handler)
 
 
-def _tell(codes: dict[str, int], inventories: Sequence[Inventory]) -> None:
-    """The answers once more, a line for each cluster."""
-    lines = [f"{one.cluster}: {_word(codes.get(one.cluster))}" for one in inventories]
+def _print_summary(codes: dict[str, int], inventories: Sequence[Inventory]) -> None:
+    """Print one line for each cluster."""
+    lines = [f"{one.cluster}: {_describe(codes.get(one.cluster))}" for one in inventories]
     print("", *(f"{'clusters' if not n else '':9} {line}" for n, line in enumerate(lines)), sep="\n", flush=True)
 
 
-def _word(code: int | None) -> str:
+def _describe(code: int | None) -> str:
     if code is None:
-        return "not begun"
-    return "killed" if code < 0 else _SAID.get(code, f"exit {code}")
+        return "not started"
+    return "killed" if code < 0 else _RESULTS.get(code, f"exit {code}")

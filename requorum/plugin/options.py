@@ -1,4 +1,4 @@
-"""What may be asked of pytest's command line, and what is refused with a reason."""
+"""Requorum's command-line options, and the pytest options that it refuses."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ import pytest
 
 from requorum.audit.records import Mode
 from requorum.inventory import Inventory, InventoryError, load, unresolvable
+from requorum.plugin.layout import wrap
 
 PROJECT = Path(__file__).resolve().parents[2]
-"""The checkout. pytest's rootdir will not do: an inventory elsewhere can move it."""
+"""The checkout. pytest's rootdir cannot be used, because an inventory in another directory can move it."""
 
 RUNBOOK, CHECKS = PROJECT / "runbook", PROJECT / "checks"
 
@@ -28,49 +29,71 @@ _SUBSETS = {
     "allure_features": "--allure-features", "allure_epics": "--allure-epics", "allure_stories": "--allure-stories",
     "allure_ids": "--allure-ids", "allure_labels": "--allure-label", "allure_severities": "--allure-severities",
 }  # fmt: skip
-"""Options by pytest's name for them that run a part of the steps, or each of them otherwise."""
+"""Options that run only some steps or change how steps run, by pytest's internal name."""
 _TESTINFRA = {
     "hosts": "--hosts", "connection": "--connection", "sudo": "--sudo", "sudo_user": "--sudo-user",
     "ansible_inventory": "--ansible-inventory", "force_ansible": "--force-ansible", "ssh_config": "--ssh-config",
     "ssh_extra_args": "--ssh-extra-args", "ssh_identity_file": "--ssh-identity-file", "nagios": "--nagios",
 }  # fmt: skip
 _RUNS_NOTHING = {
-    "cacheshow": ("--cache-show", "pytest keeps no cache here, so there is nothing to show; what ran is in reports/"),
-    "setupplan": ("--setup-plan", "no step would run, and all would count as passed; --collect-only lists them"),
-    "setuponly": ("--setup-only", "no step would run, and all would count as passed; --collect-only lists them"),
+    "cacheshow": ("--cache-show", "There is no pytest cache to show. Past runs are in reports/."),
+    "setupplan": (
+        "--setup-plan",
+        "No step would run, yet all would count as passed. Use --collect-only to list the steps.",
+    ),
+    "setuponly": (
+        "--setup-only",
+        "No step would run, yet all would count as passed. Use --collect-only to list the steps.",
+    ),
 }
-"""Options by pytest's name for them that are to show something and run nothing, and why that cannot be had here."""
-_FLAGS: dict[str, Mode] = {"--preconditions": "preconditions", "--plan": "plan", "--abort": "abort"}
-"""Our own options that choose what a run is for."""
-_WRITTEN = {"xmlpath": "--junit-xml", "log_file": "--log-file"}
-"""Options by pytest's name for them that name a file which pytest writes, some of them after the last step."""
-_NEEDED = (
+"""Options that show something without running tests, with the reason for refusing each."""
+_MODE_FLAGS: dict[str, Mode] = {"--preconditions": "preconditions", "--plan": "plan", "--abort": "abort"}
+"""Requorum's options that select a mode."""
+_OUTPUT_FILES = {"xmlpath": "--junit-xml", "log_file": "--log-file"}
+"""Options that name a file for pytest to write, in some cases only after the last step."""
+_REQUIRED_PLUGINS = (
     "python", "funcmanage", "terminal", "terminalreporter", "capture", "capturemanager", "assertion", "reports",
 )  # fmt: skip
-"""Plugins of pytest that a run cannot do without; of some, what they register has a name of its own."""
+"""pytest plugins that a run needs. Some register a second object under another name."""
+
+
+_LOCAL_WORKERS = "Workers must run on the control node. Use `-n NUMBER`."
+
+
+def usage_error(*messages: str) -> pytest.UsageError:
+    """Return a usage error with each message on a new line, wrapped to follow pytest's "ERROR: " prefix."""
+    return pytest.UsageError(wrap("\n".join(messages), " " * len("ERROR: ")).lstrip())
 
 
 def add_options(parser: pytest.Parser) -> None:
-    """Requorum's own options."""
-    group = parser.getgroup("requorum", "Requorum: an etcd cluster's way back from lost quorum")
-    group.addoption("--inventory", action="append", metavar="FILE", help="the cluster: a file as in inventories/")
+    """Add Requorum's options."""
+    group = parser.getgroup("requorum", "Requorum: recover an etcd cluster that has lost quorum")
+    group.addoption(
+        "--inventory", action="append", metavar="FILE", help="the file that describes the cluster; see inventories/"
+    )
     group.addoption(
         "--preconditions", action="store_true", help="check the preconditions of every step; change nothing"
     )
-    group.addoption("--plan", action="store_true", help="show every step, host and change in order; change nothing")
     group.addoption(
-        "--abort", action="store_true", help="undo what an unfinished recovery did, as long as it can be undone"
+        "--plan",
+        action="store_true",
+        help="show every step, host and change in order (-v: with file contents); change nothing",
     )
-    group.addoption("--confirm", metavar="CLUSTER", help="agree, without a terminal, to what is done to this cluster")
-    group.addoption("--break-lock", metavar="RUN", help="take the hosts' locks from this run, whose machine is dead")
-    group.addoption("--reports", metavar="FOLDER", help="where reports go (default: reports/ in the checkout)")
+    group.addoption(
+        "--abort",
+        action="store_true",
+        help="roll back an unfinished recovery, if it has not passed the point of no return",
+    )
+    group.addoption("--confirm", metavar="CLUSTER", help="confirm the changes to this cluster without a prompt")
+    group.addoption("--break-lock", metavar="RUN", help="break the host locks of this run, whose control node is dead")
+    group.addoption("--reports", metavar="DIR", help="the directory for reports (default: reports/ in the checkout)")
 
 
 def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
-    """Where this run's tests lie.
+    """Return where the tests on the command line are.
 
-    Raises UsageError where runbook/ or checks/ is mixed with something else, and where an option is given for neither: without
-    a path pytest would run Requorum's own tests, as who types that.
+    Raises UsageError if runbook/ or checks/ is mixed with another path, or if one of Requorum's options is given without
+    either. With no path, pytest would run Requorum's own test suite as the operator.
     """
     option = config.option
     if option.help or option.version or option.showfixtures or option.show_fixtures_per_test or option.markers:
@@ -84,17 +107,17 @@ def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
     if "runbook" in places or "checks" in places:
         others = [arg for arg, path in zip(config.args, paths, strict=True) if _place_of(path) == "elsewhere"]
         what = (
-            f"{others[0]} is another thing; if it is an inventory, write --inventory before it"
+            f"{others[0]} is in neither. If it is an inventory, put --inventory before it."
             if others
-            else "name one"
+            else "Give only one of them."
         )
-        raise pytest.UsageError(f"runbook/ and checks/ are run alone: {what}")
-    ours = [f"--{name}" for name in ("inventory", "confirm", "break-lock", "reports") if _said(config, name)]
-    ours += [flag for flag, mode in _FLAGS.items() if getattr(option, mode)]
+        raise usage_error("runbook/ and checks/ must each be run alone.", what)
+    ours = [f"--{name}" for name in ("inventory", "confirm", "break-lock", "reports") if _is_given(config, name)]
+    ours += [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if ours:
-        raise pytest.UsageError(
-            f"{ours[0]} says what to run on, and nothing says what to run: write `pytest runbook/ …` to recover the cluster, or "
-            "`pytest checks/ …` to look at it"
+        raise usage_error(
+            f"{ours[0]} was given, but no path says what to run.",
+            "Use `pytest runbook/ ...` to recover the cluster, or `pytest checks/ ...` to check it.",
         )
     return "elsewhere"
 
@@ -106,102 +129,105 @@ def _place_of(path: Path) -> Literal["runbook", "checks", "elsewhere"]:
 
 
 def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
-    """What this run is for; every option that does not fit it is refused. Raises UsageError."""
+    """Return the mode of this run. Raises UsageError for any option that does not fit it."""
     option = config.option
     refuse_without_needed(config)
     if sys.flags.optimize or config.option.assertmode == "plain":
-        raise pytest.UsageError(
-            "python -O, PYTHONOPTIMIZE and --assert=plain switch assertions off; every precondition would pass: refused"
+        raise usage_error(
+            "python -O, PYTHONOPTIMIZE and --assert=plain are refused.",
+            "They turn off or degrade assertions, so every precondition could pass.",
         )
     for name, flag in _TESTINFRA.items():
         if getattr(option, name, None):
-            raise pytest.UsageError(
-                f"{flag} is not for Requorum: the inventory says which hosts there are and how to reach them"
-            )
+            raise usage_error(f"{flag} is refused.", "The inventory lists the hosts and says how to reach them.")
     for name, (flag, why) in _RUNS_NOTHING.items():
         if getattr(option, name, None):
-            raise pytest.UsageError(f"{flag} is refused: {why}")
+            raise usage_error(f"{flag} is refused.", why)
     _refuse_other_machines(config)
     _refuse_unwritable(config)
     if getattr(option, "max_warnings", None) is not None:
-        raise pytest.UsageError("--max-warnings is refused: pytest would end with 6, which is for a refused run here")
+        raise usage_error("--max-warnings is refused.", "pytest would exit with 6, which here means a refused run.")
     if (getattr(option, "numprocesses", None) or 0) < 0:
-        raise pytest.UsageError(f"-n {option.numprocesses} is no number of workers: write -n 3, or leave it out")
-    if getattr(option, "pastebin", None):
-        raise pytest.UsageError("--pastebin is refused: it would publish the names and addresses of your hosts")
-    if getattr(option, "allure_report_dir", None):
-        raise pytest.UsageError(
-            "--alluredir is not for Requorum: each run's allure-results/ lie in its folder under reports/"
+        raise usage_error(
+            f"-n {option.numprocesses} is not a valid number of workers.", "Use `-n 3`, for example, or omit it."
         )
-    chosen = [flag for flag, mode in _FLAGS.items() if getattr(option, mode)]
+    if getattr(option, "pastebin", None):
+        raise usage_error("--pastebin is refused.", "It would publish the names and addresses of your hosts.")
+    if getattr(option, "allure_report_dir", None):
+        raise usage_error(
+            "--alluredir is refused.", "Each run writes allure-results/ to its own directory under reports/."
+        )
+    chosen = [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if where == "checks":
-        given = [*chosen, *(f"--{name}" for name in ("confirm", "break-lock") if _said(config, name))]
+        given = [*chosen, *(f"--{name}" for name in ("confirm", "break-lock") if _is_given(config, name))]
         if given:
-            raise pytest.UsageError(f"{given[0]} belongs to runbook/: checks/ never change anything")
+            raise usage_error(f"{given[0]} applies only to runbook/.", "checks/ never changes anything.")
         return "checks"
     if len(chosen) > 1:
-        raise pytest.UsageError(f"{' and '.join(chosen)} are different runs: give one of them")
-    mode = _FLAGS[chosen[0]] if chosen else "recovery"
-    looks = "--collect-only" if option.collectonly else chosen[0] if mode in ("plan", "preconditions") else ""
-    if _said(config, "break-lock"):
-        if looks:
-            raise pytest.UsageError(f"--break-lock is not for {looks}, which locks nothing: leave it out")
+        raise usage_error(f"{' and '.join(chosen)} cannot be combined.", "Give only one of them.")
+    mode = _MODE_FLAGS[chosen[0]] if chosen else "recovery"
+    dry_run = "--collect-only" if option.collectonly else chosen[0] if mode in ("plan", "preconditions") else ""
+    if _is_given(config, "break-lock"):
+        if dry_run:
+            raise usage_error(f"--break-lock cannot be used with {dry_run}, which takes no locks.", "Omit it.")
         if not option.break_lock.strip():
-            raise pytest.UsageError(
-                "--break-lock names no run: write the one that a refusal, or --plan, shows as holder"
+            raise usage_error(
+                "--break-lock needs the name of a run.", "The refusal, or --plan, shows which run holds the lock."
             )
-    if looks:
+    if dry_run:
         return mode
     for name, flag in _SUBSETS.items():
         if getattr(option, name, None):
-            raise pytest.UsageError(
-                f"{flag} is refused for a run that changes anything: a recovery runs whole and in order. "
-                "It may be used with --preconditions, --plan, --collect-only and for checks/"
+            raise usage_error(
+                f"{flag} is refused for a run that changes hosts.",
+                "A recovery must run every step, in order.",
+                f"You can use {flag} with --preconditions, --plan, --collect-only and checks/.",
             )
     parts = [arg for arg in config.args if (config.invocation_params.dir / arg).resolve() != RUNBOOK]
     if parts:
-        raise pytest.UsageError(
-            f"{parts[0]}: a part of the runbook is refused for a run that changes anything; write `pytest runbook/`"
+        raise usage_error(
+            f"{parts[0]} is only part of the runbook.",
+            "A recovery must run every step, in order. Use `pytest runbook/`.",
         )
     return mode
 
 
-def _said(config: pytest.Config, name: str) -> bool:
-    """This option was given, if only an empty word."""
+def _is_given(config: pytest.Config, name: str) -> bool:
+    """Return whether an option was given, even with an empty value."""
     return config.getoption(f"--{name}") is not None
 
 
 def refuse_without_needed(config: pytest.Config) -> None:
-    """Raise UsageError where a plugin of pytest was switched off that nothing here does without."""
-    refuse_without(config, _NEEDED)
+    """Raise UsageError if a required pytest plugin is disabled."""
+    refuse_without(config, _REQUIRED_PLUGINS)
 
 
 def refuse_without(config: pytest.Config, plugins: tuple[str, ...]) -> None:
-    """Raise UsageError where one of these plugins was switched off."""
+    """Raise UsageError if one of these plugins is disabled."""
     for name in plugins:
         if config.pluginmanager.is_blocked(name):
-            raise pytest.UsageError(f"-p no:{name} is refused: Requorum cannot do without {name}; leave it out")
+            raise usage_error(f"`-p no:{name}` is refused.", "Requorum needs that plugin.")
 
 
 def refuse_watching(config: pytest.Config) -> None:
-    """Raise UsageError for --looponfail, which would begin before anything is configured."""
+    """Raise UsageError for --looponfail, which takes over before pytest is configured."""
     if getattr(config.option, "looponfail", False) and place(config) != "elsewhere":
-        raise pytest.UsageError("--looponfail is refused: a changed file here is no reason to run anything on a host")
+        raise usage_error("--looponfail is refused.", "Editing a local file must not run anything on a host.")
 
 
 def _refuse_other_machines(config: pytest.Config) -> None:
-    """Workers hold the run's lock and take its permits, so they run on this machine."""
+    """Refuse remote workers: workers share the run's lock and permits, which are local files."""
     specs: list[str] = getattr(config.option, "tx", None) or []
     for spec in specs:
         if not re.fullmatch(r"(\d+\*)?popen", spec):
-            raise pytest.UsageError(f"--tx {spec} is refused: workers run on this machine only; write -n NUMBER")
+            raise usage_error(f"`--tx {spec}` is refused.", _LOCAL_WORKERS)
     if getattr(config.option, "px", None) or getattr(config.option, "rsyncdir", None):
-        raise pytest.UsageError("--px and --rsyncdir are refused: workers run on this machine only; write -n NUMBER")
+        raise usage_error("--px and --rsyncdir are refused.", _LOCAL_WORKERS)
 
 
 def _refuse_unwritable(config: pytest.Config) -> None:
-    """What pytest cannot write in the end would cost the account of the run: it is tried now."""
-    for name, flag in _WRITTEN.items():
+    """Try pytest's output files now. A write error at the end would prevent the last block and the report."""
+    for name, flag in _OUTPUT_FILES.items():
         given = getattr(config.option, name, None)
         if not given:
             continue
@@ -210,42 +236,45 @@ def _refuse_unwritable(config: pytest.Config) -> None:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.open("a", encoding="utf-8").close()
         except OSError as error:
-            raise pytest.UsageError(
-                f"{flag} {given} cannot be written ({error.strerror or error}): name another file, or leave it out"
+            raise usage_error(
+                f"`{flag} {given}` cannot be written: {error.strerror or error}.",
+                "Choose another file, or omit the option.",
             ) from None
 
 
 def bound_workers(config: pytest.Config, hosts: int) -> None:
-    """Have xdist start no more workers than there are `hosts`: no step could use them, and each costs its start."""
+    """Start no more workers than there are hosts: no step could use them, and each takes time to start."""
     specs: list[str] = getattr(config.option, "tx", None) or []
     if getattr(config.option, "numprocesses", None) and len(specs) > hosts:
         config.option.numprocesses, config.option.tx = hosts, specs[:hosts]
 
 
 def inventory_of(config: pytest.Config) -> Inventory:
-    """The inventory, whole and right, with names that resolve. Raises UsageError with every problem."""
+    """Return the one inventory, validated and with resolvable names. Raises UsageError listing every error."""
     given: list[str] = config.option.inventory or []
     if not given:
-        raise pytest.UsageError(
-            "no inventory: say which cluster with --inventory FILE; inventories/external.yaml is an example to copy"
+        raise usage_error(
+            "No inventory was given.",
+            "Name the cluster's file with `--inventory FILE`. To create one, copy inventories/external.yaml.",
         )
     if len(given) > 1:
-        raise pytest.UsageError(
-            "--inventory was given more than once: a run of the runbook is for one cluster; only checks/ take several"
+        raise usage_error(
+            "--inventory was given more than once.", "The runbook works on one cluster. Only checks/ accepts several."
         )
     (inventory,) = inventories_of(config)
     confirm = config.option.confirm
     if confirm is not None and confirm != inventory.cluster:
-        raise pytest.UsageError(
-            f"--confirm {confirm}: the inventory is of cluster {inventory.cluster}; nothing was done"
+        raise usage_error(
+            f"`--confirm {confirm}` does not match the inventory's cluster, {inventory.cluster}.",
+            "Nothing was changed.",
         )
     return inventory
 
 
 def inventories_of(config: pytest.Config) -> list[Inventory]:
-    """Every inventory of the command line, in its order, each of another cluster. Raises UsageError with every problem."""
+    """Return the inventories in command-line order, one per cluster. Raises UsageError listing every error."""
     found: list[Inventory] = []
-    wrong: list[str] = []
+    errors: list[str] = []
     for given in config.option.inventory:
         try:
             inventory = load(config.invocation_params.dir / given)
@@ -253,16 +282,16 @@ def inventories_of(config: pytest.Config) -> list[Inventory]:
                 raise InventoryError(problems)
             found.append(inventory)
         except InventoryError as error:
-            wrong.append(str(error))
-    if wrong:
-        raise pytest.UsageError("\n".join(["the inventory is not right; nothing was done", *wrong]))
+            errors.append(str(error))
+    if errors:
+        raise usage_error("The inventory is invalid. Nothing was changed.", *errors)
     names = [inventory.cluster for inventory in found]
     if twice := sorted({name for name in names if names.count(name) > 1}):
-        raise pytest.UsageError(f"two inventories of the cluster {', '.join(twice)}: give each cluster once")
+        raise usage_error(f"More than one inventory describes cluster {', '.join(twice)}.", "Give each cluster once.")
     return found
 
 
 def reports_of(config: pytest.Config) -> Path:
-    """Where the folders of the runs are."""
+    """Return the directory that contains the runs' directories."""
     chosen = config.option.reports
     return (config.invocation_params.dir / chosen).resolve() if chosen else PROJECT / "reports"

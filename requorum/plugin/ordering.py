@@ -1,4 +1,4 @@
-"""The order of steps: by number, then by host; pure but for sorting pytest's items in place."""
+"""The order of steps: by number, then by host."""
 
 from __future__ import annotations
 
@@ -10,27 +10,27 @@ from dataclasses import asdict, dataclass
 import pytest
 
 Location = tuple[str, int | None, str]
-"""Where an item is written, as pytest shows it: file, line (from 0), name."""
+"""Where an item is defined, as pytest shows it: file, line (from 0) and name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where one item stands: its step's number, its host, the host's rank in the inventory, hosts at once or not.
-
-    `blocks`: where it fails, nothing that comes after may begin. `later`: it comes after those of its step that are not.
-    """
+    """The position of one step on one host."""
 
     number: int
     host: str
     rank: int
+    """The host's position in the inventory."""
     parallel: bool
     blocks: bool = True
+    """A failure blocks everything after it."""
     later: bool = False
+    """It runs after the hosts of the same step that are not `later`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Placed:
-    """One item of the run: its node id, where it is written, and its place."""
+    """An item of the run with its position."""
 
     nodeid: str
     location: Location
@@ -38,7 +38,7 @@ class Placed:
 
     @property
     def step(self) -> str:
-        """The step in words, without the host: ``step 40 (test_force_new_cluster)``."""
+        """The step without its host, for messages: ``step 40 (test_force_new_cluster)``."""
         return f"step {self.place.number} ({self.nodeid.rpartition('::')[2].partition('[')[0]})"
 
 
@@ -46,9 +46,9 @@ PlaceOf = Callable[[pytest.Item], Place]
 
 
 def put_in_order(items: list[pytest.Item], place_of: PlaceOf) -> tuple[Placed, ...]:
-    """Sort `items` in place by number and host, whatever reordered them before; returns them with their places.
+    """Sort `items` in place by step number and host, and return them with their positions.
 
-    Every process of a run gives the same order: the node id decides between items of one step and host.
+    Every process arrives at the same order, whatever reordered the items before: the node id breaks ties.
     """
     places = {item: place_of(item) for item in items}
     items.sort(key=lambda item: (places[item].number, places[item].later, places[item].rank, item.nodeid))
@@ -56,10 +56,9 @@ def put_in_order(items: list[pytest.Item], place_of: PlaceOf) -> tuple[Placed, .
 
 
 def groups_of(plan: Sequence[Placed]) -> tuple[tuple[int, ...], ...]:
-    """The indices of `plan` that may run at once, group after group.
+    """Split the indices of `plan` into consecutive groups whose items may run concurrently.
 
-    A parallel step is one group on all its hosts, and one for those that come `later`; any other step is one group for
-    each host, in the inventory's order.
+    A parallel step is one group, plus one for its `later` hosts. Any other step is one group per host, in inventory order.
     """
     groups: list[tuple[int, ...]] = []
     for _, same in itertools.groupby(
@@ -74,12 +73,12 @@ def groups_of(plan: Sequence[Placed]) -> tuple[tuple[int, ...], ...]:
 
 
 def as_json(plan: Sequence[Placed]) -> str:
-    """The plan as JSON: what a worker tells the controller."""
+    """Return the plan as JSON, which is how a worker passes it to the controller."""
     return json.dumps([asdict(placed) for placed in plan])
 
 
 def from_json(text: str) -> tuple[Placed, ...]:
-    """The plan that `as_json` wrote."""
+    """Return the plan that `as_json` wrote."""
     return tuple(
         Placed(fields["nodeid"], tuple(fields["location"]), Place(**fields["place"])) for fields in json.loads(text)
     )

@@ -1,4 +1,4 @@
-"""Other runs on the hosts of this one: nothing is done beside them."""
+"""Refuse to act while another run is working on the same hosts."""
 
 from __future__ import annotations
 
@@ -8,20 +8,26 @@ from requorum.remote import lock as hostlock
 
 
 def refuse_beside_another(run: Run, breaking: str) -> None:
-    """Raise Locked where another run holds the lock of a host, or makes a change there."""
+    """Raise LockedError if another run holds a host's lock or is applying a change there.
+
+    Args:
+        breaking: the run named by `--break-lock`, whose locks do not count; empty if there is none.
+    """
     holders = run.holders(breaking)
     if holders:
         first = run.all_reached[next(iter(holders.values()))[0]].lock.run
-        where = "; ".join(f"on {', '.join(on)}: {who}" for who, on in holders.items())
-        none = breaking and not run.locked_by(breaking)
+        lines = [f"Another run is in progress on {', '.join(hosts)}: {holder}." for holder, hosts in holders.items()]
+        if breaking and not run.locked_by(breaking):
+            lines.append(f"Run {breaking}, named by --break-lock, holds no lock.")
         raise LockedError(
-            f"another run is under way {where}{f'; --break-lock {breaking}: that run holds none' if none else ''}",
-            "wait until it has ended, or stop it with Ctrl-C where it runs; only if that machine is dead, add "
-            f"--break-lock {first}",
+            "\n".join(lines),
+            "Wait for that run to finish, or stop it with Ctrl-C on its control node.\n"
+            f"Only if that control node is dead, add `--break-lock {first}`.",
         )
     busy = [name for name, facts in run.all_reached.items() if facts.lock.busy]
     if busy:
         raise LockedError(
-            f"a change that a killed run began still goes on on {', '.join(busy)}",
-            f"`lslocks -u | grep {hostlock.PATH}` there shows it; then run the same command again",
+            f"A change started by a killed run is still running on {', '.join(busy)}.",
+            "Wait for it to finish, then run the same command again. To see its process, run this on the host:\n"
+            f"  lslocks -u | grep {hostlock.PATH}",
         )

@@ -1,20 +1,20 @@
-"""How a run ended: its class, its exit code, and the one sentence that says it. See docs/exit-codes.md."""
+"""Decide how a run ended: its result class, its exit code and its answer. See docs/reference/exit-codes.md."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 
 import pytest
 
 from requorum.audit.journal import Journal
 from requorum.audit.records import (
-    NEVER_WRITTEN,
     ChangeEnded,
     ChangeIntended,
     Ended,
-    Mode,
     Noted,
     Planned,
+    PlannedStep,
     StepBegan,
     StepEnded,
 )
@@ -22,78 +22,82 @@ from requorum.audit.text import title_of
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import UnreachableHost
+from requorum.plugin.layout import plural, sentence, unique
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 
+UNCHANGED = "Nothing was changed."
+RERUN = "Run the same command again."
+NEVER_WRITTEN_WARNING = "The v3 store is empty. If this cluster should contain data, restore a snapshot."
 
-_LOOKED: dict[Mode, str] = {
-    "preconditions": "every precondition holds now, or an earlier step establishes it",
-    "plan": "this is what a recovery would do",
-    "checks": "every check passed",
-}
-"""What a run that changes nothing has shown when all is well."""
+_SERVING = (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED)
 
 
-@dataclass(frozen=True)
-class Counted:
-    """What the journal says of a run: steps by outcome, changes made, changes whose outcome is unknown.
+@dataclass
+class Tally:
+    """What a run's journal says has happened so far."""
 
-    `left_out`: steps of the plan of which nothing is written down. `by_hand`: what is left to the administrator.
-    """
+    failed: list[PlannedStep] = field(default_factory=list)
+    blocked: int = 0
+    interrupted: int = 0
+    left_out: int = 0
+    """Planned steps that have no result in the journal."""
+    changed: int = 0
+    """Changes that were applied, or were attempted and failed."""
+    unknown: int = 0
+    """Changes that were started and have no known result."""
+    simulated: list[ChangeEnded] = field(default_factory=list)
+    """The changes that `--plan` would apply."""
+    writable_at: str = ""
+    """When this run made the cluster writable, if it did."""
+    manual_tasks: list[str] = field(default_factory=list)
 
-    failed: int
-    left_out: int
-    blocked: int
-    interrupted: int
-    changed: int
-    unknown: int
-    writable_at: str
-    by_hand: tuple[str, ...] = ()
 
-
-def counted(journal: Journal) -> Counted:
-    """Count what happened. Raises JournalError where the journal's chain does not hold."""
-    failed = blocked = interrupted = changed = 0
-    open_: set[tuple[str, str]] = set()
-    writable_at = ""
-    planned: set[str] = set()
-    by_hand: list[str] = []
+def tally(journal: Journal) -> Tally:
+    """Count what has happened. Raises JournalError if the journal's hash chain is broken."""
+    total = Tally()
+    pending: set[tuple[str, str]] = set()
+    unfinished: dict[str, PlannedStep] = {}
     for entry in journal.entries():
         record = entry.record
         if isinstance(record, Planned):
-            planned.update(step.step for step in record.steps)
+            unfinished.update((step.step, step) for step in record.steps)
         elif isinstance(record, StepEnded):
-            planned.discard(record.step)
-            failed += record.outcome == "failed"
-            blocked += record.outcome == "blocked"
-            interrupted += record.outcome == "interrupted"
+            step = unfinished.pop(record.step, None) or PlannedStep(record.step, 0, record.step, record.host, "", "")
+            if record.outcome == "failed":
+                total.failed.append(step)
+            total.blocked += record.outcome == "blocked"
+            total.interrupted += record.outcome == "interrupted"
         elif isinstance(record, ChangeIntended):
-            open_.add((record.step, record.change))
+            pending.add((record.step, record.change))
         elif isinstance(record, ChangeEnded):
-            changed += record.result in ("done", "failed")
+            total.changed += record.result in ("done", "failed")
+            if record.result == "planned":
+                total.simulated.append(record)
             if record.result != "unknown":
-                open_.discard((record.step, record.change))
+                pending.discard((record.step, record.change))
         elif isinstance(record, Noted) and record.topic == "writable":
-            writable_at = entry.at
+            total.writable_at = entry.at
         elif isinstance(record, Noted) and record.topic == "manual-task":
-            by_hand.append(record.text)
-    return Counted(failed, len(planned), blocked, interrupted, changed, len(open_), writable_at, tuple(by_hand))
+            total.manual_tasks.append(record.text)
+    total.left_out, total.unknown = len(unfinished), len(pending)
+    return total
 
 
 def end_of(journal: Journal, step: str) -> StepEnded | None:
-    """The record of this step's end; None where there is none. Raises JournalError as `counted` does."""
+    """Return the record of a step's end, if there is one. Raises JournalError."""
     ends = (entry.record for entry in journal.entries() if isinstance(entry.record, StepEnded))
     return next((end for end in ends if end.step == step), None)
 
 
 def has_begun(journal: Journal, step: str) -> bool:
-    """There is a record of this step's beginning. Raises JournalError as `counted` does."""
+    """Return whether the journal records the start of a step. Raises JournalError."""
     return any(isinstance(entry.record, StepBegan) and entry.record.step == step for entry in journal.entries())
 
 
-def step_words(journal: Journal, step: str) -> str:
-    """What a step that was cut off has changed. Raises JournalError as `counted` does."""
-    began, open_, made = False, dict[tuple[str, str], str](), 0
+def describe_step_changes(journal: Journal, step: str) -> str:
+    """Return what an interrupted step had changed. Raises JournalError."""
+    began, pending, applied = False, dict[tuple[str, str], str](), 0
     for entry in journal.entries():
         record = entry.record
         if not isinstance(record, (StepBegan, ChangeIntended, ChangeEnded)) or record.step != step:
@@ -101,92 +105,67 @@ def step_words(journal: Journal, step: str) -> str:
         if isinstance(record, StepBegan):
             began = True
         elif isinstance(record, ChangeIntended):
-            open_[record.host, record.change] = title_of(record.shown)
+            pending[record.host, record.change] = title_of(record.shown)
         elif record.result != "unknown":
-            open_.pop((record.host, record.change), None)
-            made += record.result != "held"
-    if open_:
-        return f"it is not known whether this was done: {', '.join(open_.values())}"
-    if made:
-        return f"the {made} changes that it began are made" if made > 1 else "the one change that it began is made"
-    return "this step had changed nothing" if began else "this step had not begun, and changed nothing"
+            pending.pop((record.host, record.change), None)
+            applied += record.result != "held"
+    if pending:
+        return "\n  ".join(["It is unknown whether this was applied:", *pending.values()])
+    if applied:
+        return f"This step had applied {plural(applied, 'change')}. None was left half done."
+    return "This step had changed nothing." if began else "This step had not started and changed nothing."
 
 
-def changed_words(journal: Journal) -> str:
-    """What this run has changed so far, for a failure's text."""
-    found = counted(journal)
-    made = f"{found.changed} change{'' if found.changed == 1 else 's'}"
-    if found.unknown:
-        return f"This run made {made}, and the outcome of {found.unknown} is unknown; see the report."
-    return f"This run made {made}; see the report." if found.changed else "This run has changed nothing so far."
+def describe_run_changes(journal: Journal) -> str:
+    """Return what the run has changed so far, for a failure block. Raises JournalError."""
+    total = tally(journal)
+    applied = f"This run has applied {plural(total.changed, 'change')}"
+    if total.unknown:
+        return f"{applied}. The result of {total.unknown} more is unknown. See the report."
+    return f"{applied}. See the report." if total.changed else "This run has changed nothing so far."
 
 
 def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = "", status: int = 0) -> Ended:
-    """The last record.
+    """Return the last record of a run. Its answer has one fact per line, the most important first.
 
-    `final` is the diagnosis at the end, None where nobody looked; `stopped` says that pytest was interrupted, `refused`
-    why the run did not begin; `status` is pytest's own exit status.
+    Args:
+        final: the diagnosis at the end, or None if the final survey did not take place.
+        stopped: pytest was interrupted.
+        refused: why no step was started, if that is so.
+        status: pytest's own exit status.
     """
-    found = counted(run.journal)
-    failed = found.failed or status == pytest.ExitCode.TESTS_FAILED  # what a full disk kept out of the journal counts
-    first = run.diagnosis
-    serving = (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED)
-    answers = final is not None and final.verdict in serving and not final.down
-    healthy = final.members if final is not None and answers else ()
+    total, first = tally(run.journal), run.diagnosis
+    healthy = final.members if final is not None and _is_serving(final) else ()
     missing: tuple[str, ...] = ()
     if final is not None:
         missing = (*(name for name in run.inventory.host_names if name not in healthy), *final.strangers)
-    count, awaits = f"{len(healthy)} of {len(healthy) + len(missing)} members", ""
+    count = [f"{len(healthy)} of {len(healthy) + len(missing)} members are healthy."] if healthy else []
+    awaits: list[str] = []
     if refused:
-        result, code = ("interrupted", INTERRUPTED) if stopped else ("refused", REFUSED)
-        answer = refused
-    elif status == pytest.ExitCode.INTERNAL_ERROR:
-        result, code, answer = "internal error", status, "a bug of Requorum's stopped the run; please report it"
-    elif status == pytest.ExitCode.USAGE_ERROR:
-        result, code, answer = "refused", status, "the command line was refused; nothing was changed"
-    elif stopped or found.interrupted:
-        result, code = "interrupted", INTERRUPTED
-        answer = "interrupted: run the same command again; it looks first, and carries on"
-    elif failed and run.mode == "checks":
-        result, code, answer = "failed", FAILED, "a check failed; nothing was changed"
-    elif failed and not found.changed and not found.unknown:
-        result, code, answer = "refused", REFUSED, "stopped; nothing was changed"
-    elif failed and run.mode == "recovery" and not found.blocked and final is not None:
-        result, code = "failed", FAILED
-        answer = f"{count}; a step failed and the others went on: see it, mend it, and run the same command again"
-    elif failed:
-        result, code, answer = "failed", FAILED, "stopped; see the failed step, mend it, and run the same command again"
-    elif found.left_out:
-        result, code = "failed", FAILED
-        answer = f"{found.left_out} steps of the plan were not run: does a plugin of pytest skip tests? Leave it out"
+        result, code, answer = ("interrupted", INTERRUPTED, [refused]) if stopped else ("refused", REFUSED, [refused])
+    elif unsuccessful := _unsuccessful(run, total, stopped=stopped, status=status, count=count):
+        result, code, answer = unsuccessful
     elif run.mode == "abort":
-        result, code, answer = "aborted", DONE, _undone(run)
+        result, code, answer = "aborted", DONE, _aborted(run)
     elif status == pytest.ExitCode.NO_TESTS_COLLECTED:
         result, code = run.mode, NONE_CHOSEN
-        answer = "none of the steps that are chosen is due on this cluster as it is; nothing was changed"
+        answer = ["None of the selected steps applies to this cluster in its current state.", UNCHANGED]
     elif run.mode != "recovery":
-        said = _LOOKED[run.mode] if run.acts or run.mode == "checks" else "there is nothing to do"
-        result, code, answer = run.mode, DONE, f"{said}; nothing was changed{_emptiness(first)}"
-    elif final is not None and not answers:
+        result, code, answer = run.mode, DONE, [_dry_run(run, total), UNCHANGED, *_empty_store_warning(first)]
+    elif final is None:
+        result, code = ("recovered" if total.changed else "healthy"), DONE
+        answer = ["Every step passed, but the final survey failed.", RERUN]
+    elif not _is_serving(final):
+        reasons = [problem.headline for problem in final.problems] or final.proof[:1]
         result, code = "failed", FAILED
-        why = [line for line in final.proof if " answer a linearizable read: " not in line]  # that is no reason
-        said = f" ({why[0]})" if why else ""
-        answer = f"every step passed, and the last look finds the cluster {final.verdict.value}{said}: run the same command again"
+        answer = [f"Every step passed, but the final verdict is {final.verdict.value}.", *reasons, RERUN]
     else:
-        result, code = ("recovered" if found.changed else "healthy"), DONE
-        answer = count
-        if final is None:
-            answer = "every step passed; the last look at the members failed: run the same command again"
-        elif back := [_short(name, run) for name in missing if name in final.joiners]:
-            awaits = f"{', '.join(back)} {'is' if len(back) == 1 else 'are'} back: run the same command again"
-        elif missing or run.unseen:
-            awaits = _absence(run, missing)
-        answer += f"; {awaits}" if awaits else ""
-        if final is not None and not found.changed:
-            answer += "; nothing was changed" if missing or run.unseen else "; nothing to do, nothing was changed"
-            answer += _emptiness(final)
-    if final is not None and (unfenced := _unfenced(run, final)):
-        answer = f"{unfenced}; {count if code == DONE else answer}"
+        result, code, awaits = ("recovered" if total.changed else "healthy"), DONE, _awaited(run, final, missing)
+        answer = [*count, *awaits]
+        if not total.changed:
+            answer += [UNCHANGED if awaits else f"There is nothing to do. {UNCHANGED}", *_empty_store_warning(final)]
+    if final is not None and (unfenced := _unfenced_warning(run, final)):
+        answer = [*unfenced, *(count if code == DONE else answer)]
         result, code = ("failed", FAILED) if code == DONE else (result, code)
     return Ended(
         result=result,
@@ -195,60 +174,106 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         survivor=first.survivor if first else "",
         healthy=healthy,
         missing=missing,
-        writable_at=found.writable_at,
-        answer=answer,
-        awaits=awaits,
-        by_hand=found.by_hand,
+        writable_at=total.writable_at,
+        answer="\n".join(answer),
+        awaits="\n".join(awaits),
+        by_hand=unique(total.manual_tasks),
     )
 
 
-def _unfenced(run: Run, final: Diagnosis) -> str:
-    """What is to be said of old peers that came back during a recovery, and that step 80 has not fenced."""
-    late = [_short(name, run) for name in final.unfenced if name not in run.reached]
+def _is_serving(diagnosis: Diagnosis) -> bool:
+    return diagnosis.verdict in _SERVING and not diagnosis.down
+
+
+def _unsuccessful(
+    run: Run, total: Tally, *, stopped: bool, status: int, count: Sequence[str]
+) -> tuple[str, int, list[str]] | None:
+    """Return the result class, exit code and answer of a run whose steps did not all pass; otherwise None."""
+    failed = total.failed or status == pytest.ExitCode.TESTS_FAILED  # a full disk can keep a failure out of the journal
+    fix = "Fix the cause, then run the same command again."
+    if status == pytest.ExitCode.INTERNAL_ERROR:
+        return "internal error", status, ["A bug in Requorum stopped the run. Please report it."]
+    if status == pytest.ExitCode.USAGE_ERROR:
+        return "refused", status, ["The command line was refused.", UNCHANGED]
+    if stopped or total.interrupted:
+        return "interrupted", INTERRUPTED, [f"{RERUN} It will inspect the hosts and resume."]
+    if failed and run.mode == "checks":
+        return "failed", FAILED, ["A check failed.", UNCHANGED]
+    if failed and not total.changed and not total.unknown:
+        return "refused", REFUSED, ["It is not safe to continue.", UNCHANGED]
+    if failed and run.mode == "recovery" and not total.blocked and count:
+        return "failed", FAILED, [*count, "A step failed, and the other steps continued.", fix]
+    if failed:
+        return "failed", FAILED, ["A step failed, and the run did not finish.", fix]
+    if total.left_out:
+        skipped = f"{plural(total.left_out, 'planned step')} did not run."
+        return "failed", FAILED, [skipped, "If a pytest plugin skips tests, disable it."]
+    return None
+
+
+def _dry_run(run: Run, total: Tally) -> str:
+    """Return what a successful run that changes nothing has shown."""
+    if run.mode == "checks":
+        return "Every check passed."
+    if not run.acts:
+        return "There is nothing to do."
+    if run.mode == "preconditions":
+        return "Every precondition is met now, or will be met by an earlier step."
+    hosts = {change.host for change in total.simulated}
+    return f"A recovery would apply {plural(len(total.simulated), 'change')} on {plural(len(hosts), 'host')}."
+
+
+def _aborted(run: Run) -> list[str]:
+    plan = run.rollback_plan
+    if not plan.hosts:
+        return ["There is nothing to roll back.", UNCHANGED, *plan.left]
+    backups = f"{run.inventory.backup.directory}/etcd-*-{plan.recovery}"
+    return ["Every host is back in its original state.", f"The backups stay on the hosts: {backups}", *plan.left]
+
+
+def _unfenced_warning(run: Run, final: Diagnosis) -> list[str]:
+    """Return a warning about removed members that came back during the recovery, too late to be fenced."""
+    late = [name for name in final.unfenced if name not in run.reached]
     if not late or run.mode != "recovery":
-        return ""
-    advice = "run the same command again at once, it begins with the fence" if final.path else "; ".join(final.advice)
-    return f"back with old data, and NOT FENCED: {', '.join(late)}; {advice}"
+        return []
+    advice = ["Run the same command again at once. It starts by fencing."] if final.path else final.advice
+    return [f"Back with old data and NOT FENCED: {_short_names(late, run)}.", *advice]
 
 
-def _emptiness(found: Diagnosis | None) -> str:
-    """What is to be said of a cluster that is healthy and was never written to: its members may have been emptied."""
-    if found is None or found.verdict is not Verdict.HEALTHY or NEVER_WRITTEN not in found.proof:
-        return ""
-    return f"; {NEVER_WRITTEN}; if it held data, restore a snapshot"
+def _empty_store_warning(diagnosis: Diagnosis | None) -> list[str]:
+    """Return a warning for a healthy cluster that was never written to: all its members may have been emptied."""
+    is_empty = diagnosis is not None and diagnosis.verdict is Verdict.HEALTHY and diagnosis.never_written
+    return [NEVER_WRITTEN_WARNING] if is_empty else []
 
 
-def _absence(run: Run, missing: tuple[str, ...]) -> str:
-    """What members that are missing, and silent hosts beside the cluster, wait for: their hosts, or a line in the inventory."""
+def _awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list[str]:
+    """Return what the missing members and the unreachable client-only hosts are waiting for."""
+    if back := [name for name in missing if name in final.joiners]:
+        return [f"{_short_names(back, run)} {_is_or_are(back)} back. {RERUN}"]
     rejoin = run.inventory.etcd.rejoin
-    left_out = [name for name in missing if rejoin is not None and name not in rejoin]
-    away = [*(name for name in missing if name not in left_out), *run.unseen]
-    shut = [host for name in away if isinstance(host := run.all_hosts.get(name), UnreachableHost) and host.alive]
-    away = [name for name in away if name not in {host.name for host in shut}]
-    words = [
-        f"{_short(host.name, run)} {host.answers}, and could not be read ({host.reason}): {host.advice}; then run the same "
-        "command again"
-        for host in shut
-    ]
-    for names, one, more, what in (
-        (away, "is back", "are back", "run the same command when"),
-        (left_out, "does not rejoin", "do not rejoin", "as the inventory says (`rejoin`),"),
-    ):
-        if names:
-            said = ", ".join(_short(name, run) for name in names)
-            words.append(f"{what} {said} {one if len(names) == 1 else more}")
-    return "; ".join(words)
+    excluded = [name for name in missing if rejoin is not None and name not in rejoin]
+    lines, away = [], []
+    for name in (*(name for name in missing if name not in excluded), *run.unseen):
+        host = run.all_hosts.get(name)
+        if isinstance(host, UnreachableHost) and host.alive:
+            who = f"The jump host of {_short_names([name], run)}" if host.jump else _short_names([name], run)
+            lines.append(f"{who} responds, but the host could not be inspected: {sentence(host.reason)}")
+            lines += [sentence(host.advice), "Then run the same command again."]
+        else:
+            away.append(name)
+    if away:
+        lines.append(f"Run the same command when {_short_names(away, run)} {_is_or_are(away)} back.")
+    if excluded:
+        lines.append(f"`rejoin` in the inventory excludes {_short_names(excluded, run)}.")
+    return lines
 
 
-def _undone(run: Run) -> str:
-    left = "".join(f"; {line}" for line in run.rollback_plan.left)
-    if not run.rollback_plan.hosts:
-        return f"nothing to undo, nothing was changed{left}"
-    kept = f"{run.inventory.backup.directory}/etcd-*-{run.rollback_plan.recovery}"
-    return f"undone: every host is as it was found; the backups stay on the hosts: {kept}{left}"
+def _is_or_are(names: Sequence[str]) -> str:
+    return "is" if len(names) == 1 else "are"
 
 
-def _short(name: str, run: Run) -> str:
-    """The host's name without its domain, where that is enough to tell the hosts apart."""
+def _short_names(names: Sequence[str], run: Run) -> str:
+    """Return a list of hosts, without their domains if the short names are unique."""
     short = [host.partition(".")[0] for host in run.inventory.all_names]
-    return name.partition(".")[0] if len(set(short)) == len(short) and not name[0].isdigit() else name
+    is_unique = len(set(short)) == len(short)
+    return ", ".join(name.partition(".")[0] if is_unique and not name[0].isdigit() else name for name in names)

@@ -1,9 +1,10 @@
-"""What every process of a run does: it lays the steps out by role, and writes down how each of them goes."""
+"""The plugin that every process of a run has: it assigns steps to hosts and records how each step goes."""
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import asdict
 
 import pytest
 
@@ -11,32 +12,56 @@ from requorum.audit.journal import JournalError
 from requorum.audit.records import Mode, Noted, Planned, PlannedStep, StepBegan, StepEnded, StepOutcome
 from requorum.audit.text import visible
 from requorum.changes.executor import OrphanedError
-from requorum.engine.roles import CONTROL_NODE
+from requorum.engine.roles import CONTROL_NODE, Role
 from requorum.engine.run import Run
 from requorum.plugin import guards, options
 from requorum.plugin.assertions import describe_mismatch
 from requorum.plugin.barriers import interrupted_by
-from requorum.plugin.failure import StepFailedError
+from requorum.plugin.failure import Failure, StepFailedError, failure_block
+from requorum.plugin.layout import flatten
 from requorum.plugin.ordering import Place
-from requorum.plugin.outcome import changed_words, step_words
+from requorum.plugin.outcome import describe_run_changes, describe_step_changes
 from requorum.plugin.step import ATTRIBUTE, Step, StepContext, StepSkippedError, journal_failure, set_current_step
 from requorum.plugin.waiting import eventually
+from requorum.problems import Problem
 from requorum.remote import RemoteError
 
 NOWHERE = "nowhere"
-"""The host of a step whose role nobody plays; such an item is left out of the run."""
+"""The placeholder host of a step whose role has no hosts. Such an item is deselected."""
+
+_FAILURE = "requorum_failure"
+"""The attribute of a report that carries its `Failure` as plain data, which xdist can send to the controller."""
 
 
 def step_of(item: pytest.Item) -> Step:
-    """What the decorator says. Raises UsageError for a test that is no step."""
-    found = getattr(_function(item).obj, ATTRIBUTE, None)
-    if not isinstance(found, Step):
-        raise pytest.UsageError(f"{item.nodeid} is not marked with @step: every test in runbook/ and checks/ is a step")
-    return found
+    """Return an item's step definition. Raises UsageError for a test that is not a step."""
+    definition = getattr(_as_function(item).obj, ATTRIBUTE, None)
+    if not isinstance(definition, Step):
+        raise options.usage_error(f"{item.nodeid} is not marked with @step.", _ALL_ARE_STEPS)
+    return definition
 
 
-class Steps:
-    """What every process of a run does: it lays out the steps by role, and writes down how each of them goes."""
+def host_of(item: pytest.Item) -> str:
+    """Return an item's host, from its name."""
+    return item.name.partition("[")[2].rstrip("]")
+
+
+def step_id(nodeid: str) -> str:
+    """Return the step id in a node id, such as ``test_fence[etcd-1]``."""
+    return nodeid.rpartition("::")[2]
+
+
+def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
+    """Return the failure attached to a report and what the run had changed by then, or None if it has none."""
+    attached = getattr(report, _FAILURE, None)
+    if attached is None:
+        return None
+    fields, run_changes = attached
+    return Failure(**fields | {"problems": tuple(Problem(**one) for one in fields["problems"])}), run_changes
+
+
+class StepRunner:
+    """Parametrizes the steps by role and runs each between its two journal records."""
 
     def __init__(self, config: pytest.Config, run: Run) -> None:
         self._config = config
@@ -45,168 +70,184 @@ class Steps:
         self.mode: Mode = run.mode
 
     @property
-    def _writes_plan(self) -> bool:
-        """xdist's controller does not collect: its first worker writes the plan down."""
+    def _records_plan(self) -> bool:
+        """Whether this process records the plan. xdist's controller does not collect, so its first worker does."""
         workerinput = getattr(self._config, "workerinput", None)
         return workerinput is None or workerinput["workerid"] == "gw0"
 
-    # Which steps, on which hosts
+    # Which steps run on which hosts
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
-        """Give each step the hosts of its role, where the verdict calls for it."""
-        found = getattr(metafunc.function, ATTRIBUTE, None)
-        if not isinstance(found, Step):
+        """Give each step the hosts of its role, if the verdict calls for the step."""
+        step = getattr(metafunc.function, ATTRIBUTE, None)
+        if not isinstance(step, Step):
             return
-        called_for = not found.when if self.mode == "abort" else self.run.current_diagnosis.verdict in found.when
-        hosts = self.run.hosts(found.on) if called_for else ()
+        applies = not step.when if self.mode == "abort" else self.run.current_diagnosis.verdict in step.when
+        hosts = self.run.hosts(step.on) if applies else ()
         if not self.run.acts and self.mode != "checks":
-            hosts = hosts if found.on == CONTROL_NODE else ()
+            hosts = hosts if step.on == Role.CONTROL_NODE else ()
         if "target" not in metafunc.fixturenames:
             metafunc.fixturenames.append("target")
         metafunc.parametrize("target", hosts or (NOWHERE,), indirect=True)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> None:
-        """Leave out what no host plays; make sure that `host` is ours."""
+        """Deselect the steps that have no hosts, and check that the `host` fixture is Requorum's."""
         collected = list(items)
-        left_out = [item for item in items if item.name.endswith(f"[{NOWHERE}]")]
-        # First: pytest goes on to lay them out, also after a refusal.
-        items[:] = [item for item in items if item not in left_out]
-        if left_out:
-            config.hook.pytest_deselected(items=left_out)
-        with self._telling_refusals():
-            self._collected = [_function(item) for item in collected if step_of(item)]
+        hostless = [item for item in items if host_of(item) == NOWHERE]
+        # This comes first because pytest goes on to order the items even after a refusal.
+        items[:] = [item for item in items if item not in hostless]
+        if hostless:
+            config.hook.pytest_deselected(items=hostless)
+        with self._journaling_refusals():
+            self._collected = [_as_function(item) for item in collected if step_of(item)]
             guards.require_own_host(self._collected, options.PROJECT / "conftest.py")
 
     @pytest.hookimpl(specname="pytest_collection_finish", tryfirst=True)
     def pytest_write_plan(self, session: pytest.Session) -> None:
-        """Write the plan down before any process can begin a step.
+        """Record the plan before any process can start a step.
 
-        In order already, since the barriers' hook comes before this one. Under xdist the workers are let go when the
-        last of them has told its node ids, which xdist's own hook does after this one.
+        The items are in order, because the barriers' hook runs before this one. xdist releases its workers when the last
+        one has sent its node ids, which xdist's own hook does after this one.
         """
-        if self._writes_plan:
-            self.run.journal.add(Planned(tuple(self._planned(item) for item in session.items)))
+        if self._records_plan:
+            self.run.journal.add(Planned(tuple(_planned_steps(session.items))))
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_finish(self, session: pytest.Session) -> None:
-        """Refuse a plan that is not whole, once every plugin had its say."""
-        if self.run.changes and not self._config.option.collectonly:  # a part of the outline does no harm
-            nowhere = [item for item in self._collected if item.name.endswith(f"[{NOWHERE}]")]
-            with self._telling_refusals():
-                guards.require_whole(options.RUNBOOK, self._collected, [*session.items, *nowhere])
+        """Refuse an incomplete runbook, after every other plugin has had its turn."""
+        if self.run.changes and not self._config.option.collectonly:  # listing a subset does no harm
+            hostless = [item for item in self._collected if host_of(item) == NOWHERE]
+            with self._journaling_refusals():
+                guards.require_all_steps(options.RUNBOOK, self._collected, [*session.items, *hostless])
 
     @contextmanager
-    def _telling_refusals(self) -> Iterator[None]:
-        """What a worker raises while it collects is not printed: the journal tells it."""
+    def _journaling_refusals(self) -> Iterator[None]:
+        """Add a usage error to the journal, because pytest does not print what a worker raises while collecting."""
         try:
             yield
         except pytest.UsageError as error:
-            if self._writes_plan:
-                self.run.journal.add(Noted("", CONTROL_NODE, str(error)))
+            if self._records_plan:
+                self.run.journal.add(Noted("", CONTROL_NODE, flatten(str(error))))
             raise
 
-    def _planned(self, item: pytest.Item) -> PlannedStep:
-        found = step_of(item)
-        stage = item.path.stem.removeprefix("test_").replace("_", " ")
-        section = (_function(item).obj.__doc__ or "").strip()
-        return PlannedStep(item.name, found.number, found.title, host_of(item), stage, section)
-
     def place_of(self, item: pytest.Item) -> Place:
-        """Where an item stands in the order of the run."""
-        found, host = step_of(item), host_of(item)
+        """Return an item's position in the run."""
+        step, host = step_of(item), host_of(item)
         order = (CONTROL_NODE, *self.run.inventory.all_names)
-        later = found.on == "joiners" and host not in self.run.added
-        later |= found.survivor_first and host != self.run.current_diagnosis.survivor
-        return Place(found.number, host, order.index(host), found.parallel, found.blocks, later)
-
-    def not_run(self, nodeid: str, why: str) -> None:
-        """Write down a step that the end of the run left out."""
-        self._ended(nodeid, "blocked", f"not begun: {why}")
-
-    def interrupt(self) -> None:
-        """Ctrl-C ends the run. Of a worker, which its controller tells of, nothing is to be done."""
-
-    def _cut_off(self, nodeid: str, why: str) -> None:
-        """Write down that a step began and was cut off, and what it had changed until then."""
-        changed = step_words(self.run.journal, nodeid.rpartition("::")[2])
-        self._ended(nodeid, "interrupted", f"{changed}; {why}")
-
-    def _ended(self, nodeid: str, how: StepOutcome, reason: str) -> None:
-        step = nodeid.rpartition("::")[2]
-        self.run.journal.add(StepEnded(step, step.partition("[")[2].rstrip("]"), how, reason))
+        later = step.on == Role.JOINERS and host not in self.run.added
+        later |= step.survivor_first and host != self.run.current_diagnosis.survivor
+        return Place(step.number, host, order.index(host), step.parallel, step.blocks, later)
 
     # How a step goes
 
+    def not_run(self, nodeid: str, why: str) -> None:
+        """Record a step that did not start because the run was stopped."""
+        self._record_end(nodeid, "blocked", f"not started: {why}")
+
+    def interrupt(self) -> None:
+        """Handle Ctrl-C. A worker has nothing to do, because its controller reports the interruption."""
+
+    def _record_interruption(self, nodeid: str, why: str) -> None:
+        """Record that a step was interrupted, and what it had changed by then."""
+        changes = describe_step_changes(self.run.journal, step_id(nodeid))
+        self._record_end(nodeid, "interrupted", f"{changes}\nCause: {why.rstrip('.')}.")
+
+    def _record_end(self, nodeid: str, how: StepOutcome, reason: str) -> None:
+        step = step_id(nodeid)
+        self.run.journal.add(StepEnded(step, step.partition("[")[2].rstrip("]"), how, reason))
+
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
-        """Run a step between its two records; whatever ends it is written down."""
-        at = StepContext(self.run, pyfuncitem.name, host_of(pyfuncitem), step_of(pyfuncitem).destructive)
+        """Run a step and record its start and its end, however it ends."""
+        nodeid = pyfuncitem.nodeid
+        context = StepContext(self.run, pyfuncitem.name, host_of(pyfuncitem), step_of(pyfuncitem).destructive)
         self.run.step = pyfuncitem.name
-        set_current_step(at)
+        set_current_step(context)
         try:
-            self.run.journal.add(StepBegan(at.id, at.host))
+            self.run.journal.add(StepBegan(context.id, context.host))
             try:
                 result = yield
             except StepSkippedError:
                 result = True
-            self._ended(pyfuncitem.nodeid, "deferred" if at.deferred else "passed", at.deferred)
+            self._record_end(nodeid, "deferred" if context.deferred else "passed", context.deferred)
             return result
-        except StepFailedError as failed:
-            said = f"{failed.failure.effect}: expected {failed.failure.expected}; found {failed.failure.found}"
-            with suppress(JournalError):  # the failure itself is told all the same
-                self._ended(pyfuncitem.nodeid, "failed", said)
+        except StepFailedError as error:
+            failure = error.failure
+            with suppress(JournalError):  # the failure still reaches the terminal
+                reason = f"{failure.effect}: expected {failure.expected}; found {failure.found}"
+                self._record_end(nodeid, "failed", reason)
             raise
         except JournalError as error:
-            raise StepFailedError(journal_failure(error, at)) from None
+            raise StepFailedError(journal_failure(error, context)) from None
         except OrphanedError as error:
-            self._cut_off(pyfuncitem.nodeid, str(error))
+            self._record_interruption(nodeid, str(error))
             raise
         except Exception as error:
-            self._ended(pyfuncitem.nodeid, "failed", f"{type(error).__name__}: {error}")
+            self._record_end(nodeid, "failed", f"{type(error).__name__}: {error}")
             raise
-        except BaseException as error:  # Ctrl-C, SIGTERM, pytest.exit: never a pass
-            at_work = f" while at: {at.text}" if at.text else ""
-            self._cut_off(pyfuncitem.nodeid, f"{interrupted_by(error)}{at_work}")
+        except BaseException as error:  # Ctrl-C, SIGTERM or pytest.exit: none of them may count as a pass
+            during = f' during "{context.text}"' if context.text else ""
+            self._record_interruption(nodeid, f"{interrupted_by(error)}{during}")
             raise
         finally:
             set_current_step(None)
             self.run.step = ""
 
     def pytest_assertrepr_compare(self, op: str, left: object, right: object) -> list[str] | None:
-        """What was found, in words and whole: it is what the reader has to go by."""
+        """Explain a failed ``==`` in plain words and in full: the operator has nothing else to go by."""
         if op != "==":
             return None
-        return (
-            describe_mismatch(left.last, right, left.within)
-            if isinstance(left, eventually)
-            else describe_mismatch(left, right)
-        )
+        if isinstance(left, eventually):
+            return describe_mismatch(left.last, right, left.within)
+        return describe_mismatch(left, right)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(
         self, call: pytest.CallInfo[None]
     ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-        """A failure in words for the reader; a traceback only for what is a bug of ours."""
+        """Replace the traceback with a failure block. Only a bug in Requorum keeps its traceback."""
         report = yield
         error = call.excinfo.value if call.excinfo else None
+        if not isinstance(error, (StepFailedError, RemoteError, pytest.UsageError)):
+            return report
+        changed = describe_run_changes(self.run.journal)
         if isinstance(error, StepFailedError):
-            report.longrepr = visible(error.failure.block(changed_words(self.run.journal)))
-        elif isinstance(error, (RemoteError, pytest.UsageError)):
-            report.longrepr = visible(f"{error}\n  changed:  {changed_words(self.run.journal)}")
+            block = error.failure.block(changed)
+            setattr(report, _FAILURE, (asdict(error.failure), changed))
+        elif isinstance(error, RemoteError):
+            heading = f"The step failed on {error.host}."
+            block = failure_block(
+                heading, expected=error.expected, found=error.found, changed=changed, next=error.advice
+            )
+        else:
+            block = failure_block(flatten(str(error)), changed=changed)
+        report.longrepr = visible(block)
         return report
 
     def pytest_unconfigure(self) -> None:
-        """Close what is open."""
+        """Close the connections and release the lock."""
         self.run.close()
 
 
-def _function(item: pytest.Item) -> pytest.Function:
+_ALL_ARE_STEPS = "Every test in runbook/ and checks/ must be a step."
+
+
+def _as_function(item: pytest.Item) -> pytest.Function:
     if not isinstance(item, pytest.Function):
-        raise pytest.UsageError(f"{item.nodeid} is no function: every test in runbook/ and checks/ is a step")
+        raise options.usage_error(f"{item.nodeid} is not a function.", _ALL_ARE_STEPS)
     return item
 
 
-def host_of(item: pytest.Item) -> str:
-    """The host of an item, from its name."""
-    return item.name.partition("[")[2].rstrip("]")
+def _planned_steps(items: Iterable[pytest.Item]) -> Iterator[PlannedStep]:
+    """Yield the items as the journal records them. A stage is named after its file.
+
+    A platform's file has steps from several stages, so each of them joins the stage of the step before it.
+    """
+    stage = ""
+    for item in items:
+        step, stem = step_of(item), item.path.stem
+        if not (stage and stem.startswith("test_platform_")):
+            stage = stem.removeprefix("test_").replace("_", " ")
+        section = (_as_function(item).obj.__doc__ or "").strip()
+        yield PlannedStep(item.name, step.number, step.title, host_of(item), stage, section)

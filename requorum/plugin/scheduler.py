@@ -1,8 +1,8 @@
 """The scheduler for pytest-xdist: one lane per worker, each host always in the same lane, one group at a time.
 
-A worker never starts the last item it was given until it gets one more, or a shutdown. That look-ahead is the barrier:
-each worker waits with the next item of its lane in hand, and the next but one lets it go. xdist's stock schedulers
-cannot be used: they mix the order of steps, and run an item again whose worker died.
+An xdist worker does not start the last item it was sent until it gets another item or a shutdown. This look-ahead serves
+as the barrier: each worker waits with its next item queued, and sending the one after releases it. xdist's own
+schedulers cannot be used, because they reorder steps and rerun an item whose worker died.
 """
 
 from __future__ import annotations
@@ -20,30 +20,30 @@ if TYPE_CHECKING:
 
 
 class Progress(Protocol):
-    """What the lanes need of the barriers: they decide what may begin, the lanes only carry it out."""
+    """What the scheduler needs from the barriers. The barriers decide what may start; the scheduler carries it out."""
 
-    def lay_out(self, plan: Sequence[Placed]) -> None:
-        """Take the plan of the run, in order."""
+    def set_plan(self, plan: Sequence[Placed]) -> None:
+        """Set the run's items, in order."""
 
     def advance(self) -> tuple[int, ...]:
-        """Begin the next group; empty where none may begin."""
+        """Start the next group and return its indices; none if no group may start."""
 
     def block(self, reason: str) -> None:
-        """Let no further group begin."""
+        """Let no further group start."""
 
     def began(self, index: int) -> None:
-        """Note that an item was let go."""
+        """Note that an item was released."""
 
     def withdrew(self, index: int) -> None:
-        """Note that an item that was let go has not begun after all, and never will."""
+        """Note that a released item never started."""
 
     def interrupted(self, index: int, why: str) -> None:
-        """Report an item that began and will not end."""
+        """Report an item that started and will not finish."""
 
 
 @dataclass(slots=True)
 class Lane:
-    """One worker's items: to come, in the worker's hand (it waits with it), and running. Indices of the plan."""
+    """One worker's items as indices of the plan: not yet sent, sent and waiting, and running."""
 
     todo: deque[int] = field(default_factory=deque)
     queued: int | None = None
@@ -51,7 +51,7 @@ class Lane:
 
 
 class Lanes:
-    """xdist's `Scheduling` protocol. `workers` is how many were started."""
+    """An implementation of xdist's `Scheduling` protocol. `workers` is the number of workers that were started."""
 
     def __init__(self, progress: Progress, permits: Permits, workers: int) -> None:
         self._progress, self._permits, self._workers = progress, permits, workers
@@ -67,12 +67,12 @@ class Lanes:
 
     @property
     def collection_is_completed(self) -> bool:
-        """Whether every worker has told what it collected."""
+        """Whether every worker has reported its collection."""
         return len(self._collections) >= self._workers
 
     @property
     def tests_finished(self) -> bool:
-        """Whether nothing runs and nothing further may begin: xdist then shuts the workers down."""
+        """Whether nothing is running and nothing more may start. xdist then shuts the workers down."""
         return self._finished
 
     @property
@@ -81,85 +81,85 @@ class Lanes:
         return any(lane.queued is not None or lane.running is not None for lane in self._lanes.values())
 
     def add_node(self, node: WorkerController) -> None:
-        """A worker is up."""
+        """Add a worker that has started."""
         self._lanes[node] = Lane()
 
     def add_node_collection(self, node: WorkerController, collection: Sequence[str]) -> None:
-        """A worker has collected these node ids, in this order."""
+        """Store the node ids that a worker collected, in order."""
         self._collections[node] = list(collection)
 
     def schedule(self) -> None:
-        """Give each lane its hosts and each worker its first item to wait with; begin the first group."""
+        """Assign hosts to lanes, queue each worker's first item, and start the first group."""
         plan = self._agreed_plan()
-        self._progress.lay_out(plan)
+        self._progress.set_plan(plan)
         ranks = sorted({placed.place.rank for placed in plan})
         lanes = list(self._lanes.values())
         for index, placed in enumerate(plan):
             lanes[ranks.index(placed.place.rank) % len(lanes)].todo.append(index)
         for node, lane in self._lanes.items():
-            self._hand_over(node, lane)
+            self._queue_next(node, lane)
         self._advance()
 
     def _agreed_plan(self) -> tuple[Placed, ...]:
-        told = {node.gateway.id: self._permits.told_plan(node.gateway.id) for node in self._collections}
-        first, *others = told
+        plans = {node.gateway.id: self._permits.read_plan(node.gateway.id) for node in self._collections}
+        first, *others = plans
         for other in others:
-            if told[other] != told[first]:
-                self._progress.block(f"worker {other} collected other steps than worker {first}; expected the same")
-        return told[first]
+            if plans[other] != plans[first]:
+                self._progress.block(f"worker {other} collected different steps from worker {first}")
+        return plans[first]
 
     def _advance(self) -> None:
-        """Begin the next group: in every lane, the item that waits for it."""
+        """Start the next group by releasing its item in each lane."""
         self._group = set(self._progress.advance())
         self._finished = not self._group
         for node, lane in list(self._lanes.items()):
-            self._let_go(node, lane)
+            self._release(node, lane)
 
-    def _let_go(self, node: WorkerController, lane: Lane) -> None:
-        """Let the worker begin what it has in hand, if that is of the group that may run."""
+    def _release(self, node: WorkerController, lane: Lane) -> None:
+        """Let the worker start its queued item if that item is in the current group."""
         if lane.queued is None or lane.queued not in self._group:
             return
-        if node.shutting_down:  # xdist shut it down: it lets go by itself, and has no permit
-            return self._give_up(lane)
+        if node.shutting_down:  # the shutdown releases the item, but it has no permit
+            return self._abandon(lane)
         lane.running, lane.queued = lane.queued, None
         self._progress.began(lane.running)
         self._permits.grant(lane.running)
-        self._hand_over(node, lane)
+        self._queue_next(node, lane)
 
-    def _hand_over(self, node: WorkerController, lane: Lane) -> None:
-        """Give the worker one item more to wait with, which lets go the one before; or the end of its lane."""
+    def _queue_next(self, node: WorkerController, lane: Lane) -> None:
+        """Send the worker its next item, or a shutdown at the end of its lane. Either releases the previous item."""
         if not lane.todo:
             return node.shutdown()
         lane.queued = lane.todo.popleft()
         try:
             node.send_runtest_some([lane.queued])
         except OSError:
-            return  # the worker died; xdist's notice of it is on its way and ends the lane in remove_node
+            return  # the worker died; xdist is about to call remove_node, which ends the lane
 
-    def _give_up(self, lane: Lane) -> None:
-        """Nothing more of this lane can begin."""
+    def _abandon(self, lane: Lane) -> None:
+        """Drop the remaining items of a lane."""
         lost = {*lane.todo, *(() if lane.queued is None else (lane.queued,))}
         lane.todo.clear()
         lane.queued = None
         self._group -= lost
 
     def mark_test_complete(self, node: WorkerController, item_index: int, duration: float = 0) -> None:
-        """A worker is done with an item: the next of its lane, or the next group, may begin."""
+        """Handle a finished item: the lane's next item or the next group may start."""
         lane = self._lanes[node]
-        if item_index != lane.running:  # let go by a shutdown, without a permit: it did nothing
+        if item_index != lane.running:  # released by a shutdown without a permit, so it did nothing
             return
         lane.running = None
         self._group.discard(item_index)
-        self._let_go(node, lane)
+        self._release(node, lane)
         if not self._group:
             self._advance()
 
     def remove_node(self, node: WorkerController) -> str | None:
-        """A worker ended or died. What it was running is reported here, so xdist is told of no crashed item.
+        """Remove a worker that exited or died. Its running item is reported here, so none is returned to xdist.
 
-        Raises KeyError where the worker never came up; xdist expects that.
+        Raises KeyError if the worker never started, as xdist expects.
         """
-        lane, at_work = self._lanes.pop(node), bool(self._group)
+        lane, was_active = self._lanes.pop(node), bool(self._group)
         running, lane.running = lane.running, None
         if running is not None:
             self._group.discard(running)
@@ -167,18 +167,18 @@ class Lanes:
                 self._progress.withdrew(running)
             else:
                 self._progress.interrupted(running, f"its worker {node.gateway.id} died")
-        self._give_up(lane)
-        if at_work and not self._group:
+        self._abandon(lane)
+        if was_active and not self._group:
             self._advance()
         if not self._lanes and not self._finished:
-            self._progress.block("every worker ended before the steps did")
-            self._finished = True  # xdist would wait for them, and call it an internal error
+            self._progress.block("every worker exited before the steps were finished")
+            self._finished = True  # otherwise xdist would wait for them and report an internal error
         return None
 
     def mark_test_pending(self, item: str) -> None:
-        """Refused: what a step that was cut short did is unknown, so it is never run again by itself."""
-        raise RuntimeError(f"{item} is not run again: a step begins at most once in a run")
+        """Refuse to rerun an item: the effect of an interrupted step is unknown."""
+        raise RuntimeError(f"{item} cannot be rerun: a step starts at most once per run")
 
     def remove_pending_tests_from_node(self, node: WorkerController, indices: Sequence[int]) -> None:
-        """Refused: no item changes its lane."""
-        raise RuntimeError(f"items {list(indices)} stay with worker {node.gateway.id}: no step changes its lane")
+        """Refuse to move items to another lane."""
+        raise RuntimeError(f"items {list(indices)} cannot leave worker {node.gateway.id}: steps never change lanes")

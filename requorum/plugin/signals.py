@@ -1,4 +1,4 @@
-"""The signals that end a run in order: Ctrl-C, SIGTERM, and the hang-up of a terminal, as where an SSH session drops."""
+"""The signals that stop a run cleanly: Ctrl-C, SIGTERM, and the SIGHUP that follows a dropped SSH session."""
 
 from __future__ import annotations
 
@@ -8,44 +8,44 @@ from contextlib import suppress
 from types import FrameType
 from typing import NoReturn
 
-WORDS = "Ctrl-C, SIGTERM or a hang-up"
-"""What may have ended a run, for a reader."""
+STOP_SIGNALS = "Ctrl-C, SIGTERM or SIGHUP"
+"""The signals, for messages."""
 
-_FOLDER = "/proc/self/fd"
+_DESCRIPTORS = "/proc/self/fd"
 
 
-def heed() -> None:
-    """Have SIGTERM and SIGHUP end this process as Ctrl-C does; who was started under nohup keeps that."""
-    signal.signal(signal.SIGTERM, _end)
+def install_handlers() -> None:
+    """Make SIGTERM and SIGHUP act like Ctrl-C. Under nohup, SIGHUP stays ignored."""
+    signal.signal(signal.SIGTERM, _interrupt)
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
-        signal.signal(signal.SIGHUP, _end)
+        signal.signal(signal.SIGHUP, _interrupt)
 
 
 def ignore() -> None:
-    """From here on none of them counts."""
+    """Ignore all three signals from now on."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
 
 
 def leave_hang_up_to_controller() -> None:
-    """In a worker: the step that it is in comes to its end, and its controller ends the run."""
+    """Ignore SIGHUP in a worker, so that its step finishes. The controller ends the run."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
 
-def _end(number: int, frame: FrameType | None) -> NoReturn:
+def _interrupt(number: int, frame: FrameType | None) -> NoReturn:
     if number == signal.SIGHUP:
-        signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a shell that ends sends it once more
-        _leave_terminals()
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)  # an exiting shell sends it a second time
+        _detach_from_terminals()
     raise KeyboardInterrupt(signal.Signals(number).name)
 
 
-def _leave_terminals() -> None:
-    """Whatever was written to a terminal goes nowhere: it is gone, and the account of the run would end in its errors.
+def _detach_from_terminals() -> None:
+    """Redirect every descriptor of the lost terminal to /dev/null, so that write errors cannot prevent the report.
 
-    Each descriptor, since pytest keeps one of its own for the time when it captures no more.
+    All descriptors are checked because pytest keeps a copy of its own for when it stops capturing.
     """
-    nowhere = os.open(os.devnull, os.O_RDWR)
-    for name in os.listdir(_FOLDER):
-        with suppress(OSError):  # one was the listing's own
-            if os.readlink(f"{_FOLDER}/{name}").startswith(("/dev/pts/", "/dev/tty")):
-                os.dup2(nowhere, int(name))
+    null = os.open(os.devnull, os.O_RDWR)
+    for name in os.listdir(_DESCRIPTORS):
+        with suppress(OSError):  # the descriptor of the listing itself is closed by now
+            if os.readlink(f"{_DESCRIPTORS}/{name}").startswith(("/dev/pts/", "/dev/tty")):
+                os.dup2(null, int(name))

@@ -1,4 +1,4 @@
-"""The run that pytest is on, if it is on one."""
+"""Access to the current run from pytest's configuration."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ RUN = pytest.StashKey[Run]()
 
 
 def run_of(config: pytest.Config) -> Run:
-    """The run. Raises UsageError where Requorum is not active."""
+    """Return the current run. Raises UsageError if Requorum is not active."""
     run = config.stash.get(RUN, None)
     if run is None:
-        raise pytest.UsageError("steps run with `pytest runbook/` or `pytest checks/`, and with an inventory")
+        raise pytest.UsageError("Steps run only with `pytest runbook/` or `pytest checks/`, and need an inventory.")
     return run

@@ -1,13 +1,12 @@
-"""What the operator sees: the journal, as it grows, a line for each step and host, and what is waited for.
+"""Live progress: one line for each step and host, plus notes and waits.
 
-It follows the journal's file, because pytest-xdist's workers cannot print.
+The lines come from following the journal file, because pytest-xdist's workers cannot print.
 """
 
 from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -25,82 +24,106 @@ from requorum.audit.records import (
     WaitBegan,
 )
 from requorum.audit.text import title_of
+from requorum.engine.roles import CONTROL_NODE
+from requorum.plugin.layout import LABEL_WIDTH, WIDTH, is_command, labelled, plural, wrap
+from requorum.plugin.screen import Write
 
-INTERVAL = 0.1
-"""Seconds between two looks at the journal."""
+POLL_SECONDS = 0.1
+SLOW_CHANGE_SECONDS = 1.5
+"""A change that takes longer than this gets a "waiting" line."""
 
-PATIENCE = 1.5
-"""Seconds after which a change is said to be waited for."""
-
-_WORDS = {"passed": "ok", "failed": "FAILED", "blocked": "blocked", "interrupted": "stopped", "deferred": "later"}
-_LOOKED = {"plan": "planned", "preconditions": "holds"}
-"""Of a step that was looked at and not done: a line of a log must not read as a deed."""
+_STATUS = {"passed": "ok", "failed": "FAILED", "blocked": "blocked", "interrupted": "stopped", "deferred": "later"}
+_DRY_RUN_STATUS = {"plan": "planned", "preconditions": "ready"}
+"""These replace "ok" for a step that was only simulated or checked, so that a log does not suggest it was applied."""
+_SHOWN_ELSEWHERE = ("manual-task", "rolled-back", "rollback-failed")
+"""The topics of notes that appear in the last block or in a failure block instead."""
+_INDENT = " " * 24
+"""Continuation lines start below the host name."""
 
 
 @dataclass
-class _Open:
-    """A change that has begun, when it was seen (monotonic), and whether it was said to be waited for."""
+class _PendingChange:
+    """A change that has started and has no known result."""
 
     entry: Entry
     record: ChangeIntended
     since: float
-    said: bool = False
+    """When the follower first saw it, on the monotonic clock."""
+    announced: bool = False
 
 
 class Follower:
-    """Prints the journal of a run in this mode from the first entry on; `write` gets each line and its outcome.
+    """Prints a run's journal from its first entry as it grows.
 
-    `refusals`: also why the steps were not begun, which pytest prints by itself unless a worker found it.
+    Args:
+        refusals: also print why the steps were refused. pytest prints that itself unless a worker found the reason.
+        verbose: in a plan, show the contents of the files that would change.
+        columns: the terminal's width. Without one, a step's result always stays on one line, for grep.
     """
 
     def __init__(
-        self, journal: Journal, write: Callable[[str, str], None], mode: Mode, *, refusals: bool = False
+        self,
+        journal: Journal,
+        write: Write,
+        mode: Mode,
+        *,
+        refusals: bool = False,
+        verbose: bool = False,
+        columns: int | None = None,
     ) -> None:
-        self._tail, self._write, self._plan = Tail(journal.path), write, mode == "plan"
-        self._refusals = refusals
-        self._ok = _LOOKED.get(mode, _WORDS["passed"])
+        self._tail, self._write, self._mode = Tail(journal.path), write, mode
+        self._refusals, self._verbose, self._columns = refusals, verbose, columns
         self._steps: dict[str, PlannedStep] = {}
         self._began: dict[str, str] = {}
         self._blocked = 0
-        self._open: dict[tuple[str, str], _Open] = {}
-        self._ending = threading.Event()
+        self._pending: dict[tuple[str, str], _PendingChange] = {}
+        self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._follow, name="requorum-terminal", daemon=True)
 
     @property
-    def started(self) -> bool:
-        """It has begun to follow."""
+    def has_started(self) -> bool:
+        """Whether `start` was called."""
         return self._thread.ident is not None
 
     def start(self) -> None:
-        """Begin to follow."""
+        """Start following the journal."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Print what is left, and end."""
-        self._ending.set()
+        """Print the remaining entries and stop."""
+        self._stopping.set()
         self._thread.join()
 
     def _follow(self) -> None:
-        ended = False
+        is_last_pass = False
         while True:
             try:
                 for entry in self._tail.new():
                     self._print(entry)
-                self._print_patience()
+                self._print_slow_changes()
             except JournalError as error:
-                self._write(f"the journal cannot be followed: {error}", "failed")
+                self._write(labelled("error", "Progress cannot be shown any more.", str(error)), "failed")
                 return
-            if ended:
+            if is_last_pass:
                 break
-            ended = self._ending.wait(INTERVAL)
+            is_last_pass = self._stopping.wait(POLL_SECONDS)
         if self._blocked:
-            self._write(f"blocked  {self._blocked} further steps were not begun", "blocked")
+            self._write(labelled("blocked", f"{plural(self._blocked, 'later step')} did not start."), "blocked")
 
-    def _line(self, outcome: str, entry: Entry, step: str, text: str) -> str:
+    def _prefix(self, status: str, entry: Entry, step: str) -> str:
         planned = self._steps.get(step)
-        number = f"{planned.number:3}" if planned else "   "
-        host = planned.host if planned else ""
-        return f"{entry.at[11:19]}Z {outcome:8}{number}  {host}: {text}"
+        number, host = (planned.number, display_name(planned.host)) if planned else ("", "")
+        return f"{entry.at[11:19]}Z {status:8}{number:>3}  {host}: "
+
+    def _print_message(self, status: str, entry: Entry, step: str, text: str) -> None:
+        self._write(wrap(text, self._prefix(status, entry, step), _INDENT), "")
+
+    def _print_commands(self, status: str, entry: Entry, step: str, commands: list[str]) -> None:
+        """Print commands unbroken. The first shares the line with the prefix if it fits there."""
+        prefix, indent = self._prefix(status, entry, step), " " * LABEL_WIDTH
+        first, *rest = commands
+        lines = [prefix + first] if len(prefix + first) <= WIDTH else [prefix.rstrip(), indent + first]
+        self._write("\n".join([*lines, *(indent + line for line in rest)]), "")
 
     def _print(self, entry: Entry) -> None:
         record = entry.record
@@ -109,56 +132,82 @@ class Follower:
         elif isinstance(record, StepBegan):
             self._began[record.step] = entry.at
         elif isinstance(record, WaitBegan):
-            self._write(
-                self._line("waiting", entry, record.step, f"{record.what} (at most {record.seconds:.0f} s)"), ""
-            )
+            self._print_message("waiting", entry, record.step, f"{record.what} (at most {record.seconds:.0f} s)")
         elif isinstance(record, Noted) and record.step:
-            self._write(self._line("note", entry, record.step, record.text), "")
+            if record.topic not in _SHOWN_ELSEWHERE:
+                self._print_message("note", entry, record.step, record.text)
         elif isinstance(record, Noted) and self._refusals:
-            self._write(f"refused   {record.text}", "failed")
+            self._write(labelled("refused", record.text), "failed")
         elif isinstance(record, ChangeIntended):
-            self._open[record.step, record.change] = _Open(entry, record, time.monotonic())
+            self._pending[record.step, record.change] = _PendingChange(entry, record, time.monotonic())
         elif isinstance(record, ChangeEnded):
             if record.result != "unknown":
-                self._open.pop((record.step, record.change), None)
-            if self._plan:
-                self._print_plan(entry, record)
+                self._pending.pop((record.step, record.change), None)
+            if self._mode == "plan":
+                self._print_planned_change(entry, record)
         elif isinstance(record, PhaseEnded) and record.outcome == "deferred":
-            self._write(self._line("later", entry, record.step, record.found), "")
+            self._print_message("later", entry, record.step, record.found)
         elif isinstance(record, StepEnded):
-            self._print_end(entry, record)
+            self._print_result(entry, record)
 
-    def _print_patience(self) -> None:
-        """A change that takes its time is said, once."""
-        for key, at in self._open.items():
-            if not at.said and time.monotonic() - at.since > PATIENCE:
-                at.said = True
-                what = title_of(at.record.shown)
-                self._write(self._line("waiting", at.entry, key[0], f"{what} (at most {at.record.seconds:.0f} s)"), "")
+    def _print_slow_changes(self) -> None:
+        """Announce each slow change once."""
+        for change in self._pending.values():
+            if not change.announced and time.monotonic() - change.since > SLOW_CHANGE_SECONDS:
+                change.announced = True
+                what = f"{title_of(change.record.shown)} (at most {change.record.seconds:.0f} s)"
+                self._print_commands("waiting", change.entry, change.record.step, [what])
 
-    def _print_plan(self, entry: Entry, record: ChangeEnded) -> None:
+    def _print_planned_change(self, entry: Entry, record: ChangeEnded) -> None:
+        first, *rest = record.shown.splitlines() if self._verbose else without_file_contents(record.shown)
         planned = self._steps.get(record.step)
-        elsewhere = "" if planned and planned.host == record.host else f"on {record.host}: "
-        first, *rest = record.shown.splitlines()
-        self._write(self._line("plan", entry, record.step, elsewhere + first), "")
-        for line in rest:
-            self._write(f"                       {line}", "")
+        if not planned or planned.host != record.host:
+            first = f"on {display_name(record.host)}: {first}"
+        self._print_commands("plan", entry, record.step, [first, *rest])
 
-    def _print_end(self, entry: Entry, record: StepEnded) -> None:
+    def _print_result(self, entry: Entry, record: StepEnded) -> None:
         if record.outcome == "blocked":
             self._blocked += 1
             return
+        status = _STATUS[record.outcome]
+        if record.outcome == "passed":
+            status = _DRY_RUN_STATUS.get(self._mode, status)
+        elif record.outcome == "interrupted" and any(step == record.step for step, _ in self._pending):
+            status = "UNKNOWN"
         planned = self._steps.get(record.step)
         title = planned.title if planned else record.step
-        seconds = _took(self._began[record.step], entry.at) if record.step in self._began else ""
-        word, said = self._ok if record.outcome == "passed" else _WORDS[record.outcome], ""
-        if record.outcome == "interrupted":
-            word = "UNKNOWN" if any(step == record.step for step, _ in self._open) else word
-            said = f": {record.reason}"
-        self._write(self._line(word, entry, record.step, title + seconds + said), record.outcome)
+        duration = _duration(self._began[record.step], entry.at) if record.step in self._began else ""
+        prefix = self._prefix(status, entry, record.step)
+        line = prefix + title + duration
+        if self._columns is not None and len(line) > self._columns and not is_command(title):
+            # The underscore keeps the number and its unit on one line.
+            line = wrap(title + duration.replace(" s)", "_s)"), prefix, _INDENT).replace("_s)", " s)")
+        self._write(line, record.outcome)
 
 
-def _took(began: str, ended: str) -> str:
-    """How long a step took; nothing where the clock was set back meanwhile."""
+def display_name(host: str) -> str:
+    """Return a host's name for messages."""
+    return "control node" if host == CONTROL_NODE else host
+
+
+def without_file_contents(shown: str) -> list[str]:
+    """Return the lines of a change, with each unified diff reduced to one line that names the file."""
+    source = shown.splitlines()
+    lines: list[str] = []
+    in_diff = False
+    for line, following in zip(source, [*source[1:], ""], strict=True):
+        if line.startswith("--- ") and following.startswith("+++ "):
+            old, new, in_diff = line[4:], following[4:], True
+            lines.append(
+                f"remove {old}" if new == "/dev/null" else f"{'create' if old == '/dev/null' else 'edit'} {new}"
+            )
+        elif not in_diff or line[:1] not in " +-@\\":
+            in_diff = False
+            lines.append(line)
+    return lines
+
+
+def _duration(began: str, ended: str) -> str:
+    """Return a step's duration in parentheses, or nothing if the clock was set back during the step."""
     seconds = (datetime.fromisoformat(ended[:-1]) - datetime.fromisoformat(began[:-1])).total_seconds()
     return f" ({seconds:.1f} s)" if seconds >= 0 else ""

@@ -1,4 +1,4 @@
-"""Pytest's capture, out of the way while a person is asked, or another pytest prints."""
+"""Suspend pytest's capture while the operator is prompted or another pytest prints."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import pytest
 
 @contextmanager
 def uncaptured(config: pytest.Config) -> Iterator[None]:
-    """What is typed meanwhile comes from the operator's terminal; what is printed goes there anyway, before a test runs.
+    """Read input from the operator's terminal inside this block.
 
-    Afterwards input is captured again and output is not, as pytest has it at the start of a session: else it would hold
-    back what it prints itself.
+    Afterwards input is captured again but output is not, which is how pytest starts a session. Otherwise pytest would
+    hold back its own output.
     """
     capture = config.pluginmanager.getplugin("capturemanager")
     capture.suspend_global_capture(in_=True)

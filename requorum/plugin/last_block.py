@@ -1,0 +1,80 @@
+"""The last block of the output. It starts with the outcome and ends with the path of the report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from requorum.audit.records import Ended, PlannedStep
+from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.engine.run import Run
+from requorum.plugin.layout import labelled, unique
+from requorum.plugin.outcome import DONE, NONE_CHOSEN
+from requorum.plugin.terminal import display_name
+from requorum.problems import Problem
+
+_DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
+
+
+def outcome_line(ended: Ended, answer: str) -> tuple[str, str]:
+    """Return the start of the last block and its tone."""
+    name = "SKIPPED" if ended.exit == NONE_CHOSEN else _DRY_RUN_OUTCOMES.get(ended.result, ended.result.upper())
+    return labelled(name, answer), "passed" if ended.exit == DONE else "failed"
+
+
+def blocking_problems(run: Run) -> tuple[Problem, ...]:
+    """Return the problems that keep this run from acting."""
+    if run.mode == "abort":
+        return run.rollback_plan.problems
+    return () if run.diagnosis is None or run.diagnosis.path else run.diagnosis.problems
+
+
+def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
+    """Return the blocking problems and their advice, except for what a failure block has shown."""
+    advice: Sequence[str] = ()
+    if run.mode == "abort":
+        advice = run.rollback_plan.advice
+    elif run.diagnosis is not None and not run.diagnosis.path:
+        advice = run.diagnosis.advice
+    problems = [f"[{p.code}] {p.headline}" for p in blocking_problems(run) if not is_shown(p.headline)]
+    advice = [message for message in unique(advice) if not is_shown(message)]
+    return [labelled(label, *messages) for label, messages in (("reason", problems), ("next", advice)) if messages]
+
+
+def failed_steps(steps: Sequence[PlannedStep]) -> list[str]:
+    """Return which steps failed on which hosts."""
+    hosts: dict[int, list[str]] = {}
+    for step in steps:
+        hosts.setdefault(step.number, []).append(display_name(step.host))
+    lines = [f"Step {number} on {', '.join(names)}." for number, names in hosts.items()]
+    return [labelled("failed", *lines, 'See "found" and "next" above.')] if lines else []
+
+
+def cluster_state(run: Run, ended: Ended, final: Diagnosis | None) -> list[str]:
+    """Return the verdict, the survivor, the health of the members and the tasks that are left to the operator."""
+    if not ended.verdict:
+        return []
+    acted = run.changes and run.acts
+    lines = [labelled("verdict", f"{ended.verdict} (at the start)" if acted else ended.verdict)]
+    if ended.survivor and run.acts:
+        lines.append(labelled("survivor", ended.survivor))
+    diagnosis = run.current_diagnosis
+    is_summarized = run.acts and run.mode in ("recovery", "plan")
+    if diagnosis.loss and (run.acts or diagnosis.verdict is Verdict.LOST) and not is_summarized and run.mode != "abort":
+        lines.append(labelled("data loss", diagnosis.loss))
+    if members := _members(ended, final):
+        lines.append(labelled("members", members))
+    if ended.writable_at and (ended.healthy or final is None):  # omitted if the final survey found no healthy member
+        lines.append(
+            labelled("writable", f"since {ended.writable_at[:19]}Z{'' if ended.healthy else ', not rechecked'}")
+        )
+    return [*lines, *(labelled("to do", task) for task in ended.by_hand)]
+
+
+def _members(ended: Ended, final: Diagnosis | None) -> str:
+    """Return the health of the members. A count is given only if one was measured and the answer does not have it."""
+    if final is None:
+        return "not checked at the end"
+    if ended.healthy:
+        is_in_answer = ended.result in ("recovered", "healthy")
+        return "" if is_in_answer else f"{len(ended.healthy)} of {len(ended.healthy) + len(ended.missing)} healthy"
+    return "no quorum" if final.verdict is Verdict.LOST or final.down else ""
