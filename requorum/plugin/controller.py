@@ -147,7 +147,8 @@ class Controller(StepRunner):
 
     def _show_survey(self) -> None:
         has_failure_blocks = not self._config.option.collectonly
-        for text, tone in describe_survey(self.run, last_block.blocking_problems(self.run) * has_failure_blocks):
+        shown_later = last_block.blocking_problems(self.run) if has_failure_blocks else ()
+        for text, tone in describe_survey(self.run, shown_later):
             self._write(text, tone)
         if self.mode == "abort":
             self._write(f"\n{describe_abort(self.run)}")

@@ -49,7 +49,7 @@ def pytest_configure(config: pytest.Config) -> None:
         # Reports cannot reach a killed controller. The journal has them, so do not print over the operator's prompt.
         warnings.simplefilter("ignore", PluggyTeardownRaisedWarning)
         signals.leave_hang_up_to_controller()
-        # Made by our own controller a moment ago, and pickled over a pipe of ours.
+        # Safe to unpickle: our own controller has just sent it through a private pipe.
         run = pickle.loads(pickled)
         if run.changes:
             run.share_lock()

@@ -1,7 +1,7 @@
-"""Pytest as an operator starts it: a process of its own, with its own arguments, folder, environment and terminal.
+"""Run pytest as an operator would: in its own process, with its own arguments, directory, environment and terminal.
 
-Most are forked from a server that has imported the library, and no plugin (a second each otherwise); `real` starts a
-new Python.
+Most runs are forked from a server that has imported the library but no plugin, which saves a second each. `real` starts
+a new interpreter.
 """
 
 from __future__ import annotations
@@ -20,46 +20,53 @@ from dataclasses import dataclass
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 
+from requorum.plugin.layout import flatten
+
 ROOT = Path(__file__).resolve().parents[2]
 RUNBOOK, CHECKS = str(ROOT / "runbook"), str(ROOT / "checks")
 SECONDS = 120
-"""How long one command line may take on a machine that does other things too."""
+"""The time limit for one run on a busy machine."""
 TRACES = ("Traceback", "INTERNALERROR", ' File "', "Error:")
-"""What a reader at 3 a.m. must never see. `ERROR:` of pytest is in capitals."""
+"""Signs of a traceback, which an operator must never see. pytest's own `ERROR:` is in capitals."""
 
 _SERVER = multiprocessing.get_context("forkserver")
 _SERVER.set_forkserver_preload(["pytest", "requorum.plugin", "requorum.engine.cluster", "requorum.audit"])
 _QUIET = ("-W", "ignore:Module already imported:pytest.PytestAssertRewriteWarning")
-"""The server's imports are no news."""
+"""Hides the warning about modules that the server has already imported."""
 
 
 @dataclass(frozen=True)
-class Answer:
-    """Exit code and everything that was printed, in the order in which it came."""
+class Result:
+    """The exit code and all output, in order."""
 
     exit: int
     output: str
 
-    def assert_told(self, exit: int, *parts: str) -> None:
-        """It ended with `exit`, and said each of `parts`, on one line each, without a traceback."""
+    @property
+    def flat(self) -> str:
+        """The output with its whitespace collapsed."""
+        return flatten(self.output)
+
+    def assert_output(self, exit: int, *parts: str) -> None:
+        """Assert the exit code, that the output contains each part (ignoring line wrapping), and that it has no traceback."""
         assert self.exit == exit, self.output
         for part in parts:
-            assert part in self.output, f"{part!r} is not in\n{self.output}"
+            assert flatten(part) in self.flat, f"{part!r} is not in\n{self.output}"
         for trace in TRACES:
             assert trace not in self.output, self.output
 
 
-def environment(**more: str) -> dict[str, str]:
-    """The environment without what the pytest that runs us put there, without colour."""
-    ours = ("PYTEST_", "PY_COLORS", "COLUMNS", "PYTHONUNBUFFERED")
-    kept = {key: value for key, value in os.environ.items() if not key.startswith(ours)}
-    return kept | {"NO_COLOR": "1", "PYTHONPATH": str(ROOT)} | more
+def environment(**extra: str) -> dict[str, str]:
+    """Return the environment without the outer pytest's variables and without colour."""
+    dropped = ("PYTEST_", "PY_COLORS", "COLUMNS", "PYTHONUNBUFFERED")
+    kept = {key: value for key, value in os.environ.items() if not key.startswith(dropped)}
+    return kept | {"NO_COLOR": "1", "PYTHONPATH": str(ROOT)} | extra
 
 
 def _child(args: tuple[str, ...], folder: str, variables: Mapping[str, str], stdin: str, output: str) -> None:
-    """Become that pytest. Runs in the forked process."""
+    """Run pytest. This is called in the forked process."""
     os.setsid()
-    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # whatever the tests were started under
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # even if the tests run under nohup
     out = os.open(output, os.O_WRONLY | os.O_APPEND)
     os.dup2(os.open(stdin, os.O_RDWR), 0)
     os.dup2(out, 1)
@@ -71,7 +78,7 @@ def _child(args: tuple[str, ...], folder: str, variables: Mapping[str, str], std
     os.environ.update(variables)
     os.chdir(folder)
     sys.argv = ["pytest", *args]
-    # What pytest put there for the tests themselves is not for this one; an environment may lie in the checkout.
+    # Drop the outer pytest's test directories. Keep the rest of the checkout, which may contain a virtualenv.
     own, tests = variables["PYTHONPATH"].split(":"), str(ROOT / "tests")
     sys.path[:] = [*own, *(path for path in sys.path if path not in own and not path.startswith(tests))]
     import pytest
@@ -83,7 +90,7 @@ def _child(args: tuple[str, ...], folder: str, variables: Mapping[str, str], std
 
 @dataclass(frozen=True)
 class Started:
-    """A pytest that runs; what it prints grows in a file."""
+    """A running pytest whose output goes to a file."""
 
     process: BaseProcess
     file: Path
@@ -93,23 +100,23 @@ class Started:
         return self.file.read_text(encoding="utf-8", errors="replace")
 
     def until(self, condition: Callable[[], bool], what: str) -> None:
-        """Wait for a condition while it runs."""
+        """Wait for a condition while the process is running."""
         deadline = time.monotonic() + 20
         while not condition():
             if time.monotonic() > deadline or self.process.exitcode is not None:
-                raise TimeoutError(f"{what} did not come:\n{self.output}")
+                raise TimeoutError(f"timed out waiting for {what}:\n{self.output}")
             time.sleep(0.01)
 
-    def finish(self) -> Answer:
+    def finish(self) -> Result:
         self.process.join(SECONDS)
         if self.process.exitcode is None:
-            raise TimeoutError(f"it did not end within {SECONDS} s:\n{self.output}\n{self._end_and_tell_where()}")
-        answer = Answer(self.process.exitcode, self.output)
+            raise TimeoutError(f"it did not end within {SECONDS} s:\n{self.output}\n{self._abort_with_stacks()}")
+        result = Result(self.process.exitcode, self.output)
         self.file.unlink()
-        return answer
+        return result
 
-    def _end_and_tell_where(self) -> str:
-        """What each thread of it and of its workers was at, told by the faulthandler of pytest, one after the other."""
+    def _abort_with_stacks(self) -> str:
+        """Abort the process and its workers one by one, and return the stacks that pytest's faulthandler prints."""
         before = len(self.output)
         group = subprocess.run(["pgrep", "-g", str(self.process.pid)], stdout=subprocess.PIPE, check=False, text=True)
         processes = [os.pidfd_open(int(pid)) for pid in group.stdout.split()]
@@ -118,14 +125,14 @@ class Started:
         for process in processes:
             signal.pidfd_send_signal(process, signal.SIGABRT)
             signal.pidfd_send_signal(process, signal.SIGCONT)
-            select.select([process], [], [], 5)  # until it has ended
+            select.select([process], [], [], 5)  # wait for it to exit
             os.close(process)
         self.process.join()
         return self.output[before:]
 
 
 def start(*args: str, folder: Path = ROOT, stdin: str = os.devnull, **variables: str) -> Started:
-    """Start `pytest ARGS` in `folder`; `stdin` may be a terminal to ask on."""
+    """Start `pytest ARGS` in `folder`. `stdin` may be a terminal for the prompt."""
     handle, name = tempfile.mkstemp(prefix="requorum-output-")
     os.close(handle)
     process = _SERVER.Process(target=_child, args=(args, str(folder), environment(**variables), stdin, name))
@@ -133,18 +140,18 @@ def start(*args: str, folder: Path = ROOT, stdin: str = os.devnull, **variables:
     return Started(process, Path(name))
 
 
-def run(*args: str, folder: Path = ROOT, **variables: str) -> Answer:
-    """What `pytest ARGS` answers."""
+def run(*args: str, folder: Path = ROOT, **variables: str) -> Result:
+    """Run `pytest ARGS` to its end."""
     return start(*args, folder=folder, **variables).finish()
 
 
 def real(
     *args: str, python: tuple[str, ...] = (), folder: Path = ROOT, log: Path | None = None, **variables: str
-) -> Answer:
-    """The same by a new Python: for what is decided before pytest begins. Its output goes to a pipe, or to a file."""
+) -> Result:
+    """Run pytest in a new interpreter, for behaviour decided before pytest starts. Output goes to a pipe or to `log`."""
     with log.open("w") if log else contextlib.nullcontext(subprocess.PIPE) as output:
         done = subprocess.run(
             [sys.executable, *python, "-m", "pytest", *args], cwd=folder, env=environment(**variables), text=True,
             stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, timeout=SECONDS,
         )  # fmt: skip
-    return Answer(done.returncode, log.read_text() if log else done.stdout)
+    return Result(done.returncode, log.read_text() if log else done.stdout)

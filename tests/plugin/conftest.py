@@ -1,4 +1,4 @@
-"""The small project with the real plugin, for every test here that wants it."""
+"""The small project with the real plugin, as a fixture."""
 
 from __future__ import annotations
 
@@ -14,6 +14,6 @@ from tests.plugin.small_project import Project
 @pytest.fixture
 def project(tmp_path: Path) -> Iterator[Project]:
     (tmp_path / "project").mkdir()
-    made = small_project.make(tmp_path / "project", tmp_path / "reports")
-    yield made
-    made.end()
+    project = small_project.make(tmp_path / "project", tmp_path / "reports")
+    yield project
+    project.end()

@@ -1,8 +1,11 @@
-"""A small project with the real plugin: three hosts that are never connected to, four steps, and changes in memory.
+"""A small project with the real plugin: three hosts that are never contacted, a few steps, and fake changes.
 
-The survey and the verdict are given (VERDICT, environment); everything after them is Requorum's own. FAULTS
-(environment, JSON) says what goes wrong: {"20 b": "precondition"}; of --abort {"undo": "nothing" or "problem"}; of the
-survey {"look": "wait"}, until the test says ``go``.
+The survey is faked and the verdict comes from the VERDICT variable. Everything after that is Requorum's own code.
+The FAULTS variable (JSON) injects faults:
+
+- in a step: {"20 b": "precondition"}
+- for --abort: {"undo": "nothing"} or {"undo": "problem"}
+- in the survey: {"survey": "wait"} blocks on host b until the file ``go`` exists; {"survey": "problem"} refuses.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from typing import TypeVar
 
 from requorum.audit.journal import Journal
 from tests.plugin import command_line
-from tests.plugin.command_line import Answer, Started
+from tests.plugin.command_line import Result, Started
 
 CONFTEST = """
 from __future__ import annotations
@@ -40,35 +43,49 @@ from requorum.changes.executor import Model
 from requorum.engine.cluster import Cluster
 from requorum.remote import testinfra_host
 from requorum.engine.run import Run
+from requorum.engine.survey import PendingRead
 from requorum.plugin import options
+from requorum.problems import Problem
 from requorum.plugin.state import run_of
 from requorum.diagnosis.rollback import RollbackPlan
 
 HERE = Path(__file__).parent
 options.PROJECT, options.RUNBOOK, options.CHECKS = HERE, HERE / "runbook", HERE / "checks"
 pytest_plugins = ("requorum.plugin.hooks",)
+PENDING = {}
+REMEDY = "Mount the data volume on b:\\nmount -o ro,noatime /dev/mapper/a-volume-group-with-a-long-name-etcd--data /var/lib/etcd"
 
 
-def look(run, breaking=""):
+def fake_survey(run, breaking=""):
     verdict = Verdict(os.environ.get("VERDICT", "lost"))
     run.model = Model(dict.fromkeys("abc")) if run.mode == "plan" else None
     run.survey, run.recovery = {}, run.name
     run.diagnosis = Diagnosis(
-        verdict, ("as the test says",), survivor="a", loss="none", members=("a",), others=("b", "c"),
+        verdict, ("The test sets this verdict.",), survivor="a", loss="None.", members=("a",), others=("b", "c"),
         joiners=("b", "c"),
     )
     faults = json.loads(os.environ.get("FAULTS", "{}"))
     undo, end = faults.get("undo", ""), time.monotonic() + 20
-    while faults.get("look") == "wait" and not (HERE / "go").exists() and time.monotonic() < end:
+    if faults.get("survey") == "problem":
+        problem = Problem("too-few-hosts", "b", "Its data directory could not be read.", REMEDY)
+        run.diagnosis = Diagnosis(
+            Verdict.UNPROVEN, ("Only a was inspected in full.", problem.headline), (problem.remedy,), path=False,
+            problems=(problem,),
+        )
+    PENDING["b"] = PendingRead(what="facts", since=time.monotonic())
+    while faults.get("survey") == "wait" and not (HERE / "go").exists() and time.monotonic() < end:
         time.sleep(0.01)
+    PENDING.clear()
     if run.mode == "abort" and undo != "nothing":
         run.rollback_plan = RollbackPlan(
             "r1", "a", "ada@desk", ("a", "b"), ("a: etcd is started", "b: the fence is lifted"),
-            ("the point of no return has passed",) if undo == "problem" else (), ("finish it",) if undo else (),
+            (Problem("abort-too-late", "", "The point of no return has passed.", "Finish the recovery instead."),)
+            if undo == "problem" else (),
         )
 
 
-Run.inspect_hosts = look
+Run.pending_hosts = lambda run: dict(PENDING)
+Run.inspect_hosts = fake_survey
 Cluster.diagnose_again = lambda cluster: replace(
     cluster.diagnosis, verdict=Verdict.HEALTHY, members=("a", "b", "c")
 )
@@ -88,7 +105,7 @@ from pathlib import Path
 
 from requorum.changes import Change, ChangeFailedError
 from requorum.remote import ConnectionLostError
-from requorum.plugin import ABORT, ALWAYS, LOST, action, postcondition, precondition, step
+from requorum.plugin import ABORT, ALWAYS, LOST, action, postcondition, precondition, require, step
 
 HERE = Path(__file__).parent.parent
 FAULTS = json.loads(os.environ.get("FAULTS", "{}"))
@@ -100,6 +117,8 @@ class Touch(Change):
     fault: str
 
     def describe(self):
+        if self.fault == "diff":
+            return "--- /etc/a.conf\\n+++ /etc/a.conf\\n@@ -1 +1 @@\\n-old line\\n+new line"
         return f"touch /{self.number}" + " " * (20000 if self.fault == "full" else 0)
 
     def test(self):
@@ -114,7 +133,7 @@ class Touch(Change):
         if self.fault == "failed":
             raise ChangeFailedError("exit 1: touch: read-only file system")
         if self.fault == "unknown":
-            raise ConnectionLostError(self.host, expected="an answer", found="none", advice="look")
+            raise ConnectionLostError(self.host, expected="an result", found="none", advice="look")
         if self.fault == "interrupt":
             raise KeyboardInterrupt
         (HERE / "made" / f"{self.number} {self.host}").touch()
@@ -135,7 +154,7 @@ def fill_the_disk():
             pass
 
 
-def go_through(number, host):
+def run_phases(number, host):
     fault = FAULTS.get(f"{number} {host}", "")
     with precondition("the host is ready", after=10, otherwise="make it ready, and run again"):
         assert fault != "precondition", f"{host} is not ready"
@@ -153,40 +172,41 @@ def go_through(number, host):
 
 @step(10, "Look", on="bastion", when=ALWAYS)
 def test_look(cluster):
-    with precondition("a verdict that allows to go on", otherwise="bring up more hosts"):
+    with precondition("the verdict allows a recovery", otherwise="bring up more hosts"):
         assert FAULTS.get("10 bastion") != "precondition", "too few hosts"
+        require(cluster.diagnosis.problems)
 
 
 @step(20, "Touch the others", on="others", when=LOST, parallel=True)
 def test_others(etcd):
-    go_through(20, etcd.name)
+    run_phases(20, etcd.name)
 
 
 @step(30, "Touch the survivor", on="survivor", when=LOST, destructive=True)
 def test_survivor(etcd):
-    go_through(30, etcd.name)
+    run_phases(30, etcd.name)
 
 
 @step(40, "Touch one by one", on="joiners", when=LOST)
 def test_joiners(etcd):
-    go_through(40, etcd.name)
+    run_phases(40, etcd.name)
 
 
 @step(90, "Look whether it can be undone", on="bastion", when=ABORT)
 def test_can_be_undone(cluster):
-    undoing = cluster.run.rollback_plan
-    with precondition("it can be undone", otherwise="; ".join(undoing.advice)):
-        assert not undoing.problems, undoing.problems[0]
+    plan = cluster.run.rollback_plan
+    with precondition("it can be undone"):
+        require(plan.problems)
 
 
 @step(91, "Undo the survivor", on="kept", when=ABORT)
 def test_undo_survivor(etcd):
-    go_through(91, etcd.name)
+    run_phases(91, etcd.name)
 
 
 @step(92, "Undo the others", on="set aside", when=ABORT, parallel=True)
 def test_undo_others(etcd):
-    go_through(92, etcd.name)
+    run_phases(92, etcd.name)
 """
 
 Kind = TypeVar("Kind")
@@ -195,74 +215,74 @@ ORDER = ["20 b", "20 c", "30 a", "40 b", "40 c"]
 
 @dataclass
 class Project:
-    """The project in its folder, and where its reports go."""
+    """The project's directory, and the directory for its reports."""
 
     folder: Path
     reports: Path
     started: list[Started] = field(default_factory=list)
 
-    def _words(self, *args: str) -> tuple[str, ...]:
+    def _arguments(self, *args: str) -> tuple[str, ...]:
         reports = () if "--reports" in args else ("--reports", str(self.reports))
         return ("runbook/", "--inventory=inventory.yaml", *reports, *args)
 
     def _variables(self, verdict: str, faults: Mapping[str, str]) -> dict[str, str]:
-        """Its own folder is on the path for imports."""
+        """Return the environment variables of a run. The project's directory is on the import path."""
         given = {key.removeprefix("at_").replace("_", " "): fault for key, fault in faults.items()}
         path = f"{command_line.ROOT}:{self.folder}"
         return {"FAULTS": json.dumps(given), "VERDICT": verdict, "DISK": str(self.reports), "PYTHONPATH": path}
 
     def start(self, *args: str, stdin: str = "/dev/null", verdict: str = "lost", **faults: str) -> Started:
-        """Start `pytest runbook/ ARGS`; a fault's name is ``at_20_b``."""
+        """Start `pytest runbook/ ARGS`. A fault is given as, for example, ``at_20_b="failed"``."""
         variables = self._variables(verdict, faults)
-        self.started.append(command_line.start(*self._words(*args), folder=self.folder, stdin=stdin, **variables))
+        self.started.append(command_line.start(*self._arguments(*args), folder=self.folder, stdin=stdin, **variables))
         return self.started[-1]
 
     @contextmanager
-    def asked(self, *args: str) -> Iterator[tuple[Started, Callable[[bytes], int]]]:
-        """Started on a terminal, where it asks for the cluster's name by now; the second of the pair types there."""
+    def at_prompt(self, *args: str) -> Iterator[tuple[Started, Callable[[bytes], int]]]:
+        """Start a run on a terminal and wait for its prompt. Yield the run and a function that types."""
         controller, terminal = pty.openpty()
         try:
             started = self.start(*args, stdin=os.ttyname(terminal))
-            started.until(lambda: "Type the cluster's name to go on (small):" in started.output, "the question")
+            started.until(lambda: "Type the cluster's name to continue (small):" in started.output, "the prompt")
             yield started, partial(os.write, controller)
         finally:
             os.close(controller)
             os.close(terminal)
 
     def on_a_terminal(self, *args: str, **faults: str) -> tuple[int, int]:
-        """Start it on a terminal of its own; returns its process and the terminal's other end."""
-        words = [sys.executable, "-m", "pytest", *self._words(*args)]
+        """Start a run on its own controlling terminal. Return its process id and the other end of the terminal."""
+        arguments = [sys.executable, "-m", "pytest", *self._arguments(*args)]
         variables = os.environ | self._variables("lost", faults)
         pid, terminal = pty.fork()
         if pid == 0:
             os.chdir(self.folder)
-            signal.signal(signal.SIGHUP, signal.SIG_DFL)  # whatever the tests were started under
-            os.execve(words[0], words, variables)
+            signal.signal(signal.SIGHUP, signal.SIG_DFL)  # even if the tests run under nohup
+            os.execve(arguments[0], arguments, variables)
         return pid, terminal
 
-    def real(self, *args: str, log: Path | None = None, **faults: str) -> Answer:
-        """What it answers as a new Python, into a pipe or into the file `log`; the operator has agreed."""
-        words = self._words("--confirm=small", *args)
-        return command_line.real(*words, folder=self.folder, log=log, **self._variables("lost", faults))
+    def real(self, *args: str, log: Path | None = None, **faults: str) -> Result:
+        """Run with --confirm in a new interpreter, with output to a pipe or to the file `log`."""
+        arguments = self._arguments("--confirm=small", *args)
+        return command_line.real(*arguments, folder=self.folder, log=log, **self._variables("lost", faults))
 
-    def run(self, *args: str, verdict: str = "lost", **faults: str) -> Answer:
-        """What it answers; the operator has agreed."""
+    def run(self, *args: str, verdict: str = "lost", **faults: str) -> Result:
+        """Run with --confirm to the end."""
         return self.start("--confirm=small", *args, verdict=verdict, **faults).finish()
 
     def end(self) -> None:
-        """End what still runs."""
+        """Kill the runs that this project started and that are still running."""
         for started in self.started:
             if started.process.is_alive():
                 started.process.kill()
                 started.process.join()
 
     @property
-    def made(self) -> list[str]:
-        """The changes that were made, by step and host."""
+    def applied(self) -> list[str]:
+        """The changes that were applied, as step number and host."""
         return sorted(path.name for path in (self.folder / "made").iterdir())
 
     def records(self, kind: type[Kind]) -> list[Kind]:
-        """The journal's records of one kind, of the newest run; its chain of hashes is checked."""
+        """Return the newest run's journal records of one kind. The hash chain is verified."""
         newest = max(self.reports.glob("small/*/journal.jsonl"), key=lambda path: path.stat().st_mtime_ns)
         return [entry.record for entry in Journal(newest).entries() if isinstance(entry.record, kind)]
 

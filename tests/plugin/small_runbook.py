@@ -1,6 +1,6 @@
-"""A small runbook in a folder of its own, run by a real pytest in processes of its own.
+"""A small runbook for testing the barriers alone, run by a real pytest in separate processes.
 
-Its steps only leave stamps in a file. FAULTS (environment, JSON) says what an item does beside that: {"20 a": "fail"}.
+Its steps only append events to a file. The FAULTS variable (JSON) injects faults, for example {"20 a": "fail"}.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ from pathlib import Path
 import pytest
 import requorum
 
-# The barriers alone: the whole package takes longer to import than a run of this runbook takes.
-stages = sys.modules["requorum.plugin"] = types.ModuleType("requorum.plugin")
-stages.__path__ = [str(Path(requorum.__file__).parent / "plugin")]
+# Import only the barriers: importing the whole package takes longer than running this runbook.
+package = sys.modules["requorum.plugin"] = types.ModuleType("requorum.plugin")
+package.__path__ = [str(Path(requorum.__file__).parent / "plugin")]
 
 from requorum.plugin import barriers
 from requorum.plugin.ordering import Place
@@ -67,7 +67,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "place(number, parallel=False, blocks=True): where a step stands")
+    config.addinivalue_line("markers", "place(number, parallel=False, blocks=True): a step's position")
     barriers.install(
         config, place_of, block_on_failure=not config.option.preconditions,
         on_not_run=lambda nodeid, why: note("not_run", nodeid=nodeid, why=why),
@@ -96,7 +96,7 @@ def act(request, host):
     number = request.node.get_closest_marker("place").args[0]
     fault = FAULTS.get(f"{number} {host}", "")
     note("events", what="begin", number=number, host=host, pid=os.getpid())
-    if fault == "meet":  # ends only if its siblings run at the same time
+    if fault == "meet":  # finishes only if the other hosts run concurrently
         (HERE / f"met-{number}-{host}").touch()
         wait_for(*(f"met-{number}-{other}" for other in HOSTS))
     elif fault == "wait":
@@ -131,13 +131,13 @@ def test_two(host, act):
 @pytest.mark.place(10)
 def test_one(host, act):
     if act == "skip":
-        pytest.skip("holds already")
+        pytest.skip("already applied")
     assert act != "fail"
 """
 
 ROOT = Path(__file__).resolve().parents[2]
 WITHOUT = ("cacheprovider", "pytest11.testinfra", "allure_pytest")
-"""Plugins that the small runbook does not need; testinfra's would give its own ids to what is named `host`."""
+"""Plugins that the small runbook does not need. testinfra would give its own ids to a parameter named `host`."""
 
 
 @dataclass(frozen=True)
@@ -150,7 +150,7 @@ class Event:
 
 @dataclass
 class Rehearsal:
-    """One run of the small runbook, and what it left."""
+    """One run of the small runbook, and its results."""
 
     folder: Path
     started: list[subprocess.Popen[str]] = field(default_factory=list)
@@ -162,7 +162,7 @@ class Rehearsal:
         given = {key.replace("_", " "): fault for key, fault in faults.items()}
         environment = {key: value for key, value in os.environ.items() if not key.startswith("PYTEST_")}
         environment |= {"PYTHONPATH": str(ROOT), "FAULTS": json.dumps(given), "COLUMNS": "200"}
-        environment["TMPDIR"] = str(self.folder)  # what a killed controller leaves behind goes with the folder
+        environment["TMPDIR"] = str(self.folder)  # so that a killed controller's files are cleaned up too
         process = subprocess.Popen(
             command, cwd=self.folder, env=environment, text=True, start_new_session=True,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
@@ -193,7 +193,7 @@ class Rehearsal:
         return {str(line["nodeid"]): str(line["why"]) for line in self._lines("not_run")}
 
     def reports(self, outcome: str) -> dict[str, str]:
-        """Name and text of each report with this outcome; teardowns that passed are left out."""
+        """Return the name and text of each report with this outcome, except for passed setups and teardowns."""
         return {
             str(line["nodeid"]).rpartition("::")[2]: str(line["text"])
             for line in self._lines("reports")
@@ -215,7 +215,7 @@ class Rehearsal:
 
 
 def make(folder: Path) -> Rehearsal:
-    """The small runbook, written to `folder`. Its files stand in another order than its steps."""
+    """Write the small runbook to `folder`. The order of its files differs from the order of its steps."""
     for name, text in {
         "pytest.ini": "[pytest]\n",
         "conftest.py": CONFTEST,

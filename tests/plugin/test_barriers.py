@@ -1,4 +1,4 @@
-"""Order and barriers, with real pytest processes: one, and xdist's controller with its workers."""
+"""Order and barriers with real pytest processes: a single one, and xdist's controller with workers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from requorum.plugin.ordering import Place, Placed, groups_of
-from requorum.plugin.permits import CONTROLLER, FOLDER, Gate, Permits
+from requorum.plugin.permits import CONTROLLER, DIRECTORY, Gate, Permits
 from tests.plugin import small_runbook
 from tests.plugin.small_runbook import Rehearsal
 
@@ -31,8 +31,8 @@ def rehearsal(tmp_path: Path) -> Iterator[Rehearsal]:
     run.kill_what_is_left()
 
 
-def alive(pid: int) -> bool:
-    """Whether the process runs; one that ended and was not yet collected does not."""
+def is_running(pid: int) -> bool:
+    """Return whether the process is running. A zombie is not."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
     except FileNotFoundError:
@@ -40,7 +40,7 @@ def alive(pid: int) -> bool:
 
 
 def assert_barriers_hold(run: Rehearsal) -> None:
-    """A step begins when the one before has ended everywhere; a serial step is on one host at a time."""
+    """Assert that steps never overlap, and that a serial step runs on one host at a time."""
     running: list[tuple[int, str]] = []
     for event in run.events:
         if event.what == "end":
@@ -76,22 +76,22 @@ def test_a_permit_is_used_once(tmp_path: Path) -> None:
     assert not permits.take(7)
 
 
-@pytest.mark.parametrize(("controller", "passed_over"), [(os.getppid(), None), (1 << 30, True)], ids=["alive", "dead"])
-def test_a_permit_of_a_dead_controller_is_void(tmp_path: Path, controller: int, passed_over: bool | None) -> None:
-    handed = {FOLDER: str(tmp_path), CONTROLLER: controller, "workerid": "gw0"}
-    config = SimpleNamespace(workerinput=handed, option=SimpleNamespace(maxfail=1))
+@pytest.mark.parametrize(("controller", "skipped"), [(os.getppid(), None), (1 << 30, True)], ids=["alive", "dead"])
+def test_a_permit_of_a_dead_controller_is_void(tmp_path: Path, controller: int, skipped: bool | None) -> None:
+    workerinput = {DIRECTORY: str(tmp_path), CONTROLLER: controller, "workerid": "gw0"}
+    config = SimpleNamespace(workerinput=workerinput, option=SimpleNamespace(maxfail=1))
     item = Mock(nodeid="x.py::test_x[b]", location=("x.py", 0, "test_x"))
     gate = Gate(cast(pytest.Config, config), lambda item: Place(10, "b", 0, False))
     gate.pytest_collection_finish(cast(pytest.Session, SimpleNamespace(items=[item])))
     Permits(tmp_path).grant(0)
-    assert gate.pytest_runtest_protocol(item) is passed_over
+    assert gate.pytest_runtest_protocol(item) is skipped
 
 
 @pytest.mark.parametrize(
     "args", [PLAIN, ("-n0",), ("-n1",), ("-n2",), ("-n5", "--dist=worksteal")], ids=lambda args: args[-1]
 )
 def test_the_order_is_the_same_however_it_runs(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
-    """Every process shuffles its items in its own way first; a skipped item is no failure."""
+    """Each process shuffles its items differently first. A skipped item is not a failure."""
     assert rehearsal.run(*args, **{"10_a": "skip"}) == 0, rehearsal.output
     begun = rehearsal.stamps("begin")
     if args in (PLAIN, ("-n0",), ("-n1",)):
@@ -111,7 +111,7 @@ def test_hosts_of_a_parallel_step_run_at_once_and_stay_with_their_worker(rehears
 
 
 @pytest.mark.parametrize("args", [PLAIN, ("-n2",)], ids=["plain", "n2"])
-def test_a_failure_lets_the_siblings_finish_and_blocks_what_comes_after(
+def test_a_failure_lets_the_other_hosts_finish_and_blocks_later_steps(
     rehearsal: Rehearsal, args: tuple[str, ...]
 ) -> None:
     assert rehearsal.run(*args, **{"20_b": "fail"}) == 1
@@ -122,16 +122,14 @@ def test_a_failure_lets_the_siblings_finish_and_blocks_what_comes_after(
 
 
 @both
-def test_a_failure_in_a_serial_step_blocks_the_hosts_after(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
+def test_a_failure_in_a_serial_step_blocks_its_remaining_hosts(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
     assert rehearsal.run(*args, **{"30_a": "fail"}) == 1
     assert sorted(rehearsal.stamps("begin")) == sorted(ORDER[:8])
     assert_blocked(rehearsal, ["test_three[c]", *AFTER_20[3:]], "step 30 (test_three) failed on a")
 
 
 @both
-def test_a_failure_in_a_step_that_does_not_block_lets_the_rest_go_on(
-    rehearsal: Rehearsal, args: tuple[str, ...]
-) -> None:
+def test_a_failure_in_a_non_blocking_step_lets_the_run_continue(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
     for steps in rehearsal.folder.glob("test_*.py"):
         steps.write_text(steps.read_text().replace("place(30)", "place(30, blocks=False)"))
     assert rehearsal.run(*args, **{"30_a": "fail", "40_b": "fail"}) == 1
@@ -142,7 +140,7 @@ def test_a_failure_in_a_step_that_does_not_block_lets_the_rest_go_on(
 
 
 @both
-def test_x_stops_after_the_present_step(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
+def test_x_stops_after_the_current_step(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
     assert rehearsal.run(*args, "-x", **{"20_b": "fail"}) == 1
     assert sorted(rehearsal.stamps("end")) == sorted(ORDER[:6])
     assert rehearsal.reports("skipped") == {}
@@ -152,7 +150,7 @@ def test_x_stops_after_the_present_step(rehearsal: Rehearsal, args: tuple[str, .
 
 
 @both
-def test_without_blocking_a_failure_keeps_nothing_from_running(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
+def test_without_blocking_every_step_runs_despite_failures(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
     assert rehearsal.run(*args, "--preconditions", **{"10_b": "fail", "20_a": "fail"}) == 1
     assert sorted(rehearsal.stamps("end")) == sorted(ORDER)
     assert_barriers_hold(rehearsal)
@@ -167,20 +165,20 @@ def test_an_expected_failure_blocks_too(rehearsal: Rehearsal) -> None:
 
 
 @both
-def test_what_cannot_be_collected_lets_nothing_begin(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
+def test_a_collection_error_blocks_every_step(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
     (rehearsal.folder / "test_m.py").write_text("import no_such_module\n")
     assert rehearsal.run(*args, "--continue-on-collection-errors") != 0
     assert rehearsal.events == []
     assert "test_m.py could not be collected" in " ".join(rehearsal.reports("skipped").values())
 
 
-def test_workers_that_collect_different_steps_begin_nothing(rehearsal: Rehearsal) -> None:
+def test_workers_that_collect_different_steps_run_nothing(rehearsal: Rehearsal) -> None:
     assert rehearsal.run("-n2", **{"collection_gw1": "fewer"}) == 1, rehearsal.output
     assert rehearsal.events == []
-    assert "collected other steps than worker" in rehearsal.output
+    assert "collected different steps from worker" in rehearsal.output
 
 
-def test_a_worker_that_dies_before_the_first_step_lets_nothing_begin(rehearsal: Rehearsal) -> None:
+def test_a_worker_that_dies_during_collection_blocks_every_step(rehearsal: Rehearsal) -> None:
     assert rehearsal.run("-n2", **{"collection_gw1": "die"}) not in (0, 5), rehearsal.output
     assert rehearsal.events == []
 
@@ -196,44 +194,46 @@ def test_a_step_whose_worker_died_is_interrupted_and_never_run_again(
     assert sorted(rehearsal.stamps("end")) == sorted(stamp for stamp in begun if stamp != "20 b")
     failed = rehearsal.reports("failed")
     assert list(failed) == ["test_two[b]"]
-    assert failed["test_two[b]"].startswith("INTERRUPTED: step 20 (test_two) began on b and did not end")
+    assert failed["test_two[b]"].startswith("INTERRUPTED: step 20 (test_two) started on b and did not finish")
     ended = {f"test_two[{stamp[3:]}]" for stamp in rehearsal.stamps("end") if stamp.startswith("20")}
     left = {f"test_two[{host}]" for host in "ac"} - ended
     assert_blocked(rehearsal, [*left, *AFTER_20], "step 20 (test_two) was interrupted on b")
     assert "maxworkerrestart" not in rehearsal.output
 
 
-def test_workers_whose_controller_is_killed_finish_their_item_and_begin_no_other(rehearsal: Rehearsal) -> None:
-    """With two workers one of three hosts waits its turn: it does not get it."""
+def test_workers_of_a_killed_controller_finish_their_item_and_start_no_other(rehearsal: Rehearsal) -> None:
+    """With two workers, one of the three hosts is still queued. It never starts."""
     controller = rehearsal.start("-n2", **{f"20_{host}": "wait" for host in "bac"})
     rehearsal.until(lambda: len(rehearsal.stamps("begin")) == 5, "the parallel step to begin")
     pids = {event.pid for event in rehearsal.events}
     os.kill(controller.pid, signal.SIGKILL)
     controller.wait(timeout=10)
     (rehearsal.folder / "go").touch()
-    rehearsal.until(lambda: not any(alive(pid) for pid in pids), "the workers to end")
+    rehearsal.until(lambda: not any(is_running(pid) for pid in pids), "the workers to end")
     assert len(rehearsal.stamps("begin")) == 5
     assert sorted(rehearsal.stamps("end")) == sorted(rehearsal.stamps("begin"))
 
 
 @pytest.mark.parametrize("args", [PLAIN, ("-n2",)], ids=["plain", "n2"])
 @pytest.mark.parametrize("whole_group", [False, True], ids=["controller", "terminal"])
-def test_after_ctrl_c_nothing_begins(rehearsal: Rehearsal, args: tuple[str, ...], whole_group: bool) -> None:
+def test_nothing_starts_after_ctrl_c(rehearsal: Rehearsal, args: tuple[str, ...], whole_group: bool) -> None:
     at_once = 1 if args == PLAIN else int(args[0][2:])
     process = rehearsal.start(*args, **{f"20_{host}": "wait" for host in "bac"})
     rehearsal.until(lambda: len(rehearsal.stamps("begin")) == 3 + at_once, "the parallel step to begin")
     (os.killpg if whole_group else os.kill)(process.pid, signal.SIGINT)
-    rehearsal.until(lambda: len(rehearsal.not_run) == 9 - at_once, "the controller to account for what was not run")
+    rehearsal.until(
+        lambda: len(rehearsal.not_run) == 9 - at_once, "the controller to report the steps that did not run"
+    )
     (rehearsal.folder / "go").touch()
     assert rehearsal.finish(process) == 2, rehearsal.output
     assert len(rehearsal.stamps("begin")) == 3 + at_once
-    assert set(rehearsal.not_run.values()) == {"the run was interrupted by Ctrl-C, SIGTERM or a hang-up"}
+    assert set(rehearsal.not_run.values()) == {"the run was interrupted by Ctrl-C, SIGTERM or SIGHUP"}
     failed = rehearsal.reports("failed")
     assert len(failed) == at_once
     assert all(text.startswith("INTERRUPTED: ") for text in failed.values())
 
 
-def test_a_worker_that_is_interrupted_alone_stops_the_run(rehearsal: Rehearsal) -> None:
+def test_interrupting_one_worker_stops_the_run(rehearsal: Rehearsal) -> None:
     assert rehearsal.run(*WORKERS, **{"30_b": "interrupt"}) == 2, rehearsal.output
     assert "30 a" not in rehearsal.stamps("begin")
     assert list(rehearsal.reports("failed")) == ["test_three[b]"]

@@ -1,7 +1,7 @@
-"""Bad command lines and bad inventories: each gets its field or option, the fix, an exit code, and no traceback.
+"""Invalid command lines and inventories: each error names the field or option and the fix, without a traceback.
 
-The corpus of inventories with each error and line is in tests/unit/inventory; here they come the way an operator meets
-them. Nothing in this file may leave a folder of a run, but where a host was looked for.
+tests/unit/inventory checks every inventory error in detail. Here they are tested as an operator sees them. Only a run
+that contacts a host may leave a run directory.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ GOOD = "cluster: prod\nssh: {port: 1}\netcd: {hosts: {a.example.com: {address: 1
 
 @pytest.fixture
 def good(tmp_path: Path) -> str:
-    """An inventory that is right, of a host where no sshd listens."""
+    """The option for a valid inventory whose host has no sshd."""
     file = tmp_path / "prod.yaml"
     file.write_text(GOOD)
     return f"--inventory={file}"
@@ -30,8 +30,8 @@ def reports(tmp_path: Path) -> Path:
     return tmp_path / "reports"
 
 
-def of(*hosts: str, more: str = "") -> str:
-    """An inventory's text, from the text of each host."""
+def inventory_text(*hosts: str, more: str = "") -> str:
+    """Return an inventory's text, given the text of each host."""
     return f"cluster: prod\netcd:\n  hosts:\n    {{{', '.join(hosts)}}}\n{more}"
 
 
@@ -48,40 +48,60 @@ INVENTORIES = [
     ("no cluster", b"etcd: {hosts: {a: {address: 127.0.0.1}}}\n", ["cluster"]),
     ("no hosts", b"cluster: prod\netcd: {hosts: {}}\n", ["etcd.hosts"]),
     ("hosts a list", b"cluster: prod\netcd: {hosts: [a, b]}\n", ["etcd.hosts", "found a list"]),
-    ("cluster a number", of(A).replace("prod", "7").encode(), ["cluster", "the number 7", "put it in quotes"]),
-    ("port text", of(A, more="ssh: {port: ssh}\n").encode(), ["ssh.port", "a port from 1 to 65535", "such as 22"]),
-    ("port too high", of(A, more="ssh: {port: 70000}\n").encode(), ["ssh.port", "the number 70000"]),
-    ("lost text", of("a: {lost: maybe}", B).encode(), ["etcd.hosts[a].lost", "expected true or false"]),
-    ("unknown field", of(A, more="confrim: false\n").encode(), ["confrim", "did you mean 'confirm'?"]),
-    ("host twice", of(A, A).encode(), ["etcd.hosts[a]", "a second time", "keep one of them"]),
-    ("field twice", of(A, more="cluster: other\n").encode(), ["cluster", "a second time"]),
-    ("address twice", of(A, "b: {address: 127.0.0.1}").encode(), ["etcd.hosts[b]", "127.0.0.1"]),
-    ("rejoin unknown", of(A, B, more="  rejoin: [c]\n").encode(), ["etcd.rejoin", "'c'"]),
-    ("survivor lost", of("a: {lost: true}", B, more="  survivor: a\n").encode(), ["etcd.survivor", "lost"]),
-    ("survivor unknown", of(A, B, more="  survivor: c\n").encode(), ["etcd.survivor", "'c'"]),
-    ("all lost", of("a: {lost: true}", "b: {lost: true}").encode(), ["lost"]),
-    ("key not there", of(A, more="ssh: {identity_file: /nowhere/id}\n").encode(), ["ssh.identity_file", "/nowhere/id"]),
-    ("key a folder", of(A, more="ssh: {identity_file: /etc}\n").encode(), ["ssh.identity_file", "regular file"]),
-    ("known hosts not there", of(A, more="ssh: {known_hosts: /nowhere}\n").encode(), ["ssh.known_hosts", "/nowhere"]),
-    ("name unresolved", of("no-such-host.invalid: {}").encode(), ["no-such-host.invalid", "address"]),
+    (
+        "cluster a number",
+        inventory_text(A).replace("prod", "7").encode(),
+        ["cluster", "the number 7", "put it in quotes"],
+    ),
+    (
+        "port text",
+        inventory_text(A, more="ssh: {port: ssh}\n").encode(),
+        ["ssh.port", "a port from 1 to 65535", "such as 22"],
+    ),
+    ("port too high", inventory_text(A, more="ssh: {port: 70000}\n").encode(), ["ssh.port", "the number 70000"]),
+    ("lost text", inventory_text("a: {lost: maybe}", B).encode(), ["etcd.hosts[a].lost", "expected true or false"]),
+    ("unknown field", inventory_text(A, more="confrim: false\n").encode(), ["confrim", "did you mean 'confirm'?"]),
+    ("host twice", inventory_text(A, A).encode(), ["etcd.hosts[a]", "a second time", "keep one of them"]),
+    ("field twice", inventory_text(A, more="cluster: other\n").encode(), ["cluster", "a second time"]),
+    ("address twice", inventory_text(A, "b: {address: 127.0.0.1}").encode(), ["etcd.hosts[b]", "127.0.0.1"]),
+    ("rejoin unknown", inventory_text(A, B, more="  rejoin: [c]\n").encode(), ["etcd.rejoin", "'c'"]),
+    ("survivor lost", inventory_text("a: {lost: true}", B, more="  survivor: a\n").encode(), ["etcd.survivor", "lost"]),
+    ("survivor unknown", inventory_text(A, B, more="  survivor: c\n").encode(), ["etcd.survivor", "'c'"]),
+    ("all lost", inventory_text("a: {lost: true}", "b: {lost: true}").encode(), ["lost"]),
+    (
+        "key not there",
+        inventory_text(A, more="ssh: {identity_file: /nowhere/id}\n").encode(),
+        ["ssh.identity_file", "/nowhere/id"],
+    ),
+    (
+        "key a folder",
+        inventory_text(A, more="ssh: {identity_file: /etc}\n").encode(),
+        ["ssh.identity_file", "regular file"],
+    ),
+    (
+        "known hosts not there",
+        inventory_text(A, more="ssh: {known_hosts: /nowhere}\n").encode(),
+        ["ssh.known_hosts", "/nowhere"],
+    ),
+    ("name unresolved", inventory_text("no-such-host.invalid: {}").encode(), ["no-such-host.invalid", "address"]),
     ("python object", b"!!python/object:os.system {}\n", ["the tag", "plain YAML only"]),
-    ("backup in root", of(A, more="backup: {directory: /}\n").encode(), ["backup.directory"]),
+    ("backup in root", inventory_text(A, more="backup: {directory: /}\n").encode(), ["backup.directory"]),
 ]
 
 
 @pytest.mark.parametrize(("text", "parts"), [case[1:] for case in INVENTORIES], ids=[case[0] for case in INVENTORIES])
-def test_a_bad_inventory_is_told_with_line_field_and_fix(tmp_path: Path, text: bytes, parts: list[str]) -> None:
+def test_an_invalid_inventory_is_reported_with_line_and_field(tmp_path: Path, text: bytes, parts: list[str]) -> None:
     file = tmp_path / "bad.yaml"
     file.write_bytes(text)
-    answer = run(RUNBOOK, f"--inventory={file}", f"--reports={tmp_path / 'reports'}")
-    answer.assert_told(USAGE, "the inventory is not right; nothing was done", f"{file}:", "; fix: ", *parts)
+    result = run(RUNBOOK, f"--inventory={file}", f"--reports={tmp_path / 'reports'}")
+    result.assert_output(USAGE, "The inventory is invalid. Nothing was changed.", f"{file}:", "; fix: ", *parts)
     assert not (tmp_path / "reports").exists()
 
 
-SUBSET = ["a recovery runs whole and in order", "--preconditions"]
-NOTHING = ["no step would run, and all would count as passed", "--collect-only"]
-HOSTS = ["the inventory says which hosts there are"]
-HERE = ["workers run on this machine only", "-n NUMBER"]
+SUBSET = ["A recovery must run every step, in order", "--preconditions"]
+NOTHING = ["No step would run, yet all would count as passed", "--collect-only"]
+HOSTS = ["The inventory lists the hosts"]
+LOCAL = ["Workers must run on the control node", "-n NUMBER"]
 COMMAND_LINES: list[tuple[str, list[str]]] = [
     ("-k fence", ["-k is refused", *SUBSET]),
     ("-m slow", ["-m is refused", *SUBSET]),
@@ -98,17 +118,17 @@ COMMAND_LINES: list[tuple[str, list[str]]] = [
     ("--setup-plan", ["--setup-plan is refused", *NOTHING]),
     ("--plan --setup-only", ["--setup-only is refused", *NOTHING]),
     ("--preconditions --setup-plan", ["--setup-plan is refused", *NOTHING]),
-    ("--cache-show", ["--cache-show is refused", "nothing to show"]),
-    ("--cache-show=*", ["--cache-show is refused", "nothing to show"]),
-    ("--plan --cache-show", ["--cache-show is refused", "nothing to show"]),
+    ("--cache-show", ["--cache-show is refused", "no pytest cache to show"]),
+    ("--cache-show=*", ["--cache-show is refused", "no pytest cache to show"]),
+    ("--plan --cache-show", ["--cache-show is refused", "no pytest cache to show"]),
     ("--max-warnings=9", ["--max-warnings is refused", "6"]),
     ("--continue-on-collection-errors", ["--continue-on-collection-errors is refused", *SUBSET]),
     ("--doctest-glob=*.py", ["--doctest-glob is refused", *SUBSET]),
     ("--inversion=x", ["--inversion is refused", *SUBSET]),
-    ("--junitxml=/proc/none/x.xml", ["--junit-xml /proc/none/x.xml cannot be written", "name another file"]),
-    ("--log-file=/proc/none/x", ["--log-file /proc/none/x cannot be written", "name another file"]),
-    ("--break-lock=", ["--break-lock names no run", "--plan"]),
-    ("--collect-only --break-lock=r1", ["--break-lock is not for --collect-only, which locks nothing"]),
+    ("--junitxml=/proc/none/x.xml", ["`--junit-xml /proc/none/x.xml` cannot be written", "Choose another file"]),
+    ("--log-file=/proc/none/x", ["`--log-file /proc/none/x` cannot be written", "Choose another file"]),
+    ("--break-lock=", ["--break-lock needs the name of a run", "--plan"]),
+    ("--collect-only --break-lock=r1", ["--break-lock cannot be used with --collect-only, which takes no locks"]),
     ("--setup-show", ["--setup-show is refused", *SUBSET]),
     ("--pdb", ["--pdb is refused", *SUBSET]),
     ("--trace", ["--trace is refused", *SUBSET]),
@@ -116,104 +136,111 @@ COMMAND_LINES: list[tuple[str, list[str]]] = [
     ("--doctest-modules", ["--doctest-modules is refused", *SUBSET]),
     ("--allure-features=x", ["--allure-features is refused", *SUBSET]),
     ("--allure-ids=x", ["--allure-ids is refused", *SUBSET]),
-    ("--hosts=local://", ["--hosts is not for Requorum", *HOSTS]),
-    ("--connection=ssh", ["--connection is not for Requorum", *HOSTS]),
-    ("--sudo", ["--sudo is not for Requorum", *HOSTS]),
-    ("--sudo-user=root", ["--sudo-user is not for Requorum", *HOSTS]),
-    ("--ansible-inventory=/etc/hosts", ["--ansible-inventory is not for Requorum", *HOSTS]),
-    ("--force-ansible", ["--force-ansible is not for Requorum", *HOSTS]),
-    ("--ssh-config=/x", ["--ssh-config is not for Requorum", *HOSTS]),
-    ("--ssh-identity-file=/x", ["--ssh-identity-file is not for Requorum", *HOSTS]),
-    ("--nagios", ["--nagios is not for Requorum", *HOSTS]),
-    ("--confirm=other", ["--confirm other", "cluster prod", "nothing was done"]),
-    ("--plan --preconditions", ["are different runs", "give one of them"]),
-    ("--alluredir=/tmp/x", ["--alluredir is not for Requorum", "under reports/"]),
+    ("--hosts=local://", ["--hosts is refused", *HOSTS]),
+    ("--connection=ssh", ["--connection is refused", *HOSTS]),
+    ("--sudo", ["--sudo is refused", *HOSTS]),
+    ("--sudo-user=root", ["--sudo-user is refused", *HOSTS]),
+    ("--ansible-inventory=/etc/hosts", ["--ansible-inventory is refused", *HOSTS]),
+    ("--force-ansible", ["--force-ansible is refused", *HOSTS]),
+    ("--ssh-config=/x", ["--ssh-config is refused", *HOSTS]),
+    ("--ssh-identity-file=/x", ["--ssh-identity-file is refused", *HOSTS]),
+    ("--nagios", ["--nagios is refused", *HOSTS]),
+    ("--confirm=other", ["--confirm other", "cluster, prod", "Nothing was changed"]),
+    ("--plan --preconditions", ["cannot be combined", "Give only one of them"]),
+    ("--alluredir=/tmp/x", ["--alluredir is refused", "under reports/"]),
     ("--pastebin=all", ["--pastebin is refused", "publish"]),
     ("--looponfail", ["--looponfail is refused"]),
     ("--plan --looponfail", ["--looponfail is refused"]),
-    ("--dist=load --tx=ssh=elsewhere", ["--tx ssh=elsewhere is refused", *HERE]),
-    ("--dist=load --tx=popen//python=python2", ["is refused", *HERE]),
-    ("-n2 --px=ssh=elsewhere", ["--px and --rsyncdir are refused", *HERE]),
+    ("--dist=load --tx=ssh=elsewhere", ["`--tx ssh=elsewhere` is refused", *LOCAL]),
+    ("--dist=load --tx=popen//python=python2", ["is refused", *LOCAL]),
+    ("-n2 --px=ssh=elsewhere", ["--px and --rsyncdir are refused", *LOCAL]),
     ("-n x", ["-n"]),
-    ("-n -1", ["-n -1 is no number of workers", "leave it out"]),
-    ("-p no:terminal", ["-p no:terminal is refused", "leave it out"]),
-    ("-p no:terminalreporter", ["-p no:terminalreporter is refused", "leave it out"]),
-    ("-p no:capture", ["-p no:capture is refused", "leave it out"]),
-    ("-p no:capturemanager", ["-p no:capturemanager is refused", "leave it out"]),
-    ("-p no:funcmanage", ["-p no:funcmanage is refused", "leave it out"]),
-    ("-p no:assertion", ["-p no:assertion is refused", "leave it out"]),
-    ("-p no:requorum-steps", ["-p no:requorum-steps is refused"]),
-    ("-p no:requorum-barriers", ["-p no:requorum-barriers is refused"]),
+    ("-n -1", ["-n -1 is not a valid number of workers", "omit it"]),
+    ("-p no:terminal", ["`-p no:terminal` is refused", "Requorum needs that plugin"]),
+    ("-p no:terminalreporter", ["`-p no:terminalreporter` is refused", "Requorum needs that plugin"]),
+    ("-p no:capture", ["`-p no:capture` is refused", "Requorum needs that plugin"]),
+    ("-p no:capturemanager", ["`-p no:capturemanager` is refused", "Requorum needs that plugin"]),
+    ("-p no:funcmanage", ["`-p no:funcmanage` is refused", "Requorum needs that plugin"]),
+    ("-p no:assertion", ["`-p no:assertion` is refused", "Requorum needs that plugin"]),
+    ("-p no:requorum-steps", ["`-p no:requorum-steps` is refused"]),
+    ("-p no:requorum-barriers", ["`-p no:requorum-barriers` is refused"]),
     ("-p no:requorum.plugin.hooks", ["unrecognized arguments: --inventory"]),
     ("--noconftest", ["unrecognized arguments: --inventory"]),
-    ("-o python_functions=test_verdict", ["a recovery runs whole", "would be left out", "nothing was done"]),
-    ("-o python_files=test_1*", ["a recovery runs whole", "would be left out", "nothing was done"]),
-    ("--assert=plain", ["--assert=plain", "every precondition would pass"]),
+    (
+        "-o python_functions=test_verdict",
+        ["A recovery must run every step", "would be left out", "Nothing was changed"],
+    ),
+    ("-o python_files=test_1*", ["A recovery must run every step", "would be left out", "Nothing was changed"]),
+    ("--assert=plain", ["--assert=plain", "every precondition could pass"]),
     ("--conf prod", ["unrecognized arguments: --conf"]),  # no abbreviations: --conf could be --confcutdir
     ("--precond", ["unrecognized arguments: --precond"]),
 ]
 
 
-@pytest.mark.parametrize(("words", "parts"), COMMAND_LINES, ids=[words for words, _ in COMMAND_LINES])
-def test_a_bad_option_is_refused_with_the_reason(good: str, reports: Path, words: str, parts: list[str]) -> None:
-    run(RUNBOOK, good, f"--reports={reports}", *words.split()).assert_told(USAGE, *parts)
+@pytest.mark.parametrize(("arguments", "parts"), COMMAND_LINES, ids=[arguments for arguments, _ in COMMAND_LINES])
+def test_a_bad_option_is_refused_with_the_reason(good: str, reports: Path, arguments: str, parts: list[str]) -> None:
+    run(RUNBOOK, good, f"--reports={reports}", *arguments.split()).assert_output(USAGE, *parts)
 
 
 @pytest.mark.parametrize(
     ("paths", "parts"),
     [
-        (["runbook/test_1_survey.py"], ["a part of the runbook is refused", "write `pytest runbook/`"]),
-        (["runbook/test_1_survey.py::test_verdict"], ["a part of the runbook is refused"]),
-        (["runbook/no_such_file.py"], ["a part of the runbook is refused"]),
-        (["runbook/", "tests/"], ["runbook/ and checks/ are run alone"]),
-        (["runbook/", "checks/"], ["runbook/ and checks/ are run alone"]),
-        (["runbook/", "/tmp"], ["runbook/ and checks/ are run alone: /tmp is another thing", "--inventory before it"]),
-        ([], ["--inventory says what to run on, and nothing says what to run", "pytest runbook/"]),
+        (["runbook/test_1_survey.py"], ["is only part of the runbook", "Use `pytest runbook/`"]),
+        (["runbook/test_1_survey.py::test_verdict"], ["is only part of the runbook"]),
+        (["runbook/no_such_file.py"], ["is only part of the runbook"]),
+        (["runbook/", "tests/"], ["runbook/ and checks/ must each be run alone"]),
+        (["runbook/", "checks/"], ["runbook/ and checks/ must each be run alone"]),
+        (
+            ["runbook/", "/tmp"],
+            ["runbook/ and checks/ must each be run alone. /tmp is in neither", "--inventory before it"],
+        ),
+        ([], ["--inventory was given, but no path says what to run", "pytest runbook/"]),
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else None,
 )
 def test_bad_paths_are_refused(good: str, reports: Path, paths: list[str], parts: list[str]) -> None:
-    run(*paths, good, f"--reports={reports}").assert_told(USAGE, *parts)
+    run(*paths, good, f"--reports={reports}").assert_output(USAGE, *parts)
     assert not reports.exists()
 
 
 def test_no_inventory_says_how_to_get_one() -> None:
-    real("runbook/").assert_told(USAGE, "no inventory", "--inventory FILE", "inventories/external.yaml")
+    real("runbook/").assert_output(USAGE, "No inventory was given", "--inventory FILE", "inventories/external.yaml")
 
 
-def test_two_inventories_are_one_too_many(good: str) -> None:
-    run(RUNBOOK, good, good).assert_told(USAGE, "--inventory was given more than once")
+def test_two_inventories_are_refused(good: str) -> None:
+    run(RUNBOOK, good, good).assert_output(USAGE, "--inventory was given more than once")
 
 
-def test_an_inventory_that_is_not_there_names_the_one_beside_it(tmp_path: Path, good: str) -> None:
-    answer = run(RUNBOOK, f"--inventory={tmp_path / 'prd.yaml'}")
-    answer.assert_told(USAGE, f"did you mean {tmp_path / 'prod.yaml'}?")
+def test_a_missing_inventory_suggests_a_similar_file(tmp_path: Path, good: str) -> None:
+    result = run(RUNBOOK, f"--inventory={tmp_path / 'prd.yaml'}")
+    result.assert_output(USAGE, f"did you mean {tmp_path / 'prod.yaml'}?")
 
 
 @pytest.mark.parametrize("value", ["", "."], ids=["empty", "folder"])
-def test_an_inventory_is_a_file(value: str) -> None:
-    run(RUNBOOK, f"--inventory={value}").assert_told(USAGE, "expected a file, found a directory")
+def test_the_inventory_must_be_a_file(value: str) -> None:
+    run(RUNBOOK, f"--inventory={value}").assert_output(USAGE, "expected a file, found a directory")
 
 
 @pytest.mark.parametrize(
-    "words", ["--plan", "--preconditions", "--abort", "--confirm=prod", "--confirm=", "--break-lock=r", "--break-lock="]
+    "arguments",
+    ["--plan", "--preconditions", "--abort", "--confirm=prod", "--confirm=", "--break-lock=r", "--break-lock="],
 )
-def test_checks_have_no_modes(good: str, words: str) -> None:
-    run(CHECKS, good, words).assert_told(USAGE, "belongs to runbook/: checks/ never change anything")
+def test_checks_have_no_modes(good: str, arguments: str) -> None:
+    run(CHECKS, good, arguments).assert_output(USAGE, "applies only to runbook/. checks/ never changes anything")
 
 
-@pytest.mark.parametrize("words", ["--cache-show", "--setup-plan", "--setup-only"])
-def test_checks_that_would_not_run_do_not_pass(good: str, words: str) -> None:
-    run(CHECKS, good, words).assert_told(USAGE, f"{words} is refused")
+@pytest.mark.parametrize("arguments", ["--cache-show", "--setup-plan", "--setup-only"])
+def test_checks_that_would_not_run_do_not_pass(good: str, arguments: str) -> None:
+    run(CHECKS, good, arguments).assert_output(USAGE, f"{arguments} is refused")
 
 
 @pytest.mark.parametrize("name", ["terminalreporter", "capturemanager"])
 def test_checks_of_several_clusters_need_the_same_plugins(good: str, name: str) -> None:
-    run(CHECKS, good, good, "-p", f"no:{name}").assert_told(USAGE, f"-p no:{name} is refused")
+    run(CHECKS, good, good, "-p", f"no:{name}").assert_output(USAGE, f"`-p no:{name}` is refused")
 
 
 @pytest.mark.parametrize(
-    ("path", "words", "shown"),
+    ("path", "arguments", "shown"),
     [
         (RUNBOOK, "-k verdict", "test_verdict[bastion]"),
         (RUNBOOK, "--abort -k undone", "test_can_be_undone[bastion]"),
@@ -221,31 +248,29 @@ def test_checks_of_several_clusters_need_the_same_plugins(good: str, name: str) 
     ],
     ids=["-k", "--abort -k", "a file"],
 )
-def test_a_part_of_the_outline_may_be_shown(good: str, reports: Path, path: str, words: str, shown: str) -> None:
-    """--collect-only runs nothing, so nothing is run by halves."""
-    answer = run(path, good, f"--reports={reports}", "--collect-only", *words.split())
-    answer.assert_told(0, shown)
+def test_collect_only_may_list_a_subset(good: str, reports: Path, path: str, arguments: str, shown: str) -> None:
+    """--collect-only runs nothing, so it cannot run half a recovery."""
+    result = run(path, good, f"--reports={reports}", "--collect-only", *arguments.split())
+    result.assert_output(0, shown)
     assert not reports.exists()
 
 
-def test_an_inventory_that_may_not_be_read_is_told(tmp_path: Path) -> None:
+def test_an_unreadable_inventory_is_reported(tmp_path: Path) -> None:
     if os.geteuid() == 0:
         pytest.skip("root may read every file")
     file = tmp_path / "prod.yaml"
     file.write_text(GOOD)
     file.chmod(0)
-    run(RUNBOOK, f"--inventory={file}").assert_told(USAGE, "permission denied", "change its mode")
+    run(RUNBOOK, f"--inventory={file}").assert_output(USAGE, "permission denied", "change its mode")
 
 
 @pytest.mark.parametrize("args", [(), ("-s",), ("--capture=no", "-q"), ("-x",), ("-v", "--tb=no")], ids=" ".join)
-def test_a_port_where_nobody_listens_leaves_the_verdict_unproven(
-    good: str, reports: Path, args: tuple[str, ...]
-) -> None:
-    """No usage error: the command line is right, and the cluster cannot be judged. Options that fit change nothing."""
-    answer = run(RUNBOOK, good, f"--reports={reports}", *args)
-    answer.assert_told(
+def test_a_closed_ssh_port_makes_the_verdict_unproven(good: str, reports: Path, args: tuple[str, ...]) -> None:
+    """This is not a usage error. Harmless pytest options do not change the result."""
+    result = run(RUNBOOK, good, f"--reports={reports}", *args)
+    result.assert_output(
         REFUSED, "unproven", "127.0.0.1 port 1 refuses connections", "check `port:` in the inventory",
-        "nothing was changed", "report.html",
+        "Nothing was changed", "report.html",
     )  # fmt: skip
     assert len(list(reports.glob("prod/*/summary.json"))) == 1
 
@@ -256,12 +281,12 @@ def test_a_port_where_nobody_listens_leaves_the_verdict_unproven(
     ids=["-O", "-OO", "PYTHONOPTIMIZE"],
 )
 def test_optimized_python_is_refused(good: str, python: tuple[str, ...], variables: dict[str, str]) -> None:
-    answer = real("runbook/", good, python=python, **variables)
-    assert answer.exit == USAGE, answer.output
-    assert "python -O, PYTHONOPTIMIZE and --assert=plain" in answer.output
-    assert "Traceback" not in answer.output
+    result = real("runbook/", good, python=python, **variables)
+    assert result.exit == USAGE, result.output
+    assert "python -O, PYTHONOPTIMIZE and --assert=plain" in result.output
+    assert "Traceback" not in result.output
 
 
-def test_the_project_is_where_these_tests_think_it_is() -> None:
+def test_the_helpers_find_the_checkout() -> None:
     assert (ROOT / "runbook" / "test_1_survey.py").is_file()
     assert "PYTEST_CURRENT_TEST" not in environment()

@@ -1,4 +1,4 @@
-"""The operator's word before the first change: asked for, typed, refused, interrupted."""
+"""The confirmation before the first change: typed, mistyped, interrupted, or given in advance."""
 
 from __future__ import annotations
 
@@ -13,76 +13,78 @@ from tests.plugin.small_project import ORDER, Project
 
 
 @pytest.mark.parametrize(
-    ("typed", "exit", "said"),
+    ("typed", "exit", "expected"),
     [
         ("small\n", 0, "3 of 3 members"),
         ("  small \n", 0, "3 of 3 members"),
-        ("smal\n", 6, "'small', found 'smal'"),
-        ("y\n", 6, "'small', found 'y'"),
-        ("\x04", 6, "'small', found ''"),
+        ("smal\n", 6, "You typed 'smal', but the cluster's name is 'small'."),
+        ("y\n", 6, "You typed 'y'"),
+        ("\x04", 6, "You typed ''"),
     ],
     ids=["right", "spaces", "wrong", "yes", "end-of-file"],
 )
-def test_the_operator_types_the_cluster_s_name(project: Project, typed: str, exit: int, said: str) -> None:
-    with project.asked() as (started, types):
+def test_the_operator_must_type_the_cluster_name(project: Project, typed: str, exit: int, expected: str) -> None:
+    with project.at_prompt() as (started, types):
         for line in (
-            "Survivor:  a: its data becomes the cluster.",
-            "Loss:      none.",
-            "Fenced:    b, c",
-            "Point of no return: step 42",
-            "no way back from there",
-            "Rejoining: b, c.",
+            "Survivor:  a. A new cluster will be forced from its data.",
+            "Data loss: None.",
+            "Fence:     b, c",
+            "The point of no return is forcing the new cluster.",
+            "Until then, --abort undoes everything.",
+            "Rejoin:    b, c.",
         ):
             assert line in started.output
         assert project.records(ChangeIntended) == []
         types(typed.encode())
-        answer = started.finish()
-    answer.assert_told(exit, said)
-    assert project.made == (ORDER if exit == 0 else [])
+        result = started.finish()
+    result.assert_output(exit, expected)
+    assert project.applied == (ORDER if exit == 0 else [])
     assert [record.given for record in project.records(Confirmed)] == [exit == 0]
     assert [record.exit for record in project.records(Ended)] == [exit]
 
 
 @pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
-def test_what_is_told_after_the_question_comes_in_its_order(project: Project, args: tuple[str, ...]) -> None:
-    with project.asked(*args) as (started, types):
+def test_output_after_the_prompt_is_in_order(project: Project, args: tuple[str, ...]) -> None:
+    with project.at_prompt(*args) as (started, types):
         types(b"small\n")
-        answer = started.finish()
-    words = ("Type the", "test session starts", "ok       10", "result    3 of 3 members", "report    ", "6 passed")
-    answer.assert_told(0, *words)
-    places = [answer.output.index(word) for word in words]
-    assert places == sorted(places), answer.output
+        result = started.finish()
+    parts = ("Type the", "test session starts", "ok       10", "RECOVERED 3 of 3 members", "report    ", "6 passed")
+    result.assert_output(0, *parts)
+    places = [result.output.index(part) for part in parts]
+    assert places == sorted(places), result.output
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_run_that_is_stopped_while_it_asks_has_not_begun(project: Project, number: int) -> None:
-    with project.asked() as (started, _):
+def test_a_signal_at_the_prompt_stops_the_run_before_any_step(project: Project, number: int) -> None:
+    with project.at_prompt() as (started, _):
         os.killpg(started.process.pid, number)
-        answer = started.finish()
-    answer.assert_told(2, "stopped   Ctrl-C, SIGTERM or a hang-up, before anything was begun", "nothing was changed")
-    assert "found ''" not in answer.output
-    assert "!!!" not in answer.output
-    assert answer.output.splitlines()[-1].startswith("report    ")
-    assert project.made == []
+        result = started.finish()
+    result.assert_output(
+        2, "stopped by Ctrl-C, SIGTERM or SIGHUP before any step started", "INTERRUPTED Nothing was changed"
+    )
+    assert "You typed" not in result.output
+    assert "!!!" not in result.output
+    assert result.output.splitlines()[-1].startswith("report    ")
+    assert project.applied == []
     assert [(record.result, record.exit) for record in project.records(Ended)] == [("interrupted", 2)]
     assert [(record.how, record.given) for record in project.records(Confirmed)] == [
-        ("stopped by Ctrl-C, SIGTERM or a hang-up while it asked", False)
+        ("interrupted at the prompt by Ctrl-C, SIGTERM or SIGHUP", False)
     ]
 
 
-def test_without_a_terminal_nothing_is_begun(project: Project) -> None:
-    answer = project.start().finish()
-    answer.assert_told(6, "there is no terminal to ask on", "the same command and --confirm small")
-    assert answer.output.count("nothing was changed") == 1
-    assert "Exit" not in answer.output
-    assert answer.output.splitlines()[-1].startswith("report    ")
-    assert project.made == []
+def test_without_a_terminal_no_step_starts(project: Project) -> None:
+    result = project.start().finish()
+    result.assert_output(6, "there is no terminal to ask on", "the same command with `--confirm small`")
+    assert result.output.count("Nothing was changed") == 1
+    assert "Exit" not in result.output
+    assert result.output.splitlines()[-1].startswith("report    ")
+    assert project.applied == []
     assert [(record.result, record.exit) for record in project.records(Ended)] == [("refused", 6)]
     summary = next(project.reports.glob("small/*/summary.json"))
     assert json.loads(summary.read_text())["exit"] == 6
 
 
-def test_the_inventory_may_say_that_nobody_is_asked(project: Project) -> None:
+def test_the_inventory_can_turn_off_the_prompt(project: Project) -> None:
     with (project.folder / "inventory.yaml").open("a") as file:
         file.write("confirm: false\n")
     assert project.start().finish().exit == 0
@@ -90,7 +92,7 @@ def test_the_inventory_may_say_that_nobody_is_asked(project: Project) -> None:
 
 
 @pytest.mark.parametrize("args", [("--plan",), ("--preconditions",), ("--collect-only",)])
-def test_nobody_is_asked_where_nothing_is_changed(project: Project, args: tuple[str, ...]) -> None:
-    answer = project.start(*args).finish()
-    assert "--confirm" not in answer.output
-    assert project.made == []
+def test_modes_that_change_nothing_do_not_prompt(project: Project, args: tuple[str, ...]) -> None:
+    result = project.start(*args).finish()
+    assert "--confirm" not in result.output
+    assert project.applied == []

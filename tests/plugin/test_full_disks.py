@@ -1,4 +1,4 @@
-"""A failure that a full disk may have caused says so: which disk, and what to do first."""
+"""If a full disk may have caused a failure, the failure names the disk and says to free space first."""
 
 from __future__ import annotations
 
@@ -16,25 +16,26 @@ from requorum.engine.run import Run
 from requorum.facts import disk
 from requorum.inventory import load
 from requorum.plugin import full_disks, postcondition, precondition
-from requorum.plugin.step import Now, StepFailedError, enter, unwritten
+from requorum.plugin.failure import StepFailedError
+from requorum.plugin.step import StepContext, journal_failure, set_current_step
 from requorum.remote import THIS_NODE, temp_directory
 
 
 @dataclass
-class Answer:
+class Result:
     stdout: str
 
 
 class Host:
-    """Stands in for a connection: what `stat` says, once every host is asked."""
+    """A fake connection. It returns the output of `stat` only once every host has been asked."""
 
-    def __init__(self, said: str, asked: Barrier) -> None:
-        self.said = said
+    def __init__(self, stdout: str, asked: Barrier) -> None:
+        self.stdout = said
         self.asked = asked
 
-    def run(self, script: str, *, seconds: float) -> Answer:
+    def run(self, script: str, *, seconds: float) -> Result:
         self.asked.wait(seconds)
-        return Answer(self.said)
+        return Result(self.stdout)
 
 
 @pytest.fixture
@@ -42,52 +43,52 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
     file = tmp_path / "inventory.yaml"
     file.write_text("cluster: small\netcd: {hosts: {a: {address: 127.0.0.1}, b: {address: 127.0.0.2}}}\n")
     found = Run("recovery", load(file), tmp_path, "run", "op@here", os.getpid(), ())
-    monkeypatch.setattr(full_disks, "_places", lambda run: {"a": ["/backup"], "b": ["/backup", "/etc"]})
+    monkeypatch.setattr(full_disks, "_paths", lambda run: {"a": ["/backup"], "b": ["/backup", "/etc"]})
     both = Barrier(2)
-    said = {"a": "9000 4096 9 9 /backup\n", "b": "0 4096 9 9 /backup\n0 4096 9 9 /etc\n"}
-    found.remotes = {name: Host(words, both) for name, words in said.items()}  # type: ignore[misc]
+    outputs = {"a": "9000 4096 9 9 /backup\n", "b": "0 4096 9 9 /backup\n0 4096 9 9 /etc\n"}
+    found.remotes = {name: Host(text, both) for name, text in outputs.items()}  # type: ignore[misc]
     return found
 
 
-def test_the_full_disk_of_any_host_is_named(run: Run) -> None:
-    found = full_disks.look(run, "a", "False == True")
-    assert found.found == "the disk of /backup, /etc on b is full"
-    assert found.advice == "make room on b first (df, df -i): what is half written there is not used"
+def test_a_full_disk_on_any_host_is_named(run: Run) -> None:
+    found = full_disks.find(run, "a", "False == True")
+    assert found.found == "The disk for /backup, /etc on b is full."
+    assert found.advice.startswith("First free disk space on b.")
 
 
-def test_a_disk_that_has_room_again_was_full(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(full_disks, "_places", lambda run: {})
-    assert full_disks.look(run, "a", "cp: No space left on device").found == "a disk on a was full"
+def test_a_disk_that_was_full_only_briefly_is_reported(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(full_disks, "_paths", lambda run: {})
+    assert full_disks.find(run, "a", "cp: No space left on device").found == "A disk on a was full."
 
 
-def test_no_word_of_disks_that_have_room(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(full_disks, "_places", lambda run: {})
-    assert full_disks.look(run, "a", "False == True") == full_disks.FullDisks()
+def test_disks_with_free_space_are_not_mentioned(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(full_disks, "_paths", lambda run: {})
+    assert full_disks.find(run, "a", "False == True") == full_disks.FullDisks()
 
 
-def test_the_disk_of_the_reports_counts(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(full_disks, "_places", lambda run: {})
+def test_the_disk_of_the_reports_is_checked_too(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(full_disks, "_paths", lambda run: {})
     monkeypatch.setattr(disk, "is_full", lambda *numbers: True)
-    assert full_disks.look(run, "a", "x").found == f"the disk of {run.folder} on the machine that runs this is full"
+    assert full_disks.find(run, "a", "x").found == f"The disk for {run.folder} on {THIS_NODE} is full."
 
 
-def test_a_word_that_fails_says_so_and_writes_it_down(run: Run) -> None:
-    enter(Now(run, "test_x[a]", "a"))
+def test_a_failed_phase_shows_and_journals_the_full_disk(run: Run) -> None:
+    set_current_step(StepContext(run, "test_x[a]", "a"))
     try:
         with pytest.raises(StepFailedError) as failed, postcondition("it writes", otherwise="look at the host"):
             raise AssertionError("it does not")
     finally:
-        enter(None)
-    assert failed.value.found == "it does not\nthe disk of /backup, /etc on b is full"
-    assert failed.value.advice.splitlines()[1:] == ["look at the host"]
+        set_current_step(None)
+    assert failed.value.failure.found == "it does not\nThe disk for /backup, /etc on b is full."
+    assert failed.value.failure.advice.splitlines()[1:] == ["look at the host"]
     ended = [entry.record for entry in Journal(run.journal.path).entries() if isinstance(entry.record, PhaseEnded)]
-    assert [record.found for record in ended] == [failed.value.found]
+    assert [record.found for record in ended] == [failed.value.failure.found]
 
 
-def test_a_full_temporary_directory_here_is_no_host_s(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It has room again once the word has failed."""
-    monkeypatch.setattr(full_disks, "_places", lambda run: {})
-    enter(Now(run, "test_x[a]", "a"))
+def test_a_full_temporary_directory_is_blamed_on_the_control_node(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The directory has free space again by the time the phase has failed."""
+    monkeypatch.setattr(full_disks, "_paths", lambda run: {})
+    set_current_step(StepContext(run, "test_x[a]", "a"))
     try:
         with (
             pytest.raises(StepFailedError) as failed,
@@ -96,35 +97,38 @@ def test_a_full_temporary_directory_here_is_no_host_s(run: Run, monkeypatch: pyt
         ):
             raise OSError(errno.ENOSPC, "No space left on device")
     finally:
-        enter(None)
-    assert (failed.value.host, failed.value.found.splitlines()[1:]) == (THIS_NODE, [f"a disk on {THIS_NODE} was full"])
-    assert "TMPDIR" in failed.value.advice
-    assert "tail" not in failed.value.advice
+        set_current_step(None)
+    assert (failed.value.failure.host, failed.value.failure.found.splitlines()[1:]) == (
+        THIS_NODE,
+        [f"A disk on {THIS_NODE} was full."],
+    )
+    assert "TMPDIR" in failed.value.failure.advice
+    assert "tail" not in failed.value.failure.advice
 
 
-@pytest.mark.parametrize("holds", [True, False])
-def test_a_journal_on_a_full_disk_does_not_hide_the_failure(
-    run: Run, monkeypatch: pytest.MonkeyPatch, holds: bool
+@pytest.mark.parametrize("passes", [True, False])
+def test_an_unwritable_journal_does_not_hide_the_failure(
+    run: Run, monkeypatch: pytest.MonkeyPatch, passes: bool
 ) -> None:
-    """Whether the word itself holds or not: what the reader sees is a failure with all its words."""
+    """The operator gets a complete failure block whether or not the phase itself passed."""
 
     def full(record: object) -> None:
         raise JournalError("the journal cannot be written: No space left on device")
 
-    def word() -> None:
+    def phase() -> None:
         with postcondition("it writes"):
             monkeypatch.setattr(run.journal, "add", full)
-            assert holds, "it does not"
+            assert passes, "it does not"
 
-    at = Now(run, "test_x[a]", "a")
-    enter(at)
+    at = StepContext(run, "test_x[a]", "a")
+    set_current_step(at)
     try:
         with pytest.raises((StepFailedError, JournalError)) as raised:
-            word()
+            phase()
         error = raised.value
-        failed = unwritten(error, at) if isinstance(error, JournalError) else error  # as the step's own wrapper does
+        failed = journal_failure(error, at) if isinstance(error, JournalError) else error.failure  # as the runner does
     finally:
-        enter(None)
-    told = failed.told("This run made 3 changes.")
-    assert ("a journal that can be written" if holds else "it does not") in told
-    assert all(word in told for word in ("expected:", "changed:", "next:"))
+        set_current_step(None)
+    block = failed.block("This run made 3 changes.")
+    assert ("the journal is writable" if passes else "it does not") in block
+    assert all(label in block for label in ("expected:", "changed:", "next:"))

@@ -1,4 +1,4 @@
-"""The guards: a run uses our `host` and the whole runbook, or does not begin; the rest of pytest is left alone."""
+"""A run starts only with Requorum's `host` fixture and the complete runbook. Other uses of pytest are unaffected."""
 
 from __future__ import annotations
 
@@ -12,48 +12,48 @@ from tests.plugin.small_project import ORDER, STEPS, Project
 
 GOOD = "cluster: prod\nssh: {port: 1}\netcd: {hosts: {a.example.com: {address: 127.0.0.1}}}\n"
 HOST = "import pytest\n\n@pytest.fixture\ndef host():\n    return 'this machine'\n"
-LEAVER = "def pytest_collection_modifyitems(items):\n    del items[2]\n"
+DROPPER = "def pytest_collection_modifyitems(items):\n    del items[2]\n"
 both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
 
 
 def assert_nothing_began(project: Project, exit: int, output: str) -> None:
     assert exit in (4, 6), output
-    assert project.made == []
+    assert project.applied == []
     assert "Traceback" not in output
     assert "INTERNALERROR" not in output
 
 
-# Our host
+# The host fixture
 
 
 @both
-def test_a_conftest_in_the_runbook_that_defines_host_stops_everything(project: Project, args: tuple[str, ...]) -> None:
-    """No step asks for `host` here: what is there to be asked for is what counts."""
+def test_a_host_fixture_in_the_runbook_conftest_is_refused(project: Project, args: tuple[str, ...]) -> None:
+    """No step requests `host` here. It is enough that the fixture is available."""
     (project.folder / "runbook" / "conftest.py").write_text(HOST)
-    answer = project.run(*args)
-    assert_nothing_began(project, answer.exit, answer.output)
-    assert "the `host` fixture of" in answer.output
-    assert "runbook/conftest.py" in answer.output
-    assert "Remove whatever defines it; nothing was done" in answer.output
+    result = project.run(*args)
+    assert_nothing_began(project, result.exit, result.output)
+    assert "The `host` fixture of" in result.flat
+    assert "runbook/conftest.py" in result.output
+    assert "Remove that definition. Nothing was changed." in result.flat
 
 
-def test_a_file_of_the_runbook_that_defines_host_stops_everything(project: Project) -> None:
+def test_a_host_fixture_in_a_step_file_is_refused(project: Project) -> None:
     (project.folder / "runbook" / "test_1_all.py").write_text(HOST + STEPS)
-    answer = project.run()
-    answer.assert_told(4, "the `host` fixture of", "it would act on this machine")
-    assert project.made == []
+    result = project.run()
+    result.assert_output(4, "The `host` fixture of", "It would act on the control node")
+    assert project.applied == []
 
 
-def test_without_our_host_testinfra_s_own_stops_everything(project: Project) -> None:
+def test_the_host_fixture_of_testinfra_is_refused(project: Project) -> None:
     conftest = project.folder / "conftest.py"
     conftest.write_text(conftest.read_text().replace("def host(", "def another_name("))
-    answer = project.run()
-    answer.assert_told(4, "the `host` fixture of", "testinfra", "it would act on this machine")
-    assert project.made == []
+    result = project.run()
+    result.assert_output(4, "The `host` fixture of", "testinfra", "It would act on the control node")
+    assert project.applied == []
 
 
-def test_a_plugin_that_defines_host_does_not_take_the_place_of_ours(project: Project) -> None:
-    """A conftest's fixture comes before a plugin's."""
+def test_a_host_fixture_of_a_plugin_does_not_replace_ours(project: Project) -> None:
+    """A conftest's fixture takes precedence over a plugin's."""
     (project.folder / "other_host.py").write_text(HOST)
     steps = project.folder / "runbook" / "test_1_all.py"
     steps.write_text(
@@ -61,9 +61,9 @@ def test_a_plugin_that_defines_host_does_not_take_the_place_of_ours(project: Pro
             "def test_survivor(etcd):", "def test_survivor(etcd, host):\n    assert host.backend.NAME != 'local'"
         )
     )
-    answer = project.run("-p", "other_host")
-    assert answer.exit == 0, answer.output
-    assert project.made == ORDER
+    result = project.run("-p", "other_host")
+    assert result.exit == 0, result.output
+    assert project.applied == ORDER
 
 
 SKIPPER = """
@@ -75,52 +75,53 @@ def pytest_runtest_setup(item):
 """
 
 
-# The whole runbook
+# The complete runbook
 
 
 @both
-def test_a_plugin_that_leaves_a_step_out_stops_everything(project: Project, args: tuple[str, ...]) -> None:
-    (project.folder / "runbook" / "conftest.py").write_text(LEAVER)
-    answer = project.run(*args)
-    assert_nothing_began(project, answer.exit, answer.output)
-    words = "a recovery runs whole and in order, and 1 steps would be left out, first"
-    told = [line for line in answer.output.splitlines() if words in line]
-    assert [line.split()[0] for line in told] == ["refused" if args else "ERROR:"], answer.output
-    assert [record.text.startswith(words) for record in project.records(Noted)] == [True]
+def test_a_plugin_that_drops_a_step_is_refused(project: Project, args: tuple[str, ...]) -> None:
+    (project.folder / "runbook" / "conftest.py").write_text(DROPPER)
+    result = project.run(*args)
+    assert_nothing_began(project, result.exit, result.output)
+    text = "A recovery must run every step, in order."
+    lines = [line for line in result.output.splitlines() if text in line]
+    assert [line.split()[0] for line in lines] == ["refused" if args else "ERROR:"], result.output
+    assert "1 step would be left out, starting with" in result.flat
+    assert [record.text.startswith(text) for record in project.records(Noted)] == [True]
 
 
-def test_a_test_that_is_no_step_stops_everything(project: Project) -> None:
+def test_a_test_that_is_not_a_step_is_refused(project: Project) -> None:
     (project.folder / "runbook" / "test_2_other.py").write_text("def test_other():\n    pass\n")
-    answer = project.run()
-    answer.assert_told(4, "test_other is not marked with @step")
-    assert project.made == []
+    result = project.run()
+    result.assert_output(4, "test_other is not marked with @step")
+    assert project.applied == []
 
 
 @both
-def test_a_file_that_cannot_be_imported_stops_everything(project: Project, args: tuple[str, ...]) -> None:
+def test_an_import_error_prevents_every_step(project: Project, args: tuple[str, ...]) -> None:
     (project.folder / "runbook" / "test_2_other.py").write_text("import no_such_module\n")
-    answer = project.run(*args)
-    assert answer.exit != 0, answer.output
-    assert project.made == []
-    assert "no_such_module" in answer.output
+    result = project.run(*args)
+    assert result.exit != 0, result.output
+    assert project.applied == []
+    assert "no_such_module" in result.output
 
 
 @both
-def test_a_plugin_that_skips_every_step_is_no_success(project: Project, args: tuple[str, ...]) -> None:
+def test_a_run_whose_steps_are_all_skipped_fails(project: Project, args: tuple[str, ...]) -> None:
     (project.folder / "skipper.py").write_text(SKIPPER)
-    answer = project.run("-p", "skipper", *args)
-    answer.assert_told(1, "6 steps of the plan were not run", "does a plugin of pytest skip tests?")
-    assert project.made == []
+    result = project.run("-p", "skipper", *args)
+    result.assert_output(1, "6 planned steps did not run", "If a pytest plugin skips tests")
+    assert project.applied == []
 
 
-def test_a_plan_may_be_of_a_part(project: Project) -> None:
-    answer = project.run("--plan", "-k", "survivor")
-    answer.assert_told(0, "plan", "touch /30", "nothing was changed")
-    assert "touch /20" not in answer.output
-    assert project.made == []
+def test_a_plan_may_select_a_subset(project: Project) -> None:
+    result = project.run("--plan", "-k", "survivor")
+    result.assert_output(0, "plan", "touch /30", "Nothing was changed")
+    assert "touch /20" not in result.output
+    assert project.applied == []
 
 
-# Pytest where Requorum is not asked for
+# Other uses of pytest
 
 
 @pytest.fixture
@@ -131,19 +132,19 @@ def inventory(tmp_path: Path) -> str:
 
 
 def test_other_tests_are_left_alone() -> None:
-    """No inventory is asked for, no host is looked at, options keep their meaning, the reporter is pytest's own."""
+    """No inventory is needed, no host is contacted, and pytest's options and reporter work as usual."""
     before = sorted((ROOT / "reports").glob("*/*"))
-    answer = run("tests/unit/inventory/test_inventory_good.py", "-k", "defaults", "-x", "-v")
-    assert answer.exit == 0, answer.output
-    assert " PASSED " in answer.output
-    assert "%]" in answer.output
-    assert "verdict" not in answer.output.splitlines()[-1]
-    assert "cluster  " not in answer.output
+    result = run("tests/unit/inventory/test_inventory_good.py", "-k", "defaults", "-x", "-v")
+    assert result.exit == 0, result.output
+    assert " PASSED " in result.output
+    assert "%]" in result.output
+    assert "verdict" not in result.output.splitlines()[-1]
+    assert "cluster  " not in result.output
     assert sorted((ROOT / "reports").glob("*/*")) == before
 
 
 @pytest.mark.parametrize(
-    ("words", "part"),
+    ("text", "part"),
     [
         ("--help", "--inventory=FILE"),
         ("--fixtures", "etcd"),
@@ -152,32 +153,32 @@ def test_other_tests_are_left_alone() -> None:
     ],
 )
 @pytest.mark.parametrize("path", [(), ("runbook/",)], ids=["checkout", "runbook"])
-def test_pytest_s_own_questions_are_answered(words: str, part: str, path: tuple[str, ...]) -> None:
-    """Also without an inventory."""
-    answer = run(*path, words)
-    assert answer.exit == 0, answer.output
-    assert part in answer.output
+def test_the_informational_options_of_pytest_work(text: str, part: str, path: tuple[str, ...]) -> None:
+    """They need no inventory."""
+    result = run(*path, text)
+    assert result.exit == 0, result.output
+    assert part in result.output
 
 
-def test_an_outline_shows_the_steps_and_leaves_nothing(inventory: str, tmp_path: Path) -> None:
-    answer = run(RUNBOOK, inventory, "--collect-only", f"--reports={tmp_path / 'reports'}")
-    answer.assert_told(0, "<Function test_verdict[bastion]>")
+def test_collect_only_lists_the_steps_and_writes_nothing(inventory: str, tmp_path: Path) -> None:
+    result = run(RUNBOOK, inventory, "--collect-only", f"--reports={tmp_path / 'reports'}")
+    result.assert_output(0, "<Function test_", "[bastion]>")
     assert not (tmp_path / "reports").exists()
 
 
-def test_an_outline_follows_the_verdict(project: Project) -> None:
-    outline = project.start("--collect-only").finish()
-    outline.assert_told(0, "test_others[b]", "test_survivor[a]", "test_joiners[c]")
+def test_collect_only_follows_the_verdict(project: Project) -> None:
+    listing = project.start("--collect-only").finish()
+    listing.assert_output(0, "test_others[b]", "test_survivor[a]", "test_joiners[c]")
     assert not project.reports.exists()
-    outline = project.start("--collect-only", verdict="healthy").finish()
-    assert "test_look[bastion]" in outline.output
-    assert "test_survivor" not in outline.output
+    listing = project.start("--collect-only", verdict="healthy").finish()
+    assert "test_look[bastion]" in listing.output
+    assert "test_survivor" not in listing.output
 
 
-def test_nobody_follows_an_outline(project: Project) -> None:
-    """Its journal goes away when it ends: under load a thread that read on ended in a traceback (seen)."""
+def test_collect_only_starts_no_follower_thread(project: Project) -> None:
+    """Its journal is deleted at the end, so a thread that was still reading would raise."""
     threads = "import threading\ndef pytest_unconfigure():\n    print([t.name for t in threading.enumerate()])\n"
-    (project.folder / "telling_threads.py").write_text(threads)
-    outline = project.start("--collect-only", "-p", "telling_threads").finish()
-    outline.assert_told(0, "MainThread")
-    assert "requorum-terminal" not in outline.output
+    (project.folder / "print_threads.py").write_text(threads)
+    listing = project.start("--collect-only", "-p", "print_threads").finish()
+    listing.assert_output(0, "MainThread")
+    assert "requorum-terminal" not in listing.output

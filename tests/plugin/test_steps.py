@@ -1,4 +1,4 @@
-"""Steps and their three words, what is printed and the exit codes: the real plugin, hosts left out."""
+"""Steps and their phases, the output and the exit codes, with the real plugin and no hosts."""
 
 from __future__ import annotations
 
@@ -19,20 +19,21 @@ from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.inventory import load
 from requorum.plugin import action, note, postcondition, precondition
-from requorum.plugin.step import Now, StepFailedError, StepSkippedError, enter
+from requorum.plugin.failure import StepFailedError
+from requorum.plugin.step import StepContext, StepSkippedError, set_current_step
 from tests.plugin.small_project import ORDER, Project
 
-LINE = re.compile(r"\d\d:\d\d:\d\dZ (ok|FAILED|UNKNOWN|later|waiting|note|plan) +\d+  \S+: \S.*")
-"""What the follower prints for a step."""
+LINE = re.compile(r"\d\d:\d\d:\d\dZ (ok|FAILED|UNKNOWN|later|waiting|note|plan) +\d+  (\S+|control node): \S.*")
+"""The shape of a step's line."""
 
 
-# One process, no pytest below: the words
+# The phases, without pytest
 
 
 class Touch(Change):
-    """A change that only counts."""
+    """A change that only counts how often it is applied."""
 
-    made = 0
+    applied = 0
 
     def describe(self) -> str:
         return "touch /x"
@@ -47,29 +48,29 @@ class Touch(Change):
         return facts
 
     def do(self, shell: object) -> bool:
-        Touch.made += 1
+        Touch.applied += 1
         return True
 
 
 @pytest.fixture
-def begin(tmp_path: Path) -> Iterator[Callable[[Mode], Now]]:
-    """Begin a step on host a of a cluster that lost its quorum."""
+def begin(tmp_path: Path) -> Iterator[Callable[[Mode], StepContext]]:
+    """A function that starts a step on host a of a cluster that has lost quorum."""
     file = tmp_path / "inventory.yaml"
     file.write_text("cluster: small\netcd: {hosts: {a: {address: 127.0.0.1}}}\n")
-    Touch.made = 0
+    Touch.applied = 0
 
-    def step(mode: Mode) -> Now:
+    def step(mode: Mode) -> StepContext:
         found = Diagnosis(Verdict.LOST, ("as the test says",), survivor="a")
         run = Run(mode, load(file), tmp_path, "run", "op@here", os.getpid(), (), {}, found)
-        at = Now(run, "test_x[a]", "a")
-        enter(at)
+        at = StepContext(run, "test_x[a]", "a")
+        set_current_step(at)
         return at
 
     yield step
-    enter(None)
+    set_current_step(None)
 
 
-def test_precondition_action_postcondition_is_the_order(begin: Callable[[Mode], Now]) -> None:
+def test_the_phases_run_in_order(begin: Callable[[Mode], StepContext]) -> None:
     begin("recovery")
     with precondition("it may begin"):
         pass
@@ -77,77 +78,79 @@ def test_precondition_action_postcondition_is_the_order(begin: Callable[[Mode], 
         executor.apply([Touch("a")])
     with postcondition("it is done"):
         pass
-    assert Touch.made == 1
+    assert Touch.applied == 1
 
 
 @pytest.mark.parametrize("first", [action, postcondition])
-def test_a_precondition_comes_first(begin: Callable[[Mode], Now], first: type[action] | type[postcondition]) -> None:
+def test_a_precondition_comes_first(
+    begin: Callable[[Mode], StepContext], first: type[action] | type[postcondition]
+) -> None:
     begin("recovery")
     with first("something"):
         pass
-    with pytest.raises(RuntimeError, match="a precondition after the action or a postcondition"), precondition("late"):
+    with pytest.raises(RuntimeError, match="a precondition must come before the action"), precondition("late"):
         raise AssertionError("it was entered")
 
 
 @pytest.mark.parametrize("first", [action, postcondition])
 def test_there_is_one_action_before_the_postconditions(
-    begin: Callable[[Mode], Now], first: type[action] | type[postcondition]
+    begin: Callable[[Mode], StepContext], first: type[action] | type[postcondition]
 ) -> None:
     begin("recovery")
     with first("something"):
         pass
-    with pytest.raises(RuntimeError, match="a second action in one step, or one after a postcondition"), action("two"):
+    with pytest.raises(RuntimeError, match="a step has one action"), action("two"):
         raise AssertionError("it was entered")
 
 
-def test_no_word_is_inside_of_another(begin: Callable[[Mode], Now]) -> None:
+def test_phases_cannot_be_nested(begin: Callable[[Mode], StepContext]) -> None:
     begin("recovery")
-    with pytest.raises(RuntimeError, match="an? action inside of a precondition"), precondition("a"), action("b"):
+    with pytest.raises(RuntimeError, match="action inside precondition"), precondition("a"), action("b"):
         raise AssertionError("it was entered")
     begin("recovery")
-    with pytest.raises(RuntimeError, match="a postcondition inside of an action"), action("a"), postcondition("b"):
+    with pytest.raises(RuntimeError, match="postcondition inside action"), action("a"), postcondition("b"):
         raise AssertionError("it was entered")
 
 
-def test_no_word_is_said_outside_of_a_step() -> None:
-    for word in (precondition("a"), action("a"), postcondition("a")):
-        with pytest.raises(RuntimeError, match="outside of a step"), word:
+def test_the_step_api_cannot_be_used_outside_a_step() -> None:
+    for phase in (precondition("a"), action("a"), postcondition("a")):
+        with pytest.raises(RuntimeError, match="outside a step"), phase:
             raise AssertionError("it was entered")
-    with pytest.raises(RuntimeError, match="outside of a step"):
+    with pytest.raises(RuntimeError, match="outside a step"):
         note("x")
 
 
-def test_the_writer_is_of_no_use_outside_of_the_action(begin: Callable[[Mode], Now]) -> None:
+def test_the_executor_cannot_be_used_outside_the_action(begin: Callable[[Mode], StepContext]) -> None:
     begin("recovery")
     with action("do it") as executor:
         executor.apply([])
-    with pytest.raises(RuntimeError, match="a change outside of the step's action: touch /x"):
+    with pytest.raises(RuntimeError, match="touch /x"):
         executor.apply([Touch("a")])
-    assert Touch.made == 0
+    assert Touch.applied == 0
 
 
 @pytest.mark.parametrize("mode", ["preconditions", "checks"])
-def test_an_action_is_not_entered_where_nothing_is_to_be_changed(begin: Callable[[Mode], Now], mode: Mode) -> None:
+def test_read_only_modes_skip_the_action(begin: Callable[[Mode], StepContext], mode: Mode) -> None:
     begin(mode)
     with pytest.raises(StepSkippedError), action("do it"):
         raise AssertionError("it was entered")
 
 
-def test_a_precondition_without_after_is_never_deferred(begin: Callable[[Mode], Now]) -> None:
+def test_a_precondition_without_after_is_never_deferred(begin: Callable[[Mode], StepContext]) -> None:
     begin("preconditions")
     with pytest.raises(StepFailedError) as failed, precondition("it may begin"):
         raise AssertionError("it may not")
-    assert failed.value.failure == "nothing changed"
+    assert failed.value.failure.effect == "nothing changed"
 
 
-def test_in_a_recovery_nothing_is_deferred(begin: Callable[[Mode], Now]) -> None:
+def test_in_a_recovery_nothing_is_deferred(begin: Callable[[Mode], StepContext]) -> None:
     begin("recovery")
     with pytest.raises(StepFailedError), precondition("it may begin", after=10):
         raise AssertionError("it may not")
 
 
-def test_a_change_that_is_made_and_cannot_be_written_down_is_unknown(
-    begin: Callable[[Mode], Now], monkeypatch: pytest.MonkeyPatch
+def test_an_applied_change_that_cannot_be_journaled_is_unknown(
+    begin: Callable[[Mode], StepContext], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     at = begin("recovery")
     add = at.run.journal.add
@@ -162,183 +165,183 @@ def test_a_change_that_is_made_and_cannot_be_written_down_is_unknown(
     monkeypatch.setattr(at.run.journal, "add", full)
     with pytest.raises(StepFailedError) as failed, action("do it") as executor:
         executor.apply([Touch("a"), Touch("a")])
-    assert failed.value.failure == "state unknown"
-    assert "it was made, and that cannot be written down: no space left" in failed.value.found
-    assert Touch.made == 1
+    assert failed.value.failure.effect == "state unknown"
+    assert "no space left" in failed.value.failure.found
+    assert Touch.applied == 1
 
 
-# The way back
+# Rollback
 
 
-def failing(text: str) -> Callable[[Executor], str]:
-    def way_back(executor: Executor) -> str:
+def make_rollback(text: str) -> Callable[[Executor], str]:
+    def rollback(executor: Executor) -> str:
         executor.apply([Touch("a")])
         if text:
             raise AssertionError(text)
         return "a is out again"
 
-    return way_back
+    return rollback
 
 
-@pytest.mark.parametrize("word", ["action", "postcondition"])
-def test_the_way_back_is_taken_where_the_step_fails(begin: Callable[[Mode], Now], word: str) -> None:
+@pytest.mark.parametrize("phase", ["action", "postcondition"])
+def test_the_rollback_runs_if_the_step_fails(begin: Callable[[Mode], StepContext], phase: str) -> None:
     at = begin("recovery")
 
     def step() -> None:
-        with action("do it", way_back=failing("")):
-            assert word != "action", "it cannot be done"
+        with action("do it", rollback=make_rollback("")):
+            assert phase != "action", "it cannot be done"
         with postcondition("it is done"):
             raise AssertionError("it is not")
 
     with pytest.raises(StepFailedError) as failed:
         step()
-    assert failed.value.failure == "taken back"
-    assert failed.value.found.endswith("\nthe way back was taken: a is out again")
-    assert Touch.made == 1
-    notes = [entry.record.text for entry in at.run.journal.entries() if isinstance(entry.record, Noted)]
-    assert notes == ["the way back was taken: a is out again"]
+    assert failed.value.failure.effect == "rolled back"
+    assert failed.value.failure.found.endswith("\nRolled back: a is out again.")
+    assert Touch.applied == 1
+    notes = [entry.record for entry in at.run.journal.entries() if isinstance(entry.record, Noted)]
+    assert [(one.topic, one.text) for one in notes] == [("rolled-back", "Rolled back: a is out again.")]
 
 
-def test_a_way_back_that_fails_says_where(begin: Callable[[Mode], Now]) -> None:
+def test_a_failed_rollback_says_why(begin: Callable[[Mode], StepContext]) -> None:
     begin("recovery")
-    with pytest.raises(StepFailedError) as failed, action("do it", way_back=failing("no quorum")):
+    with pytest.raises(StepFailedError) as failed, action("do it", rollback=make_rollback("no quorum")):
         raise AssertionError("it cannot be done")
-    assert failed.value.failure == "state unknown"
-    assert "it cannot be done\nTHE WAY BACK DID NOT COME TO ITS END" in failed.value.found
-    assert "found no quorum" in failed.value.found
+    assert failed.value.failure.effect == "state unknown"
+    assert "it cannot be done\nTHE ROLLBACK DID NOT FINISH" in failed.value.failure.found
+    assert "Found: no quorum" in failed.value.failure.found
 
 
-def test_no_way_back_is_taken_from_a_step_that_passes(begin: Callable[[Mode], Now]) -> None:
+def test_no_rollback_runs_if_the_step_passes(begin: Callable[[Mode], StepContext]) -> None:
     begin("recovery")
-    with action("do it", way_back=failing("")):
+    with action("do it", rollback=make_rollback("")):
         pass
     with postcondition("it is done"):
         pass
-    assert Touch.made == 0
+    assert Touch.applied == 0
 
 
-# Whole runs: what fails, and what is said of it
+# Complete runs: failures and their output
 
 
 def test_a_run_goes_through_its_steps_in_order(project: Project) -> None:
-    answer = project.run()
-    answer.assert_told(0, "3 of 3 members", "report.html")
-    assert project.made == ORDER
+    result = project.run()
+    result.assert_output(0, "3 of 3 members", "report.html")
+    assert project.applied == ORDER
     assert [record.host for record in project.records(StepEnded)] == ["bastion", "b", "c", "a", "b", "c"]
     assert [(record.result, record.exit) for record in project.records(Ended)] == [("recovered", 0)]
 
 
 @pytest.mark.parametrize("args", [("-p", "no:xdist"), ("-n3",)], ids=["plain", "n3"])
-def test_lines_are_whole_in_order_and_without_colour(project: Project, args: tuple[str, ...]) -> None:
-    """In a file, with workers: nothing is mixed up, nothing is cut."""
-    answer = project.run(*args)
-    assert answer.exit == 0, answer.output
-    assert "\x1b" not in answer.output
-    lines = [line for line in answer.output.splitlines() if re.match(r"\d\d:\d\d:\d\dZ", line)]
-    assert len(lines) == 7, answer.output  # six steps, and the note of the point of no return
+def test_step_lines_are_complete_in_order_and_without_colour(project: Project, args: tuple[str, ...]) -> None:
+    """Also in a file and with workers, no lines are interleaved or truncated."""
+    result = project.run(*args)
+    assert result.exit == 0, result.output
+    assert "\x1b" not in result.output
+    lines = [line for line in result.output.splitlines() if re.match(r"\d\d:\d\d:\d\dZ", line)]
+    assert len(lines) == 7, result.output  # six steps, and the note of the point of no return
     assert all(LINE.fullmatch(line) for line in lines), lines
     numbers = [int(line.split()[2]) for line in lines]
     assert numbers == sorted(numbers)
 
 
 def test_a_failing_precondition_says_what_where_and_what_next(project: Project) -> None:
-    answer = project.run(at_10_bastion="precondition")
-    answer.assert_told(
-        6, "precondition does not hold on the machine that runs this", "expected: a verdict that allows to go on",
+    result = project.run(at_10_bastion="precondition")
+    result.assert_output(
+        6, "The precondition failed on the control node", "expected: the verdict allows a recovery",
         "found:    too few hosts", "This step changed nothing. This run has changed nothing so far.",
-        "next:     bring up more hosts", "blocked  5 further steps", "result    stopped; nothing was changed",
+        "next:     bring up more hosts", "blocked 5 later steps did not start", "REFUSED It is not safe to continue. Nothing was changed.",
     )  # fmt: skip
-    assert project.made == []
+    assert project.applied == []
     assert project.records(ChangeIntended) == []
     assert [record.outcome for record in project.records(StepEnded)] == ["failed", *["blocked"] * 5]
 
 
-END = "the point of no return: the old cluster ends here"
+END = "Point of no return: the old cluster ends here."
 
 
 @pytest.mark.parametrize(
-    ("fault", "said"), [("precondition", []), ("cut before", []), ("failed", [END]), ("postcondition", [END])]
+    ("fault", "expected"), [("precondition", []), ("cut before", []), ("failed", [END]), ("postcondition", [END])]
 )
-def test_the_point_of_no_return_is_told_when_its_action_begins(project: Project, fault: str, said: list[str]) -> None:
-    """Not before: the preconditions may wait for a minute, and refuse."""
-    answer = project.run(at_30_a=fault)
-    assert answer.exit in (1, 2), answer.output
-    assert [record.text for record in project.records(Noted)] == said
-    assert (END in answer.output) == bool(said)
-
-
-@pytest.mark.parametrize(("mode", "said"), [("--plan", 1), ("--preconditions", 0)])
-def test_the_plan_tells_the_point_of_no_return_and_the_preconditions_do_not_come_to_it(
-    project: Project, mode: str, said: int
+def test_the_point_of_no_return_is_announced_when_its_action_starts(
+    project: Project, fault: str, expected: list[str]
 ) -> None:
-    answer = project.run(mode)
-    assert answer.output.count("the point of no return: the old cluster would end here") == said, answer.output
+    """It is not announced earlier, because the preconditions may wait for a minute and then fail."""
+    result = project.run(at_30_a=fault)
+    assert result.exit in (1, 2), result.output
+    assert [record.text for record in project.records(Noted)] == said
+    assert (END in result.flat) == bool(expected)
 
 
-def test_a_precondition_that_fails_on_one_host_lets_its_siblings_finish(project: Project) -> None:
-    answer = project.run(at_20_b="precondition")
-    answer.assert_told(
-        1, "precondition does not hold on b", "found:    b is not ready", "next:     make it ready, and run again"
+@pytest.mark.parametrize(("mode", "expected"), [("--plan", 1), ("--preconditions", 0)])
+def test_plan_shows_the_point_of_no_return_and_preconditions_does_not(
+    project: Project, mode: str, expected: int
+) -> None:
+    result = project.run(mode)
+    assert result.flat.count("Point of no return: the old cluster would end here") == expected, result.output
+
+
+def test_a_precondition_that_fails_on_one_host_lets_the_other_hosts_finish(project: Project) -> None:
+    result = project.run(at_20_b="precondition")
+    result.assert_output(
+        1, "precondition failed on b", "found:    b is not ready", "next:     make it ready, and run again"
     )
-    assert project.made == ["20 c"]
+    assert project.applied == ["20 c"]
 
 
 def test_a_failing_postcondition_says_that_the_step_changed_something(project: Project) -> None:
-    answer = project.run(at_30_a="postcondition")
-    answer.assert_told(
-        1, "postcondition does not hold on a", "expected: it is touched", "found:    it is gone again",
-        "This step changed what it had to, and the result is not as required. This run made 3 changes; see the report.",
+    result = project.run(at_30_a="postcondition")
+    result.assert_output(
+        1, "postcondition failed on a", "expected: it is touched", "found:    it is gone again",
+        "This step applied its changes, but the result is not as required. This run has applied 3 changes.",
     )  # fmt: skip
-    assert project.made == ["20 b", "20 c", "30 a"]
+    assert project.applied == ["20 b", "20 c", "30 a"]
 
 
 @pytest.mark.parametrize("fault", ["failed", "unknown"])
-def test_an_action_that_does_not_come_to_its_end_leaves_an_unknown_state(project: Project, fault: str) -> None:
-    answer = project.run(at_30_a=fault)
-    answer.assert_told(
-        1, "action does not hold on a", "touch /30", "The state is UNKNOWN", "run the same command again"
-    )
+def test_an_unfinished_action_leaves_an_unknown_state(project: Project, fault: str) -> None:
+    result = project.run(at_30_a=fault)
+    result.assert_output(1, "action failed on a", "touch /30", "The state is UNKNOWN", "run the same command again")
     assert [record.result for record in project.records(ChangeEnded)] == ["done", "done", fault]
-    assert project.made == ["20 b", "20 c"]
+    assert project.applied == ["20 b", "20 c"]
 
 
 def test_preconditions_defers_what_an_earlier_step_establishes(project: Project) -> None:
-    answer = project.run("--preconditions", at_20_b="precondition")
-    answer.assert_told(0, "later    20  b: the host is ready: step 10 establishes it", "nothing was changed")
-    assert project.made == []
+    result = project.run("--preconditions", at_20_b="precondition")
+    result.assert_output(0, "later    20  b: the host is ready: step 10 establishes it", "Nothing was changed")
+    assert project.applied == []
     assert {record.word for record in project.records(PhaseEnded)} == {"precondition"}
     deferred = [record for record in project.records(StepEnded) if record.outcome == "deferred"]
     assert [record.step for record in deferred] == ["test_others[b]"]
 
 
-def test_preconditions_looks_at_every_step_whatever_fails(project: Project) -> None:
-    answer = project.run("--preconditions", at_10_bastion="precondition")
-    answer.assert_told(6, "found:    too few hosts")
+def test_preconditions_checks_every_step_despite_failures(project: Project) -> None:
+    result = project.run("--preconditions", at_10_bastion="precondition")
+    result.assert_output(6, "found:    too few hosts")
     assert [record.outcome for record in project.records(StepEnded)] == ["failed", *["passed"] * 5]
 
 
 @pytest.mark.parametrize(("verdict", "steps"), [("healthy", 1), ("degraded", 1), ("lost", 6)])
-def test_a_step_belongs_to_the_run_where_the_verdict_calls_for_it(project: Project, verdict: str, steps: int) -> None:
-    answer = project.run(verdict=verdict)
-    assert answer.exit == 0, answer.output
+def test_a_step_runs_only_if_the_verdict_calls_for_it(project: Project, verdict: str, steps: int) -> None:
+    result = project.run(verdict=verdict)
+    assert result.exit == 0, result.output
     assert len(project.records(StepEnded)) == steps
-    assert len(project.made) == steps - 1
+    assert len(project.applied) == steps - 1
 
 
-# A run that cannot go on
+# Runs that cannot continue
 
 
-def test_a_second_run_is_refused_while_the_first_goes_on(project: Project) -> None:
+def test_a_second_run_is_refused_while_the_first_is_running(project: Project) -> None:
     first = project.start("--confirm=small", at_20_b="wait")
-    first.until(lambda: "20 b" in project.made, "the action")
+    first.until(lambda: "20 b" in project.applied, "the action")
     second = project.run()
-    second.assert_told(6, "another run is under way", "nothing was changed")
+    second.assert_output(6, "nother run is in progress", "Nothing was changed")
     (project.folder / "go").touch()
     assert first.finish().exit == 0
 
 
 def test_a_full_disk_stops_before_the_change(project: Project) -> None:
-    """No record, no change: the journal lies on a file system that is full when the intent is to be written."""
+    """No change without a record: the journal's file system is full when the intent is to be written."""
     project.reports.mkdir()
     mounted = subprocess.run(
         ["mount", "-t", "tmpfs", "-o", "size=256k", "none", str(project.reports)], capture_output=True, check=False
@@ -346,34 +349,34 @@ def test_a_full_disk_stops_before_the_change(project: Project) -> None:
     if mounted.returncode != 0:
         pytest.skip(f"a small file system cannot be mounted here: {mounted.stderr!r}")
     try:
-        answer = project.run(at_30_a="full")
+        result = project.run(at_30_a="full")
     finally:
         subprocess.run(["umount", "-l", str(project.reports)], check=True)
-    assert project.made == ["20 b", "20 c"]
-    answer.assert_told(1, "journal.jsonl cannot be written: No space left on device")
-    answer.assert_told(1, "next:     make room on the machine that runs this first")
+    assert project.applied == ["20 b", "20 c"]
+    result.assert_output(1, "journal.jsonl", "No space left on device")
+    result.assert_output(1, "next:     First free disk space on the control node")
 
 
-@pytest.mark.parametrize("left", ["report.html", ""], ids=["the page was made", "nothing was made"])
-def test_a_report_that_a_killed_run_owes_is_made_or_told(project: Project, left: str) -> None:
-    """The disk was full, or the folder is somebody else's: who recovers a cluster is not held up by it."""
+@pytest.mark.parametrize("left", ["report.html", ""], ids=["only the HTML exists", "nothing exists"])
+def test_the_missing_report_of_a_killed_run_is_written_or_mentioned(project: Project, left: str) -> None:
+    """If it cannot be written (full disk, another owner), the recovery still goes ahead."""
     project.run()
     [report] = project.reports.glob("small/*/report.html")
     shutil.rmtree(report.parent / "allure-results")
     for name in {"report.html", "summary.json"} - {left}:
         (report.parent / name).unlink()
-    hindrance = report.parent / "report.html.new"
-    hindrance.mkdir()
-    answer = project.run()
-    answer.assert_told(
-        0, f"report    of run {report.parent.name}: not written: ", f"python -m requorum.audit {report.parent}"
+    obstacle = report.parent / "report.html.new"
+    obstacle.mkdir()
+    result = project.run()
+    result.assert_output(
+        0, f"The report of run {report.parent.name} was not written: ", f"python -m requorum.audit {report.parent}"
     )
-    hindrance.rmdir()
-    project.run().assert_told(0)
+    obstacle.rmdir()
+    project.run().assert_output(0)
     assert {"report.html", "summary.json", "allure-results"} <= {one.name for one in report.parent.iterdir()}
 
 
 def test_no_room_for_reports_is_a_usage_error(project: Project) -> None:
-    project.reports.write_text("a file, no folder")
-    answer = project.run()
-    answer.assert_told(4, f"no folder for this run can be made in {project.reports}", "--reports FOLDER")
+    project.reports.write_text("a file, not a directory")
+    result = project.run()
+    result.assert_output(4, f"The directory for this run cannot be created in {project.reports}", "--reports DIR")

@@ -1,4 +1,4 @@
-"""What is printed and written down, in which order, and of steps that were cut off."""
+"""What is printed and journaled, in which order, including for interrupted steps."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal import Journal
-from requorum.audit.records import Ended, Planned, StepBegan, StepEnded
+from requorum.audit.records import Ended, PhaseEnded, Planned, StepBegan, StepEnded
+from tests.plugin.command_line import Result
 from tests.plugin.small_project import STEPS, Project
 
 both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
@@ -27,7 +28,7 @@ import pytest
 
 
 def pytest_collection_finish(session):
-    \"\"\"Worker gw0 has told its steps (xdist's hook comes first), and is slow: another one begins before it goes on.\"\"\"
+    \"\"\"Stall worker gw0 after xdist's hook has sent its node ids, until another worker has run a step.\"\"\"
     if os.environ.get("PYTEST_XDIST_WORKER") != "gw0":
         return
     journal = next(Path(os.environ["DISK"]).glob("small/*/journal.jsonl"))
@@ -43,134 +44,226 @@ def pytest_collection_finish(session):
     ("args", "to_file"), [((), True), (("-n3",), True), (("-s",), False)], ids=["file", "n3-file", "s-pipe"]
 )
 def test_a_log_is_in_order(project: Project, tmp_path: Path, args: tuple[str, ...], to_file: bool) -> None:
-    """Pytest's own lines and ours come through different streams."""
-    answer = project.real(*args, log=tmp_path / "log" if to_file else None, at_30_a="postcondition")
-    assert answer.exit == 1, answer.output
-    parts = ["cluster  small: lost", "= test session starts =", "3 workers [" if args == ("-n3",) else "collected 9",
-             " 10  bastion: Look", " 20  b: Touch", " 30  a: Touch", "blocked  2 further", "= FAILURES =",
-             "expected: it is touched", "verdict   lost", "result    stopped", "report    ", " 1 failed, 3 passed"]  # fmt: skip
-    places = [answer.output.find(part) for part in parts]
-    assert -1 not in places, answer.output
-    assert places == sorted(places), answer.output
+    """pytest's lines and ours go through different streams."""
+    result = project.real(*args, log=tmp_path / "log" if to_file else None, at_30_a="postcondition")
+    assert result.exit == 1, result.output
+    parts = ["cluster   small: lost", "= test session starts =", "3 workers [" if args == ("-n3",) else "collected 9",
+             " 10  control node: Look", " 20  b: Touch", " 30  a: Touch", "blocked   2 later", "= FAILURES =",
+             "expected: it is touched", "FAILED    A step failed", "verdict   lost", "report    ", " 1 failed, 3 passed"]  # fmt: skip
+    places = [result.output.find(part) for part in parts]
+    assert -1 not in places, result.output
+    assert places == sorted(places), result.output
 
 
-def test_a_look_that_takes_its_time_is_told(project: Project) -> None:
-    """A silent host is waited for; a blank screen at 3 a.m. looks like a hang."""
-    started = project.start("--confirm=small", look="wait")
-    said = "looking  at a, b, c; who is silent is waited for"
-    started.until(lambda: said in started.output, "a word of the look")
+def test_a_slow_survey_says_which_host_it_is_waiting_for_and_for_how_long(project: Project) -> None:
+    """A blank screen would look like a hang."""
+    started = project.start("--confirm=small", survey="wait")
+    line = re.compile(r"^waiting   for b to respond \(\d+ s so far\)$", re.MULTILINE)
+    started.until(lambda: bool(line.search(started.output)), "the progress line")
     (project.folder / "go").touch()
-    answer = started.finish()
-    answer.assert_told(0, said)
-    assert answer.output.count("looking") == 1
-    assert "looking" not in project.run().output, "of a quick one nothing is told"
+    started.finish().assert_output(0)
+    assert "so far" not in project.run().output, "a fast survey prints no progress"
 
 
 @both
 def test_with_v_each_step_has_one_line(project: Project, args: tuple[str, ...]) -> None:
-    answer = project.run("-v", *args)
-    assert answer.exit == 0, answer.output
-    assert "::" not in answer.output, answer.output
-    assert answer.output.count(": Touch the survivor (") == 1
+    result = project.run("-v", *args)
+    assert result.exit == 0, result.output
+    assert "::" not in result.output, result.output
+    assert result.output.count(": Touch the survivor (") == 1
 
 
-@pytest.mark.parametrize(("args", "said"), [((), "lost (at the start)"), (("--plan",), "lost")], ids=["run", "plan"])
-def test_whose_verdict_it_is_that_stands_above_the_result(project: Project, args: tuple[str, ...], said: str) -> None:
-    assert f"\nverdict   {said}\n" in project.run(*args).output
+@pytest.mark.parametrize(
+    ("args", "expected"), [((), "lost (at the start)"), (("--plan",), "lost")], ids=["run", "plan"]
+)
+def test_the_last_block_says_that_the_verdict_is_from_the_start(
+    project: Project, args: tuple[str, ...], expected: str
+) -> None:
+    assert f"\nverdict   {expected}\n" in project.run(*args).output
 
 
 def test_no_more_workers_than_hosts(project: Project) -> None:
-    answer = project.run("-n99")
-    assert answer.exit == 0, answer.output
-    assert "3 workers [" in answer.output
+    result = project.run("-n99")
+    assert result.exit == 0, result.output
+    assert "3 workers [" in result.output
 
 
-def test_a_plan_is_believed_in_one_process(project: Project) -> None:
-    """A step sees what the steps before it would leave, whoever runs them."""
-    answer = project.run("--plan", "-n3")
-    assert answer.exit == 0, answer.output
-    assert "1 worker [" in answer.output
-    assert answer.output.count(" plan    ") == 5
+def test_a_plan_is_simulated_in_one_process(project: Project) -> None:
+    """Each step sees the simulated effects of the earlier steps."""
+    result = project.run("--plan", "-n3")
+    assert result.exit == 0, result.output
+    assert "1 worker [" in result.output
+    assert result.output.count(" plan    ") == 5
 
 
 @both
-def test_what_was_found_is_told_whole(project: Project, args: tuple[str, ...]) -> None:
-    """pytest cuts what it compared; whoever reads the failure has nothing else to go by."""
+def test_a_failure_shows_everything_that_was_found(project: Project, args: tuple[str, ...]) -> None:
+    """pytest would truncate the comparison, and the operator has nothing else to go by."""
     steps = project.folder / "runbook" / "test_1_all.py"
     found = [f"etcd-{number}.a-long-name.example.com: its data differs" for number in range(20)]
-    said = f'    with precondition("all the same"):\n        assert {found!r} == []\n    go_through(20, etcd.name)'
-    steps.write_text(STEPS.replace("    go_through(20, etcd.name)", said))
-    answer = project.run(*args)
-    answer.assert_told(6, "found:    this, and nothing of it was expected:", *found)
-    assert "..." not in answer.output
+    expected = f'    with precondition("all the same"):\n        assert {found!r} == []\n    run_phases(20, etcd.name)'
+    steps.write_text(STEPS.replace("    run_phases(20, etcd.name)", expected))
+    result = project.run(*args)
+    result.assert_output(6, "found:    these, where none were expected:", *found)
+    assert "..." not in result.output
 
 
 @both
-def test_what_a_host_said_moves_no_cursor(project: Project, args: tuple[str, ...]) -> None:
-    """etcd's own errors name buckets with NUL bytes in them; a log with one is binary to grep."""
+def test_control_characters_from_a_host_are_made_visible(project: Project, args: tuple[str, ...]) -> None:
+    """etcd's errors name buckets that contain NUL bytes, which make grep treat a log as binary."""
     steps = project.folder / "runbook" / "test_1_all.py"
-    said = (
+    expected = (
         '    note("bucket \\0\\x1b[2J\\x07")\n    with precondition("a bucket"):\n'
-        '        assert not "found \\0\\x1b[2J", "found \\0\\x1b[2J"\n    go_through(20, etcd.name)'
+        '        assert not "found \\0\\x1b[2J", "found \\0\\x1b[2J"\n    run_phases(20, etcd.name)'
     )
-    text = STEPS.replace("    go_through(20, etcd.name)", said).replace("LOST, action,", "LOST, action, note,")
+    text = STEPS.replace("    run_phases(20, etcd.name)", expected).replace("LOST, action,", "LOST, action, note,")
     steps.write_text(text)
-    answer = project.run(*args)
-    answer.assert_told(6, "bucket ⟨U+0000⟩⟨U+001B⟩[2J⟨U+0007⟩", "found:    found ⟨U+0000⟩⟨U+001B⟩[2J")
+    result = project.run(*args)
+    result.assert_output(6, "bucket ⟨U+0000⟩⟨U+001B⟩[2J⟨U+0007⟩", "found:    found ⟨U+0000⟩⟨U+001B⟩[2J")
     (journal,) = project.reports.glob("small/*/journal.jsonl")
-    for written in (answer.output.encode(), journal.read_bytes()):
+    for written in (result.output.encode(), journal.read_bytes()):
         assert set(written) & (set(range(32)) - set(b"\n\r\t")) <= set(), written
 
 
-def test_the_plan_is_there_before_any_worker_begins(project: Project) -> None:
-    """The worker that writes it may be the last to go on after the collection."""
+def test_the_plan_is_journaled_before_any_worker_starts(project: Project) -> None:
+    """The worker that journals it may be the slowest after the collection."""
     (project.folder / "runbook" / "conftest.py").write_text(SLOW)
     first, rest = STEPS.index("@step(10"), STEPS.index("@step(20")
     (project.folder / "runbook" / "test_1_all.py").write_text(STEPS[:first] + STEPS[rest:])
-    answer = project.run("-n3")
-    assert answer.exit == 0, answer.output
+    result = project.run("-n3")
+    assert result.exit == 0, result.output
     (journal,) = project.reports.glob("small/*/journal.jsonl")
     kinds = [type(entry.record) for entry in Journal(journal).entries()]
     assert kinds.index(Planned) < kinds.index(StepBegan)
-    assert " 20  b: Touch the others" in answer.output
+    assert " 20  b: Touch the others" in result.output
 
 
-# Cut off
+# The last block, the plan's summary, and layout
+
+
+def last_block(result: Result) -> list[str]:
+    """Return the lines from the last blank line to the report's path."""
+    before, _, _ = result.output.rpartition("\nreport    ")
+    return before.rpartition("\n\n")[2].splitlines()
+
+
+@pytest.mark.parametrize(
+    ("args", "faults", "start"),
+    [
+        ((), {}, "RECOVERED 3 of 3 members are healthy."),
+        ((), {"verdict": "healthy"}, "HEALTHY   1 of 3 members are healthy."),
+        ((), {"survey": "problem"}, "REFUSED   It is not safe to continue."),
+        ((), {"at_30_a": "failed"}, "FAILED    A step failed"),
+        ((), {"at_30_a": "interrupt"}, "INTERRUPTED Run the same command again."),
+        (("--abort",), {}, "ABORTED   Every host is back in its original state."),
+        (("--plan",), {}, "PLANNED   A recovery would apply 5 changes on 3 hosts."),
+        (("--preconditions",), {}, "READY     Every precondition is met"),
+    ],
+    ids=lambda value: value.split()[0] if isinstance(value, str) else "",
+)
+def test_the_last_block_starts_with_the_outcome_and_prose_fits_80_columns(
+    project: Project, args: tuple[str, ...], faults: dict[str, str], start: str
+) -> None:
+    result = project.run(*args, **faults)
+    assert last_block(result)[0].startswith(start), result.output
+    unbreakable = ("report    ", "mount -o")
+    assert [
+        line for line in result.output.splitlines() if len(line) > 80 and not line.strip().startswith(unbreakable)
+    ] == []
+
+
+@pytest.mark.parametrize(
+    "args", [(), ("-n2",), ("--tb=no",), ("--plan", "-k", "nothing"), ("--collect-only",)], ids=" ".join
+)
+def test_a_refusal_prints_its_evidence_and_its_remedy_once(project: Project, args: tuple[str, ...]) -> None:
+    result = project.run(*args, survey="problem")
+    for message in ("Only a was inspected in full.", "Its data directory could not be read.", "Mount the data volume"):
+        assert result.flat.count(message) == 1, result.output
+    command = "mount -o ro,noatime /dev/mapper/a-volume-group-with-a-long-name-etcd--data /var/lib/etcd"
+    assert command in map(str.strip, result.output.splitlines()), "a command is on one line of its own"
+
+
+@both
+def test_require_shows_code_summary_and_remedy_and_journals_the_code(project: Project, args: tuple[str, ...]) -> None:
+    project.run(*args, survey="problem").assert_output(
+        6,
+        "found: [too-few-hosts] b: Its data directory could not be read.",
+        "next: Mount the data volume on b:",
+        "Look up too-few-hosts in docs/troubleshooting.md.",
+        "failed Step 10 on control node.",
+    )
+    assert [record.codes for record in project.records(PhaseEnded)] == [("too-few-hosts",)]
+
+
+@both
+def test_advice_for_several_hosts_is_printed_once(project: Project, args: tuple[str, ...]) -> None:
+    result = project.run(*args, at_20_b="precondition", at_20_c="precondition")
+    result.assert_output(6, "b is not ready", "c is not ready", "Follow the advice above.")
+    assert result.flat.count("make it ready, and run again") == 1
+
+
+def test_members_that_were_not_measured_are_not_counted(project: Project) -> None:
+    assert "0 of 3" not in project.run(survey="problem").output
+    result = project.run("--plan")
+    result.assert_output(0, "members no quorum")
+    assert "0 of 3" not in result.output
+
+
+@pytest.mark.parametrize("verbose", [False, True])
+def test_a_plan_ends_with_a_summary_and_shows_file_contents_only_with_v(project: Project, verbose: bool) -> None:
+    result = project.run("--plan", *["-v"] * verbose, at_30_a="diff")
+    summary = result.output.rpartition(" planned ")[2]
+    for part in ("Summary: what a recovery of cluster small will do", "Data loss: None.", "PLANNED"):
+        assert part in summary, result.output
+    assert ("+new line" in result.output) == verbose
+    assert ("a: edit /etc/a.conf" in result.output) == ("Add -v" in summary) == (not verbose)
+
+
+def test_a_manual_task_appears_only_in_the_last_block(project: Project) -> None:
+    task = '    note("Restart the node service.", topic="manual-task")\n    run_phases(30, etcd.name)'
+    text = STEPS.replace("    run_phases(30, etcd.name)", task).replace("LOST, action,", "LOST, action, note,")
+    (project.folder / "runbook" / "test_1_all.py").write_text(text)
+    result = project.run()
+    assert "to do     Restart the node service." in last_block(result)
+    assert result.flat.count("Restart the node service.") == 1
+
+
+# Interrupted steps
 
 
 @both
 @pytest.mark.parametrize(
-    ("fault", "word", "changed"),
+    ("fault", "status", "changed"),
     [
-        ("cut before", "stopped", "this step had changed nothing"),
-        ("interrupt", "UNKNOWN", "it is not known whether this was done: touch /30"),
-        ("cut after", "stopped", "the one change that it began is made"),
+        ("cut before", "stopped", "This step had changed nothing."),
+        ("interrupt", "UNKNOWN", "It is unknown whether this was applied: touch /30"),
+        ("cut after", "stopped", "This step had applied 1 change."),
     ],
 )
-def test_a_step_that_was_cut_off_says_what_it_had_changed(
-    project: Project, args: tuple[str, ...], fault: str, word: str, changed: str
+def test_an_interrupted_step_says_what_it_had_changed(
+    project: Project, args: tuple[str, ...], fault: str, status: str, changed: str
 ) -> None:
-    answer = project.run(*args, at_30_a=fault)
-    assert answer.exit == 2, answer.output
-    assert re.search(rf"Z {word}  30  a: Touch the survivor \(.* s\): {changed}; interrupted", answer.output)
-    assert f"changed:  {changed}" in answer.output  # pytest's own account of the failure says the same
-    assert "What it did there is unknown" not in answer.output
+    result = project.run(*args, at_30_a=fault)
+    assert result.exit == 2, result.output
+    assert re.search(rf"Z {status}  30  a: Touch the survivor \(.* s\)\n", result.output)
+    assert f"changed: {changed}" in result.flat
+    assert result.flat.count(changed) == 1
     ends = [record.outcome for record in project.records(StepEnded) if record.step == "test_survivor[a]"]
     assert ends == ["interrupted"]
 
 
 @both
-def test_ctrl_c_in_an_action_is_written_down_as_interrupted(project: Project, args: tuple[str, ...]) -> None:
+def test_ctrl_c_in_an_action_is_journaled_as_interrupted(project: Project, args: tuple[str, ...]) -> None:
     started = project.start("--confirm=small", *args, at_30_a="wait")
-    started.until(lambda: "30 a" in project.made, "the action")
+    started.until(lambda: "30 a" in project.applied, "the action")
     assert started.process.pid is not None
     os.killpg(started.process.pid, signal.SIGINT)
     if args:
-        (project.folder / "go").touch()  # a worker is between two bytecodes only when the test lets it
-    answer = started.finish()
-    answer.assert_told(2, "interrupted: run the same command again", "members   not looked at")
-    assert "!!!" not in answer.output, answer.output  # pytest's own account of Ctrl-C
-    assert project.made == ["20 b", "20 c", "30 a"]
+        (project.folder / "go").touch()  # a worker handles the signal only once the test lets it continue
+    result = started.finish()
+    result.assert_output(2, "INTERRUPTED Run the same command again", "members not checked")
+    assert "!!!" not in result.output, result.output  # pytest's own message about Ctrl-C
+    assert project.applied == ["20 b", "20 c", "30 a"]
     ends = {record.step: record.outcome for record in project.records(StepEnded)}
     assert ends["test_survivor[a]"] in ("interrupted", "passed") if args else ends["test_survivor[a]"] == "interrupted"
     assert ends["test_joiners[b]"] == ends["test_joiners[c]"] == "blocked"
@@ -192,64 +285,66 @@ def ready(request):
 """
 
 
-def test_a_step_whose_turn_had_come_and_that_never_began_is_not_called_interrupted(project: Project) -> None:
+def test_a_released_step_that_never_started_is_not_called_interrupted(project: Project) -> None:
     (project.folder / "runbook" / "conftest.py").write_text(NEVER_BEGINS)
     started = project.start("--confirm=small", "-n2", at_20_b="wait")
-    started.until(lambda: "20 b" in project.made, "the action")
+    started.until(lambda: "20 b" in project.applied, "the action")
     assert started.process.pid is not None
     os.killpg(started.process.pid, signal.SIGINT)
     (project.folder / "go").touch()
-    answer = started.finish()
-    answer.assert_told(2, "interrupted: run the same command again", "its turn had come on c", "ended before it began")
+    result = started.finish()
+    result.assert_output(
+        2, "INTERRUPTED Run the same command again", "this step was next on c", "ended before it started"
+    )
     assert {record.step: record.outcome for record in project.records(StepEnded)}["test_others[c]"] == "blocked"
-    assert "began on c" not in answer.output
+    assert "started on c" not in result.flat
 
 
-def test_a_second_ctrl_c_does_not_cost_the_report(project: Project) -> None:
-    """While a worker is still in its action: the run waits for it, whatever else is pressed."""
+def test_a_second_ctrl_c_does_not_lose_the_report(project: Project) -> None:
+    """The run waits for a worker that is still in its action, whatever else is pressed."""
     started = project.start("--confirm=small", "-n2", at_30_a="wait")
-    started.until(lambda: "30 a" in project.made, "the action")
+    started.until(lambda: "30 a" in project.applied, "the action")
     assert started.process.pid is not None
     os.kill(started.process.pid, signal.SIGINT)
-    started.until(lambda: len(project.records(StepEnded)) >= 5, "the account of what was not begun")
+    started.until(lambda: len(project.records(StepEnded)) >= 5, "the records of the blocked steps")
     os.kill(started.process.pid, signal.SIGINT)
     (project.folder / "go").touch()
-    started.finish().assert_told(2, "interrupted: run the same command again", "report.html")
+    started.finish().assert_output(2, "INTERRUPTED Run the same command again", "report.html")
 
 
 @both
-def test_a_terminal_that_hangs_up_costs_neither_report_nor_exit_code(project: Project, args: tuple[str, ...]) -> None:
-    """As where the operator's SSH session drops: whatever is written to that terminal is an error from then on."""
+def test_a_hang_up_loses_neither_the_report_nor_the_exit_code(project: Project, args: tuple[str, ...]) -> None:
+    """After the operator's SSH session drops, every write to its terminal fails."""
     pid, terminal = project.on_a_terminal("--confirm=small", *args, at_30_a="wait")
     shown, deadline = b"", time.monotonic() + 30
-    while "30 a" not in project.made and time.monotonic() < deadline:
+    while "30 a" not in project.applied and time.monotonic() < deadline:
         if select.select([terminal], [], [], 0.05)[0]:
             shown += os.read(terminal, 65536)
-    assert "30 a" in project.made, shown.decode(errors="replace")
+    assert "30 a" in project.applied, shown.decode(errors="replace")
     os.close(terminal)
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 2
     assert [(record.result, record.exit) for record in project.records(Ended)] == [("interrupted", 2)]
     assert len(list(project.reports.glob("small/*/report.html"))) == 1
 
 
-def test_the_last_word_on_a_step_is_its_own_process_s(project: Project) -> None:
-    """The controller alone is interrupted, accounts for every step, and its worker ends the step after that."""
+def test_the_record_from_the_worker_of_a_step_takes_precedence(project: Project) -> None:
+    """Only the controller is interrupted. It reports every step, and then the worker finishes its step."""
     started = project.start("--confirm=small", "-n2", at_30_a="wait")
-    started.until(lambda: "30 a" in project.made, "the action")
+    started.until(lambda: "30 a" in project.applied, "the action")
     assert started.process.pid is not None
     os.kill(started.process.pid, signal.SIGINT)
-    started.until(lambda: len(project.records(StepEnded)) >= 5, "the account of what was not begun")
+    started.until(lambda: len(project.records(StepEnded)) >= 5, "the records of the blocked steps")
     (project.folder / "go").touch()
-    answer = started.finish()
-    assert answer.exit == 2, answer.output
+    result = started.finish()
+    assert result.exit == 2, result.output
     ends = [record.outcome for record in project.records(StepEnded) if record.step == "test_survivor[a]"]
     assert len(ends) == 1
-    assert (ends == ["passed"]) == ("its own record says that it came to its end" in answer.output)
+    assert (ends == ["passed"]) == ("The journal shows that this step finished" in result.flat)
 
 
-def test_a_choice_of_no_step_says_so(project: Project) -> None:
-    answer = project.run("--plan", "-k", "nothing_of_this_name")
-    answer.assert_told(5, "none of the steps that are chosen is due on this cluster", "nothing was changed")
-    assert "this is what a recovery would do" not in answer.output
+def test_selecting_no_step_is_reported(project: Project) -> None:
+    result = project.run("--plan", "-k", "nothing_of_this_name")
+    result.assert_output(5, "SKIPPED None of the selected steps applies", "Nothing was changed")
+    assert "A recovery would apply" not in result.output
     (ended,) = project.records(Ended)
     assert (ended.result, ended.exit) == ("plan", 5)

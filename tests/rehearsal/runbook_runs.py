@@ -1,6 +1,6 @@
-"""The runbook as an operator starts it, on a lab; what it said; and what must hold of the hosts afterwards.
+"""Run the runbook on a lab as an operator would, and assert on its output and on the hosts afterwards.
 
-A lab is broken for real the first time a test asks for it, and put back from a saved state later.
+A lab is really broken the first time a test asks for a given state. Later tests restore that state from a saved copy.
 """
 
 from __future__ import annotations
@@ -20,20 +20,21 @@ from lab import Lab, checksums, saved, wait, writer
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
+from requorum.plugin.layout import flatten
 
 PROJECT = Path(__file__).parents[2]
 SEED = os.environ.get("REQUORUM_SEED", "1")
-"""What is drawn by chance (which hosts are lost) is drawn from this; a failed test is repeated with the same one."""
+"""The seed for random choices, such as which hosts are lost. Repeat a failed test with the same seed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """One run of the runbook or the checks.
+    """A finished run of the runbook or the checks.
 
     Attributes:
         exit: the exit code.
-        output: standard output and standard error, as one text.
-        folder: the run's folder under reports/; None where the run ended before it had one.
+        output: standard output and standard error, interleaved.
+        folder: the run's directory under reports/; None if the run ended before it had one.
         seconds: how long it took.
     """
 
@@ -43,61 +44,66 @@ class Done:
     seconds: float
 
     @property
+    def flat(self) -> str:
+        """The output with its whitespace collapsed, for comparisons that ignore line wrapping."""
+        return flatten(self.output)
+
+    @property
     def report(self) -> Path:
-        """report.html."""
+        """The path of report.html."""
         return self._folder / "report.html"
 
     @property
     def journal(self) -> Path:
-        """journal.jsonl."""
+        """The path of journal.jsonl."""
         return self._folder / "journal.jsonl"
 
     @property
     def summary(self) -> dict[str, object]:
-        """What summary.json says."""
+        """The contents of summary.json."""
         read = json.loads((self._folder / "summary.json").read_text(encoding="utf-8"))
         assert isinstance(read, dict)
         return read
 
     @property
     def _folder(self) -> Path:
-        assert self.folder is not None, f"the run made no folder; it said:\n{self.output}"
+        assert self.folder is not None, f"the run has no directory; its output:\n{self.output}"
         return self.folder
 
 
 def chance(*what: object) -> random.Random:
-    """Chance for one purpose, the same for the same seed, in any order of tests."""
+    """Return a random generator for one purpose. It depends only on the seed, not on the order of the tests."""
     return random.Random(f"{SEED}:{what}")
 
 
 def reports_of(lab: Lab) -> Path:
-    """Where the runs on this lab keep their folders: one place, so that they know of each other's locks."""
+    """Return the reports directory of a lab. All runs share it, so that they see each other's lock."""
     return lab.record.directory / "reports"
 
 
 def command(lab: Lab, *arguments: str, inventory: Path | None = None, reports: Path | None = None) -> list[str]:
-    """The command line of a run: `runbook/` unless the arguments begin with another place."""
+    """Return the command line of a run. The path is `runbook/` unless the first argument is another one."""
     place = () if arguments and arguments[0].rstrip("/") in ("runbook", "checks") else ("runbook/",)
     where = ("--inventory", str(inventory or lab.inventory_path), "--reports", str(reports or reports_of(lab)))
     return [sys.executable, "-m", "pytest", *place, *arguments, *where]
 
 
 def environment() -> dict[str, str]:
-    """The environment of a run: nothing of the pytest that started it."""
+    """Return the environment for a run, without the outer pytest's variables."""
     return {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "COV_"))}
 
 
 def for_saboteur(wanted: dict[str, str]) -> dict[str, str]:
-    """What the environment of a run with `-p saboteur` has besides."""
+    """Return the extra environment variables for a run with `-p saboteur`."""
     return {"PYTHONPATH": str(Path(__file__).parent), "REQUORUM_SABOTAGE": json.dumps(wanted)}
 
 
 HANGS = 1200
-"""Seconds after which a run counts as one that hangs. Pods that wait in back-off take minutes, on a busy machine ten."""
+"""Seconds after which a run counts as hung. A pod in back-off takes minutes, and up to ten on a busy machine."""
 
 
 def folders(lab: Lab, reports: Path | None = None) -> set[Path]:
-    """The folders of all runs on this lab so far."""
+    """Return the directories of all runs on this lab so far."""
     return {journal.parent for journal in (reports or reports_of(lab)).glob("*/*/journal.jsonl")}
 
 
@@ -108,14 +114,14 @@ def run(
     reports: Path | None = None,
     beside: Mapping[str, str] | None = None,
 ) -> Done:
-    """Run `pytest runbook/ --inventory … ARGUMENTS` to its end. Raises TimeoutExpired for one that hangs.
+    """Run `pytest runbook/ --inventory ... ARGUMENTS` to its end. Raises TimeoutExpired if it hangs.
 
     Args:
-        lab: on which hosts.
-        arguments: further ones; `checks/` as the first one runs the checks.
-        inventory: another one than the lab's own.
-        reports: another place for the run's folder: another operator's machine.
-        beside: further variables of its environment.
+        lab: the hosts to run on.
+        arguments: extra arguments. With `checks/` first, the checks run instead.
+        inventory: an inventory other than the lab's own.
+        reports: another reports directory, to simulate another operator's control node.
+        beside: extra environment variables.
     """
     before, began = folders(lab, reports), time.monotonic()
     done = subprocess.run(
@@ -130,13 +136,13 @@ def run(
         check=False,
     )
     new = sorted(folders(lab, reports) - before)
-    assert len(new) <= 1, f"one run made several folders: {new}"
+    assert len(new) <= 1, f"one run created several directories: {new}"
     assert new == [] or values_told(lab, new[0]) == []
     return Done(done.returncode, done.stdout, new[0] if new else None, time.monotonic() - began)
 
 
 def values_told(lab: Lab, folder: Path) -> list[str]:
-    """Values that clients wrote and that a run's folder tells, plainly or in base64; only its backup may hold them."""
+    """Return the client values that appear in a run's directory, plain or in base64. Only its backup may contain them."""
     written = (writer.read(path) for path in lab.record.directory.glob("writes*.jsonl"))
     values = {one.value.encode() for writes in written for one in writes[:: max(1, len(writes) // 4)]}
     forms = {form: value for value in values for form in (value, *_in_base64(value))}
@@ -151,16 +157,22 @@ def values_told(lab: Lab, folder: Path) -> list[str]:
 
 
 def _in_base64(value: bytes) -> Iterator[bytes]:
-    """What is always the same of a value's base64, wherever it begins in what is encoded."""
+    """Yield the part of a value's base64 that does not depend on its neighbours, for each of the three alignments."""
     for before in range(3):
-        whole = base64.b64encode(bytes(before) + value)
-        yield whole[(0, 2, 3)[before] : -4]
+        encoded = base64.b64encode(bytes(before) + value)
+        yield encoded[(0, 2, 3)[before] : -4]
+
+
+_HEADINGS = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
+"""The first word of the last block, where it is not the result class in capitals."""
 
 
 def assert_told(done: Done, *, exit: int, outcome: str, verdict: str, says: Iterable[str] = ()) -> None:
-    """The run ended so, and says so: exit code, summary.json, report.html, terminal; and no traceback.
+    """Assert that the exit code, summary.json, report.html and the terminal all show this outcome, with no traceback.
 
-    `verdict` is empty where the run ended before it had one.
+    Args:
+        verdict: empty if the run ended before it had one.
+        says: phrases that the output must contain. Line wrapping and runs of spaces are ignored.
     """
     assert done.exit == exit, done.output
     assert "Traceback" not in done.output, done.output
@@ -168,8 +180,10 @@ def assert_told(done: Done, *, exit: int, outcome: str, verdict: str, says: Iter
     found = (summary["class"], summary["exit"], summary["verdict"], summary["journal_fault"])
     assert found == (outcome, exit, verdict, ""), done.output
     assert (f"\nverdict   {verdict}" in done.output) == bool(verdict), done.output
-    for words in says:
-        assert words in done.output, f"expected {words!r} in:\n{done.output}"
+    heading = "SKIPPED" if exit == 5 else _HEADINGS.get(outcome, outcome.upper())
+    assert f"\n\n{heading} " in done.output, f"expected the last block to start with {heading}:\n{done.output}"
+    for phrase in says:
+        assert flatten(phrase) in done.flat, f"expected {phrase!r} in:\n{done.output}"
     page = done.report.read_text(encoding="utf-8")
     assert verdict in page
     assert str(done.report) in done.output, done.output
@@ -178,10 +192,11 @@ def assert_told(done: Done, *, exit: int, outcome: str, verdict: str, says: Iter
 def not_undone(
     before: dict[str, dict[str, str]], after: dict[str, dict[str, str]], *, ran_on: bool = False
 ) -> list[str]:
-    """What an abort has not put back; the backups stay, and a survivor that was stopped is another process.
+    """Return what an abort did not restore. The backups are expected to stay.
 
-    `ran_on`: the survivor had run through the loss, and was active. It runs again; without a leader systemd calls it
-    activating, and it answers nothing: that cannot be brought back.
+    Args:
+        ran_on: the survivor kept running through the loss of quorum. After the abort it is a new process that has no
+            leader, so systemd reports it as activating and it serves nothing. That difference cannot be undone.
     """
     others = [
         ": /backup",
@@ -192,15 +207,17 @@ def not_undone(
 
 
 def assert_undone(lab: Lab, before: dict[str, dict[str, str]]) -> Done:
-    """`--abort` puts every host back as it was `before`, by its checksums; the backups stay, and a stopped etcd is started."""
+    """Run `--abort` and assert that every host's checksums match `before`. The backups stay."""
     done = run(lab, "--abort")
-    assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["as it was found"])
+    assert_told(
+        done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["back in its original state"]
+    )
     assert not_undone(before, lab.checksums()) == []
     return done
 
 
 def assert_whole(lab: Lab, writes: Iterable[Write], hosts: Sequence[str | Host] | None = None) -> None:
-    """Every member (or those on `hosts`) is healthy, all hold the same, and no acknowledged write is missing."""
+    """Assert that all members (or those on `hosts`) are healthy, have the same data and have every acknowledged write."""
     wanted = list(lab.hosts) if hosts is None else [lab.host(one) for one in hosts]
     lab.wait_healthy(wanted, within=15)
     listed = lab.etcdctl(wanted[0], "member list").stdout.splitlines()
@@ -211,7 +228,7 @@ def assert_whole(lab: Lab, writes: Iterable[Write], hosts: Sequence[str | Host] 
 
 
 def left_behind(lab: Lab) -> list[str]:
-    """What a recovery must not leave: a force on any start path or in a live process, a fence, a mark."""
+    """Return the leftovers of a recovery: --force-new-cluster in any configuration or process, a fence, or a marker."""
     script = r"""
 grep -rnIE 'force.new.cluster' /etc/systemd /run/systemd /usr/lib/systemd/system /etc/etcd /etc/environment -i
 systemctl show $unit --property=ExecStart,Environment,EnvironmentFiles,DropInPaths | grep -iE 'force|requorum'
@@ -231,24 +248,24 @@ true
 
 
 def state(lab: Lab, name: str, make: Callable[[], Iterable[Write]]) -> list[Write]:
-    """Bring the lab into the state called `name`: made the first time, put back later. Returns its writes."""
+    """Bring the lab into a named state and return its writes. `make` creates the state the first time only."""
     if name in saved.names(lab):
         lab.restore(name)
-        return writer.read(_kept(lab, name))
+        return writer.read(_writes_file(lab, name))
     return keep(lab, name, make())
 
 
 def keep(lab: Lab, name: str, writes: Iterable[Write]) -> list[Write]:
-    """Save the lab as it is, and the writes that it must hold, for `state`. Returns the writes."""
+    """Save the lab's current state and the writes that it must contain, for `state`. Return the writes."""
     found = list(writes)
     text = "".join(json.dumps(asdict(one)) + "\n" for one in found)
-    _kept(lab, name).write_text(text, encoding="utf-8")
+    _writes_file(lab, name).write_text(text, encoding="utf-8")
     lab.save(name)
     return found
 
 
 def broken(lab: Lab, hosts: Sequence[str], how: str, *, reboot_survivor: bool = False) -> list[Write]:
-    """200 keys are written, all acknowledged; then `hosts` are broken (see `Lab.break_hosts`). Returns the writes."""
+    """Write 200 acknowledged keys, then break `hosts` (see `Lab.break_hosts`). Return the writes."""
     name = broken_name(hosts, how, reboot_survivor=reboot_survivor)
 
     def make() -> list[Write]:
@@ -258,30 +275,30 @@ def broken(lab: Lab, hosts: Sequence[str], how: str, *, reboot_survivor: bool = 
 
     is_new, writes = name not in saved.names(lab), state(lab, name, make)
     if is_new and reboot_survivor and how == "destroyed":
-        # Twice an emptied host had rejoined right after the save, for which all are frozen; what was saved was right.
+        # Saving freezes all hosts, and an emptied host can rejoin right after the thaw. The saved state is correct.
         lab.restore(name)
     return writes
 
 
 def broken_name(hosts: Sequence[str], how: str, *, reboot_survivor: bool = False) -> str:
-    """The name under which `broken` keeps the state."""
+    """Return the name under which `broken` saves the state."""
     return "-".join([how, *hosts, *(["deaf"] if reboot_survivor else [])])
 
 
 def written(lab: Lab, count: int = 200, hosts: Sequence[str] | None = None) -> list[Write]:
-    """Write `count` keys, and wait until every member written to holds them: load right through a loss is not this."""
+    """Write `count` keys and wait until every member written to has them. No write is in flight afterwards."""
     path = lab.record.directory / "writes.jsonl"
     path.unlink(missing_ok=True)
     client = writer.Writer(lab, path, hosts)
     writes = client.write(count)
     client.close()
     assert [one for one in writes if one.revision is None] == []
-    _wait_level(lab, list(lab.hosts) if hosts is None else [lab.host(one) for one in hosts])
+    _wait_for_same_revision(lab, list(lab.hosts) if hosts is None else [lab.host(one) for one in hosts])
     return writes
 
 
 def declared_lost(lab: Lab, hosts: Iterable[str], to: Path) -> Path:
-    """The lab's inventory with `lost: true` for some hosts, written to `to`."""
+    """Write a copy of the lab's inventory with `lost: true` for some hosts to `to`, and return that path."""
     text = lab.inventory_path.read_text(encoding="utf-8")
     for host in map(lab.host, hosts):
         old = f"{host.name}: {{address: {host.address}}}"
@@ -291,7 +308,7 @@ def declared_lost(lab: Lab, hosts: Iterable[str], to: Path) -> Path:
     return to
 
 
-def _wait_level(lab: Lab, hosts: Sequence[Host]) -> None:
+def _wait_for_same_revision(lab: Lab, hosts: Sequence[Host]) -> None:
     clients = [lab.client(host) for host in hosts]
     try:
         wait.until(lambda: len({client.revision() for client in clients}) == 1, "all members at one revision", 10)
@@ -300,5 +317,5 @@ def _wait_level(lab: Lab, hosts: Sequence[Host]) -> None:
             client.close()
 
 
-def _kept(lab: Lab, name: str) -> Path:
+def _writes_file(lab: Lab, name: str) -> Path:
     return lab.record.directory / f"writes-{name}.jsonl"

@@ -1,4 +1,4 @@
-"""What a failed assertion of a step tells a reader: words, and no Python."""
+"""A failed assertion in a step is explained in plain words, without Python expressions."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.plugin.assertions import compared, message
+from requorum.plugin.assertions import assertion_message, describe_mismatch
 from requorum.remote import RemoteError
 from tests.unit.builders import process
 
@@ -17,8 +17,8 @@ NO_SPACE = RemoteError("a", expected="an answer", found="database space exceeded
 @pytest.mark.parametrize(
     ("left", "right", "lines"),
     [
-        ((ETCD,), (), ["this, and nothing of it was expected:", "etcd runs: process 100 of etcd.service"]),
-        ({2379}, set(), ["this, and nothing of it was expected:", "2379"]),
+        ((ETCD,), (), ["these, where none were expected (waited 60 s):", str(ETCD)]),
+        ({2379}, set(), ["these, where none were expected (waited 60 s):", "2379"]),
         (["m0", "m1"], ["m0"], ["m0, m1 (waited 60 s); expected m0"]),
         ([], ["m0"], ["none (waited 60 s); expected m0"]),
         ("", "etcd-0", ["nothing (waited 60 s); expected etcd-0"]),
@@ -26,21 +26,21 @@ NO_SPACE = RemoteError("a", expected="an answer", found="database space exceeded
         (False, True, ["no (waited 60 s)"]),
     ],
 )
-def test_compared(left: object, right: object, lines: list[str]) -> None:
-    assert compared(left, right, 60) == lines
+def test_a_mismatch_is_described_in_plain_words(left: object, right: object, lines: list[str]) -> None:
+    assert describe_mismatch(left, right, 60) == lines
 
 
 @pytest.mark.parametrize(
-    ("said", "words"),
+    ("raised", "shown"),
     [
         ("assert False\n +  where False = forced()\n +    where forced = etcd-0.forced", "no"),
         (
             "assert m0, m1; expected m0\n +  where ['m0', 'm1'] = names()\n +  and   'm0' = HostFacts(…).name",
             "m0, m1; expected m0",
         ),
-        ("its own words\nassert False", "its own words"),
+        ("the author's message\nassert False", "the author's message"),
         ("assert this:\n  a\n  b", "this:\n  a\n  b"),
     ],
 )
-def test_message(said: str, words: str) -> None:
-    assert message(AssertionError(said)) == words
+def test_the_introspection_of_pytest_is_removed(raised: str, shown: str) -> None:
+    assert assertion_message(AssertionError(raised)) == shown

@@ -1,4 +1,4 @@
-"""What a start does not load: each module costs every run, and every worker."""
+"""Modules that must not be imported at startup, where each one slows every run and every worker."""
 
 from __future__ import annotations
 
@@ -6,6 +6,6 @@ import subprocess
 import sys
 
 
-def test_the_reports_are_not_loaded_before_a_run_has_something_to_report() -> None:
+def test_the_report_renderer_is_not_imported_at_startup() -> None:
     script = "import sys, requorum.plugin.hooks; sys.exit('requorum.audit.render' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], check=False).returncode == 0

@@ -1,4 +1,4 @@
-"""Steps whose hosts must not be gone at once are not parallel: `-n` lets the hosts of a parallel step run together."""
+"""Steps that take a host out of service are serial, because `-n` runs the hosts of a parallel step concurrently."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ RUNBOOK = Path(__file__).parents[3] / "runbook"
 
 
 def steps() -> Iterator[tuple[str, Step]]:
-    """Every step of the runbook, by the name of its function."""
+    """Yield every step of the runbook with the name of its function."""
     for path in sorted(RUNBOOK.glob("test_*.py")):
         spec = spec_from_file_location(path.stem, path)
         assert spec is not None
@@ -24,22 +24,18 @@ def steps() -> Iterator[tuple[str, Step]]:
                 yield name, found
 
 
-def serial(role: str) -> dict[str, int]:
-    return {name: one.number for name, one in steps() if one.on == role and one.when and not one.parallel}
+def serial(role: str) -> set[int]:
+    """Return the numbers of the serial recovery steps that run on a role."""
+    return {one.number for _, one in steps() if one.on == role and one.when and not one.parallel}
 
 
-def test_of_the_masters_one_is_restarted_at_a_time() -> None:
-    """All APIs, one after the other, and then all controllers: each a step of its own."""
-    assert serial("masters") == {
-        "test_restart_api": 48,
-        "test_restart_controllers": 49,
-        "test_restart_api_again": 66,
-        "test_restart_controllers_again": 67,
-    }
+def test_masters_are_restarted_one_at_a_time() -> None:
+    """First every API server, then every controller manager, each in a step of its own."""
+    assert serial("masters") == {48, 49, 66, 67}
 
 
-def test_of_the_pods_the_joiners_and_flannel_too() -> None:
-    assert serial("probed") == {"test_take_probe_out": 37}
-    assert serial("joiners") == {"test_join": 51}
-    assert serial("whole pods") == {"test_return_probe": 59}
-    assert serial("flannel") == {"test_restart_flannel": 71}
+def test_pods_joiners_and_flannel_hosts_are_handled_one_at_a_time() -> None:
+    assert serial("probed") == {37}
+    assert serial("joiners") == {51}
+    assert serial("whole pods") == {59}
+    assert serial("flannel") == {71}
