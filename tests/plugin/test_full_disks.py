@@ -30,7 +30,7 @@ class Host:
     """A fake connection. It returns the output of `stat` only once every host has been asked."""
 
     def __init__(self, stdout: str, asked: Barrier) -> None:
-        self.stdout = said
+        self.stdout = stdout
         self.asked = asked
 
     def run(self, script: str, *, seconds: float) -> Result:

@@ -249,7 +249,8 @@ def test_a_failing_precondition_says_what_where_and_what_next(project: Project) 
     result.assert_output(
         6, "The precondition failed on the control node", "expected: the verdict allows a recovery",
         "found:    too few hosts", "This step changed nothing. This run has changed nothing so far.",
-        "next:     bring up more hosts", "blocked 5 later steps did not start", "REFUSED It is not safe to continue. Nothing was changed.",
+        "next:     bring up more hosts", "blocked 5 later steps did not start",
+        "REFUSED It is not safe to continue. Nothing was changed.",
     )  # fmt: skip
     assert project.applied == []
     assert project.records(ChangeIntended) == []
@@ -268,7 +269,7 @@ def test_the_point_of_no_return_is_announced_when_its_action_starts(
     """It is not announced earlier, because the preconditions may wait for a minute and then fail."""
     result = project.run(at_30_a=fault)
     assert result.exit in (1, 2), result.output
-    assert [record.text for record in project.records(Noted)] == said
+    assert [record.text for record in project.records(Noted)] == expected
     assert (END in result.flat) == bool(expected)
 
 

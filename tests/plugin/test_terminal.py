@@ -48,8 +48,10 @@ def test_a_log_is_in_order(project: Project, tmp_path: Path, args: tuple[str, ..
     result = project.real(*args, log=tmp_path / "log" if to_file else None, at_30_a="postcondition")
     assert result.exit == 1, result.output
     parts = ["cluster   small: lost", "= test session starts =", "3 workers [" if args == ("-n3",) else "collected 9",
-             " 10  control node: Look", " 20  b: Touch", " 30  a: Touch", "blocked   2 later", "= FAILURES =",
-             "expected: it is touched", "FAILED    A step failed", "verdict   lost", "report    ", " 1 failed, 3 passed"]  # fmt: skip
+             " 10  control node: Look", " 20  b: Touch", " 30  a: Touch", "blocked   2 later",
+             "= FAILURES =",
+             "expected: it is touched", "FAILED    A step failed", "verdict   lost", "report    ",
+             " 1 failed, 3 passed"]  # fmt: skip
     places = [result.output.find(part) for part in parts]
     assert -1 not in places, result.output
     assert places == sorted(places), result.output

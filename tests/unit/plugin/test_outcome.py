@@ -163,7 +163,8 @@ def test_a_stale_member_that_only_the_final_survey_reaches_fails_the_run(tmp_pat
     [
         (
             False,
-            "3 of 3 members are healthy. A step failed, and the other steps continued. Fix the cause, then run the same command again.",
+            "3 of 3 members are healthy. A step failed, and the other steps continued. "
+            "Fix the cause, then run the same command again.",
         ),
         (True, "A step failed, and the run did not finish. Fix the cause, then run the same command again."),
     ],
