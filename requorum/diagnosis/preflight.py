@@ -70,7 +70,7 @@ def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "") -
         problems += port_conflicts(facts)
     problems += _check_no_yaml_config(facts)
     if will_start:
-        problems += [one for one in deleted_data_warning(facts) if one]
+        problems += deleted_data_warning(facts)
     problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
     if facts.name == survivor:
         problems += _check_member_name(facts)

@@ -110,7 +110,7 @@ BY_HAND = replace(process(), group="/system.slice/handmade.service")
 @pytest.mark.parametrize(
     ("survivor", "expected"),
     [
-        (replace(deaf(0), conf=conf(0, **CONF, **TLS), certificates=EXPIRED), "/etc/etcd/peer.crt is valid from"),
+        (replace(deaf(0), conf=conf(0, **CONF, **TLS), certificates=EXPIRED), "/etc/etcd/peer.crt expired on"),
         (replace(stopped(0), conf=conf(0, **TLS)), "etcd.conf does not set ETCD_CERT_FILE, ETCD_KEY_FILE"),
         (
             replace(stopped(0), machine=machine(0, ports=frozenset(), data_foreign="/d/m")),

@@ -38,7 +38,7 @@ def test_proxy_is_not_a_member() -> None:
 
 def test_starting_or_exiting_process_is_listed_without_arguments() -> None:
     [ending] = process.parse("7 100  \n")
-    assert (ending.pid, ending.expected, ending.forced) == (7, False, False)
+    assert (ending.pid, ending.told, ending.forced) == (7, False, False)
 
 
 @pytest.mark.parametrize(

@@ -153,7 +153,8 @@ def test_members_behind_one_load_balancer_are_not_reported_as_clones(among: tupl
     diagnosis = found(common)
     assert (diagnosis.verdict, diagnosis.path) == (Verdict.UNPROVEN, False)
     assert diagnosis.proof == (
-        f"{name(0)}, {name(1)}, {name(2)} advertise one client URL, {common}: whose member answers there is not known",
+        f"{name(0)}, {name(1)}, {name(2)} advertise the same client URL, {common}. "
+        "It is not known which member responds there.",
     )
     assert "stop" not in diagnosis.advice[0]
     if among == THREE:
