@@ -8,7 +8,7 @@ from typing import ClassVar
 from requorum.changes.base import UNFINISHED, Change, quote
 from requorum.changes.files import WriteFile
 from requorum.facts.host import HostFacts
-from requorum.platforms.ansible.facts import hide_secrets
+from requorum.parsing.secrets import hide_secrets
 
 
 @dataclass(frozen=True)

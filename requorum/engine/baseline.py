@@ -1,4 +1,7 @@
-"""A host as the recovery found it, by the mark and the backup that lie on it; reads only."""
+"""The state of each host before the recovery, which `--abort` restores. Changes nothing.
+
+It is known from the recovery marker and the backup on that host.
+"""
 
 from __future__ import annotations
 
@@ -6,209 +9,197 @@ import shlex
 from pathlib import PurePosixPath
 
 from requorum import operations
+from requorum.diagnosis.client_hosts import client_differences
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import EtcdMember
 from requorum.engine.run import Run
-from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
-from requorum.facts.client_host import AnyFacts, ClientHostFacts
-from requorum.facts.host import FactName, HostFacts, MissingFactError
+from requorum.facts.client_host import ClientHostFacts
+from requorum.facts.host import HostFacts, MissingFactError
+from requorum.facts.manifest import KEPT
 from requorum.facts.marker import Baseline
 from requorum.operations.backup import BackupPaths
-from requorum.platforms.flannel import config
-from requorum.platforms.flannel import facts as flannel_facts
-from requorum.platforms.flannel import operations as flannel_operations
-from requorum.platforms.openshift import config as master_config
-from requorum.platforms.openshift import operations as openshift_operations
-from requorum.platforms.openshift.facts import ORIGINAL
-from requorum.platforms.openshift.fixture import Masters
+from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.runtimes.static_pod import probe as pod_probe
-from requorum.runtimes.static_pod.manifest import KEPT
 
 
 class HostBaseline:
-    """What `--abort` goes back to on one host."""
+    """The original state of one etcd host."""
 
     def __init__(self, run: Run, name: str) -> None:
-        self._masters = Masters(run)
-        self._member, self._facts = EtcdMember(run, name), EtcdMember(run, name).surveyed
-        recovery = self._facts.marker.recovery if self._facts.marker else ""
-        self.place = BackupPaths(run.inventory.backup.directory, recovery, None)
+        self._member, self._client = EtcdMember(run, name), ClientHost(run, name)
+        self._facts = self._member.surveyed
+        self._recovery = self._facts.marker.recovery if self._facts.marker else ""
+        self.place = BackupPaths(run.inventory.backup.directory, self._recovery, None)
+        """The backups of the recovery that is rolled back."""
 
     @property
     def found(self) -> Baseline:
-        """What the mark says. Raises MissingFact where it says nothing."""
+        """The baseline in the host's marker. Raises MissingFactError if there is none."""
         if self._facts.marker is None or self._facts.marker.found is None:
-            raise MissingFactError(self._facts.name, "a mark that says what the recovery found", "")
+            raise MissingFactError(self._facts.name, "a recovery marker that records the host's original state", "")
         return self._facts.marker.found
 
     @property
     def conf(self) -> EtcdConfig:
-        """Its etcd.conf: the present one where nobody edited it, else the backup's. Raises RemoteError."""
+        """The original settings: the current ones if they are unchanged, otherwise the backup's. Raises RemoteError."""
         if self._facts.conf.sha256 == self.found.conf:
             return self._facts.conf
         return self._member.conf_in(self.place.configuration)
 
     @property
     def data(self) -> bool:
-        """Whether a log is to be there: as it was found, or since: a disk was mounted, or an emptied host's etcd has made one."""
+        """Whether the host should have data after the abort.
+
+        It should if it had data originally, or has gained some since: a disk was mounted, or its etcd created a new WAL.
+        """
         return self.found.data or (self._facts.has_data and not self._facts.moved_aside)
 
-    def problems(self) -> list[str]:
-        """Why something would have to be guessed, or cannot be put back; empty where all can."""
-        return [
-            *self._log_problems(),
-            *self._conf_problems(),
-            *_edited_since(self._facts, self._masters),
-            *self._manifest_problems(),
-        ]
+    def problems(self) -> list[Problem]:
+        """Return why the host cannot be rolled back without guessing or without overwriting other changes."""
+        return [*self._check_wal(), *self._check_settings(), *self._client.external_edits(), *self._check_manifest()]
 
-    def _manifest_problems(self) -> list[str]:
-        pod, at = self._facts.unit.pod, self._facts.unit.runtime.manifest
-        if pod is None or pod.kept is None or pod_probe.with_probe(self._facts) is not None:
+    def _check_wal(self) -> list[Problem]:
+        originals = operations.etcd.replaced_wal_directory(self._facts)
+        segments = self._member.log_written_since(originals) if originals else []
+        if not segments:
             return []
-        return [f"{at} is not what the recovery made of it: somebody else has edited it (as found: {KEPT})"]
+        summary = (
+            f"etcd has written to the WAL since the recovery committed it: {', '.join(segments)}. "
+            "That commit cannot be rolled back."
+        )
+        remedy = "Finish the recovery: run the same command without `--abort`."
+        return [Problem("abort-wal-written", self._facts.name, summary, remedy)]
 
-    def _log_problems(self) -> list[str]:
-        kept = operations.etcd.replaced_wal_directory(self._facts)
-        written = self._member.log_written_since(kept) if kept else []
-        return [
-            f"etcd has written to its log since step 41 ({name}): what that step committed cannot be taken back"
-            for name in written
-        ]
-
-    def _conf_problems(self) -> list[str]:
-        if self._facts.conf.sha256 == self.found.conf:
+    def _check_settings(self) -> list[Problem]:
+        conf = self._facts.conf
+        if conf.sha256 == self.found.conf:
             return []
-        copy = self.place.configuration / PurePosixPath(env_file.PATH).name
-        differs = f"{env_file.PATH} is not what the recovery found, and"
+        copy = self.place.configuration / PurePosixPath(conf.path).name
         try:
             damaged = self._member.damaged_files_in(self.place.configuration)
-            kept = self.conf
+            original = self.conf
         except RemoteError as error:
-            return [f"{differs} its backup {copy} cannot be read: {error.found}"]
-        if damaged or kept.sha256 != self.found.conf:
-            return [f"{differs} its backup {copy} is not what was found either: {', '.join(damaged) or 'it differs'}"]
-        if operations.etcd.has_only_our_edits(self._facts.conf, kept):
+            return [self._unusable_backup(f"Its backup {copy} cannot be read: {error.found}")]
+        if damaged or original.sha256 != self.found.conf:
+            return [self._unusable_backup("\n".join([f"Its backup {copy} is not the original either.", *damaged]))]
+        if operations.etcd.has_only_our_edits(conf, original):
             return []
-        return [f"{differs} not what the recovery made of it either: somebody else has edited it (backup: {copy})"]
+        return [self._edited_externally(conf.path, str(copy))]
 
-    def differences(self) -> list[str]:
-        """What on the host is not as it was found; empty where all is."""
-        nouns = _nouns_of_clients(self._facts)
-        now, was = self._member.read_facts("conf", "unit", "process", "machine", "issuing", *nouns), self.found
-        pairs = [
-            (env_file.PATH, was.conf, now.conf.sha256),
-            ("etcd at boot", self._at_boot(now), now.unit.file_state),
-            ("a fence", self._fence_is_to_be(now), now.unit.fenced),
-            ("a force on the start path", False, now.unit.forced),
-            ("data of a member", self.data, now.has_data),
-            ("data that was moved aside", False, now.moved_aside),
+    def _check_manifest(self) -> list[Problem]:
+        pod = self._facts.unit.pod
+        if pod is None or pod.kept is None or pod_probe.with_probe(self._facts) is not None:
+            return []
+        return [self._edited_externally(self._facts.unit.runtime.manifest, KEPT)]
+
+    def _unusable_backup(self, detail: str) -> Problem:
+        path = self._facts.conf.path
+        summary = f"{path} has changed since the recovery began.\n{detail}"
+        remedy = f"Restore the original content of {path} manually, then abort again."
+        return Problem("abort-backup-unusable", self._facts.name, summary, remedy)
+
+    def _edited_externally(self, path: str, original: str) -> Problem:
+        summary = f"{path} contains edits that Requorum did not make."
+        remedy = (
+            "Compare it with the original:\n"
+            f"diff {shlex.quote(original)} {shlex.quote(path)}\n"
+            "Take those edits out and abort again. You can make them again afterwards."
+        )
+        return Problem("abort-file-edited", self._facts.name, summary, remedy)
+
+    def differences(self) -> list[Problem]:
+        """Read the host again, and return each way in which it differs from its original state."""
+        now = self._member.read_facts("conf", "unit", "process", "machine", "issuing", "clients")
+        original = self.found
+        comparisons: list[tuple[str, str | bool, str | bool]] = [
+            (f"The checksum of {now.conf.path}", original.conf, now.conf.sha256),
+            ("The boot state of etcd", self._expected_boot_state(now), now.unit.file_state),
+            ("A fence", self._expects_fence(now), now.unit.fenced),
+            ("The flag --force-new-cluster", False, now.unit.forced),
+            ("Member data", self.data, now.has_data),
+            ("Data that was moved aside", False, now.moved_aside),
+            ("A manifest without its liveness probe", False, now.unit.probe_removed),
+            *([("An etcd process", True, bool(now.processes))] if original.starts else []),
+            ("A WAL committed by the recovery", False, self._is_wal_committed(now)),
+            ("A directory of certificate requests", False, now.issuing.there),
         ]
-        pairs.append(("a manifest without its liveness probe", False, now.unit.probe_removed))
-        if was.starts:
-            pairs.append(("a process of etcd", True, bool(now.processes)))
-        pairs.append(("a log that a recovery has committed", False, self._log_is_committed(now)))
-        pairs.append(("certificates that were made for it", False, now.issuing.there))
-        differ = [f"{what}: found {before}, now {after}" for what, before, after in pairs if before != after]
-        return [*differ, *_clients_differ(self._facts, now)]
+        remedy = "Run the abort again. If the difference remains, correct it manually."
+        problems = [
+            Problem(
+                "abort-incomplete", now.name, f"{subject} is {_state(actual)}. It should be {_state(expected)}.", remedy
+            )
+            for subject, expected, actual in comparisons
+            if expected != actual
+        ]
+        return [*problems, *client_differences(self._facts, now)]
 
-    def _at_boot(self, now: HostFacts) -> str:
-        """As it was found; but the pod of a host whose data was gone, once fenced, is left where nobody runs it.
+    def _expected_boot_state(self, now: HostFacts) -> str:
+        """Return the original boot state, with two exceptions.
 
-        A member that was started since stays as whoever did that has left it.
+        A member that was started since keeps its current state. The fenced pod of a host without data stays disabled.
         """
         if self._facts.started_since:
             return self._facts.unit.file_state
-        as_found = self.found.starts or now.unit.pod is None or now.unit.runtime.runs_at_boot
-        return self.found.enabled if as_found else "disabled"
+        is_restored = self.found.starts or now.unit.pod is None or now.unit.runtime.runs_at_boot
+        return self.found.enabled if is_restored else "disabled"
 
-    def _fence_is_to_be(self, now: HostFacts) -> bool:
-        """As it was found; one that was lifted stays so beside a member that lives (see `lower_fence`)."""
+    def _expects_fence(self, now: HostFacts) -> bool:
+        """Return whether the original fence should be there. It is not put back under a running member."""
         return self.found.fenced and (now.unit.fenced or now.fence_lifted)
 
-    def _log_is_committed(self, now: HostFacts) -> bool:
-        """Where its original was kept; a record that was appended before says what the database holds anyway."""
-        recovery = self._facts.marker.recovery if self._facts.marker else ""
-        return bool(now.machine.kept_log) or recovery in now.machine.ran_logs
+    def _is_wal_committed(self, now: HostFacts) -> bool:
+        """Return whether a replaced segment's original is still saved.
+
+        A record without a saved original does not count: it commits only what the database contains anyway.
+        """
+        return bool(now.machine.kept_log) or self._recovery in now.machine.ran_logs
 
 
-def check_unmarked_survivor(run: Run) -> list[str]:
-    """What a recovery has left on its survivor, where that bears no mark (any more); empty where nothing, or where it does.
+def _state(value: str | bool) -> str:
+    if isinstance(value, bool):
+        return "present" if value else "absent"
+    return value or "unknown"
 
-    With its mark it is looked at in step 91. Without it nothing is put back there, and peers whose data is gone must not
-    come up beside a survivor that does not answer them: they would found a cluster of their own.
+
+def check_unmarked_survivor(run: Run) -> list[Problem]:
+    """Return a problem if the survivor has no recovery marker but is not in its original state.
+
+    Nothing is rolled back on a host without a marker. Peers that have lost their data must not start while the survivor
+    does not respond to them, because they would bootstrap a new cluster. `HostBaseline` checks a survivor with a marker.
     """
-    rollback_plan, facts = run.rollback_plan, run.reached.get(run.rollback_plan.survivor)
+    plan = run.rollback_plan
+    facts = run.reached.get(plan.survivor)
     if facts is None or facts.marker is not None:
         return []
-    member, found = EtcdMember(run, facts.name), list[str]()
-    copy = BackupPaths(run.inventory.backup.directory, rollback_plan.recovery, None).configuration
-    backed_up = run.remotes[facts.name].run(f"[ -e {shlex.quote(str(copy))} ]", seconds=30).exit == 0
-    if backed_up:  # else the recovery has not come to edit anything there
-        kept = member.conf_in(copy)
-        if kept.sha256 != facts.conf.sha256 and operations.etcd.has_only_our_edits(facts.conf, kept):
-            found.append(f"{env_file.PATH} is as the recovery left it (as found: {copy}/etcd.conf)")
-    if facts.machine.kept_log or rollback_plan.recovery in facts.machine.ran_logs:
-        found.append("its log is as the recovery left it (step 41)")
-    if rollback_plan.lifts and not member.listeners():
-        found.append("its etcd does not answer its peers, which are to start again")
-    return [f"{facts.name}, the survivor, bears no mark, and {one}" for one in found]
+    member, findings = EtcdMember(run, facts.name), list[str]()
+    backup = BackupPaths(run.inventory.backup.directory, plan.recovery, None).configuration
+    has_backup = run.remotes[facts.name].run(f"[ -e {shlex.quote(str(backup))} ]", seconds=30).exit == 0
+    if has_backup:  # without one, the recovery did not get as far as editing anything
+        original = member.conf_in(backup)
+        if original.sha256 != facts.conf.sha256 and operations.etcd.has_only_our_edits(facts.conf, original):
+            copy = backup / PurePosixPath(facts.conf.path).name
+            findings.append(f"{facts.conf.path} still has the recovery's edits. The original is {copy}.")
+    if facts.machine.kept_log or plan.recovery in facts.machine.ran_logs:
+        findings.append("Its WAL still has the commit record that the recovery appended.")
+    if plan.lifts and not member.listeners():
+        findings.append("Its etcd is not listening for its peers, which the abort would start.")
+    summary = "\n".join(["The survivor has no recovery marker, so it cannot be rolled back.", *findings])
+    return [Problem("abort-survivor-unmarked", facts.name, summary, plan.missing_marker_advice)] if findings else []
 
 
 class ClientBaselines:
-    """What `--abort` goes back to beside the cluster."""
+    """The original state of the client-only hosts."""
 
     def __init__(self, run: Run) -> None:
-        self._run, self._masters = run, Masters(run)
+        self._run = run
 
-    def problems(self) -> list[str]:
-        """What cannot be put back there, since somebody else has edited it; empty where all can."""
-        reached = (facts for facts in self._run.beside.values() if isinstance(facts, ClientHostFacts))
-        return [f"{facts.name}: {problem}" for facts in reached for problem in _edited_since(facts, self._masters)]
+    def problems(self) -> list[Problem]:
+        """Return the client settings that cannot be rolled back, because they have edits that Requorum did not make."""
+        reached = [name for name, facts in self._run.beside.items() if isinstance(facts, ClientHostFacts)]
+        return [problem for name in reached for problem in ClientHost(self._run, name).external_edits()]
 
-    def differences(self, client: ClientHost) -> list[str]:
-        """What on a host beside the cluster is not as it was found, or noted down and still there; empty where nothing is."""
-        nouns = _nouns_of_clients(client.surveyed)
-        return _clients_differ(client.surveyed, client.read_facts(*nouns)) if nouns else []
-
-
-def _nouns_of_clients(facts: AnyFacts) -> list[FactName]:
-    """What there is here to read of."""
-    nouns: list[FactName] = ["master"] if facts.master else []
-    return [*nouns, "flannel"] if facts.flannel else nouns
-
-
-def _clients_differ(was: AnyFacts, now: AnyFacts) -> list[str]:
-    """What names members to a master or to Flannel, and is not as a recovery found it, or is still noted down; `was`: before
-    anything was put back.
-    """
-    lines = []
-    if now.master is not None:
-        found = was.master.found if was.master else None
-        lines += ["how master-config.yaml was found, noted down"] if now.master.found else []
-        lines += (
-            [f"{master_config.PATH} is not as it was found"] if found and found.text != now.master.config.text else []
-        )
-        lines += [f"a restart of the {one}" for one in now.master.pending_restarts]
-    if now.flannel is not None:
-        was_flannel = was.flannel.found if was.flannel else None
-        changed = was_flannel is not None and was_flannel.text != now.flannel.config.text
-        lines += ["how Flannel's configuration was found, noted down"] if now.flannel.found else []
-        lines += [f"{config.PATH} is not as it was found"] if changed else []
-        lines += ["a restart of flanneld"] if now.flannel.pending_restarts else []
-    return lines
-
-
-def _edited_since(facts: AnyFacts, masters: Masters) -> list[str]:
-    found = []
-    if openshift_operations.was_edited_externally(facts, masters.urls, masters.places):
-        found.append((master_config.PATH, ORIGINAL))
-    if flannel_operations.was_edited_externally(facts, masters.urls, masters.places):
-        found.append((config.PATH, flannel_facts.ORIGINAL))
-    return [
-        f"{path} is not what the recovery made of it: somebody else has edited it (as found: {kept}); note down that edit, "
-        f"`cp -a {kept} {path}`, abort again, and make it afterwards"
-        for path, kept in found
-    ]
+    def differences(self, client: ClientHost) -> list[Problem]:
+        """Read a client-only host again, and return what differs from its original state or is left of the recovery."""
+        return client_differences(client.surveyed, client.read_facts("clients"))

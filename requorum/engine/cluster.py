@@ -56,9 +56,6 @@ def commit_wal_advice() -> str:
     )
 
 
-TAIL_REMEDY = commit_wal_advice()
-
-
 def discard_advice(copy: PurePosixPath) -> str:
     """Return the advice for a finished copy that fails its check: a rerun would find the same copy."""
     path = shlex.quote(str(copy))

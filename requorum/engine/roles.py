@@ -13,6 +13,7 @@ from requorum.diagnosis.runtime import probe_needs_all_members
 from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.facts.client_host import AnyFacts
+from requorum.facts.clients import client_roles
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 
@@ -91,9 +92,9 @@ class Role(str, Enum):
 
     # Clients of etcd
     MASTERS = "masters"
-    """The reachable hosts that use the platform of this name."""
+    """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
     FLANNEL = "flannel"
-    """The reachable hosts that use the platform of this name."""
+    """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
 
     # --abort
     MARKED = "signed"
@@ -163,8 +164,8 @@ class Roles:
             Role.PROBED_MEMBERS: self._probed_members(),
             Role.PROBED_SURVIVOR: self._probed_survivor(),
             Role.EMPTIED: self._emptied(),
-            Role.MASTERS: {name for name, facts in self.all_reached.items() if facts.master},
-            Role.FLANNEL: {name for name, f in self.all_reached.items() if f.flannel and f.flannel.in_use},
+            Role.MASTERS: self._with_client(Role.MASTERS),
+            Role.FLANNEL: self._with_client(Role.FLANNEL),
             Role.MARKED: marked,
             Role.ABORT_SURVIVOR: marked & {self.rollback_plan.survivor},
             Role.ABORT_OTHERS: marked - {self.rollback_plan.survivor},
@@ -173,6 +174,9 @@ class Roles:
     @property
     def _is_quorum_lost(self) -> bool:
         return self.diagnosis.verdict is Verdict.LOST
+
+    def _with_client(self, role: Role) -> set[str]:
+        return {name for name, facts in self.all_reached.items() if role.value in client_roles(facts)}
 
     def _affected(self) -> set[str]:
         diagnosis = self.diagnosis

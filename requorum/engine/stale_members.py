@@ -58,9 +58,6 @@ def stop_manually_advice() -> str:
     )
 
 
-START_THEM, STOP_THEM = do_not_force_advice(), stop_manually_advice()
-
-
 @dataclass(frozen=True)
 class _OpenPort:
     """An etcd URL that accepted a connection."""

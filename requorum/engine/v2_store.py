@@ -137,7 +137,7 @@ class V2Store:
         text = self._fetch_output(etcd, f"cat {shlex.quote(str(file))} 2>/dev/null || true").strip()
         return ["; ".join(text.splitlines())] if text else []
 
-    def compare_with_backup(self, etcd: EtcdMember) -> tuple[list[str], str]:
+    def compare_with_backup(self, etcd: EtcdMember) -> tuple[list[Problem], str]:
         """Compare the survivor's v2 keys with its backup, ignoring keys that were written since.
 
         etcd remembers its last 1,000 v2 events. A key that is gone is a difference only if they cover the time since

@@ -33,9 +33,6 @@ def inspect_copy_advice() -> str:
     )
 
 
-LOOK = inspect_copy_advice()
-
-
 def compare_with_backup(cluster: Cluster) -> tuple[list[Problem], str]:
     """Compare the survivor's keys with its backup, at the backup's revision.
 

@@ -6,12 +6,11 @@ import re
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from requorum.changes import BackUpV2, Change, CopyTree, FetchTree, RemovePartialCopies, RestoreFile, SaveSnapshot
+from requorum.changes import BackUpV2, Change, CopyTree, FetchTree, RemovePartialCopies, RestoreFile
+from requorum.changes.snapshot import snapshot_change
 from requorum.diagnosis.capacity import seconds_to_load
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
-from requorum.platforms.openshift import api as master_api
-from requorum.platforms.openshift.snapshot import SaveSnapshotByOc
 
 CONFIGURATION = PurePosixPath("/etc/etcd")
 
@@ -133,10 +132,7 @@ def remove_partial_copies(facts: HostFacts) -> list[Change]:
 def save_snapshot(facts: HostFacts, paths: BackupPaths, when: str) -> list[Change]:
     """Have etcd save a snapshot. A platform on the host may supply its own way of doing that."""
     directory = paths.snapshot(when, facts)
-    saved = SaveSnapshot(facts.name, str(directory))
-    if facts.by_oc:
-        saved = SaveSnapshotByOc(facts.name, str(directory), master_api.server_of(facts), facts.conf.data_dir)
-    return [saved, *_fetch(facts, directory, f"snapshot-{when}", paths)]
+    return [snapshot_change(facts, str(directory)), *_fetch(facts, directory, f"snapshot-{when}", paths)]
 
 
 def back_up_v2(facts: HostFacts, paths: BackupPaths, *, running: bool) -> list[Change]:

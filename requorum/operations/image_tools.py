@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from requorum.changes import Change
+from requorum.changes.snapshot import snapshot_cleanup
 from requorum.facts.host import HostFacts
-from requorum.platforms.openshift.snapshot import RemoveSnapshotByOc
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 
 
@@ -15,5 +15,4 @@ def extract_tools(facts: HostFacts) -> list[Change]:
 
 def remove_tools(facts: HostFacts) -> list[Change]:
     """Remove the extracted binaries, and what an interrupted snapshot has left in the data directory."""
-    left = [RemoveSnapshotByOc(facts.name, facts.conf.data_dir)] if facts.by_oc else []
-    return [RemoveTools(facts.name), *left] if facts.unit.runtime.uses_image else []
+    return [RemoveTools(facts.name), *snapshot_cleanup(facts)] if facts.unit.runtime.uses_image else []
