@@ -383,9 +383,16 @@ def _activate(imported: str) -> None:
             setattr(import_module("requorum.operations"), name.partition(".")[2], _new_module(f"requorum.{name}"))
     for old, new in ATTRIBUTES:
         owner = resolve_name(new.rpartition(".")[0])
-        setattr(owner, old, _OldAttribute(new, inspect.getattr_static(owner, old) if new.endswith(f".{old}") else None))
+        if not new.endswith(f".{old}"):
+            setattr(owner, old, _OldAttribute(new, None))
+        elif _returns_problems(member := inspect.getattr_static(owner, old, None)):
+            setattr(owner, old, _OldAttribute(new, member))
     for owner_name, old, value in _REMOVED_ATTRIBUTES:
         setattr(resolve_name(owner_name), old, value)
+
+
+def _returns_problems(member: Any) -> bool:
+    return "Problem" in str(getattr(getattr(member, "fget", member), "__annotations__", {}).get("return"))
 
 
 def _new_module(name: str) -> ModuleType:

@@ -1,4 +1,4 @@
-"""Both compatibility promises, against the first release as it is in git: its programs work, and its data opens."""
+"""Compatibility with the first release as it is in git: its steps still work, and its data can still be read."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from tests.rehearsal.runbook_runs import (
     environment,
     folders,
     left_behind,
+    not_undone,
     run,
 )
 
@@ -31,7 +32,7 @@ LOST = ["etcd-1", "etcd-2"]
 
 @pytest.fixture
 def released(tmp_path: Path) -> Path:
-    """A checkout of the release."""
+    """A checkout of the first release."""
     checkout = tmp_path / "released"
     checkout.mkdir()
     archive = subprocess.run(["git", "archive", RELEASE], cwd=PROJECT, capture_output=True, check=True).stdout
@@ -59,8 +60,8 @@ def run_in(checkout: Path, lab: Lab, *arguments: str, killed_before: str = "") -
     )
 
 
-def assert_opens_whole(folder: Path, checkout: Path) -> None:
-    """Today's reader finds in a run folder of the release all that the release's own reader finds."""
+def assert_fully_readable(folder: Path, checkout: Path) -> None:
+    """Assert that today's reader finds everything in a run directory of the release that the release's own reader finds."""
     summaries = []
     for reader in (checkout, PROJECT):
         copy = shutil.copytree(folder, checkout.parent / f"read-{len(summaries)}" / folder.name)
@@ -75,15 +76,31 @@ def assert_opens_whole(folder: Path, checkout: Path) -> None:
     assert {key: now[key] for key in then} == then
 
 
+def use_todays_library(checkout: Path) -> None:
+    shutil.rmtree(checkout / "requorum")
+    shutil.copytree(PROJECT / "requorum", checkout / "requorum")
+
+
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, released: Path) -> None:
-    shutil.rmtree(released / "requorum")
-    shutil.copytree(PROJECT / "requorum", released / "requorum")
+    use_todays_library(released)
     writes = broken(lab3, LOST, "destroyed", reboot_survivor=True)
     for arguments in (["--plan"], [], ["checks/"]):
         done = run_in(released, lab3, *arguments)
         assert done.returncode == 0, done.stdout
+        assert done.stdout.count("DeprecationWarning") <= 1, done.stdout
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
+
+
+def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, released: Path) -> None:
+    broken(lab3, LOST, "destroyed", reboot_survivor=True)
+    before = lab3.checksums()
+    killed = run_in(released, lab3, killed_before="test_force_new_cluster[etcd-0.example.com] read 1")
+    assert killed.returncode == -9, killed.stdout
+    use_todays_library(released)
+    done = run_in(released, lab3, "--abort")
+    assert done.returncode == 0, done.stdout
+    assert not_undone(before, lab3.checksums()) == []
 
 
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, released: Path) -> None:
@@ -96,7 +113,7 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, released: Path)
     assert done.summary["recovery"] == folder.name
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
-    assert_opens_whole(folder, released)
+    assert_fully_readable(folder, released)
 
 
 def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, released: Path) -> None:
