@@ -234,6 +234,8 @@ STILL_EXISTING = frozenset(
 
 ATTRIBUTES: tuple[tuple[str, str], ...] = (
     ("make", "requorum.changes.executor.Executor.apply"),
+    ("without_mark", "requorum.diagnosis.rollback.RollbackPlan.missing_marker_advice"),
+    ("path", "requorum.diagnosis.verdict.Diagnosis.path"),
     ("old_peers", "requorum.diagnosis.verdict.Diagnosis.stale_members"),
     ("differences", "requorum.engine.baseline.ClientBaselines.differences"),
     ("problems", "requorum.engine.baseline.ClientBaselines.problems"),
@@ -269,6 +271,7 @@ ATTRIBUTES: tuple[tuple[str, str], ...] = (
     ("words", "requorum.etcd.storage.uncommitted.Tail.description"),
     ("answers", "requorum.facts.api.Api.is_healthy"),
     ("version_open", "requorum.facts.host.HostFacts.version_unconfirmed"),
+    ("kept_log", "requorum.facts.machine.Machine.kept_log"),
     ("probe_is_out", "requorum.facts.service.Unit.probe_removed"),
     ("before_way_back", "requorum.operations.backup.BackupPaths.before_join_rollback"),
     ("cannot_undo", "requorum.platforms.ansible.fixture.AnsibleGroup.rollback_obstacles"),
@@ -290,7 +293,7 @@ ATTRIBUTES: tuple[tuple[str, str], ...] = (
     ("unserved", "requorum.platforms.openshift.fixture.Masters.unserved"),
     ("writes", "requorum.platforms.openshift.fixture.Masters.writes"),
 )
-"""Old names of methods and attributes. A name that has not changed is listed if it now returns problems."""
+"""Old names of methods and attributes. A name that has not changed must be listed if it now returns problems."""
 
 AS_TEXT = frozenset(
     {
@@ -513,7 +516,6 @@ class _Undoing:
         self._plan = run.rollback_plan
         self.problems = tuple(problem.headline for problem in self._plan.problems)
         self.advice = _remedies(self._plan.problems)
-        self.without_mark = "Finish the recovery instead: repeat the command without --abort."
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._plan, name)

@@ -87,7 +87,7 @@ def test_can_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> N
     facts, survivor = etcd.surveyed, cluster.survivor
     with precondition(
         "the host can become a member",
-        otherwise="To continue without this host, list the others under `rejoin:` in the inventory.",
+        otherwise="To leave this host out for now, list the other hosts under `rejoin:` in the inventory.",
     ):
         problems = check_joinable(facts, survivor.surveyed, authority.problems(etcd), made=authority.kinds(etcd))
         if etcd.name in cluster.diagnosis.others or not facts.has_data:  # Otherwise it keeps the data it has.

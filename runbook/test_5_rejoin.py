@@ -52,7 +52,7 @@ def test_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
     members = [cluster.member(name).surveyed for name in cluster.diagnosis.members]
     otherwise = (
         "Correct the fault on the host (see docs/incident-guide.md), then rerun.\n"
-        "To continue without this host, list the others under `rejoin:` in the inventory."
+        "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
     )
     with precondition("etcd is running on the survivor", after=44):
         assert survivor.processes
