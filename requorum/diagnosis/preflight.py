@@ -32,8 +32,6 @@ CLOCK_SECONDS = 5.0
 SCRATCH_ROOM = 128 << 20
 """The bytes that a sandbox etcd preallocates in addition to its data: a new WAL segment and the next one."""
 
-NOT_ROOT = "Commands do not run as root. Log in as root, or set `sudo: true` under `ssh` in the inventory."
-
 LEAVE_OUT = "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
 """The alternative for a host that cannot join and so blocks the hosts after it."""
 
@@ -333,7 +331,7 @@ def unknown_version_notes(facts: HostFacts) -> list[str]:
     fallback = f"The host's own etcd is {facts.machine.etcd_version}. " if facts.machine.etcd_of_host else ""
     return [
         f"The etcd version in the image {facts.image} is not known yet. Neither its binary nor its log is available on "
-        f"{facts.name}: the node service removes both a minute after a pod exits. {fallback}This is not a fault. "
+        f"{facts.name}: the kubelet removes both a minute after a pod exits. {fallback}This is not a fault. "
         "A recovery extracts etcd from the image before it stops anything, and continues only with a suitable version."
     ]
 

@@ -15,20 +15,11 @@ from requorum.facts.api import Member
 from requorum.facts.certificates import is_address
 from requorum.facts.host import HostFacts
 from requorum.facts.process import Process
-from requorum.inventory import Inventory
 from requorum.problems import Problem
 
 GONE = "its data is gone"
 MIN_FREE_BYTES = 1 << 20
 """With less free space than this, etcd cannot be expected to write."""
-NOSPACE_REMEDY = (
-    "Compact the database on one member, then defragment each member in turn:\n"
-    "  ETCDCTL_API=3 etcdctl compact REVISION\n"
-    "  ETCDCTL_API=3 etcdctl defrag\n"
-    "If quota-backend-bytes is too small, raise it. Restart the members one at a time, each after the previous one responds.\n"
-    "Then clear the alarm:\n"
-    "  ETCDCTL_API=3 etcdctl alarm disarm"
-)
 
 
 def start_advice(intact: Sequence[HostFacts], owners: Mapping[str, str], quorum: int) -> tuple[str, ...]:
@@ -145,21 +136,6 @@ def _with_other_data(clause: str, facts: HostFacts) -> str:
     return f"{clause}. {other}" if other else clause
 
 
-def damaged_data_advice(facts: HostFacts, inventory: Inventory) -> str:
-    """Return what to do about damaged or inaccessible data, which may be the only copy of some writes.
-
-    Empty if the data is readable, or if the member is declared lost, in which case its data counts as gone.
-    """
-    if facts.data is None or not facts.data.error or inventory.host(facts.name).lost:
-        return ""
-    return (
-        f"{facts.name}: {facts.data.error}\n"
-        "Do not start etcd on this data. Repair it, or restore an undamaged copy of its disk. "
-        f"If it is beyond repair, set `lost: true` for {facts.name} in the inventory. "
-        "The data is then moved aside, not deleted."
-    )
-
-
 def check_not_masked(facts: HostFacts) -> list[Problem]:
     """Return a problem if etcd's unit is masked. Requorum's own fence is never a mask."""
     runtime = facts.unit.runtime
@@ -225,12 +201,6 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
         *_check_certificates(facts),
         *_check_peer_urls(facts),
     ]
-
-
-def peer_url_mismatch(facts: HostFacts, own: Member | DbMember) -> str:
-    """Return the summary and remedy of `advertised_url_problem` as one text."""
-    problem = advertised_url_problem(facts, own)
-    return f"{problem.summary} {problem.remedy}"
 
 
 def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:

@@ -96,6 +96,7 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         + NEARBY
         + (
             f"find_runtime\nbackup={shlex.quote(backup_directory)}\n"
+            + f"backup_stem={BACKUP_STEM} aside_prefix={ASIDE_PREFIX}\n"
             + r"""
 data=$(conf ETCD_DATA_DIR); root=${data:+/}; data=${data%/}
 wal=$(conf ETCD_WAL_DIR); wal=${wal%/}; wal=${wal:-$data/member/wal}
@@ -152,14 +153,14 @@ needed= wal_needed= used=0
 echo "data_needed=${needed//$'\n'///}"
 echo "wal_needed=${wal_needed//$'\n'///}"
 [ -n "$needed$wal_needed" ] || while read -r size _; do used=$((used + size)); done \
-  < <(du -s -D -B1 --exclude='openshift-backup*' "$data" "$data"/member{,/snap} "$wal" 2>/dev/null)  # each may be a link
+  < <(du -s -D -B1 --exclude="$backup_stem*" "$data" "$data"/member{,/snap} "$wal" 2>/dev/null)  # each may be a link
 echo "data_used=$used"
 [ -d "${data:-$root}" ] && echo data_there=yes || echo data_there=
 shopt -s nullglob dotglob
 entries= aside= wal_entries= segments=("$wal"/*wal)
 [ -z "$data" ] || for path in "$data"/*; do entries+=${path##*/}/; done
-[ -z "$data" ] || for path in "$data"/openshift-backup-requorum-*/{,log/}[0-9]*; do
-  path=${path#"$data"/openshift-backup-requorum-}; aside+=${path%/*}//
+[ -z "$data" ] || for path in "$data"/$aside_prefix*/{,log/}[0-9]*; do
+  path=${path#"$data"/$aside_prefix}; aside+=${path%/*}//
 done
 [[ $wal/ == "$data"/* ]] || for path in "$wal"/*; do wal_entries+=${path##*/}/; done
 shopt -u nullglob dotglob
@@ -215,9 +216,9 @@ done
   unwritable+=/etc/etcd/etcd.conf//
 echo "unwritable=$unwritable"
 kept_log= ran_logs= first=
-for kept in "$data"/openshift-backup-requorum-*/wal{,-ran-*}/*.wal.*[0-9]; do
+for kept in "$data"/$aside_prefix*/wal{,-ran-*}/*.wal.*[0-9]; do
   [ -f "$kept" ] || continue
-  segment=$wal/${kept##*/}; segment=${segment%.*}; recovery=${kept#"$data"/openshift-backup-requorum-}
+  segment=$wal/${kept##*/}; segment=${segment%.*}; recovery=${kept#"$data"/$aside_prefix}
   now=$(stat -c '%i %y' "$segment" 2>/dev/null) was=$(cat "${kept%/*}/committed" 2>/dev/null)
   # A different file with the same content: the segment was restored onto a separate WAL disk, and the copy remains.
   if [[ -n $now && ${kept##*/wal} == /* ]] && { [[ $'\n'$was$'\n' == *$'\n'"$now"$'\n'* ]] || {

@@ -208,11 +208,6 @@ class RuntimeFacts:
         return f"/etc/systemd/system/{self.unit}.d/requorum-force.conf"
 
     @property
-    def force_in_conf(self) -> bool:
-        """Whether `--force-new-cluster` is set in the configuration file, as a drop-in does not reach a container."""
-        return self.kind != "service"
-
-    @property
     def log_command(self) -> str:
         """The command that shows etcd's service log."""
         return "master-logs etcd etcd" if self.kind == "static-pod" else f"journalctl -u {self.short}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.facts import marker, mounts
@@ -129,12 +129,6 @@ later environment files override the member's name, directories, URLs or certifi
 """
 
 
-def _advisors() -> Mapping[Kind, RuntimeAdvisor]:
-    from requorum.runtimes.registry import RUNTIMES  # temporary, until every caller passes the advisor
-
-    return RUNTIMES
-
-
 @dataclass(frozen=True, slots=True)
 class Unit:
     """The properties that `systemctl show` reports for etcd's unit. For a static pod they are derived from its manifest."""
@@ -155,7 +149,7 @@ class Unit:
     exec_start: str
     environment_files: tuple[str, ...]
     user: str
-    advisor: RuntimeAdvisor = field(default_factory=lambda: _advisors()["service"])
+    advisor: RuntimeAdvisor
     """The runtime that was detected, which answers the diagnosis's runtime-specific questions."""
     forces: tuple[str, ...] = ()
     """The files, or `MANAGER`, that force a new cluster at every start. For Requorum's own, see `forced`."""
@@ -235,7 +229,7 @@ class Unit:
         return self
 
 
-def parse(output: str, advisors: Mapping[Kind, RuntimeAdvisor] | None = None) -> Unit:
+def parse(output: str, advisors: Mapping[Kind, RuntimeAdvisor]) -> Unit:
     """Parse the output of `COMMAND` and attach the advisor for its runtime. Raises ValueError if a property is missing."""
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     runtime = _runtime(output)
@@ -255,7 +249,7 @@ def parse(output: str, advisors: Mapping[Kind, RuntimeAdvisor] | None = None) ->
             exec_start=exec_start,
             environment_files=tuple(line.rpartition(" (")[0] or line for line in _environment_files(output)),
             user=values.get("User", ""),
-            advisor=(advisors or _advisors())[runtime.kind],
+            advisor=advisors[runtime.kind],
             forces=_values_of(output, "Forces"),
             config_file=_values_of(output, "ConfigFile"),
             overrides=_values_of(output, "Overrides"),

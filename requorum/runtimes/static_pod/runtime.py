@@ -126,7 +126,7 @@ class StaticPod:
         if not steps:
             state = f"etcd is {unit.state}.{_describe_probe(facts)} etcd's log shows why it is not serving."
             return format_steps([ManualStep(self.log_command(facts), state)])
-        moved = facts.master.moved if facts.master is not None else ()
+        moved = [command for client in facts.clients.values() for command in client.restore_commands]
         steps += [ManualStep(command, "The master's own manifests were also moved out.") for command in moved]
         return format_steps(steps)
 
