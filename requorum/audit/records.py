@@ -21,14 +21,6 @@ ABORT_TOO_LATE = "abort-too-late"
 """The problem code of an abort after the point of no return. The report then suggests finishing the recovery."""
 
 
-def __getattr__(name: str) -> str:
-    from requorum.audit import legacy
-
-    if name in ("WRITABLE", "TAKEN_BACK", "NOT_TAKEN_BACK", "BY_HAND", "NEVER_WRITTEN", "FINISH"):
-        return str(getattr(legacy, name))
-    raise AttributeError(name)
-
-
 @dataclass(frozen=True)
 class Run:
     """The first record: who ran which command with which inventory."""
