@@ -13,7 +13,6 @@ import pytest
 
 from requorum.changes import Change, ChangeFailedError, CommitWal, RestoreWal
 from requorum.changes.rollback import wal_written_since
-from requorum.diagnosis.start_failures import start_command
 from requorum.facts import machine
 from requorum.facts.machine import Machine
 from requorum.operations.etcd import move_data_aside
@@ -21,7 +20,7 @@ from runbook import test_5_rejoin
 from tests.unit.builders import STOPPED, mark, unit
 from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.local_shell import LocalShell
-from tests.unit.operations.test_commit_wal import SIZE, Disk, disk, log, record_of, shell
+from tests.unit.operations.test_commit_wal import SIZE, Disk, disk, log, printed_restore_command, record_of, shell
 
 __all__ = ["disk", "shell"]  # fixtures
 
@@ -57,9 +56,7 @@ def second_record(disk: Disk, first: CommitWal) -> CommitWal:
 
 def restore_with_printed_command(disk: Disk, shell: LocalShell, aside: Path) -> None:
     here = replace(disk.facts.machine, kept_log=seen(disk, shell).kept_log)
-    printed = start_command(replace(disk.facts, unit=unit(STOPPED), machine=here))
-    command, _, why = printed.partition(" && systemctl start etcd ")
-    assert "a recovery had committed its log" in why
+    command = printed_restore_command(replace(disk.facts, unit=unit(STOPPED), machine=here))
     assert shell.run(command, seconds=10).exit == 0
 
 

@@ -14,7 +14,7 @@ import pytest
 from requorum.changes import Change, ChangeFailedError, CommitWal, CopyTree, RestoreWal, VerifyOnCopy
 from requorum.diagnosis.preflight import SCRATCH_ROOM, check_host
 from requorum.diagnosis.start_failures import start_command
-from requorum.diagnosis.survivor import candidates, describe_loss, describe_uncommitted
+from requorum.diagnosis.survivor import UNKNOWN_LOSS, candidates, describe_loss, describe_uncommitted
 from requorum.engine.cluster import commit_wal_advice
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
@@ -25,6 +25,7 @@ from requorum.facts.machine import Machine
 from requorum.operations.backup import BackupPaths, back_up_data
 from requorum.operations.etcd import commit_wal, move_data_aside
 from requorum.operations.fence import fence_host
+from requorum.problems import Problem
 from tests.unit.builders import STOPPED, conf, data, facts, node, process, unit
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.facts.samples import Sample
@@ -75,6 +76,15 @@ def disk(tmp_path: Path) -> Disk:
 @pytest.fixture
 def shell() -> LocalShell:
     return LocalShell(alone=True)
+
+
+def printed_restore_command(host: HostFacts) -> str:
+    """Return the command that restores the WAL, taken from the advice for starting etcd manually."""
+    advice = start_command(host)
+    assert "marked its WAL as committed" in advice
+    command, start, _ = advice.splitlines()[-1].partition(" && systemctl start etcd")
+    assert start
+    return command
 
 
 def record_of(disk: Disk, **more: object) -> CommitWal:
@@ -138,7 +148,7 @@ def test_the_commit_stops_before_an_entry_that_removes_the_survivor(disk: Disk, 
     disk.wal.write_bytes(writer.content.ljust(SIZE, b"\0"))
     found = disk.read()
     assert found.end_of_tail == 8
-    assert "changes of the membership: remove 7" in (found.tail.description if found.tail else "")
+    assert "membership changes: remove 7" in (found.tail.description if found.tail else "")
     assert record_of(disk).do(shell)
     assert disk.read().commit == 8
     gone = ConfChange(9, "remove", node(0), "", ())
@@ -154,7 +164,7 @@ def test_applied_entries_are_committed_even_without_keep_tail(disk: Disk, shell:
     assert disk.changes(whole=False, held=8) == []
     ahead = disk.read(held=10)
     reached = "expected entry 10 in member/wal, found 9 as the last"
-    assert ahead.error.startswith(f"its database (member/snap/db) is ahead of its log: {reached}")
+    assert ahead.error.startswith(f"its database (member/snap/db) is ahead of its WAL: {reached}")
     assert candidates([facts(0, data=ahead)], keep_tail=False) == []
 
 
@@ -164,12 +174,13 @@ def test_the_commit_is_tested_on_a_copy_which_needs_space_and_tools(disk: Disk) 
     with_tail = facts(0, data=disk.read())
     need = 2 * with_tail.machine.data_used + SCRATCH_ROOM
 
-    def problems(**more: object) -> list[str]:
+    def problems(**more: object) -> list[Problem]:
         return check_host(replace(with_tail, machine=replace(with_tail.machine, **more)), BACKUP)  # type: ignore[arg-type]
 
     assert problems(backup_free=need) == []
-    assert "scratch etcd" in problems(backup_free=need - 1)[0]
-    assert "not installed: unshare" in problems(missing=("unshare",))[0]
+    [no_space], [no_tool] = problems(backup_free=need - 1), problems(missing=("unshare",))
+    assert (no_space.code, "sandbox etcd" in no_space.summary) == ("backup-no-space", True)
+    assert (no_tool.code, "unshare" in no_tool.summary) == ("sandbox-tools-missing", True)
     assert (
         check_host(facts(0, machine=replace(with_tail.machine, backup_free=need - 1, missing=("unshare",))), BACKUP)
         == []
@@ -230,7 +241,7 @@ def test_a_wal_directory_that_is_not_in_the_settings_is_refused() -> None:
     running = replace(process(), environ={"ETCD_WAL_DIR": "/elsewhere"})
     flagged = replace(process(), argv=("etcd", "--wal-dir=/elsewhere"))
     for one in (running, flagged):
-        assert "set it there (ETCD_WAL_DIR), and no flag" in "".join(check_host(facts(0, processes=(one,)), BACKUP))
+        assert "wal-dir-mismatch" in [problem.code for problem in check_host(facts(0, processes=(one,)), BACKUP)]
     named = conf(0, ETCD_WAL_DIR="/elsewhere")
     assert check_host(facts(0, conf=named, processes=(running,)), BACKUP) == []
 
@@ -308,8 +319,7 @@ def test_the_wal_can_be_restored_until_etcd_runs(disk: Disk, shell: LocalShell) 
     assert ran == ()
     assert saved.startswith(str(disk.folder / "openshift-backup-requorum-r1/wal" / FIRST))
     stopped = replace(disk.facts, unit=unit(STOPPED), machine=replace(disk.facts.machine, kept_log=saved))
-    command, _, why = start_command(stopped).partition(" && systemctl start etcd ")
-    assert "a recovery had committed its log" in why
+    command = printed_restore_command(stopped)
     with disk.wal.open("ab") as log_of_etcd:
         log_of_etcd.write(b"it runs")
     assert (seen().kept_log, seen().ran_logs) == ("", ("r1",))
@@ -354,16 +364,14 @@ def test_an_interrupted_commit_can_be_repeated(disk: Disk, shell: LocalShell) ->
 
 def test_the_description_of_the_loss() -> None:
     [one] = candidates([facts(0, data=replace(data(0, commit=98), leader_lost=1764062000.0))], keep_tail=True)
-    assert describe_loss(one) == (
-        "nothing that the valid log of etcd-0.example.com holds: every acknowledged write in it is saved; what only "
-        "lost members held is unknown (etcd-0.example.com lost its leader at 2025-11-25 09:13:20 UTC)"
-    )
-    assert "writes that clients saw time out, or that a lost majority overwrote, may appear" in describe_uncommitted(
-        one
-    )
+    kept, _, leader = describe_loss(one).splitlines()
+    assert kept == "Every acknowledged write in the WAL of etcd-0.example.com is kept."
+    assert leader == "etcd-0.example.com lost its leader at 2025-11-25 09:13:20 UTC."
+    assert UNKNOWN_LOSS in describe_loss(one)
+    assert "or that the lost majority overwrote, may appear" in describe_uncommitted(one)[-1]
     [other] = candidates([facts(0, data=data(0))], keep_tail=False)
-    assert "because of `keep_tail: false`: 1 log entries" in describe_loss(other)
-    assert "when etcd-0.example.com last heard of its leader is not known" in describe_loss(other)
+    assert "because of `keep_tail: false`: 1 " in describe_loss(other)
+    assert "It is not known when etcd-0.example.com lost its leader." in describe_loss(other)
 
 
 def test_the_advice_offers_the_lossless_options_first() -> None:

@@ -16,6 +16,7 @@ from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.facts.host import HostFacts
 from requorum.facts.v2_api import V2, V2Member
 from requorum.operations.backup import BackupPaths
+from requorum.problems import Problem
 from tests.unit.builders import answers, conf, deaf, facts, healthy, inventory, machine, members, name, survey
 
 BACKUP = PurePosixPath("/backup")
@@ -79,16 +80,17 @@ def test_space_and_tools_are_checked() -> None:
     here = on()
     need = 3 * here.machine.data_used + SCRATCH_ROOM
 
-    def problems(**more: object) -> list[str]:
+    def problems(**more: object) -> list[Problem]:
         return check_host(replace(here, machine=replace(here.machine, **more)), BACKUP)  # type: ignore[arg-type]
 
     assert problems(backup_free=need) == []
-    assert "v2" in problems(backup_free=need - 1)[0]
-    assert "not installed: unshare" in problems(missing=("unshare",))[0]
+    [no_space], [no_tool] = problems(backup_free=need - 1), problems(missing=("unshare",))
+    assert (no_space.code, "v2" in no_space.summary) == ("backup-no-space", True)
+    assert (no_tool.code, "unshare" in no_tool.summary) == ("sandbox-tools-missing", True)
 
 
 def test_an_etcdctl_without_the_v2_api_is_refused() -> None:
-    assert "does not speak it" in check_host(on(v2_facts=V2(there=True)), BACKUP)[0]
+    assert check_host(on(v2_facts=V2(there=True)), BACKUP)[0].code == "etcdctl-lacks-v2"
     assert check_host(on(v2_facts=V2()), BACKUP) == []  # an image's etcdctl cannot be asked while its container is down
 
 
@@ -96,19 +98,17 @@ def test_etcd_2_is_refused_with_its_own_member_commands() -> None:
     old = replace(on(), machine=machine(0, etcd_version="2.3.8"))
     found = diagnose(inventory(lost=(1, 2)), survey(old, *(replace(deaf(n), data=None) for n in (1, 2))))
     assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
-    assert f"{name(0)}: etcd is 2.3.8, which has no other API than v2" in found.proof
+    assert ("etcd-v2-only", name(0)) in [(problem.code, problem.host) for problem in found.problems]
     assert "`member remove ID` and `member add NAME URL`" in " ".join(found.advice)
-    assert [line for line in check_host(old, BACKUP) if "etcd" in line] == [
-        "etcd is 2.3.8; this version of Requorum knows 3.2 to 3.5"
-    ]
+    assert [problem.code for problem in check_host(old, BACKUP)] == ["etcd-version-unsupported"]
 
 
 def test_a_quorum_that_only_the_v2_api_reports_is_never_forced() -> None:
     spoken = replace(deaf(0), v2=replace(SERVED, health=("member a0 is healthy: got healthy result from x",)))
     found = diagnose(inventory(lost=(1, 2)), survey(spoken, *(replace(deaf(n), data=None) for n in (1, 2))))
     assert (found.verdict, found.path, found.settling) == (Verdict.UNPROVEN, False, True)
-    assert "the v2 API of etcd-0.example.com says that a member is healthy" in found.proof[0]
-    assert "nothing may be forced" in found.advice[0]
+    [problem] = found.problems
+    assert (problem.code, name(0) in problem.summary, "force" in problem.remedy) == ("v3-api-down", True, True)
 
 
 def test_member_lists_that_disagree_are_reported() -> None:
@@ -118,7 +118,7 @@ def test_member_lists_that_disagree_are_reported() -> None:
     assert not [line for line in diagnose(inventory(), survey(*hosts)).proof if "v2" in line]
     hosts[1] = replace(hosts[1], api=answers(1, listed), v2=replace(SERVED, members=same[:2]))
     [line] = [line for line in diagnose(inventory(), survey(*hosts)).proof if "v2" in line]
-    assert line.startswith("etcd-1.example.com: the member a2: the v2 API says nothing")
+    assert line.startswith("etcd-1.example.com: Member a2: the v2 API lists no")
 
 
 @pytest.mark.parametrize(
