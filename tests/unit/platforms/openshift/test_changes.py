@@ -273,7 +273,7 @@ def test_verification_leaves_no_watch_running(host: SandboxShell, tmp_path: Path
 
 def test_sdn_pods_are_deleted_one_node_at_a_time(tmp_path: Path) -> None:
     """From 3.10 on, restarting the node service does not restart them."""
-    assert f"({RENEW_SDN})" in MISSED
+    assert RENEW_SDN in MISSED.splitlines()
     tools, typed = tmp_path / "tools", tmp_path / "typed"
     stand_in(tools, "oc", f"""echo "oc $*" >> {typed}; [ "$3" != get ] || printf 'pod/sdn-%s\\n' a b""")
     stand_in(tools, "sleep", f'echo "sleep $*" >> {typed}')

@@ -145,8 +145,8 @@ def test_a_master_is_parsed() -> None:
     notes = ("missing oc", "owes controllers", "owes api", 'proxy ".svc,master-1.example.com"')
     read = openshift_facts.parse(command_output(WHOLE.rstrip("\n"), *notes, found=WHOLE))
     assert read.config.text == WHOLE.rstrip("\n")
-    assert read.found is not None
-    assert read.found.text == WHOLE
+    assert read.original is not None
+    assert read.original.text == WHOLE
     assert (read.pending_restarts, read.missing) == (("api", "controllers"), ("oc",))
     assert read.no_proxy == (".svc", "master-1.example.com")
 
@@ -200,7 +200,7 @@ def test_only_what_a_recovery_changes_is_read_again(tmp_path: Path) -> None:
     assert surveyed.missing
     (tmp_path / "restart-master-api").touch(0o700)
     again = openshift_facts.parse(output_of(openshift_facts.AGAIN), surveyed)
-    assert again == replace(surveyed, pending_restarts=("api",), began=("api",), found=surveyed.config)
+    assert again == replace(surveyed, pending_restarts=("api",), began=("api",), original=surveyed.config)
 
 
 @pytest.mark.parametrize("there", [False, True], ids=["nothing", "a folder"])

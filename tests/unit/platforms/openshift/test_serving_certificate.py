@@ -10,6 +10,7 @@ import pytest
 
 from requorum.diagnosis.verdict import diagnose
 from requorum.engine.run import Run
+from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts
 from requorum.inventory import MasterHost
 from requorum.inventory import Masters as Declared
@@ -26,7 +27,7 @@ CONFIG = "etcdClientInfo:\n  urls:\n  - https://etcd-0.example.com:2379\n"
 
 
 def on(n: int, **more: object) -> HostFacts:
-    return replace(healthy(n), master=Master(config.parse(CONFIG), **more))  # type: ignore[arg-type]
+    return with_clients(healthy(n), Master(config.parse(CONFIG), **more))  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
@@ -92,4 +93,6 @@ def test_an_api_whose_certificate_has_no_name_of_its_host_is_a_problem(tmp_path:
     run.survey = survey(on(0, serving=foreign, addresses=("10.0.0.10",)), healthy(1), healthy(2))
     run.diagnosis = diagnose(ours, run.survey)
     (problem,) = Masters(run).problems(name(0))
-    assert f"names *.other.example.com, kubernetes, and none of {name(0)}, 10.0.0.10" in problem
+    assert problem.code == "master-certificate-names"
+    assert "is for *.other.example.com, kubernetes." in problem.summary
+    assert f"({name(0)}, 10.0.0.10)" in problem.summary
