@@ -18,6 +18,7 @@ from requorum.facts.pod import Pod
 from requorum.facts.runtime import PARKED
 from requorum.operations.etcd import stop
 from requorum.plugin.confirm import asked
+from requorum.plugin.layout import flatten
 from requorum.runtimes.static_pod.changes import AwaitPod
 from requorum.runtimes.static_pod.probe import (
     remove_probe_while_running,
@@ -115,7 +116,7 @@ def test_restart_after_a_removed_probe_is_awaited_before_the_next_edit(tmp_path:
     assert remove_probe_while_running(here) == [
         AwaitPod(name(0), here.processes[0].pid, here.processes[0].started, may_stay=True)
     ]
-    assert f"Pods:      {name(1)}: etcd's liveness probe wants every member" in asked(run)
+    assert f"Pods: {name(1)}. The liveness probe fails unless every member is up." in flatten(asked(run))
 
 
 def test_restart_after_a_restored_probe_is_awaited_before_the_copy_is_removed() -> None:
@@ -127,10 +128,10 @@ def test_restart_after_a_restored_probe_is_awaited_before_the_copy_is_removed() 
 
 def test_confirmation_announces_the_pod_restarts(tmp_path: Path) -> None:
     """A healthy member will be restarted, so the operator is told before anything is done."""
-    text = asked(run_on(tmp_path, answering(0), answering(1, LENIENT), GONE))
-    assert f"Pods:      {name(0)}: etcd's liveness probe wants every member" in text
-    assert f"{name(1)}: etcd's liveness probe" not in text
-    assert f"Pods:      {name(2)}: etcd's liveness probe leaves the manifest while etcd is stopped" in text
+    text = flatten(asked(run_on(tmp_path, answering(0), answering(1, LENIENT), GONE)))
+    assert f"Pods: {name(0)}. The liveness probe fails unless every member is up." in text
+    assert f"{name(1)}. The liveness probe" not in text
+    assert f"Pods: {name(2)}. The liveness probe will be removed while etcd is stopped" in text
 
 
 def test_abort_edits_only_parked_manifests_before_starting_etcd() -> None:
@@ -158,10 +159,10 @@ def test_survivor_does_not_restart_while_an_emptied_host_is_running() -> None:
     """That host was unreachable during fencing and came back empty. It would bootstrap a cluster during the restart."""
     alone = replace(deaf(0, marker=replace(mark(), forces=True, found=FOUND)), unit=pod_unit(pod=BARE))
     rollback_plan = plan_rollback(inventory(3), survey(alone, replace(emptied(1), unit=pod_unit()), silent(2)))
-    (problem,) = [words for words in rollback_plan.problems if "would found a new cluster" in words]
-    assert problem.startswith(name(1))
-    assert any(words.startswith(f"{name(1)}: mkdir -p ") for words in rollback_plan.advice)
+    (problem,) = [one for one in rollback_plan.problems if one.code == "abort-empty-host-can-start"]
+    assert problem.host == name(1)
+    assert "mkdir -p " in problem.remedy
     parked = replace(emptied(1), unit=pod_unit(PARKED))
     unread = replace(deaf(1), data=None, unit=pod_unit())
     for others in ((parked, silent(2)), (unread, silent(2)), (answering(1), answering(2))):
-        assert "would found" not in str(plan_rollback(inventory(3), survey(alone, *others)).problems)
+        assert "abort-empty-host-can-start" not in str(plan_rollback(inventory(3), survey(alone, *others)).problems)

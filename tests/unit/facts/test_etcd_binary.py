@@ -264,9 +264,9 @@ def test_sandbox_refuses_another_version_than_the_surveyed_one(host: Host) -> No
     output = host.tried("3.4.30")
     assert (output.returncode, output.stdout) == (1, "")
     for expected in (
-        "expected etcd 3.4.30 to try the copy with",
-        f"{UNIT}, version 3.4.23:",
-        "Run the same command again",
+        "must be tested with etcd 3.4.30",
+        f"{UNIT}, version 3.4.23.",
+        "Rerun.",
     ):
         assert expected in output.stderr
 
@@ -274,16 +274,16 @@ def test_sandbox_refuses_another_version_than_the_surveyed_one(host: Host) -> No
 def test_sandbox_falls_back_to_a_host_binary_of_the_same_version(host: Host) -> None:
     of_image(host, "container")
     assert host.tried("3.5.16").stdout.strip().endswith(OTHER)
-    assert f"{OTHER}, version 3.5.16:" in host.tried("3.4.23").stderr
+    assert f"{OTHER}, version 3.5.16." in host.tried("3.4.23").stderr
     host.lives("")  # the image's etcd does not run on this host
     assert host.tried("3.5.16").stdout.strip().endswith(OTHER)
     assert (
-        f"/proc/7/root/usr/bin/etcd, version unknown and {host.root}{OTHER}, version 3.5.16:"
+        f"/proc/7/root/usr/bin/etcd, version unknown and {host.root}{OTHER}, version 3.5.16."
         in host.tried("3.4.23").stderr
     )
     (host.root / "proc/7/comm").unlink()
     (host.root / OTHER.lstrip("/")).unlink()
-    assert "found none: another" in host.tried("3.4.23").stderr
+    assert "Found: none." in host.tried("3.4.23").stderr
 
 
 @pytest.mark.parametrize(

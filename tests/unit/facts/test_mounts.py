@@ -51,7 +51,7 @@ def surveyed(folder: Path, runs: str, *, log: bool = False) -> HostFacts:
     outputs = printed("healthy") | printed("emptied")
     outputs["machine"]["stdout"] = str(outputs["machine"]["stdout"]).replace("data_wal=0", f"data_wal={int(log)}")
     outputs["unit"]["stdout"] = runs
-    found = Surveyor({name(2): Counted(outputs=outputs, data=folder / "data")}, "/backup").all()[name(2)]  # type: ignore[dict-item]
+    found = Surveyor({name(2): Counted(said=outputs, data=folder / "data")}, "/backup").all()[name(2)]  # type: ignore[dict-item]
     assert isinstance(found, HostFacts)
     return found
 

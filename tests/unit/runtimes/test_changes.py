@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import subprocess
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
@@ -12,6 +12,7 @@ import pytest
 from requorum.changes import Change, ChangeFailedError, SaveSnapshot, SetForce, StartEtcd, StopEtcd
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
+from requorum.facts.client_host import with_clients
 from requorum.facts.manifest import KEPT
 from requorum.facts.runtime import ASIDE, LOG, MANIFEST, PARKED
 from requorum.operations.image_tools import remove_tools
@@ -242,7 +243,7 @@ def test_temporary_manifest_has_a_name_that_is_not_run(host: Rooted) -> None:
 
 def test_concurrently_edited_manifest_is_left_alone(host: Rooted) -> None:
     at = host.put(MANIFEST, "theirs")
-    with pytest.raises(ChangeFailedError, match="somebody else edits it"):
+    with pytest.raises(ChangeFailedError, match="has changed since it was read"):
         EditManifest(HOST, MANIFEST, "ours", "before").do(host)
     assert at.read_text() == "theirs"
 
@@ -261,8 +262,11 @@ def test_back_off_is_ended_by_restarting_the_node_service(host: Rooted) -> None:
     ("oc", "expected"),
     [
         ("echo snapshot > {file}", "saved by oc exec in the pod master-etcd-"),
-        ("exit 0", "it said nothing): etcdctl is run on the host instead"),
-        ("echo 'error: dial tcp' >&2; exit 1", "saved nothing (error: dial tcp): etcdctl is run on the host instead"),
+        ("exit 0", "no output), so etcdctl was run on the host instead"),
+        (
+            "echo 'error: dial tcp' >&2; exit 1",
+            "saved nothing (error: dial tcp), so etcdctl was run on the host instead",
+        ),
     ],
 )
 def test_snapshot_falls_back_from_the_api_to_the_host(host: Rooted, oc: str, expected: str) -> None:
@@ -294,7 +298,7 @@ def test_interrupted_snapshot_is_removed_from_the_data_disk(host: Rooted) -> Non
     assert [path.name for path in data.iterdir()] == ["requorum-snapshot.db.part"]
     found = facts(0, unit=pod_unit(), conf=conf(0, ETCD_DATA_DIR=str(data)))
     master = Master(config.parse("etcdClientInfo:\n  urls:\n  - https://etcd-0.example.com:2379\n"))
-    (left,) = [one for one in remove_tools(replace(found, master=master)) if isinstance(one, RemoveSnapshotByOc)]
+    (left,) = [one for one in remove_tools(with_clients(found, master)) if isinstance(one, RemoveSnapshotByOc)]
     assert host.run(left.script(), seconds=20).exit == 0
     assert list(data.iterdir()) == []
 
@@ -324,7 +328,7 @@ def test_hanging_docker_blocks_neither_a_snapshot_nor_reading_the_log(host: Root
     assert (result.exit, result.stdout) == (0, "goes on\n")
     change = SaveSnapshotByOc(HOST, str(host.root / "backup"), "https://etcd-0:8443", str(host.root / "data"))
     result = host.run(change.script(), seconds=10)
-    assert (result.exit, "etcdctl is run on the host instead" in result.stderr) == (0, True), result.stderr
+    assert (result.exit, "etcdctl was run on the host instead" in result.stderr) == (0, True), result.stderr
 
 
 SAVES = """for word; do case $word in --endpoints=*,*) echo 'to one selected node, not multiple' >&2; exit 5;; esac; done

@@ -27,6 +27,7 @@ from requorum.diagnosis.start_failures import down_reasons, start_command
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.etcd.config import env_file
 from requorum.facts import manifest
+from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.manifest import KEPT
 from requorum.facts.marker import Baseline
@@ -194,11 +195,11 @@ def test_manifest_without_a_place_for_the_probe_is_refused() -> None:
 def test_snapshot_of_a_pod_on_a_master_goes_through_the_api() -> None:
     config = master_config.parse("etcdClientInfo:\n  urls:\n  - https://etcd-0.example.com:2379\n")
     place = BackupPaths(PurePosixPath("/backup"), "r1", None)
-    on_master = replace(POD_HOST, master=Master(config))
+    on_master = with_clients(POD_HOST, Master(config))
     [saved] = operations.backup.save_snapshot(on_master, place, "after")
     folder = "/backup/etcd-snapshot-after-r1"
     assert saved == SaveSnapshotByOc(ONE, folder, "https://etcd-0.example.com:8443", "/var/lib/etcd")
-    for host in (POD_HOST, CONTAINER_HOST, replace(facts(0), master=Master(config))):
+    for host in (POD_HOST, CONTAINER_HOST, with_clients(facts(0), Master(config))):
         assert operations.backup.save_snapshot(host, place, "after") == [SaveSnapshot(ONE, folder)]
 
 
@@ -378,7 +379,7 @@ def test_disabled_member_is_enabled(host: HostFacts, unit: str) -> None:
     assert EnableEtcd(ONE, unit).after(disabled) == host
     was = marked(host, replace(found(), enabled="disabled"))
     assert operations.etcd.restore_boot_state(was) == [DisableEtcd(ONE, unit)]
-    assert f"{unit} is disabled again, as it was found" in rollback_actions(was)
+    assert f"Disable {unit} again." in rollback_actions(was)
     assert operations.etcd.restore_boot_state(host) == operations.etcd.restore_boot_state(marked(host, found())) == []
 
 
@@ -386,7 +387,7 @@ def test_disabled_member_is_enabled(host: HostFacts, unit: str) -> None:
 def test_unit_that_may_start_at_boot_is_no_problem(state: str) -> None:
     host = facts(0, unit=unit(file_state=state))
     assert (check_starts_at_boot(host), operations.etcd.enable_at_boot(host)) == ([], [])
-    assert f"systemctl is-enabled etcd says {state or 'nothing'}" in boot_state_note(host)
+    assert f"`systemctl is-enabled etcd` reports {state or 'nothing'}" in boot_state_note(host)
     assert boot_state_note(facts(0)) == boot_state_note(facts(0, unit=unit(file_state="masked"))) == ""
 
 
@@ -404,4 +405,4 @@ def test_nothing_is_enabled_for_a_parked_manifest() -> None:
 
 def test_abort_announces_that_the_probe_is_restored() -> None:
     host = marked(facts(0, unit=pod_unit(pod=BARE), conf=conf(0)), replace(found(), conf=conf(0).sha256))
-    assert rollback_actions(host) == ["the liveness probe returns into the manifest"]
+    assert rollback_actions(host) == ["Restore the liveness probe in the manifest."]
