@@ -1,4 +1,4 @@
-"""A host was signed, died, and was given up; it is back with its mark after that recovery has ended, and quorum is lost again."""
+"""A marked host died and was declared lost. It returns with its marker after that recovery has ended."""
 
 from __future__ import annotations
 
@@ -30,17 +30,17 @@ from tests.unit.builders import (
     survey,
     unit,
 )
-from tests.unit.diagnosis.test_two_forces import FIRST, R1, anew, held, ids
+from tests.unit.diagnosis.test_two_forces import FIRST, R1, ids, rejoined, stored
 from tests.unit.engine.test_survey import Scripted
 
-LISTED = member(0), anew(1)
-SURVIVOR = replace(deaf(0, held(member(0), LISTED, ids(member(1), member(2)), 500)), forced_by=R1)
+LISTED = member(0), rejoined(1)
+SURVIVOR = replace(deaf(0, stored(member(0), LISTED, ids(member(1), member(2)), 500)), forced_by=R1)
 BACK = stopped(2, fenced=True, marker=marker_for(deaf(2), R1))
 
 
 @dataclass(frozen=True)
-class Told(Scripted):
-    """One that hears nothing of silent hosts, and reads no disk again."""
+class OfflineSurveyor(Scripted):
+    """A surveyor that probes no unreachable host and reads no disk."""
 
     def _listening(self, reached: list[HostFacts]) -> dict[str, HostFacts]:
         return {}
@@ -49,19 +49,22 @@ class Told(Scripted):
         return facts
 
 
-def looked(folder: Path, *hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Run:
-    run = Run("plan", inventory(lost=lost), folder, "20261219T180000Z", "eve@desk", 1, ())
-    logs = {7: (1, 7)}  # have an entry in common: no database is read to tell the hosts apart
+def surveyed_run(directory: Path, *hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Run:
+    run = Run("plan", inventory(lost=lost), directory, "20261219T180000Z", "eve@desk", 1, ())
+    samples = {7: (1, 7)}  # with an entry in common, the survey reads no database to compare the hosts
     found = survey(
-        *(replace(h, data=replace(h.data, samples=logs)) if isinstance(h, HostFacts) and h.data else h for h in hosts)
+        *(
+            replace(h, data=replace(h.data, samples=samples)) if isinstance(h, HostFacts) and h.data else h
+            for h in hosts
+        )
     )
-    run.surveyor = Told(dict.fromkeys(found), "/backup", first=found)  # type: ignore[arg-type]
+    run.surveyor = OfflineSurveyor(dict.fromkeys(found), "/backup", first=found)  # type: ignore[arg-type]
     run.inspect_hosts()
     return run
 
 
-def undone(run: Run) -> tuple[str, ...]:
-    """Why a run that was cut off behind step 20 could not be undone."""
+def rollback_problems(run: Run) -> tuple[str, ...]:
+    """Return why the run could not be rolled back if it were interrupted after writing its markers."""
     old = run.current_diagnosis.stale_members
     hosts = [
         replace(facts, marker=marker_for(facts, run.marker, removed=name in old, lost=run.has_lost_marker(name)))
@@ -76,22 +79,22 @@ def undone(run: Run) -> tuple[str, ...]:
     return plan_rollback(run.inventory, survey(*hosts, *away)).problems
 
 
-def test_the_next_recovery_is_one_of_its_own(tmp_path: Path) -> None:
-    """Its backups are made anew, and `--abort` goes back to the member list that it has found."""
-    run = looked(tmp_path, SURVIVOR, silent(1), BACK, lost=(1,))
+def test_next_recovery_is_a_new_one(tmp_path: Path) -> None:
+    """It makes its own backups, and `--abort` rolls back to the member list that it found."""
+    run = surveyed_run(tmp_path, SURVIVOR, silent(1), BACK, lost=(1,))
     assert (run.recovery, run.current_diagnosis.survivor) == (run.name, name(0))
     assert [line.partition(" ")[0] for line in run.marker.members] == [f"{m.id:x}" for m in LISTED]
-    assert undone(run) == ()
+    assert rollback_problems(run) == ()
 
 
-def test_and_so_it_is_where_a_quorum_answers(tmp_path: Path) -> None:
+def test_next_recovery_is_a_new_one_with_quorum_too(tmp_path: Path) -> None:
     survivor = replace(healthy(0, LISTED), forced_by=R1)
-    run = looked(tmp_path, survivor, facts(1, api=answers(1 + 16, LISTED)), BACK)
+    run = surveyed_run(tmp_path, survivor, facts(1, api=answers(1 + 16, LISTED)), BACK)
     assert (run.recovery, run.current_diagnosis.joiners) == (run.name, (name(2),))
-    assert undone(run) == ()
+    assert rollback_problems(run) == ()
 
 
-def kept(survivor: HostFacts | UnreachableHost, back: HostFacts = BACK) -> Marker | None:
+def remaining_marker(survivor: HostFacts | UnreachableHost, back: HostFacts = BACK) -> Marker | None:
     found = drop_finished_markers(survey(survivor, silent(1), back))[name(2)]
     assert isinstance(found, HostFacts)
     return found.marker
@@ -100,54 +103,54 @@ def kept(survivor: HostFacts | UnreachableHost, back: HostFacts = BACK) -> Marke
 @pytest.mark.parametrize(
     "survivor",
     [silent(0), replace(SURVIVOR, forced_by=None), replace(SURVIVOR, marker=R1)],
-    ids=["silent", "never forced", "signed"],
+    ids=["unreachable", "never forced", "marked"],
 )
-def test_what_may_be_unfinished_is_carried_on(survivor: HostFacts | UnreachableHost) -> None:
-    assert kept(survivor) == BACK.marker
+def test_marker_stays_if_its_recovery_may_be_unfinished(survivor: HostFacts | UnreachableHost) -> None:
+    assert remaining_marker(survivor) == BACK.marker
 
 
-def test_a_recovery_that_another_one_has_followed_has_ended() -> None:
-    """Cut off behind step 20 or 42 of the next one: the host that is back is not signed anew yet."""
+def test_recovery_has_ended_once_another_has_followed_it() -> None:
+    """The next one was interrupted after marking or forcing the survivor, before it marked the returned host."""
     following = replace(R1, recovery="20261219T180000Z", earlier=R1)
-    assert kept(replace(SURVIVOR, marker=following)) is None
-    assert kept(replace(SURVIVOR, marker=following, forced_by=following)) is None
+    assert remaining_marker(replace(SURVIVOR, marker=following)) is None
+    assert remaining_marker(replace(SURVIVOR, marker=following, forced_by=following)) is None
 
 
-def test_a_mark_that_was_to_be_struck_on_a_member_still_is() -> None:
-    """Cut off in step 79, which owes the others nothing else."""
-    joined = anew(2)
+def test_marker_of_a_healthy_member_stays_until_a_run_removes_it() -> None:
+    """The run was interrupted while it removed the markers, with nothing else pending."""
+    joined = rejoined(2)
     survivor = replace(healthy(0, (member(0), joined)), forced_by=R1)
-    answering = facts(2, api=answers(2 + 16, (member(0), joined)), marker=R1)
-    found = kept(survivor, answering)
+    running = facts(2, api=answers(2 + 16, (member(0), joined)), marker=R1)
+    found = remaining_marker(survivor, running)
     assert found is not None
     assert found.recovery == FIRST
-    assert kept(survivor, replace(answering, api=answers(2, tuple(map(member, THREE))))) is None
+    assert remaining_marker(survivor, replace(running, api=answers(2, tuple(map(member, THREE))))) is None
 
 
-BESIDE = replace(BACK, marker=marker_for(deaf(2), replace(R1, forces=False)))
-"""Signed by a recovery beside a quorum, which forced nobody."""
+BACK_WITHOUT_FORCE = replace(BACK, marker=marker_for(deaf(2), replace(R1, forces=False)))
+"""Marked by a recovery of a cluster with quorum, which forced no member."""
 
 
-def test_a_recovery_beside_a_quorum_has_ended_where_the_members_are_others(tmp_path: Path) -> None:
+def test_recovery_with_quorum_has_ended_once_the_member_list_differs(tmp_path: Path) -> None:
     survivor = replace(SURVIVOR, forced_by=None)
-    run = looked(tmp_path, survivor, silent(1), BESIDE, lost=(1,))
+    run = surveyed_run(tmp_path, survivor, silent(1), BACK_WITHOUT_FORCE, lost=(1,))
     assert (run.recovery, run.current_diagnosis.survivor) == (run.name, name(0))
-    assert kept(healthy(0, LISTED), BESIDE) is None
+    assert remaining_marker(healthy(0, LISTED), BACK_WITHOUT_FORCE) is None
 
 
-@pytest.mark.parametrize("survivor", [deaf(0), healthy(0), emptied(0)], ids=["on disk", "answers", "not known"])
-def test_its_mark_stays_while_an_abort_may_still_use_it(survivor: HostFacts) -> None:
-    assert kept(survivor, BESIDE) == BESIDE.marker
+@pytest.mark.parametrize("survivor", [deaf(0), healthy(0), emptied(0)], ids=["on disk", "healthy", "unknown"])
+def test_marker_of_a_recovery_with_quorum_stays_while_an_abort_can_use_it(survivor: HostFacts) -> None:
+    assert remaining_marker(survivor, BACK_WITHOUT_FORCE) == BACK_WITHOUT_FORCE.marker
 
 
 @pytest.mark.parametrize(("term", "fenced", "ended"), [(3, False, True), (2, False, False), (3, True, False)])
-def test_a_recovery_that_was_given_up_before_its_force_has_ended_once_a_quorum_has_elected(
+def test_recovery_abandoned_before_forcing_has_ended_once_a_leader_was_elected(
     tmp_path: Path, term: int, fenced: bool, ended: bool
 ) -> None:
-    """The hosts came back, somebody started them as told, and never typed the command again; now quorum is lost anew."""
-    sign = replace(R1, term=2)
-    survivor = replace(deaf(0, data(0, last=(term, 900))), marker=marker_for(deaf(0), sign))
-    other = replace(emptied(1, fenced=fenced), marker=marker_for(deaf(1), sign))
-    run = looked(tmp_path, survivor, other, emptied(2))
+    """The hosts came back and were started by hand. The operator never reran, and quorum is now lost again."""
+    marker = replace(R1, term=2)
+    survivor = replace(deaf(0, data(0, last=(term, 900))), marker=marker_for(deaf(0), marker))
+    other = replace(emptied(1, fenced=fenced), marker=marker_for(deaf(1), marker))
+    run = surveyed_run(tmp_path, survivor, other, emptied(2))
     assert (run.recovery == run.name) is ended
     assert run.marker.term == (term if ended else 2)

@@ -1,4 +1,4 @@
-"""What `diagnose` says of every world that a short history leads to, held against the truth of that history."""
+"""Check the diagnosis of every world that a short history leads to against the truth of that history."""
 
 from __future__ import annotations
 
@@ -13,40 +13,47 @@ import pytest
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts, UnreachableHost
 from tests.unit.builders import name, silent
+from tests.unit.diagnosis.messages import commands, starts
 from tests.unit.histories import Entry, State, electable, recoveries, states, walks
-from tests.unit.worlds import GIVEN, LOST, RUNS, SILENT, STOPS, Led, World, survey, world, worlds
+from tests.unit.worlds import DOWN, LOST, RUNNING, STOPPED_AND_LOST, UNREACHABLE, Quorums, World, survey, world, worlds
 
 Surveyed = Mapping[str, "HostFacts | UnreachableHost"]
 
 
 @dataclass(frozen=True)
-class Told:
-    """A world, who answers in it and led by whom, and what is said of it."""
+class Case:
+    """A world, its running quorums, its survey and its diagnosis."""
 
     world: World
-    led: Led
+    quorums: Quorums
     survey: Surveyed
     found: Diagnosis
-    rightly: bool
-    """Nobody but recoveries has forced anybody, each of which would have, on what it could see."""
+    only_recoveries: bool
+    """Every forced start was made by a recovery that was right to do so, given what it could see."""
 
     @property
     def traced(self) -> set[int]:
-        """The lineages that something shows which can be read; the first one is known to everybody.
+        """The lineages of which a reached host has evidence. The first lineage is always known.
 
-        What only silent hosts could show does not count (docs/adr/0015).
+        Evidence that only unreachable hosts have does not count (docs/design/diagnosis.md).
         """
         state = self.world.state
         hosts = [state.hosts[n] for n in self.world.reached]
-        signs = {m.recovery for h in hosts for m in (h.marker, h.forced_by) if m}
-        read = {h.line for h in hosts if h.holds and not h.half}
-        return {0, *read, *(line for line, (_, recovery) in enumerate(state.born) if recovery in signs)}
+        recoveries_seen = {m.recovery for h in hosts for m in (h.marker, h.forced_by) if m}
+        read = {h.lineage for h in hosts if h.has_data and not h.half_forced}
+        return {
+            0,
+            *read,
+            *(lineage for lineage, (_, recovery) in enumerate(state.origins) if recovery in recoveries_seen),
+        }
 
     @property
     def current(self) -> frozenset[int]:
-        """The lineages that may be the cluster's; any, where what can be read does not tell them, or they are given up."""
+        """The lineages that may be the real cluster; all of them if the real one is untraceable or declared lost."""
         state = self.world.state
-        there = [n for n, h in enumerate(state.hosts) if h.holds and not h.half and h.line in state.current]
+        there = [
+            n for n, h in enumerate(state.hosts) if h.has_data and not h.half_forced and h.lineage in state.current
+        ]
         if state.current & self.traced and any(self.world.seen[n] != LOST for n in there):
             return state.current
         return frozenset(range(len(state.acked)))
@@ -60,277 +67,293 @@ class Told:
         return number_of(self.found.survivor)
 
     @property
-    def line(self) -> int:
-        """The lineage that the run goes on with."""
-        return self.world.state.hosts[self.survivor].line
+    def lineage(self) -> int:
+        """The lineage that the run continues."""
+        return self.world.state.hosts[self.survivor].lineage
 
     @property
     def acked(self) -> frozenset[Entry]:
-        """What that lineage has acknowledged."""
-        return self.world.state.acked[self.line]
+        """The entries that this lineage has acknowledged."""
+        return self.world.state.acked[self.lineage]
 
     @property
     def kept(self) -> frozenset[Entry]:
-        """What the cluster holds once the run has ended: what its survivor, or who answers with it, holds."""
+        """The entries that the cluster has after the run, which are the survivor's."""
         return self.held(self.survivor)
 
     @property
-    def told_apart(self) -> bool:
-        """The signs tell the lineages apart: one force, or recoveries alone have forced, one after the other.
+    def is_traceable(self) -> bool:
+        """Whether the evidence distinguishes the lineages: there was one forced start, or only recoveries forced.
 
-        After a second time by hand, or one that did not elect, signs mislead, or are gone.
+        After a second forced start by hand, or an interrupted one, the evidence is misleading or gone.
         """
         forces = [event for event in self.world.state.events if " is forced" in event]
-        return len(forces) < 2 or self.rightly
+        return len(forces) < 2 or self.only_recoveries
 
     @property
-    def mixed(self) -> bool:
-        """An emptied host has voted, maybe for one that lacked what both had acknowledged: nothing shows that any more."""
+    def emptied_host_booted(self) -> bool:
+        """Whether an emptied host may have elected a member that lacked acknowledged writes, which leaves no trace."""
         return any("boots" in event for event in self.world.state.events)
 
     @property
     def answering(self) -> set[int]:
-        return {n for group in self.led.values() for n in group} & set(self.world.reached)
+        return {n for group in self.quorums.values() for n in group} & set(self.world.reached)
 
 
 def number_of(host: str) -> int:
     return int(re.match(r"etcd-(\d+)", host)[1])  # type: ignore[index]
 
 
-# The invariants: each yields what speaks against a diagnosis.
+# The invariants. Each yields its violations.
 
 
-def never_lost_while_a_quorum_has_its_data(told: Told) -> Iterator[str]:
-    if told.found.verdict is not Verdict.LOST or not told.found.acts:
+def never_lost_while_a_quorum_has_its_data(case: Case) -> Iterator[str]:
+    if case.found.verdict is not Verdict.LOST or not case.found.acts:
         return
-    state, seen = told.world.state, told.world.seen
-    for line in told.current & state.current & told.traced:
+    state, seen = case.world.state, case.world.seen
+    for lineage in case.current & state.current & case.traced:
         there = tuple(
-            n for n, h in enumerate(state.hosts) if h.holds and h.line == line and not h.half and seen[n] != LOST
+            n
+            for n, h in enumerate(state.hosts)
+            if h.has_data and h.lineage == lineage and not h.half_forced and seen[n] != LOST
         )
         if any(electable(state, n, there) for n in there):
             yield f"lost, and {len(there)} hosts have the data of a quorum"
 
 
-def it_goes_on_with_the_cluster(told: Told) -> Iterator[str]:
-    if told.found.acts and told.line not in told.current and told.told_apart:
-        yield f"{told.found.survivor} is of lineage {told.line}, and the cluster is {set(told.current)}"
+def recovery_continues_the_real_cluster(case: Case) -> Iterator[str]:
+    if case.found.acts and case.lineage not in case.current and case.is_traceable:
+        yield f"{case.found.survivor} is of lineage {case.lineage}, and the cluster is {set(case.current)}"
 
 
-def nothing_acknowledged_that_is_reached_is_lost(told: Told) -> Iterator[str]:
-    if told.found.acts and not told.mixed:
-        for n in told.world.reached:
-            if lacking := (told.acked & told.held(n)) - told.kept:
-                yield f"{n} holds {len(lacking)} acknowledged entries that {told.found.survivor} lacks"
+def no_reachable_acknowledged_write_is_lost(case: Case) -> Iterator[str]:
+    if case.found.acts and not case.emptied_host_booted:
+        for n in case.world.reached:
+            if lacking := (case.acked & case.held(n)) - case.kept:
+                yield f"{n} holds {len(lacking)} acknowledged entries that {case.found.survivor} lacks"
 
 
-def nobody_is_forced_beside_a_silent_host(told: Told) -> Iterator[str]:
-    """Unless it is given up: it may hold the most."""
-    if told.found.verdict is Verdict.LOST and told.found.acts:
+def no_forced_start_while_a_host_is_unreachable(case: Case) -> Iterator[str]:
+    """Unless it is declared lost, that host may have the newest data."""
+    if case.found.verdict is Verdict.LOST and case.found.acts:
         yield from (
-            f"{n} is silent, and {told.found.survivor} forced"
-            for n, seen in enumerate(told.world.seen)
-            if seen == SILENT
+            f"{n} is unreachable, and {case.found.survivor} forced"
+            for n, seen in enumerate(case.world.seen)
+            if seen == UNREACHABLE
         )
 
 
-def no_loss_is_called_none_that_is_one(told: Told) -> Iterator[str]:
-    if not told.found.acts or not re.match("none(?! since)", told.found.loss):
+def real_loss_is_never_reported_as_none(case: Case) -> Iterator[str]:
+    if not case.found.acts or not case.found.loss.startswith("None"):
         return
-    if told.world.state.hosts[told.survivor].holds and told.mixed:
+    if case.world.state.hosts[case.survivor].has_data and case.emptied_host_booted:
         return
-    if lacking := told.acked - told.kept:
-        yield f"{len(lacking)} acknowledged entries are lost, and the loss is said to be: {told.found.loss}"
+    if lacking := case.acked - case.kept:
+        yield f"{len(lacking)} acknowledged entries are lost, and the reported loss is: {case.found.loss}"
 
 
-def a_lineage_that_is_gone_is_told(told: Told) -> Iterator[str]:
-    """Where a sign of it is left on a host that is reached."""
-    state = told.world.state
-    if told.found.acts and told.line not in state.current and told.told_apart and not told.mixed:
-        for recovery in (state.born[line][1] for line in state.current & told.traced):
-            if recovery not in told.found.loss and recovery != state.born[0][1]:
-                yield f"what recovery {recovery} has taken is lost, and the loss is said to be: {told.found.loss}"
+def lost_lineage_is_reported(case: Case) -> Iterator[str]:
+    """This applies if a reached host has evidence of it."""
+    state = case.world.state
+    if case.found.acts and case.lineage not in state.current and case.is_traceable and not case.emptied_host_booted:
+        for recovery in (state.origins[lineage][1] for lineage in state.current & case.traced):
+            if recovery not in case.found.loss and recovery != state.origins[0][1]:
+                yield f"what recovery {recovery} has taken is lost, and the reported loss is: {case.found.loss}"
 
 
-STARTED = re.compile(r"(etcd-\d+)\S*(?: has its data)?: (?:.*&& )?(?:systemctl start etcd|journalctl)")
-KEPT_DOWN = re.compile(r"(etcd-\d+)\S*: systemctl disable --now etcd")
+def hosts_advised(case: Case, *fragments: str) -> set[int]:
+    return {number_of(host) for host, command in commands(case.found) if any(part in command for part in fragments)}
 
 
-def what_is_started_by_hand_is_the_cluster(told: Told) -> Iterator[str]:
-    """Whoever obeys, in whatever order, gets a quorum with all that it has acknowledged, or none, at any moment."""
-    started, down = ({number_of(line) for line in told.found.advice if one.match(line)} for one in (STARTED, KEPT_DOWN))
-    if not any("systemctl start" in line for line in told.found.advice):
+def start_advice_restores_the_real_cluster(case: Case) -> Iterator[str]:
+    """Following the advice in any order gives either no quorum or one with every acknowledged write."""
+    started = hosts_advised(case, "systemctl start etcd", "journalctl")
+    down = hosts_advised(case, "systemctl disable --now etcd")
+    if not starts(case.found):
         return
-    runs = {n for n in told.world.reached if told.world.seen[n] == RUNS} - down
+    runs = {n for n in case.world.reached if case.world.seen[n] == RUNNING} - down
     for many in range(len(started - runs) + 1):
         for more in combinations(sorted(started - runs), many):
-            yield from _served(told, runs | set(more))
+            yield from _served(case, runs | set(more))
 
 
-def _served(told: Told, running: set[int]) -> Iterator[str]:
-    hosts, serving = told.world.state.hosts, set[int]()
-    known = frozenset[Entry]().union(*(told.held(n) for n in told.world.reached))
+def _served(case: Case, running: set[int]) -> Iterator[str]:
+    hosts, serving = case.world.state.hosts, set[int]()
+    known = frozenset[Entry]().union(*(case.held(n) for n in case.world.reached))
     for leader in running:
-        top = hosts[leader]
+        leading = hosts[leader]
         for_it = tuple(
             n for n in running
-            if hosts[n].founded or (hosts[n].holds and hosts[n].line == top.line and hosts[n].end <= top.end)
+            if hosts[n].bootstrapped
+            or (hosts[n].has_data and hosts[n].lineage == leading.lineage and hosts[n].end <= leading.end)
         )  # fmt: skip
-        if not top.holds or (top.half and top.marker) or not electable(told.world.state, leader, for_it):
+        if (
+            not leading.has_data
+            or (leading.half_forced and leading.marker)
+            or not electable(case.world.state, leader, for_it)
+        ):
             continue
-        serving.add(top.line)
-        lacking = (told.world.state.acked[top.line] & known) - told.held(leader)
-        if lacking and not (told.mixed and told.led):
+        serving.add(leading.lineage)
+        lacking = (case.world.state.acked[leading.lineage] & known) - case.held(leader)
+        if lacking and not (case.emptied_host_booted and case.quorums):
             yield f"with {sorted(running)} {leader} leads, and lacks {len(lacking)} acknowledged entries"
-        if top.line not in told.current and told.told_apart:
-            yield f"with {sorted(running)} lineage {top.line} serves, and the cluster is {set(told.current)}"
-    if len(serving) > 1 and not told.led:
+        if leading.lineage not in case.current and case.is_traceable:
+            yield f"with {sorted(running)} lineage {leading.lineage} serves, and the cluster is {set(case.current)}"
+    if len(serving) > 1 and not case.quorums:
         yield f"with {sorted(running)} two lineages serve"
 
 
-def nobody_is_healthy_beside_what_is_owed(told: Told) -> Iterator[str]:
-    if told.found.verdict is not Verdict.HEALTHY:
+def never_healthy_while_work_is_pending(case: Case) -> Iterator[str]:
+    if case.found.verdict is not Verdict.HEALTHY:
         return
-    for n in told.world.reached:
-        host = told.world.state.hosts[n]
-        if host.marker or host.fenced or host.half:
+    for n in case.world.reached:
+        host = case.world.state.hosts[n]
+        if host.marker or host.fenced or host.half_forced:
             yield f"healthy, and {n} is fenced or marked"
-    lines = {told.world.state.hosts[n].line for n in told.answering}
+    lines = {case.world.state.hosts[n].lineage for n in case.answering}
     if len(lines) > 1:
-        yield "healthy, and two lineages answer"
+        yield "healthy, and two lineages respond"
 
 
-def old_peers_are_not_started(told: Told) -> Iterator[str]:
-    text = [line for line in told.found.advice if "systemctl start" in line]
-    for n in told.world.reached:
-        host = told.world.state.hosts[n]
-        if (
-            host.holds
-            and host.line not in told.current
-            and told.told_apart
-            and any(line.startswith(name(n)) for line in text)
-        ):
+def stale_members_are_not_started(case: Case) -> Iterator[str]:
+    started = hosts_advised(case, "systemctl start")
+    for n in case.world.reached:
+        host = case.world.state.hosts[n]
+        if host.has_data and host.lineage not in case.current and case.is_traceable and n in started:
             yield f"{n} was removed, and is to be started"
 
 
-def whom_the_survivor_has_removed_is_an_old_peer(told: Told) -> Iterator[str]:
-    """Where a recovery has signed it as its survivor: step 11 fences them, and no abort starts them."""
-    if not told.found.acts or told.line not in told.current:
+def members_removed_by_the_survivor_are_stale(case: Case) -> Iterator[str]:
+    """This applies if a recovery has marked the survivor. They are then fenced first, and no abort starts them."""
+    if not case.found.acts or case.lineage not in case.current:
         return
-    host = told.world.state.hosts[told.survivor]
-    signed = host.forced_by or (host.marker and host.marker.survivor == told.found.survivor)
-    if not signed or host.half:
+    host = case.world.state.hosts[case.survivor]
+    marked = host.forced_by or (host.marker and host.marker.survivor == case.found.survivor)
+    if not marked or host.half_forced:
         return
-    removed = {entry.who for entry in (host.log or ())[: host.commit] if entry.kind == "remove"}
-    for n in told.world.reached:
-        other = told.world.state.hosts[n]
-        if other.holds and not other.half and other.id in removed and name(n) not in told.found.stale_members:
-            yield f"{n} was removed by {told.found.survivor}, and is no old peer"
+    removed = {entry.member for entry in (host.log or ())[: host.commit] if entry.kind == "remove"}
+    for n in case.world.reached:
+        other = case.world.state.hosts[n]
+        if other.has_data and not other.half_forced and other.id in removed and name(n) not in case.found.stale_members:
+            yield f"{n} was removed by {case.found.survivor}, but is not a stale member"
 
 
-def there_is_a_way_on(told: Told) -> Iterator[str]:
-    if not told.found.acts and told.found.verdict is not Verdict.HEALTHY and not told.found.advice:
-        yield f"{told.found.verdict}, and no advice"
+def every_refusal_has_a_remedy(case: Case) -> Iterator[str]:
+    if (
+        not case.found.acts
+        and case.found.verdict is not Verdict.HEALTHY
+        and not (case.found.advice and case.found.problems)
+    ):
+        yield f"{case.found.verdict}, and no advice"
 
 
-def a_host_that_falls_silent_allows_nothing(told: Told) -> Iterator[str]:
-    """But one that alone says of a forced start, or of the survivor's removal: then nobody knows of that."""
-    if told.found.acts or told.found.verdict is Verdict.HEALTHY or not told.told_apart:
+def unreachable_host_never_lifts_a_refusal(case: Case) -> Iterator[str]:
+    """The exception is a host that has the only evidence of a forced start, or of the survivor's removal."""
+    if case.found.acts or case.found.verdict is Verdict.HEALTHY or not case.is_traceable:
         return
-    for n in told.world.reached:
-        less = diagnose(told.world.inventory, {**told.survey, name(n): silent(n)})
-        host = told.world.state.hosts[n]
-        removed = {entry.who for entry in host.log or () if entry.kind == "remove"}
-        if less.acts and told.world.state.hosts[number_of(less.survivor)].id in removed:
+    for n in case.world.reached:
+        less = diagnose(case.world.inventory, {**case.survey, name(n): silent(n)})
+        host = case.world.state.hosts[n]
+        removed = {entry.member for entry in host.log or () if entry.kind == "remove"}
+        if less.acts and case.world.state.hosts[number_of(less.survivor)].id in removed:
             continue
-        if told.world.seen[n] != GIVEN and not (host.line or host.forced_by or host.marker) and less.acts:
-            yield f"{told.found.verdict}, refused; with {n} silent: {less.verdict}, which acts ({less.survivor})"
+        if case.world.seen[n] != STOPPED_AND_LOST and not (host.lineage or host.forced_by or host.marker) and less.acts:
+            yield f"{case.found.verdict}, refused; with {n} unreachable: {less.verdict}, which acts ({less.survivor})"
 
 
-def the_order_of_the_inventory_does_not_matter(told: Told) -> Iterator[str]:
-    asked = told.world.inventory
+def the_order_of_the_inventory_does_not_matter(case: Case) -> Iterator[str]:
+    declared = case.world.inventory
     for turn in (1, 2):
-        hosts = (*asked.etcd.hosts[turn:], *asked.etcd.hosts[:turn])
-        other = replace(asked, etcd=replace(asked.etcd, hosts=hosts))
-        again = diagnose(other, {h.name: told.survey[h.name] for h in hosts})
+        hosts = (*declared.etcd.hosts[turn:], *declared.etcd.hosts[:turn])
+        other = replace(declared, etcd=replace(declared.etcd, hosts=hosts))
+        again = diagnose(other, {h.name: case.survey[h.name] for h in hosts})
         if (again.verdict, again.acts, set(again.stale_members)) != (
-            told.found.verdict,
-            told.found.acts,
-            set(told.found.stale_members),
+            case.found.verdict,
+            case.found.acts,
+            set(case.found.stale_members),
         ):
-            yield f"{told.found.verdict} {told.found.acts}; turned by {turn}: {again.verdict} {again.acts}"
+            yield f"{case.found.verdict} {case.found.acts}; turned by {turn}: {again.verdict} {again.acts}"
 
 
 INVARIANTS = (
     never_lost_while_a_quorum_has_its_data,
-    it_goes_on_with_the_cluster,
-    nothing_acknowledged_that_is_reached_is_lost,
-    nobody_is_forced_beside_a_silent_host,
-    a_lineage_that_is_gone_is_told,
-    no_loss_is_called_none_that_is_one,
-    what_is_started_by_hand_is_the_cluster,
-    nobody_is_healthy_beside_what_is_owed,
-    old_peers_are_not_started,
-    whom_the_survivor_has_removed_is_an_old_peer,
-    there_is_a_way_on,
+    recovery_continues_the_real_cluster,
+    no_reachable_acknowledged_write_is_lost,
+    no_forced_start_while_a_host_is_unreachable,
+    lost_lineage_is_reported,
+    real_loss_is_never_reported_as_none,
+    start_advice_restores_the_real_cluster,
+    never_healthy_while_work_is_pending,
+    stale_members_are_not_started,
+    members_removed_by_the_survivor_are_stale,
+    every_refusal_has_a_remedy,
 )
-COSTLY = (a_host_that_falls_silent_allows_nothing, the_order_of_the_inventory_does_not_matter)
+COSTLY = (unreachable_host_never_lifts_a_refusal, the_order_of_the_inventory_does_not_matter)
 
 
-def judged(found: Iterable[tuple[World, Led]], *, costly_each: int, rightly: bool = False) -> list[str]:
-    """What speaks against the diagnosis, in any of these worlds, the invariant's name and the world before it.
-
-    `rightly`: as in `Told`.
-    """
-    against = []
-    for count, (here, led) in enumerate(found):
-        read = survey(here, led)
-        told = Told(here, led, read, diagnose(here.inventory, read), rightly)
+def violations_in(
+    found: Iterable[tuple[World, Quorums]], *, costly_each: int, only_recoveries: bool = False
+) -> list[str]:
+    """Return the violations in these worlds, each with its invariant and world. For `only_recoveries`, see `Case`."""
+    violations = []
+    for count, (here, quorums) in enumerate(found):
+        read = survey(here, quorums)
+        case = Case(here, quorums, read, diagnose(here.inventory, read), only_recoveries)
         invariants = (*INVARIANTS, *COSTLY) if count % costly_each == 0 else INVARIANTS
-        against += [f"{one.__name__}: {here}: {words}" for one in invariants for words in one(told)]
-    return against
+        violations += [f"{one.__name__}: {here}: {violation}" for one in invariants for violation in one(case)]
+    return violations
 
 
-def test_every_world_of_one_event() -> None:
-    assert judged((one for state in states(3, 1) for one in worlds(state)), costly_each=8) == []
+def test_every_world_after_one_event() -> None:
+    assert violations_in((one for state in states(3, 1) for one in worlds(state)), costly_each=8) == []
 
 
-def test_some_worlds_of_two_events_each() -> None:
-    chance = random.Random(20261105)
-    assert judged((one for state in states(3, 2) for one in worlds(state, chance, 5)), costly_each=4) == []
+def test_sampled_worlds_after_two_events() -> None:
+    rng = random.Random(20261105)
+    assert violations_in((one for state in states(3, 2) for one in worlds(state, rng, 5)), costly_each=4) == []
 
 
 @pytest.mark.parametrize(("hosts", "histories"), [(3, 300), (5, 100)])
-def test_worlds_of_longer_histories(hosts: int, histories: int) -> None:
-    chance = random.Random(hosts)
+def test_worlds_after_longer_histories(hosts: int, histories: int) -> None:
+    rng = random.Random(hosts)
     assert (
-        judged((one for state in walks(hosts, 7, histories, chance) for one in worlds(state, chance, 4)), costly_each=4)
+        violations_in(
+            (one for state in walks(hosts, 7, histories, rng) for one in worlds(state, rng, 4)), costly_each=4
+        )
         == []
     )
 
 
-def forces_rightly(state: State, n: int, after: State) -> bool:
-    """A recovery that has fenced those hosts, the others declared lost, would have forced this one."""
+def would_force(state: State, n: int, after: State) -> bool:
+    """Return whether a recovery that fenced those hosts, with the others declared lost, would have forced host n."""
     seen = tuple(
-        STOPS if k == n or (new.marker and not old.marker) else LOST
+        DOWN if k == n or (new.marker and not old.marker) else LOST
         for k, (old, new) in enumerate(zip(state.hosts, after.hosts, strict=True))
     )
     found = world(state, seen)
     if found is None:
         return False
-    said = diagnose(found[0].inventory, survey(*found))
-    return said.acts and (said.verdict, said.survivor) == (Verdict.LOST, name(n))
+    diagnosis = diagnose(found[0].inventory, survey(*found))
+    return diagnosis.acts and (diagnosis.verdict, diagnosis.survivor) == (Verdict.LOST, name(n))
 
 
 @pytest.mark.parametrize(("hosts", "histories"), [(3, 60), (5, 10)])
 def test_worlds_after_two_recoveries(hosts: int, histories: int) -> None:
-    chance = random.Random(hosts)
-    ended = recoveries(hosts, histories, chance, forces_rightly)
-    assert judged((one for state in ended for one in worlds(state, chance, 8)), costly_each=8, rightly=True) == []
+    rng = random.Random(hosts)
+    ended = recoveries(hosts, histories, rng, would_force)
+    assert (
+        violations_in((one for state in ended for one in worlds(state, rng, 8)), costly_each=8, only_recoveries=True)
+        == []
+    )
 
 
-def test_the_model_reaches_every_verdict_and_a_run_that_acts() -> None:
-    chance = random.Random(1)
-    found = [diagnose(w.inventory, survey(w, led)) for state in states(3, 2) for w, led in worlds(state, chance, 3)]
+def test_model_reaches_every_verdict_and_every_kind_of_recovery() -> None:
+    rng = random.Random(1)
+    found = [
+        diagnose(w.inventory, survey(w, quorums)) for state in states(3, 2) for w, quorums in worlds(state, rng, 3)
+    ]
     assert {one.verdict for one in found} == set(Verdict)
+    # The invariants that read commands from the advice would pass vacuously if they found none.
+    advised = {command for one in found for _, command in commands(one)}
+    assert {"systemctl start etcd", "systemctl disable --now etcd"} <= advised
     assert {one.verdict for one in found if one.acts} == {Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED}

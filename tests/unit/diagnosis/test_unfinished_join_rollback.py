@@ -1,4 +1,4 @@
-"""A way back that was begun, and not taken to its end."""
+"""A rollback of a join that was begun and not finished."""
 
 from __future__ import annotations
 
@@ -25,24 +25,25 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
+from tests.unit.diagnosis.messages import proof
 
-WAY_BACK = replace(mark(), way_back=f"{node(1):x}")
+ROLLING_BACK = replace(mark(), way_back=f"{node(1):x}")
 
 
 def two_voters(n: int) -> DataDir:
     return data(n, members(0, 1), last=(4, 120), commit=118)
 
 
-def test_a_way_back_that_was_begun_is_taken_to_its_end() -> None:
-    survivor = stopped(0, two_voters(0), marker=WAY_BACK)
+def test_interrupted_rollback_is_finished() -> None:
+    survivor = stopped(0, two_voters(0), marker=ROLLING_BACK)
     found = diagnose(inventory(), survey(survivor, stopped(1, two_voters(1)), emptied(2)))
     assert (found.verdict, found.survivor, found.acts) == (Verdict.LOST, name(0), True)
     assert found.others == names(1, 2)
-    assert "began to take the way back, and drops m1" in found.proof[0]
+    assert "had begun to roll back the join of m1" in proof(found)
 
 
-def test_a_way_back_that_was_taken_is_not_taken_again() -> None:
-    """The mark names a member that is gone; the next voter that dies is another one."""
+def test_finished_rollback_is_not_repeated() -> None:
+    """The marker lists a member that is gone. The voter that has failed now is another one."""
     survivor = stopped(0, two_voters(0), marker=replace(mark(), way_back="abc"))
     found = diagnose(inventory(), survey(survivor, stopped(1, two_voters(1)), emptied(2)))
     assert found.verdict is Verdict.RESTARTABLE
@@ -50,7 +51,7 @@ def test_a_way_back_that_was_taken_is_not_taken_again() -> None:
 
 ADDED = ConfChange(120, "add", node(2), "", (peer(2),))
 PROMOTED = ConfChange(120, "promote", node(2), "", ())
-"""Both are above the commit index that `two_voters` has on its disk."""
+"""Both entries are above the commit index of `two_voters`."""
 
 
 @pytest.mark.parametrize(
@@ -62,40 +63,40 @@ PROMOTED = ConfChange(120, "promote", node(2), "", ())
     ],
     ids=["committed", "added, not committed here", "promoted, not committed here"],
 )
-def test_a_way_back_that_was_left_behind_is_not_taken_beside_a_third_voter(survivors: DataDir) -> None:
-    """The voter came back by itself, another host joined; both may be alive, and a quorum without the survivor."""
-    found = diagnose(inventory(), survey(stopped(0, survivors, marker=WAY_BACK), silent(1), silent(2)))
+def test_abandoned_rollback_is_not_resumed_once_there_is_a_third_voter(survivors: DataDir) -> None:
+    """The voter came back and another host joined. Both may be running, and be a quorum without the survivor."""
+    found = diagnose(inventory(), survey(stopped(0, survivors, marker=ROLLING_BACK), silent(1), silent(2)))
     assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
 
 
-def test_the_way_back_does_not_need_the_voter_that_is_dropped() -> None:
-    """Of two voters neither is a quorum: every write that was acknowledged is in the survivor's log."""
-    found = diagnose(inventory(), survey(stopped(0, two_voters(0), marker=WAY_BACK), silent(1), emptied(2)))
+def test_rollback_does_not_need_the_dropped_voter() -> None:
+    """Neither of two voters is a quorum, so every acknowledged write is in the survivor's WAL."""
+    found = diagnose(inventory(), survey(stopped(0, two_voters(0), marker=ROLLING_BACK), silent(1), emptied(2)))
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(0))
 
 
 @pytest.mark.parametrize("how", ["SSH", "2380"])
 @pytest.mark.parametrize("lost", [(), (1,)])
-def test_the_voter_that_is_dropped_is_fenced_first_where_it_lives(how: str, lost: tuple[int, ...]) -> None:
-    """Step 42 would refuse, the survivor stopped by then."""
+def test_rollback_is_refused_while_the_dropped_voter_shows_signs_of_life(how: str, lost: tuple[int, ...]) -> None:
+    """Otherwise the forced start would be refused later, with the survivor already stopped."""
     listening = replace(emptied(2), heard=(peer(1),) if how == "2380" else ())
-    survivor = stopped(0, two_voters(0), marker=WAY_BACK)
+    survivor = stopped(0, two_voters(0), marker=ROLLING_BACK)
     found = diagnose(inventory(lost=lost), survey(survivor, silent(1, alive=how == "SSH"), listening))
     assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
     assert any(name(1) in line for line in found.advice)
 
 
-def test_a_way_back_that_nobody_took_is_forgotten_once_a_quorum_answers() -> None:
-    """Else it would be taken, without a look at anybody, when quorum is lost the next time."""
+def test_abandoned_rollback_is_forgotten_once_there_is_quorum() -> None:
+    """Otherwise the next loss of quorum would resume it without looking at the other members."""
     both = members(0, 1)
-    assert is_rollback_obsolete(WAY_BACK.way_back, healthy(0, both))
-    assert not is_rollback_obsolete(WAY_BACK.way_back, healthy(0, members(0, 2))), "it was dropped: that is remembered"
-    assert not is_rollback_obsolete(WAY_BACK.way_back, stopped(0, two_voters(0))), "nobody answers"
+    assert is_rollback_obsolete(ROLLING_BACK.way_back, healthy(0, both))
+    assert not is_rollback_obsolete(ROLLING_BACK.way_back, healthy(0, members(0, 2))), "it was dropped"
+    assert not is_rollback_obsolete(ROLLING_BACK.way_back, stopped(0, two_voters(0))), "there is no quorum"
     assert not is_rollback_obsolete("", healthy(0, both))
 
 
-def test_while_a_quorum_answers_nobody_takes_the_way_back() -> None:
+def test_no_rollback_happens_while_there_is_quorum() -> None:
     found = diagnose(
-        inventory(), survey(healthy(0, members(0, 1), marker=WAY_BACK), healthy(1, members(0, 1)), emptied(2))
+        inventory(), survey(healthy(0, members(0, 1), marker=ROLLING_BACK), healthy(1, members(0, 1)), emptied(2))
     )
     assert found.verdict is Verdict.UNFINISHED

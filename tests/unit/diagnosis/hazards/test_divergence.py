@@ -1,4 +1,4 @@
-"""Two histories of one cluster, of which one was forced apart from the other, and none is rightly left behind."""
+"""A forced start has split the cluster into two histories, and nothing shows which one is intended."""
 
 from __future__ import annotations
 
@@ -32,21 +32,23 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
+from tests.unit.diagnosis.messages import advice, codes, proof, text
 
 OLD = tuple(node(n) for n in (1, 2))
 
 
 def forced(n: int, *others: int, last: tuple[int, int] = (3, 103)) -> DataDir:
-    """Data of member n after a forced start that has removed the others."""
+    """Return the data of member n after a forced start has removed the others."""
     return data(n, members(n), last=last, commit=last[1], removed=tuple(node(other) for other in others))
 
 
-def refused(found: Diagnosis, *words: str) -> None:
+def refused(found: Diagnosis, *expected: str) -> None:
     assert (found.verdict, found.path, found.acts) == (Verdict.UNPROVEN, False, False)
-    said = "\n".join((*found.proof, *found.advice))
-    assert "systemctl start" not in said
-    for one in ("one history was forced apart from the other", "find out which", *words):
-        assert one in said
+    output = text(found)
+    assert codes(found)[-1] == ("split-history", "")
+    assert "systemctl start" not in output
+    for one in ("Find out which", *expected):
+        assert one in output
 
 
 def old_quorum(*numbers: int) -> list[HostFacts]:
@@ -55,136 +57,137 @@ def old_quorum(*numbers: int) -> list[HostFacts]:
 
 
 @pytest.mark.parametrize("lost", [(), (0,)])
-@pytest.mark.parametrize("held", [stopped, deaf])
+@pytest.mark.parametrize("given", [stopped, deaf])
 @pytest.mark.parametrize("marked", [False, True])
 @pytest.mark.parametrize("learner", [False, True])
-def test_what_a_recovery_has_taken_since_lies_on_a_host_that_is_not_its_survivor(
-    lost: tuple[int, ...], held: object, marked: bool, learner: bool
+def test_recovered_history_is_detected_on_a_host_that_joined_the_survivor(
+    lost: tuple[int, ...], given: object, marked: bool, learner: bool
 ) -> None:
-    """The recovery forced host 0, and took host 1 in as member 7; host 0 dies, and the old quorum of 2, 3 and 4 boots."""
+    """A recovery forced host 0 and added host 1 as member 7. Host 0 dies, and the old quorum of 2, 3 and 4 boots."""
     listed = members(0, 7, learners=[7] * learner)
     joined = data(7, listed, last=(3, 150), commit=150, removed=tuple(node(n) for n in (1, 2, 3, 4)))
-    host = held(1, joined, marker=mark() if marked else None)  # type: ignore[operator]
+    host = given(1, joined, marker=mark() if marked else None)  # type: ignore[operator]
     hosts = survey(silent(0), host, *old_quorum(2, 3, 4))
-    refused(diagnose(inventory(5, lost=lost), hosts), f"the data of {name(1)} (revision 50)", "m2, m3, m4")
+    refused(diagnose(inventory(5, lost=lost), hosts), f"The data of {name(1)} (revision 50)", "m2, m3, m4")
 
 
-def test_a_new_host_holds_it() -> None:
+def test_recovered_history_is_detected_on_a_new_host() -> None:
     joined = stopped(3, data(7, members(0, 7), last=(3, 150), commit=150, removed=OLD))
     refused(diagnose(inventory(4, lost=[0]), survey(silent(0), *old_quorum(1, 2), joined)), name(3))
 
 
 @pytest.mark.parametrize("behind", [False, True])
-def test_forced_by_hand_and_the_old_quorum_answers(behind: bool) -> None:
-    held = forced(0, 1, 2, last=(3, 90) if behind else (3, 100))
+def test_manually_forced_data_next_to_the_old_quorum_is_refused(behind: bool) -> None:
+    given = forced(0, 1, 2, last=(3, 90) if behind else (3, 100))
     refused(
-        diagnose(inventory(), survey(stopped(0, held), *old_quorum(1, 2))),
-        f"the data of {name(0)} (revision 50) has removed m1, m2", f"do not start etcd on {name(0)}",
+        diagnose(inventory(), survey(stopped(0, given), *old_quorum(1, 2))),
+        f"The data of {name(0)} (revision 50) has permanently removed m1, m2", f"Do not start etcd on {name(0)}",
     )  # fmt: skip
 
 
-def test_a_silent_old_peer_does_not_matter() -> None:
+def test_unreachable_old_member_does_not_hide_the_split() -> None:
     hosts = survey(stopped(0, forced(0, 1, 2, 3, 4)), silent(1), *old_quorum(2, 3, 4))
     refused(diagnose(inventory(5, lost=[1]), hosts), name(0))
 
 
-def test_forced_by_hand_and_all_are_stopped() -> None:
+def test_manually_forced_data_is_refused_when_all_members_are_stopped() -> None:
     later = [stopped(n, data(n, last=(9, 140))) for n in (1, 2)]
     refused(diagnose(inventory(), survey(stopped(0, forced(0, 1, 2)), *later)), f"on {name(1)} (revision 50)")
     refused(diagnose(inventory(lost=[2]), survey(stopped(0, forced(0, 1, 2)), later[0], silent(2))))
 
 
-def removes(held: DataDir, index: int, *others: int, first: int = 1) -> HostFacts:
-    """Host 0 with this data, whose log, from `first` on, holds the removals of these members from `index` on."""
-    assert held.log is not None
+def removes(given: DataDir, index: int, *others: int, first: int = 1) -> HostFacts:
+    """Return host 0 with this data. Its WAL begins at `first` and removes these members from `index` on."""
+    assert given.log is not None
     changes = tuple(ConfChange(index + n, "remove", node(other), "", ()) for n, other in enumerate(others))
-    return stopped(0, replace(held, log=replace(held.log, conf_changes=changes, first_index=first)))
+    return stopped(0, replace(given, log=replace(given.log, conf_changes=changes, first_index=first)))
 
 
 FORCED = forced(0, 1, 2, last=(12, 300))
 
 
-@pytest.mark.parametrize("held", [removes(FORCED, 101, 1, 2), removes(FORCED, 0, first=102)], ids=["whole", "purged"])
-def test_forced_by_hand_and_its_log_is_the_newest(held: HostFacts) -> None:
-    """It elects itself at each start, so its term is the highest; it was told to be started, and the others left behind."""
+@pytest.mark.parametrize("given", [removes(FORCED, 101, 1, 2), removes(FORCED, 0, first=102)], ids=["whole", "purged"])
+def test_manually_forced_data_is_refused_when_its_wal_is_the_newest(given: HostFacts) -> None:
+    """It elects itself at every start, so its term is the highest. It must not be started at the others' expense."""
     old = [stopped(n, data(n, last=(5, 125), commit=125, revision=75)) for n in (1, 2)]
     refused(
-        diagnose(inventory(), survey(held, *old)),
-        f"the data of {name(0)} (revision 50) has removed {name(1)} (revision 75), {name(2)} (revision 75) from the cluster",
-        f"do not start etcd on {name(0)}", f"written to last, {name(0)} or {name(1)}, {name(2)}",
+        diagnose(inventory(), survey(given, *old)),
+        f"The data of {name(0)} (revision 50) has permanently removed {name(1)} (revision 75), {name(2)} (revision 75).",
+        f"Do not start etcd on {name(0)}", f"wrote to last: {name(0)} or {name(1)}, {name(2)}",
     )  # fmt: skip
     behind = [stopped(n, data(n)) for n in (1, 2)]
-    assert diagnose(inventory(), survey(held, *behind)).verdict is Verdict.RESTARTABLE
+    assert diagnose(inventory(), survey(given, *behind)).verdict is Verdict.RESTARTABLE
 
 
-def test_whom_a_quorum_has_removed_is_left_behind_whatever_the_others_databases_lack() -> None:
-    """etcd was killed before they held what the log does: the old one's is at a higher revision."""
-    held = data(0, members(0, 1), last=(2, 130), commit=130, consistent=80, revision=40)
-    hosts = survey(removes(held, 100, 2), stopped(1, data(1, members(0, 1))), stopped(2, data(2, commit=99)))
+def test_member_removed_by_a_quorum_is_ignored_even_with_a_higher_revision() -> None:
+    """The others were killed before their databases caught up with their WALs."""
+    given = data(0, members(0, 1), last=(2, 130), commit=130, consistent=80, revision=40)
+    hosts = survey(removes(given, 100, 2), stopped(1, data(1, members(0, 1))), stopped(2, data(2, commit=99)))
     assert diagnose(inventory(), hosts).verdict is Verdict.RESTARTABLE
 
 
-def test_emptied_hosts_that_have_removed_the_one_with_data_were_never_its_cluster() -> None:
-    founded = removes(replace(FORCED, samples={9: (2, 1)}), 20, 1, 2)
-    found = diagnose(inventory(), survey(founded, stopped(1, data(1, samples={9: (2, 2)})), emptied(2)))
-    assert (found.verdict, found.proof[0]) == (
-        Verdict.UNPROVEN,
-        "the hosts hold data of two clusters under the same IDs",
-    )
+def test_emptied_hosts_that_removed_the_member_with_data_were_never_its_cluster() -> None:
+    bootstrapped = removes(replace(FORCED, samples={9: (2, 1)}), 20, 1, 2)
+    found = diagnose(inventory(), survey(bootstrapped, stopped(1, data(1, samples={9: (2, 2)})), emptied(2)))
+    assert (found.verdict, codes(found)) == (Verdict.UNPROVEN, [("reused-cluster-ids", "")])
 
 
-def test_an_earlier_leader_may_lack_what_was_committed_after_it() -> None:
-    """It kept its own entry to itself; the next one led with the entries of before, which a slow follower has by now."""
+def test_earlier_leader_may_lack_what_was_committed_after_its_term() -> None:
+    """It never replicated its own entry.
+
+    The next leader continued from the earlier entries, which a slow follower has.
+    """
     ends = {0: (4, 111), 1: (4, 111), 2: (4, 111), 3: (2, 108), 4: (3, 105)}
-    held = {
+    given = {
         n: data(n, members(*FIVE), last=last, commit=min(last[1], 104 if n == 4 else 111)) for n, last in ends.items()
     }
-    assert diagnose(inventory(5), survey(*(stopped(n, one) for n, one in held.items()))).verdict is Verdict.RESTARTABLE
+    assert diagnose(inventory(5), survey(*(stopped(n, one) for n, one in given.items()))).verdict is Verdict.RESTARTABLE
 
 
-def test_a_log_that_was_led_later_holds_what_was_committed_before() -> None:
-    """Emptied hosts have founded a cluster, and their term is higher; it was to be the survivor, and the loss `nothing`."""
-    founded = data(1, members(*FIVE), last=(9, 50), commit=50, consistent=50, revision=20)
-    held = survey(stopped(0, data(0, members(*FIVE))), stopped(1, founded), *(silent(n) for n in (2, 3, 4)))
-    found = diagnose(inventory(5, lost=[2, 3, 4]), held)
+def test_wal_of_a_later_term_must_contain_what_was_committed_before() -> None:
+    """Emptied hosts have bootstrapped a cluster with a higher term. It must not be chosen as the survivor."""
+    bootstrapped = data(1, members(*FIVE), last=(9, 50), commit=50, consistent=50, revision=20)
+    given = survey(stopped(0, data(0, members(*FIVE))), stopped(1, bootstrapped), *(silent(n) for n in (2, 3, 4)))
+    found = diagnose(inventory(5, lost=[2, 3, 4]), given)
     assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
     assert (
-        f"{name(0)} has committed entry 99, and the log of {name(1)}, which was led later, ends before it"
+        f"{name(0)} has committed entry 99. The WAL of {name(1)} is from a later term, but ends before"
         in found.proof[0]
     )
 
 
-def test_each_voter_whose_addition_is_last_in_the_log_is_asked_for() -> None:
-    """Of two on hosts that the inventory does not have, one alone was named."""
+def test_every_voter_added_by_the_last_wal_entries_is_reported() -> None:
+    """Neither of the two is in the inventory."""
     added = tuple(ConfChange(99 + n, "add", node(n), f"m{n}", (peer(n),), 2) for n in (3, 4))
-    held = data(0, last=(2, 103), changes=added)
-    found = diagnose(inventory(lost=[1, 2]), survey(stopped(0, held), silent(1), silent(2)))
-    assert [line.partition(" (")[0] for line in found.advice] == ["add m3", "add m4"]
+    given = data(0, last=(2, 103), changes=added)
+    found = diagnose(inventory(lost=[1, 2]), survey(stopped(0, given), silent(1), silent(2)))
+    assert [line.partition(" to ")[0] for line in found.advice] == ["Add the host of m3", "Add the host of m4"]
 
 
 ASIDE = "mv --backup=numbered -T /var/lib/etcd/member /var/lib/etcd/openshift-backup-member"
 
 
-# -- forced by hand, and it answers
+# A manually forced member that is running
 
 
 def ahead(n: int) -> HostFacts:
     return stopped(n, data(n, last=(2, 200), commit=200, consistent=200, revision=150))
 
 
-def test_forced_by_hand_and_alive_while_those_it_has_removed_hold_more() -> None:
-    """Somebody took the chapter's steps on a member that lagged behind, and restarted it plainly: nothing else says so."""
+def test_running_manually_forced_member_is_refused_if_the_removed_have_more() -> None:
+    """An operator forced a member that was behind and then restarted it normally. Nothing else shows that."""
     found = diagnose(inventory(), survey(healthy(0, members(0)), ahead(1), ahead(2)))
     refused(
-        found, f"{name(1)} holds revision 150 (committed up to entry 200)", "are at revision 50 (entry 100)",
-        f"if that is the members that answer: stop etcd on {name(1)}, {name(2)}; then {name(1)}: {ASIDE}, and keep it",
-        f"if that is {name(1)}, {name(2)}: stop and disable etcd on the hosts of the other one",
+        found, f"{name(1)} is at revision 150 and has committed entry 200", "is at revision 50, entry 100",
+        f"If it is the running cluster, stop etcd on {name(1)}, {name(2)}.",
+        f"On {name(1)}, {name(2)}, move the data aside and keep it:\n  {ASIDE}",
+        f"If it is {name(1)}, {name(2)}, stop and disable etcd on the hosts of the other side",
     )  # fmt: skip
     assert found.loss == ""
     assert found.joiners == ()
 
 
-def test_both_ways_out_of_that_lead_on() -> None:
+def test_both_remedies_for_a_manually_forced_member_lead_to_a_recovery() -> None:
     aside = diagnose(inventory(), survey(healthy(0, members(0)), emptied(1), emptied(2)))
     assert (aside.verdict, aside.acts, aside.survivor) == (Verdict.UNFINISHED, True, name(0))
     listed = members(*THREE)
@@ -193,17 +196,17 @@ def test_both_ways_out_of_that_lead_on() -> None:
     assert (back.verdict, back.acts, back.joiners) == (Verdict.DEGRADED, True, (name(0),))
 
 
-def test_some_of_those_it_has_removed_hold_no_more() -> None:
-    """Whoever knows less than it was rightly left behind, as far as anything shows."""
+def test_only_removed_members_with_more_data_are_a_second_history() -> None:
+    """As far as the data shows, a member with less was removed for good reason."""
     found = diagnose(inventory(), survey(healthy(0, members(0)), ahead(1), stopped(2)))
-    refused(found, f"find out which of them your clients have written to last, {name(1)} or the members that answer")
+    refused(found, f"your clients wrote to last: {name(1)} or the running cluster")
     assert diagnose(inventory(), survey(healthy(0, members(0)), stopped(1), stopped(2))).acts
 
 
-@pytest.mark.parametrize("how", ["marked", "remembers", "another remembers"])
-def test_whom_a_recovery_has_forced_may_hold_less(how: str) -> None:
-    """Also where the host that was forced does not answer itself, and its new peers do."""
-    if how == "another remembers":
+@pytest.mark.parametrize("how", ["marked", "force marker", "force marker elsewhere"])
+def test_member_forced_by_a_recovery_may_have_less_data(how: str) -> None:
+    """This also applies if the forced host is down and its new peers are healthy."""
+    if how == "force marker elsewhere":
         listed = members(0, 7, 8)
         joined = [facts(n, api=answers(k, listed, leader=7)) for n, k in ((1, 7), (2, 8))]
         survivor = replace(stopped(0, data(0, listed), marker=mark()), forced_by=mark())
@@ -214,41 +217,44 @@ def test_whom_a_recovery_has_forced_may_hold_less(how: str) -> None:
     assert diagnose(inventory(), survey(survivor, ahead(1), ahead(2))).acts
 
 
-def test_the_mark_of_a_recovery_that_forces_nobody_does_not_settle_it() -> None:
-    """It began beside a member that somebody had forced by hand, while the others were silent; they are back."""
+def test_marker_of_a_recovery_that_forces_no_member_does_not_settle_a_split() -> None:
+    """It began on a manually forced member while the others were unreachable. Now they are back."""
     survivor = healthy(0, members(0), marker=replace(mark(), forces=False))
-    refused(diagnose(inventory(), survey(survivor, ahead(1), ahead(2))), f"{name(1)} holds revision 150")
+    refused(diagnose(inventory(), survey(survivor, ahead(1), ahead(2))), f"{name(1)} is at revision 150")
     found = diagnose(inventory(), survey(survivor, *old_quorum(1, 2)))
     assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
-    assert "do not agree on who is in the cluster" in found.proof[0]
+    assert codes(found) == [("member-lists-differ", "")]
 
 
-def test_old_peers_that_have_gone_on_with_nothing_are_no_second_history() -> None:
+def test_old_members_without_later_writes_are_not_a_second_history() -> None:
     found = diagnose(inventory(), survey(stopped(0, forced(0, 1, 2)), stopped(1), stopped(2)))
     assert found.verdict is Verdict.RESTARTABLE
-    assert [name(n) in "\n".join(found.advice) for n in THREE] == [True, False, False]
+    assert [name(n) in advice(found) for n in THREE] == [True, False, False]
 
 
-@pytest.mark.parametrize("how", ["marked", "remembers"])
-def test_a_recovery_s_own_word_settles_it(how: str) -> None:
-    held = stopped(0, forced(0, 1, 2), marker=mark() if how == "marked" else None)
-    held = held if how == "marked" else replace(held, forced_by=mark())
-    assert diagnose(inventory(), survey(held, *old_quorum(1, 2))).verdict is Verdict.UNFINISHED
+@pytest.mark.parametrize("how", ["marked", "force marker"])
+def test_marker_of_a_forcing_recovery_settles_the_split(how: str) -> None:
+    given = stopped(0, forced(0, 1, 2), marker=mark() if how == "marked" else None)
+    given = given if how == "marked" else replace(given, forced_by=mark())
+    assert diagnose(inventory(), survey(given, *old_quorum(1, 2))).verdict is Verdict.UNFINISHED
 
 
 @pytest.mark.parametrize("ends", [(5, 150), (2, 90)])
-@pytest.mark.parametrize("answering", [True, False])
-def test_two_survivors_of_one_recovery(ends: tuple[int, int], answering: bool) -> None:
-    """Host 0 was forced, declared lost, and is back; host 1 was forced meanwhile. Their marks name one recovery."""
+@pytest.mark.parametrize("running", [True, False])
+def test_two_survivors_of_one_recovery_are_refused(ends: tuple[int, int], running: bool) -> None:
+    """Host 0 was forced and declared lost, then host 1 was forced.
+
+    Host 0 is back, and both markers have the same ID.
+    """
     first = replace(stopped(0, forced(0, 1, 2, last=ends)), forced_by=mark(0))
     own = mark(1)
-    second = healthy(1, members(1), marker=own) if answering else stopped(1, forced(1, 0, 2, last=(4, 120)), marker=own)
+    second = healthy(1, members(1), marker=own) if running else stopped(1, forced(1, 0, 2, last=(4, 120)), marker=own)
     hosts = survey(first, replace(second, forced_by=own), emptied(2, marker=own))
     refused(diagnose(inventory(), hosts), name(0))
 
 
-def test_a_removal_by_a_quorum_is_no_second_history() -> None:
-    """Member 2 was removed before the loss, its host has its old data; whoever lags may not have settled that yet."""
+def test_removal_by_a_quorum_is_not_a_second_history() -> None:
+    """Member 2 was removed before the outage and still has its data. A lagging member may not have committed that."""
     two = members(0, 1)
     knows = data(0, two, removed=(node(2),))
     found = diagnose(inventory(), survey(stopped(0, knows), emptied(1), stopped(2, data(2, last=(2, 80)))))
@@ -258,8 +264,8 @@ def test_a_removal_by_a_quorum_is_no_second_history() -> None:
     assert found.verdict is Verdict.RESTARTABLE
 
 
-def test_what_a_recovery_alone_has_committed_has_removed_nobody() -> None:
-    """Its own tail held a removal that the cluster never had (step 41); the log is put back before it meets its peers."""
+def test_removal_that_only_a_recovery_committed_does_not_count() -> None:
+    """Its tail had a removal that the cluster never committed. The WAL is restored before it meets its peers."""
     removal = (ConfChange(110, "remove", node(2), "", ()),)
     entries = ("member", "openshift-backup-requorum-20261105-0300")
     kept = f"/var/lib/etcd/{entries[1]}/wal/0.wal.4096"
@@ -269,87 +275,93 @@ def test_what_a_recovery_alone_has_committed_has_removed_nobody() -> None:
     assert diagnose(inventory(), survey(own, *later)).verdict is Verdict.RESTARTABLE
 
 
-# -- what is to be moved aside where the log has a directory of its own
+# What to move aside if the WAL has its own directory
 
-APART = f"{ASIDE}, and move what is in /srv/wal into /var/lib/etcd/openshift-backup-log"
+ASIDE_WITH_WAL = f"  {ASIDE}\nAlso move the contents of /srv/wal into /var/lib/etcd/openshift-backup-log"
 
 
-def log_apart(host: HostFacts, n: int) -> HostFacts:
+def with_wal_dir(host: HostFacts, n: int) -> HostFacts:
     return replace(host, conf=conf(n, ETCD_WAL_DIR="/srv/wal/"))
 
 
-def test_a_log_in_a_directory_of_its_own_is_moved_aside_too() -> None:
-    held = log_apart(stopped(0, forced(0, 1, 2)), 0)
-    refused(diagnose(inventory(), survey(held, *old_quorum(1, 2))), f"{name(0)}: {APART}")
+def test_wal_in_its_own_directory_is_moved_aside_too() -> None:
+    given = with_wal_dir(stopped(0, forced(0, 1, 2)), 0)
+    refused(
+        diagnose(inventory(), survey(given, *old_quorum(1, 2))),
+        f"On {name(0)}, move the data aside and keep it:\n{ASIDE_WITH_WAL}",
+    )
 
 
-def test_so_is_one_beside_member() -> None:
-    held = replace(stopped(0, forced(0, 1, 2)), conf=conf(0, ETCD_WAL_DIR="/var/lib/etcd/wal"))
-    log = "move what is in /var/lib/etcd/wal into /var/lib/etcd/openshift-backup-log"
-    refused(diagnose(inventory(), survey(held, *old_quorum(1, 2))), f"{name(0)}: {ASIDE}, and {log}")
+def test_wal_next_to_the_member_directory_is_moved_aside_too() -> None:
+    given = replace(stopped(0, forced(0, 1, 2)), conf=conf(0, ETCD_WAL_DIR="/var/lib/etcd/wal"))
+    wal = "Also move the contents of /var/lib/etcd/wal into /var/lib/etcd/openshift-backup-log"
+    refused(diagnose(inventory(), survey(given, *old_quorum(1, 2))), f"{ASIDE}\n{wal}")
 
 
-def test_and_where_emptied_hosts_have_founded_a_cluster() -> None:
-    ahead = log_apart(stopped(0, data(0, revision=90)), 0)
-    said = "\n".join(diagnose(inventory(), survey(ahead, *old_quorum(1, 2))).advice)
-    assert f"({ASIDE}; on {name(0)}: {APART})" in said
+def test_wal_directories_are_moved_aside_when_emptied_hosts_bootstrapped() -> None:
+    ahead = with_wal_dir(stopped(0, data(0, revision=90)), 0)
+    output = "\n".join(diagnose(inventory(), survey(ahead, *old_quorum(1, 2))).advice)
+    assert f"{name(0)} that do not have your data, run:\n{ASIDE_WITH_WAL}" in output
+    assert f"{name(1)}, {name(2)} that do not have your data, run:\n  {ASIDE}\nThen" in output
     two = [stopped(n, data(n, samples={50: (2, n)})) for n in (0, 1)]
-    said = "\n".join(diagnose(inventory(), survey(log_apart(two[0], 0), two[1], silent(2))).advice)
-    assert "find out which of them hold your data" in said
-    assert f"on {name(0)}: {APART})" in said
+    output = "\n".join(diagnose(inventory(), survey(with_wal_dir(two[0], 0), two[1], silent(2))).advice)
+    assert "Find out which hosts have your data" in output
+    assert f"{name(0)} that do not have your data, run:\n{ASIDE_WITH_WAL}" in output
     other = replace(two[0], conf=conf(0, ETCD_DATA_DIR="/srv/etcd"))
-    said = "\n".join(diagnose(inventory(), survey(other, two[1], silent(2))).advice)
-    assert f"on {name(0)}: mv --backup=numbered -T /srv/etcd/member /srv/etcd/openshift-backup-member)" in said
+    output = "\n".join(diagnose(inventory(), survey(other, two[1], silent(2))).advice)
+    assert "run:\n  mv --backup=numbered -T /srv/etcd/member /srv/etcd/openshift-backup-member" in output
 
 
-# A restore under the same URLs and token gives the founders their old IDs again
+# A restore under the same URLs and token gives the initial members their old IDs again
 
-FOUNDERS = tuple(ConfChange(n + 1, "add", node(n), f"m{n}", (peer(n),)) for n in THREE)
-RESTORED = [data(n, removed=OLD, changes=FOUNDERS) for n in THREE]
+BOOTSTRAP_ENTRIES = tuple(ConfChange(n + 1, "add", node(n), f"m{n}", (peer(n),)) for n in THREE)
+RESTORED = [data(n, removed=OLD, changes=BOOTSTRAP_ENTRIES) for n in THREE]
 
 
-def test_who_was_removed_before_a_restore_is_no_second_history() -> None:
+def test_removals_from_before_a_restore_are_not_a_second_history() -> None:
     found = diagnose(inventory(), survey(*(stopped(n, RESTORED[n]) for n in THREE)))
     assert found.verdict is Verdict.RESTARTABLE
-    assert "3 voting members" in found.proof[0]
-    answering = [healthy(n, leader=0) for n in (0, 1)]
-    found = diagnose(inventory(), survey(*answering, stopped(2, RESTORED[2])))
-    assert "forced apart" not in "\n".join(found.proof)
+    assert "3 voting members" in proof(found)
+    running = [healthy(n, leader=0) for n in (0, 1)]
+    found = diagnose(inventory(), survey(*running, stopped(2, RESTORED[2])))
+    assert ("split-history", "") not in codes(found)
     assert found.verdict is Verdict.DEGRADED
 
 
-def test_a_restored_cluster_that_was_forced_apart_is_told_all_the_same() -> None:
+def test_split_of_a_restored_cluster_is_still_detected() -> None:
     removals = tuple(ConfChange(101 + n, "remove", node(n), "", (), forced=True) for n in (1, 2))
-    apart = data(0, members(0), last=(3, 103), commit=103, changes=(*FOUNDERS, *removals), removed=OLD)
-    later = [stopped(n, replace(RESTORED[n], log=data(n, last=(9, 140), changes=FOUNDERS).log)) for n in (1, 2)]
+    apart = data(0, members(0), last=(3, 103), commit=103, changes=(*BOOTSTRAP_ENTRIES, *removals), removed=OLD)
+    later = [
+        stopped(n, replace(RESTORED[n], log=data(n, last=(9, 140), changes=BOOTSTRAP_ENTRIES).log)) for n in (1, 2)
+    ]
     refused(diagnose(inventory(), survey(stopped(0, apart), *later)), f"on {name(1)} (revision 50)")
 
 
-def test_the_old_members_in_the_database_of_a_restored_cluster_count_for_nothing() -> None:
-    """Three of six would be no quorum, and a quorum has its data."""
+def test_old_members_in_a_restored_database_do_not_count() -> None:
+    """Three of six would not be a quorum, although a real quorum has its data."""
     old = tuple(replace(member(n), id=node(n) + 0x100) for n in THREE)
-    held = [data(n, (*members(*THREE), *old), changes=FOUNDERS) for n in THREE]
+    given = [data(n, (*members(*THREE), *old), changes=BOOTSTRAP_ENTRIES) for n in THREE]
     for up in (THREE, (0, 1)):
-        hosts = survey(*(stopped(n, held[n]) if n in up else emptied(n) for n in THREE))
+        hosts = survey(*(stopped(n, given[n]) if n in up else emptied(n) for n in THREE))
         found = diagnose(inventory(), hosts)
         assert (found.verdict, found.acts) == (Verdict.RESTARTABLE, False)
-        assert "3 voting members" in found.proof[0]
+        assert "3 voting members" in proof(found)
 
 
-def test_where_nothing_tells_the_old_members_from_today_s_the_run_stops() -> None:
+def test_run_stops_if_old_and_current_members_cannot_be_told_apart() -> None:
     old = tuple(replace(member(n), id=node(n) + 0x100) for n in THREE)
-    held = [data(n, (*members(*THREE), *old)) for n in THREE]
-    found = diagnose(inventory(), survey(*(stopped(n, held[n]) for n in (0, 1)), emptied(2)))
+    given = [data(n, (*members(*THREE), *old)) for n in THREE]
+    found = diagnose(inventory(), survey(*(stopped(n, given[n]) for n in (0, 1)), emptied(2)))
     assert (found.verdict, found.path, found.acts) == (Verdict.UNPROVEN, False, False)
-    assert f"the database of {name(0)} lists several members at {peer(0)}, {peer(1)}, {peer(2)}" in found.proof
-    assert any("never force on this list" in line for line in found.advice)
+    assert f"The database of {name(0)} lists several members at {peer(0)}, {peer(1)}, {peer(2)}" in proof(found)
+    assert codes(found) == [("member-list-unknown", "")]
 
 
-def test_a_newest_log_whose_list_is_of_before_a_snapshot_judges_nobody() -> None:
-    """A leader sent it the snapshot; its database, which etcd has not put in yet, lists who was removed since."""
+def test_member_list_that_predates_a_received_snapshot_is_not_compared() -> None:
+    """The leader sent a snapshot that etcd has not installed yet. The old database still lists a removed member."""
     sent = data(0, last=(3, 120), commit=120, consistent=80)
     assert sent.log is not None
     sent = replace(sent, log=replace(sent.log, snapshot_index=120, snapshot_term=3, first_index=None))
     knows = data(1, members(0, 1), last=(3, 110), removed=(node(2),))
     found = diagnose(inventory(), survey(stopped(0, sent), stopped(1, knows), emptied(2)))
-    assert "forced apart" not in "\n".join(found.proof)
+    assert ("split-history", "") not in codes(found)

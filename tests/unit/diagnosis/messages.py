@@ -1,0 +1,45 @@
+"""Read a diagnosis as an operator would."""
+
+from __future__ import annotations
+
+import re
+
+from requorum.diagnosis.verdict import Diagnosis
+
+
+def codes(found: Diagnosis) -> list[tuple[str, str]]:
+    """Return the code and the host of each problem, in order."""
+    return [(problem.code, problem.host) for problem in found.problems]
+
+
+def proof(found: Diagnosis) -> str:
+    """Return the proof as one text."""
+    return "\n".join(found.proof)
+
+
+def advice(found: Diagnosis) -> str:
+    """Return the advice as one text."""
+    return "\n".join(found.advice)
+
+
+def text(found: Diagnosis) -> str:
+    """Return the proof, the advice and the loss as one text."""
+    return "\n".join((*found.proof, *found.advice, found.loss))
+
+
+def commands(found: Diagnosis) -> list[tuple[str, str]]:
+    """Return each command in the advice, in order, with the host that was last addressed before it."""
+    result = []
+    for entry in found.advice:
+        host = ""
+        for line in entry.splitlines():
+            if addressed := re.match(r"(etcd-\d+\S*): ", line):
+                host = addressed[1]
+            elif line.startswith("  "):
+                result.append((host, line.strip()))
+    return result
+
+
+def starts(found: Diagnosis) -> list[tuple[str, str]]:
+    """Return the commands that start etcd, with their hosts."""
+    return [(host, command) for host, command in commands(found) if "systemctl start etcd" in command]
