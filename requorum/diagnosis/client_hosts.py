@@ -99,7 +99,7 @@ def check_not_edited_externally(facts: AnyFacts, urls: Mapping[str, str], known:
             facts.name,
             f"{client.path} was edited outside Requorum during the recovery. A rollback would discard that edit.",
             "Make a note of the edit, then restore the original on that host:\n"
-            f"cp -a {client.original_path} {client.path}\n"
+            f"  cp -a {client.original_path} {client.path}\n"
             "Abort again, and repeat the edit afterwards.",
         )
         for client in facts.clients.values()

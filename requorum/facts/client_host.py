@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar, final
+from typing import TypeVar, final
 
 from requorum.facts.clients import ClientState
 from requorum.facts.host import HostFacts
@@ -65,16 +65,6 @@ class ClientHostFacts:
     lock: HostLock = FREE
     clients: Mapping[str, ClientState] = field(default_factory=dict)
     """The clients of etcd on this host, by name."""
-
-    @property
-    def master(self) -> Any:  # TRANSITIONAL
-        """Use `clients`."""
-        return self.clients.get("master")
-
-    @property
-    def flannel(self) -> Any:  # TRANSITIONAL
-        """Use `clients`."""
-        return self.clients.get("flannel")
 
 
 AnyFacts = HostFacts | ClientHostFacts

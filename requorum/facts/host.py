@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, final
+from typing import Literal, final
 
 from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
@@ -86,21 +86,6 @@ class HostFacts:
     """The data found in `machine.near_by`. It is read only if the configured data directory has no usable data."""
     unrelated_to: frozenset[str] = frozenset()
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
-
-    @property
-    def master(self) -> Any:  # TRANSITIONAL
-        """Use `clients`."""
-        return self.clients.get("master")
-
-    @property
-    def flannel(self) -> Any:  # TRANSITIONAL
-        """Use `clients`."""
-        return self.clients.get("flannel")
-
-    @property
-    def by_oc(self) -> bool:  # TRANSITIONAL
-        """Use `changes.snapshot`."""
-        return self.unit.pod is not None and "master" in self.clients
 
     @property
     def own_marker(self) -> Marker | None:

@@ -1,6 +1,6 @@
-"""Facts made tersely: a cluster of hosts etcd-0, etcd-1, … whose members are m0, m1, …
+"""Builders of facts for a cluster with hosts etcd-0, etcd-1, ... and members m0, m1, ...
 
-A host is told by its number. What a test does not say is as on a healthy member.
+Hosts are given by number. Whatever a test does not specify is as on a healthy member.
 """
 
 from __future__ import annotations
@@ -53,8 +53,8 @@ def inventory(
     count: int = 3, *, lost: Iterable[int] = (), survivor: int | None = None, rejoin: Iterable[int] | None = None,
     accept_loss: bool = False,
 ) -> Inventory:  # fmt: skip
-    given_up = set(lost)
-    hosts = tuple(EtcdHost(name(n), f"10.0.0.{10 + n}", n in given_up, Ssh()) for n in range(count))
+    declared_lost = set(lost)
+    hosts = tuple(EtcdHost(name(n), f"10.0.0.{10 + n}", n in declared_lost, Ssh()) for n in range(count))
     named = None if survivor is None else name(survivor)
     etcd = Etcd("auto", hosts, named, None if rejoin is None else names(*rejoin), accept_loss)
     return Inventory(Path("prod.yaml"), "0" * 64, "prod", etcd)
@@ -70,7 +70,7 @@ def members(*numbers: int, learners: Iterable[int] = (), unstarted: Iterable[int
 
 
 def answers(n: int, listed: tuple[Member, ...], *, leader: int = 0, cluster: int = CLUSTER) -> Api:
-    """What member n answers while a quorum stands behind it."""
+    """Return the API facts of member n in a cluster with quorum."""
     own = next((m for m in listed if m.id == node(n)), None)
     learner = own is not None and own.is_learner
     status = Status(cluster, node(n), "3.4.23", node(leader), 50, 2, 100, 20480, learner)
@@ -86,7 +86,7 @@ def conf(n: int, among: Iterable[int] = THREE, **more: str) -> EtcdConfig:
         "ETCD_DATA_DIR": "/var/lib/etcd/",
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer(n),
         "ETCD_ADVERTISE_CLIENT_URLS": client(n),
-        "ETCD_LISTEN_CLIENT_URLS": "https://0.0.0.0:2379",  # as masters and Flannel name it
+        "ETCD_LISTEN_CLIENT_URLS": "https://0.0.0.0:2379",  # matches the endpoints in the clients' test configurations
         "ETCD_INITIAL_CLUSTER": ",".join(f"m{k}={peer(k)}" for k in among),
         "ETCD_INITIAL_CLUSTER_STATE": "new",
         **more,
@@ -132,7 +132,7 @@ def data(
     changes: tuple[ConfChange, ...] = (), removed: tuple[int, ...] = (), unwritten: bool = False,
     samples: Mapping[int, tuple[int, int]] | None = None, commit_term: int | None = None,
 ) -> DataDir:  # fmt: skip
-    """Readable data of member n, whose database lists these members."""
+    """Return readable data for member n, with these members in its database."""
     log = Log(
         node_id=node(n), cluster_id=cluster, term=last[0], vote=0, commit=commit,
         commit_term=last[0] if commit_term is None else commit_term, first_index=1, last_index=last[1], last_term=last[0],
@@ -160,13 +160,13 @@ def facts(
     n: int, *, api: Api = DEAF, unit: Unit | None = None, data: DataDir | None = None, machine: Machine | None = None,
     conf: EtcdConfig | None = None, processes: tuple[Process, ...] | None = None, marker: Marker | None = None,
 ) -> HostFacts:  # fmt: skip
-    shown = unit or _unit()
-    running = (process(forced=shown.forced),) if shown.active in ("active", "activating") else ()
+    service = unit or _unit()
+    running = (process(forced=service.forced),) if service.active in ("active", "activating") else ()
     return HostFacts(
         name=name(n),
         machine=machine or _machine(n),
         conf=conf or _conf(n),
-        unit=shown,
+        unit=service,
         processes=running if processes is None else processes,
         api=api,
         certificates=Certificates(()),
@@ -182,27 +182,27 @@ def healthy(
     n: int, listed: tuple[Member, ...] | None = None, *, unit: Unit | None = None, marker: Marker | None = None,
     leader: int = 0, cluster: int = CLUSTER,
 ) -> HostFacts:  # fmt: skip
-    """A member that answers a linearizable read, and lists these members."""
+    """Return a member that serves linearizable reads and lists these members."""
     listed = members(*THREE) if listed is None else listed
     return facts(n, api=answers(n, listed, leader=leader, cluster=cluster), unit=unit, marker=marker)
 
 
 def emptied(n: int, state: str = CRASHED, *, fenced: bool = False, marker: Marker | None = None) -> HostFacts:
-    """A host whose data is gone; its etcd crash-loops, or was stopped."""
+    """Return a host that has lost its data. Its etcd is crash-looping or stopped."""
     return facts(n, machine=machine(n, has_wal=False), unit=unit(state, fenced=fenced), marker=marker)
 
 
 def deaf(n: int, data: DataDir | None = None, *, marker: Marker | None = None) -> HostFacts:
-    """A member that runs, has its data, and has found no leader since its start."""
+    """Return a running member with data that has had no leader since it started."""
     return facts(n, unit=unit(STARTING), data=data or _data(n), marker=marker)
 
 
 def stopped(
     n: int, data: DataDir | None = None, *, masked: bool = False, fenced: bool = False, marker: Marker | None = None
 ) -> HostFacts:
-    """A member that has its data and does not run."""
-    shown = unit(STOPPED, load="masked" if masked else "loaded", fenced=fenced)
-    return facts(n, unit=shown, data=data or _data(n), machine=_machine(n, ports=frozenset()), marker=marker)
+    """Return a stopped member with data."""
+    service = unit(STOPPED, load="masked" if masked else "loaded", fenced=fenced)
+    return facts(n, unit=service, data=data or _data(n), machine=_machine(n, ports=frozenset()), marker=marker)
 
 
 _data = data

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from requorum.parsing.secrets import hide_secrets as hide_secrets  # TRANSITIONAL
+from requorum.parsing.secrets import hide_secrets as hide_secrets
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.original import Original
 

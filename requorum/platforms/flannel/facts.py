@@ -28,7 +28,7 @@ SUBNET = "/run/flannel/subnet.env"
 DOCKER_UNIT = "docker.service"
 DOCKER_OPTIONS = "/run/flannel/docker"
 """Docker's options, including its subnet. The file is written whenever flanneld starts."""
-BY_HAND = f"Restart flanneld:\n{RESTART}\nIf that changes {DOCKER_OPTIONS}, restart Docker too."
+BY_HAND = f"Restart flanneld:\n  {RESTART}\nIf that changes {DOCKER_OPTIONS}, restart Docker too."
 """How to restart flanneld by hand. If it gets a new subnet, Docker needs that too."""
 
 ORIGINAL = "/var/lib/requorum/flanneld"
@@ -123,18 +123,22 @@ class Flannel(ClientState):
 
     @staticmethod
     def parse_config(text: str) -> FlanneldConf | None:
+        """Parse /etc/sysconfig/flanneld."""
         return flanneld_conf.parse(text)
 
     @property
     def summary(self) -> tuple[str, str]:
+        """The state of flanneld and its endpoints."""
         unused = "" if self.in_use else "; it is not in use here and is left as it is"
         return "Flannel", f"flanneld is {self.active} and lists {', '.join(self.config.urls)}{unused}"
 
     @property
     def restart_advice(self) -> str:
+        """How to restart flanneld and, if necessary, Docker."""
         return BY_HAND
 
     def describe_process(self, process: str) -> str:
+        """Return `flanneld`."""
         return process
 
     @property
@@ -157,9 +161,11 @@ class Flannel(ClientState):
 
     @property
     def saved_files(self) -> tuple[str, ...]:
+        """The file of saved leases, if there is one."""
         return () if self.saved_leases is None else (LEASES,)
 
     def with_file(self, path: str, text: str | None) -> Flannel:
+        """Return the state after a file is written or removed, which may also be the file of saved leases."""
         if path == LEASES:
             return replace(self, saved_leases=None if text is None else parse_saved_leases(text))
         return super().with_file(path, text)

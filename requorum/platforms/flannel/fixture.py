@@ -30,19 +30,19 @@ from requorum.platforms.flannel.facts import (
 )
 from requorum.problems import Problem
 
-MEND = (
+_INSPECT = (
     "Check flanneld on that host:\n"
-    "systemctl status flanneld\n"
-    "journalctl -u flanneld\n"
+    "  systemctl status flanneld\n"
+    "  journalctl -u flanneld\n"
     "Fix what is reported, then run the same command again. The rest of the recovery is complete."
 )
 """What to do if flanneld does not restart, or a lease is missing."""
 
 _BREAK_DEADLOCK = (
     "Run this on the host, then run the same command again:\n"
-    "systemctl disable flanneld && systemctl start docker\n"
+    "  systemctl disable flanneld && systemctl start docker\n"
     "After the recovery, run this on one host at a time, to give Docker its Flannel subnet:\n"
-    "systemctl start flanneld && systemctl enable flanneld && systemctl restart docker\n"
+    "  systemctl start flanneld && systemctl enable flanneld && systemctl restart docker\n"
     "That restarts etcd too. Wait until it is healthy before you go on to the next host."
 )
 
@@ -159,7 +159,7 @@ class FlannelHosts(ClientFixture[Flannel]):
                 client.name,
                 f"The lease {lease.subnet} of {lease.address} is missing from etcd. "
                 + (f"It was valid until {lease.ends}." if lease.ends else "It had no expiry."),
-                MEND,
+                _INSPECT,
             )
             for lease in self._missing_leases(client)
             if not _has_expired(lease)

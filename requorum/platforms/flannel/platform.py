@@ -20,12 +20,15 @@ class FlannelPlatform(Platform):
     is_quick: ClassVar[bool] = True
 
     def command(self, host: str, *, again: bool) -> str:
+        """Return the same command for every host. It prints nothing if Flannel is not installed."""
         return COMMAND
 
     def parse(self, output: str, known: ClientState | None) -> Flannel | None:
+        """Parse the command's output. It is always complete, so `known` is not needed."""
         return parse(output)
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
+        """Return the hosts on which a recovery edits and restarts Flannel."""
         hosts = () if run.mode == "abort" else run.hosts(Flannel.role)
         text = (
             f"{', '.join(hosts)}: The endpoints will be edited, and flanneld restarted, one host at a time. "
@@ -34,4 +37,5 @@ class FlannelPlatform(Platform):
         return [("Flannel", text)] if hosts else []
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
+        """Return the changes that restore Flannel on a host."""
         return operations.roll_back(facts, restarts=restarts)

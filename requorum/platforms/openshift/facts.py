@@ -141,22 +141,27 @@ class Master(ClientState):
 
     @staticmethod
     def parse_config(text: str) -> MasterConfig:
+        """Parse master-config.yaml."""
         return master_config.parse(text)
 
     @property
     def summary(self) -> tuple[str, str]:
+        """The master's endpoints."""
         return "master", f"lists {', '.join(self.config.urls)}"
 
     @property
     def restart_advice(self) -> str:
-        commands = "\n".join(map(self.restart_command, COMPONENTS))
-        return f"Restart the API server and, once it is back, the controllers:\n{commands}"
+        """How to restart both components on this master."""
+        commands = "\n  ".join(map(self.restart_command, COMPONENTS))
+        return f"Restart the API server and, once it is back, the controllers:\n  {commands}"
 
     @property
     def restore_commands(self) -> tuple[str, ...]:
+        """The commands that move the components' manifests back."""
         return self.moved
 
     def describe_process(self, process: str) -> str:
+        """Return the name of a component for use in a sentence."""
         return "the API server" if process == "api" else "the controllers"
 
     def restart_command(self, component: Component) -> str:

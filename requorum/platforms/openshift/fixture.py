@@ -27,11 +27,11 @@ from requorum.remote import RemoteError
 
 Parsed = TypeVar("Parsed")
 
-MEND = (
+_INSPECT = (
     "Check the API server and the controllers on that master. If they are static pods:\n"
-    "master-logs api api\n"
+    "  master-logs api api\n"
     "If they are systemd units:\n"
-    "systemctl status '*-master-api.service' '*-master-controllers.service'\n"
+    "  systemctl status '*-master-api.service' '*-master-controllers.service'\n"
     "Fix what is reported, then run the same command again."
 )
 """What to do if a component does not restart or respond."""
@@ -47,9 +47,9 @@ MISSED = (
     "etcd's revision may have gone back, because it is unknown what only the lost members had. Kubelets, the SDN and routers "
     "may have missed events without reporting it. Restarting the API servers does not fix that.\n"
     "Restart the node service on every node (it may be named atomic-openshift-node):\n"
-    "systemctl restart origin-node\n"
+    "  systemctl restart origin-node\n"
     "From OpenShift 3.10 on, then restart the SDN pods, one node at a time:\n"
-    f"{RENEW_SDN}\n"
+    f"  {RENEW_SDN}\n"
     "Finally, restart the router pods."
 )
 
@@ -58,12 +58,14 @@ _UNLISTED = (
     "Their master-config.yaml is not edited, and their API servers are not restarted. "
     "After a loss of quorum, those may keep serving cached objects that etcd no longer has.\n"
     "List the hosts as in inventories/static-pod.yaml. Or update them by hand after the recovery, one at a time:\n"
-    "master-restart api\n"
-    "master-restart controllers\n"
+    "  master-restart api\n"
+    "  master-restart controllers\n"
     "Up to OpenShift 3.9, restart both systemd units instead."
 )
 
-_INSPECT_ADDONS = "oc -n kube-service-catalog get daemonset apiserver -o yaml\noc -n kube-system get configmaps -o yaml"
+_INSPECT_ADDONS = (
+    "  oc -n kube-service-catalog get daemonset apiserver -o yaml\n  oc -n kube-system get configmaps -o yaml"
+)
 
 
 def uses_oc(facts: AnyFacts) -> bool:
@@ -148,13 +150,13 @@ class Masters(ClientFixture[Master]):
 
     def check_manifests(self, name: str) -> list[Problem]:
         """Return a problem if the manifest of the API server or of the controllers has been moved away."""
-        commands = "\n".join(self.surveyed(name).moved)
+        commands = "\n  ".join(self.surveyed(name).moved)
         if not commands:
             return []
         summary = (
             "The static pod manifest of the API server or the controllers has been moved away, so the pod cannot start."
         )
-        return [Problem("master-manifest-moved", name, summary, f"Move it back:\n{commands}")]
+        return [Problem("master-manifest-moved", name, summary, f"Move it back:\n  {commands}")]
 
     def _is_serving(self, name: str) -> bool:
         """Return whether a master's API server is probably still serving: etcd has quorum, and was not forced.
@@ -173,7 +175,7 @@ class Masters(ClientFixture[Master]):
         master, known = self.surveyed(name), self.places
         notes = [
             f"etcd-servers-overrides is set to {value}. Requorum does not edit it. "
-            f"Remove former members from it by hand, then run:\n{master.restart_command('api')}"
+            f"Remove former members from it by hand, then run:\n  {master.restart_command('api')}"
             for value in master.config.overrides
         ]
         notes += [
@@ -219,7 +221,7 @@ class Masters(ClientFixture[Master]):
 
     def _not_restarted(self, name: str, component: Component) -> Problem:
         summary = f"The restart of {self.surveyed(name).describe_process(component)} has not been verified."
-        return Problem("master-not-restarted", name, summary, MEND)
+        return Problem("master-not-restarted", name, summary, _INSPECT)
 
     # Verifying
 
@@ -237,7 +239,7 @@ class Masters(ClientFixture[Master]):
         if result.exit == 0:
             return []
         summary = f"A test write through the API server failed: {result.stderr.strip() or f'exit {result.exit}'}"
-        return [Problem("master-write-failed", client.name, summary, MEND)]
+        return [Problem("master-write-failed", client.name, summary, _INSPECT)]
 
     def stale(self, client: ClientHost) -> list[Problem]:
         """Return a problem if the ConfigMaps in this master's watch cache differ from those in etcd."""
@@ -251,7 +253,7 @@ class Masters(ClientFixture[Master]):
             return []
         restart = self.surveyed(client.name).restart_command("api")
         summary = "\n".join(["The API server's watch cache differs from etcd.", *differences])
-        remedy = f"Restart the API server on that master, then run the same command again:\n{restart}"
+        remedy = f"Restart the API server on that master, then run the same command again:\n  {restart}"
         return [Problem("master-cache-stale", client.name, summary, remedy)]
 
     def saved_without_oc(self, facts: AnyFacts, folder: PurePosixPath) -> str:
@@ -285,7 +287,7 @@ class Masters(ClientFixture[Master]):
         tasks += [
             f"An API server at {address} has a lease in etcd, but no reached master has that address. If it is gone, the "
             "service `kubernetes` sends clients there until the lease expires. To check:\n"
-            "oc -n default get endpoints kubernetes"
+            "  oc -n default get endpoints kubernetes"
             for address in stored.leases
             if all_known.get(address) not in masters
         ]
@@ -294,7 +296,7 @@ class Masters(ClientFixture[Master]):
     def _addon_endpoints(self, master: str) -> addons.AddonEndpoints:
         """Read from the survivor which endpoints the add-ons list, and which API servers have leases."""
         command = addons.command(self.surveyed(master).config.prefix)
-        return self._query(self._cluster.survivor.name, command, addons.parse, "objects in etcd", MEND)
+        return self._query(self._cluster.survivor.name, command, addons.parse, "objects in etcd", _INSPECT)
 
     def _local_oc(self, client: ClientHost) -> str:
         """Return the shell function that runs oc against this master's own API server."""
@@ -302,7 +304,7 @@ class Masters(ClientFixture[Master]):
 
     def _cached_revisions(self, client: ClientHost) -> dict[str, int]:
         script = self._local_oc(client) + api.LIST
-        return self._query(client.name, script, api.parse_list, "a list of ConfigMaps from the API server", MEND)
+        return self._query(client.name, script, api.parse_list, "a list of ConfigMaps from the API server", _INSPECT)
 
     def _stored_revisions(self, client: ClientHost) -> dict[str, int]:
         """Read the revisions of the same ConfigMaps from the survivor, with a linearizable read."""

@@ -30,11 +30,13 @@ class OpenShiftPlatform(Platform):
     hosts: frozenset[str]
 
     def command(self, host: str, *, again: bool) -> str:
+        """Return the command that reads a master; empty for any other host."""
         if host not in self.hosts:
             return ""
         return AGAIN if again else COMMAND
 
     def check_output(self, host: str, output: Output) -> None:
+        """Raise UnexpectedOutputError if master-config.yaml could not be read."""
         if output.exit == 0:
             return
         found, advice = (
@@ -51,13 +53,16 @@ class OpenShiftPlatform(Platform):
         )
 
     def parse(self, output: str, known: ClientState | None) -> Master:
+        """Parse the command's output, taking the static facts from `known`."""
         return parse(output, known if isinstance(known, Master) else None)
 
     def notes(self, run: Run) -> list[str]:
+        """Return notes on unreachable masters, and on masters that the inventory does not list."""
         masters = Masters(run)
         return [*masters.silence, *masters.unnamed]
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
+        """Return the masters that a recovery edits and restarts."""
         hosts = () if run.mode == "abort" else _masters_to_change(run)
         text = (
             f"{', '.join(hosts)}: master-config.yaml will be edited. "
@@ -66,15 +71,19 @@ class OpenShiftPlatform(Platform):
         return [("Masters", text)] if hosts else []
 
     def snapshot_note(self, facts: AnyFacts) -> str:
+        """Return a note if the snapshot would normally be saved through oc."""
         return NO_OC if uses_oc(facts) else ""
 
     def snapshot_fallback(self, run: Run, facts: AnyFacts, directory: PurePosixPath) -> str:
+        """Return why oc failed to save the snapshot, if it did."""
         return Masters(run).saved_without_oc(facts, directory)
 
     def manual_tasks(self, run: Run) -> list[str]:
+        """Return which nodes and add-ons the operator has to restart or check."""
         return Masters(run).manual_tasks()
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
+        """Return the changes that restore the master on a host."""
         return operations.roll_back(facts, restarts=restarts)
 
 

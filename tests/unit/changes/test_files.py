@@ -1,4 +1,4 @@
-"""Changes of files, really made under bash in a folder of the test's own."""
+"""File changes, applied by a real bash in a temporary directory."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from requorum.changes import (
     WriteFile,
 )
 from requorum.etcd.config import env_file
-from requorum.facts import marker as marks
+from requorum.facts import marker as markers
 from tests.unit.builders import conf, facts, mark, name
 from tests.unit.local_shell import LocalShell, stand_in
 
@@ -38,7 +38,7 @@ def shell() -> LocalShell:
 
 @pytest.fixture
 def tiny(tmp_path: Path) -> Iterator[Path]:
-    """A file system with room for 16 KiB. Needs root."""
+    """A file system of 16 KiB. Mounting it needs root."""
     folder = tmp_path / "tiny"
     folder.mkdir()
     done = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16k", "tiny", folder], capture_output=True, check=False)
@@ -48,7 +48,7 @@ def tiny(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", folder], check=True)
 
 
-def test_write_makes_the_file_and_its_folder(tmp_path: Path, shell: LocalShell) -> None:
+def test_write_creates_the_file_and_its_directory(tmp_path: Path, shell: LocalShell) -> None:
     path = tmp_path / "a folder" / "it's.conf"
     change = WriteFile(HOST, str(path), AWKWARD, mode="0600")
     assert change.do(shell)
@@ -69,32 +69,32 @@ def test_write_keeps_owner_and_mode(tmp_path: Path, shell: LocalShell) -> None:
     after = path.stat()
     assert path.read_text() == "A=2\n"
     assert (after.st_mode, after.st_uid, after.st_gid) == (before.st_mode, before.st_uid, before.st_gid)
-    assert after.st_ino != before.st_ino  # replaced, never written into: a reader sees the old or the new
+    assert after.st_ino != before.st_ino  # replaced atomically, not written in place
 
 
-def test_write_touches_no_file_that_somebody_else_edited(tmp_path: Path, shell: LocalShell) -> None:
+def test_write_refuses_a_concurrently_edited_file(tmp_path: Path, shell: LocalShell) -> None:
     path = tmp_path / "etcd.conf"
     path.write_text("A=theirs\n")
-    with pytest.raises(ChangeFailedError, match="somebody else edits it"):
+    with pytest.raises(ChangeFailedError, match="edited outside Requorum"):
         WriteFile(HOST, str(path), "A=2\n", before="A=1\n").do(shell)
     assert path.read_text() == "A=theirs\n"
     assert os.listdir(tmp_path) == ["etcd.conf"]
 
 
-def test_write_that_is_there_already_holds_whatever_was_before(tmp_path: Path, shell: LocalShell) -> None:
-    """A resumed run: the file is as it should be, and no more as it was when it was read."""
+def test_write_is_already_applied_if_the_content_matches(tmp_path: Path, shell: LocalShell) -> None:
+    """In a resumed run, the file has the new content instead of the one that was read."""
     path = tmp_path / "etcd.conf"
     path.write_text("A=2\n")
     assert not WriteFile(HOST, str(path), "A=2\n", before="A=1\n").do(shell)
 
 
-def test_write_makes_no_file_where_the_one_that_was_read_is_gone(tmp_path: Path, shell: LocalShell) -> None:
+def test_write_does_not_recreate_a_file_that_has_disappeared(tmp_path: Path, shell: LocalShell) -> None:
     with pytest.raises(ChangeFailedError):
         WriteFile(HOST, str(tmp_path / "etcd.conf"), "A=2\n", before="A=1\n").do(shell)
     assert os.listdir(tmp_path) == []
 
 
-def test_write_on_a_full_disk_keeps_the_old_file_whole(tiny: Path, shell: LocalShell) -> None:
+def test_write_on_a_full_disk_keeps_the_old_file(tiny: Path, shell: LocalShell) -> None:
     path = tiny / "etcd.conf"
     path.write_text("A=1\n")
     with pytest.raises(ChangeFailedError, match="No space left"):
@@ -103,8 +103,8 @@ def test_write_on_a_full_disk_keeps_the_old_file_whole(tiny: Path, shell: LocalS
     assert os.listdir(tiny) == ["etcd.conf"]
 
 
-def test_write_keeps_a_link_and_writes_what_it_points_at(tmp_path: Path, shell: LocalShell) -> None:
-    """/etc/etcd/etcd.conf may be a link into a folder that a tool of theirs manages."""
+def test_write_follows_a_symbolic_link(tmp_path: Path, shell: LocalShell) -> None:
+    """/etc/etcd/etcd.conf may link to a directory that a configuration tool manages."""
     target = tmp_path / "managed" / "etcd.conf"
     target.parent.mkdir()
     target.write_text("A=1\n")
@@ -117,8 +117,8 @@ def test_write_keeps_a_link_and_writes_what_it_points_at(tmp_path: Path, shell: 
     assert target.stat().st_mode & 0o7777 == 0o640
 
 
-def test_write_removes_what_a_kill_left_beside_it(tmp_path: Path, shell: LocalShell) -> None:
-    """And nothing else: the name of somebody's own copy may look like it."""
+def test_write_removes_the_temporary_file_of_a_killed_write(tmp_path: Path, shell: LocalShell) -> None:
+    """It removes nothing else, although an operator's own copy may have a similar name."""
     path, copy = tmp_path / "etcd.conf", tmp_path / "etcd.conf.requorum.backup"
     left = tmp_path / "etcd.conf.requorum.new-Ab12Cd"
     for one in (copy, left):
@@ -128,14 +128,12 @@ def test_write_removes_what_a_kill_left_beside_it(tmp_path: Path, shell: LocalSh
 
 
 def labelled(folder: Path) -> None:
-    """Commands as on a host with SELinux, where a new file gets another label than the one that it replaces."""
+    """Fake an SELinux host on which a new file gets a different label from the one that it replaces."""
     stand_in(folder, "getenforce", "echo Enforcing")
     stand_in(folder, "stat", "case $3 in *.requorum.*) echo tmp_t;; *) echo etc_t;; esac")
 
 
-def test_an_abort_removes_what_a_kill_left_of_a_write_that_nobody_makes_again(
-    tmp_path: Path, shell: LocalShell
-) -> None:
+def test_abort_removes_the_temporary_file_of_a_killed_write(tmp_path: Path, shell: LocalShell) -> None:
     conf, left = tmp_path / "etcd/etcd.conf", tmp_path / "etcd/etcd.conf.requorum.new-a1B2c3"
     conf.parent.mkdir()
     conf.write_text("A=1\n")
@@ -147,7 +145,7 @@ def test_an_abort_removes_what_a_kill_left_of_a_write_that_nobody_makes_again(
 
 
 def test_write_keeps_the_selinux_label(tmp_path: Path) -> None:
-    """No SELinux here: its commands are stood in for, and say what they were asked."""
+    """The SELinux commands are fakes that record their arguments."""
     labelled(tmp_path / "bin")
     stand_in(tmp_path / "bin", "chcon", f'echo "$1" >> {tmp_path}/asked')
     path = tmp_path / "etcd.conf"
@@ -156,8 +154,8 @@ def test_write_keeps_the_selinux_label(tmp_path: Path) -> None:
     assert (tmp_path / "asked").read_text() == f"--reference={path}\n"
 
 
-def test_write_that_cannot_label_leaves_the_old_file(tmp_path: Path) -> None:
-    """etcd.conf with a wrong label is one that etcd may not read."""
+def test_write_that_cannot_set_the_label_keeps_the_old_file(tmp_path: Path) -> None:
+    """etcd may be unable to read a configuration with the wrong label."""
     labelled(tmp_path / "bin")
     stand_in(tmp_path / "bin", "chcon", "echo no >&2; exit 1")
     path = tmp_path / "etcd.conf"
@@ -168,7 +166,7 @@ def test_write_that_cannot_label_leaves_the_old_file(tmp_path: Path) -> None:
     assert sorted(os.listdir(tmp_path)) == ["bin", "etcd.conf"]
 
 
-def test_write_is_shown_as_a_difference() -> None:
+def test_write_is_described_as_a_diff() -> None:
     shown = WriteFile(HOST, "/etc/x", "a\nB\n", before="a\nb\n").describe()
     assert shown.splitlines()[:2] == ["--- /etc/x", "+++ /etc/x"]
     assert "-b\n+B" in shown
@@ -180,27 +178,27 @@ def test_write_is_shown_as_a_difference() -> None:
     ]
 
 
-def test_a_secret_beside_an_edit_is_not_shown() -> None:
-    """An etcd.conf that a container gets as its environment may hold a proxy's password."""
+def test_secret_next_to_an_edit_is_not_shown() -> None:
+    """An etcd.conf that serves as a container's environment may contain a proxy password."""
     old = "HTTPS_PROXY=http://me:hunter2@proxy:3128\nETCD_INITIAL_CLUSTER=a,b\nETCDCTL_USER=root:hunter2\n"
     shown = EditFile(HOST, env_file.PATH, old.replace("a,b", "a"), old).describe()
     assert "hunter2" not in shown
     assert "-ETCD_INITIAL_CLUSTER=a,b\n+ETCD_INITIAL_CLUSTER=a\n" in shown
 
 
-def test_after_write_and_remove() -> None:
+def test_facts_after_write_and_remove() -> None:
     old = facts(0)
     text = conf(0, (0,)).text
     assert WriteFile(HOST, env_file.PATH, text).after(old).conf == env_file.parse(text)
-    signed = WriteFile(HOST, marks.PATH, mark().text()).after(old)
-    assert signed.marker == mark()
-    assert RemoveFile(HOST, marks.PATH).after(signed) == old
+    marked = WriteFile(HOST, markers.PATH, mark().text()).after(old)
+    assert marked.marker == mark()
+    assert RemoveFile(HOST, markers.PATH).after(marked) == old
     assert WriteFile(HOST, "/etc/other", "x").after(old) == old
     assert RemoveFile(HOST, "/etc/other").after(old) == old
 
 
-def test_write_replaces_a_link_to_what_is_no_file(tmp_path: Path, shell: LocalShell) -> None:
-    """A drop-in linked to /dev/null is one that somebody switched off; /dev/null itself must stay what it is."""
+def test_write_replaces_a_link_to_something_other_than_a_file(tmp_path: Path, shell: LocalShell) -> None:
+    """A drop-in that links to /dev/null has been disabled. /dev/null itself must not be replaced."""
     link = tmp_path / "fence.conf"
     link.symlink_to("/dev/null")
     assert WriteFile(HOST, str(link), "[Unit]\n").do(shell)
@@ -219,7 +217,7 @@ def test_remove(tmp_path: Path, shell: LocalShell) -> None:
     assert change.describe() == f"rm {shlex.quote(str(path))}"
 
 
-def test_remove_of_a_broken_link(tmp_path: Path, shell: LocalShell) -> None:
+def test_remove_a_broken_link(tmp_path: Path, shell: LocalShell) -> None:
     path = tmp_path / "link"
     path.symlink_to("nowhere")
     assert RemoveFile(HOST, str(path)).do(shell)
@@ -235,12 +233,12 @@ def test_move_aside_of_a_mount_point_moves_its_contents(tiny: Path, shell: Local
     assert os.listdir(tiny) == [to.name]
 
 
-# -- undone
+# -- restoring
 
 
 @pytest.fixture
 def conf_and_backup(tmp_path: Path) -> tuple[Path, Path]:
-    """An etcd.conf that was edited, and its copy in the backup, with another owner and mode."""
+    """An edited etcd.conf, and its backup, which has a different owner and mode."""
     path, backup = tmp_path / "etcd.conf", tmp_path / "backup"
     path.write_bytes(b"A=2\n")
     backup.write_bytes(b"A=1 # \xe9\n")
@@ -255,7 +253,7 @@ def restore(path: Path, backup: Path, *, sha: bytes = b"A=1 # \xe9\n", instead: 
     return RestoreFile(HOST, str(path), str(backup), *sums)
 
 
-def test_restore_puts_bytes_owner_and_mode_back(conf_and_backup: tuple[Path, Path], shell: LocalShell) -> None:
+def test_restore_brings_back_content_owner_and_mode(conf_and_backup: tuple[Path, Path], shell: LocalShell) -> None:
     path, backup = conf_and_backup
     change = restore(path, backup)
     assert change.do(shell)
@@ -266,7 +264,7 @@ def test_restore_puts_bytes_owner_and_mode_back(conf_and_backup: tuple[Path, Pat
     assert sorted(os.listdir(path.parent)) == ["backup", "etcd.conf"]
 
 
-def test_restore_mends_the_mode_alone(conf_and_backup: tuple[Path, Path], shell: LocalShell) -> None:
+def test_restore_fixes_the_mode_if_only_that_differs(conf_and_backup: tuple[Path, Path], shell: LocalShell) -> None:
     path, backup = conf_and_backup
     path.write_bytes(backup.read_bytes())
     path.chmod(0o600)
@@ -283,8 +281,8 @@ def test_restore_follows_a_link(conf_and_backup: tuple[Path, Path], shell: Local
     assert path.read_bytes() == backup.read_bytes()
 
 
-def test_restore_keeps_the_label_of_what_it_replaces(conf_and_backup: tuple[Path, Path], tmp_path: Path) -> None:
-    """A copy from a backup on NFS has the label of NFS."""
+def test_restore_keeps_the_label_of_the_replaced_file(conf_and_backup: tuple[Path, Path], tmp_path: Path) -> None:
+    """A copy from a backup on NFS would have the NFS label."""
     path, backup = conf_and_backup
     tools, log = tmp_path / "bin", tmp_path / "labelled"
     stand_in(tools, "getenforce", "echo Enforcing")
@@ -294,19 +292,22 @@ def test_restore_keeps_the_label_of_what_it_replaces(conf_and_backup: tuple[Path
 
 
 @pytest.mark.parametrize(
-    ("wrong", "said"),
-    [({"sha": b"A=7\n"}, "backup is not what was copied"), ({"instead": b"A=7\n"}, "somebody else edits it")],
+    ("wrong", "message"),
+    [
+        ({"sha": b"A=7\n"}, "has changed since the backup was made"),
+        ({"instead": b"A=7\n"}, "was changed by something else"),
+    ],
 )
-def test_restore_guesses_nothing(
-    conf_and_backup: tuple[Path, Path], shell: LocalShell, wrong: dict[str, bytes], said: str
+def test_restore_refuses_unexpected_content(
+    conf_and_backup: tuple[Path, Path], shell: LocalShell, wrong: dict[str, bytes], message: str
 ) -> None:
     path, backup = conf_and_backup
-    with pytest.raises(ChangeFailedError, match=said):
+    with pytest.raises(ChangeFailedError, match=message):
         restore(path, backup, **wrong).do(shell)
     assert path.read_bytes() == b"A=2\n"
 
 
-def test_remove_takes_an_empty_folder_away_and_no_other(tmp_path: Path, shell: LocalShell) -> None:
+def test_remove_also_removes_the_directory_only_if_empty(tmp_path: Path, shell: LocalShell) -> None:
     folder = tmp_path / "etcd.service.d"
     folder.mkdir()
     (folder / "ours.conf").touch()
@@ -317,22 +318,20 @@ def test_remove_takes_an_empty_folder_away_and_no_other(tmp_path: Path, shell: L
     assert not folder.exists()
 
 
-@pytest.mark.parametrize("made", [0, 1, 2])
-def test_what_is_made_in_one_round_trip_is_made_again_from_where_it_was_cut(
-    tmp_path: Path, shell: LocalShell, made: int
-) -> None:
-    """A part that fails stops those behind it; what was made before it is there, and is not made twice."""
+@pytest.mark.parametrize("applied", [0, 1, 2])
+def test_interrupted_sequence_resumes(tmp_path: Path, shell: LocalShell, applied: int) -> None:
+    """A failing change stops the later ones. Earlier ones stay applied, and are not repeated."""
     one, two, three = (tmp_path / name for name in ("one", "two", "three"))
-    three.write_text("somebody's\n")
+    three.write_text("theirs\n")
     files = [WriteFile(HOST, str(one), "1\n"), WriteFile(HOST, str(two), "2\n")]
     change = ChangeSequence(HOST, (*files, EditFile(HOST, str(three), "new\n", "old\n")))
-    for part in files[:made]:
+    for part in files[:applied]:
         part.do(shell)
-    inodes = [path.stat().st_ino for path in (one, two)[:made]]
-    with pytest.raises(ChangeFailedError, match="three is not what it was when it was read"):
+    inodes = [path.stat().st_ino for path in (one, two)[:applied]]
+    with pytest.raises(ChangeFailedError, match="three has changed since it was read"):
         change.do(shell)
-    assert (one.read_text(), two.read_text(), three.read_text()) == ("1\n", "2\n", "somebody's\n")
-    assert [path.stat().st_ino for path in (one, two)[:made]] == inodes
+    assert (one.read_text(), two.read_text(), three.read_text()) == ("1\n", "2\n", "theirs\n")
+    assert [path.stat().st_ino for path in (one, two)[:applied]] == inodes
     three.write_text("old\n")
     asked = len(shell.asked)
     assert change.do(shell)
@@ -352,7 +351,7 @@ def test_what_is_made_in_one_round_trip_is_made_again_from_where_it_was_cut(
         ("x", "y"),
     ],
 )
-def test_an_edit_sends_only_what_differs(tmp_path: Path, old: str, new: str) -> None:
+def test_edit_sends_only_the_changed_part(tmp_path: Path, old: str, new: str) -> None:
     path = tmp_path / "a file"
     path.write_text(old)
     path.chmod(0o600)
@@ -365,9 +364,9 @@ def test_an_edit_sends_only_what_differs(tmp_path: Path, old: str, new: str) -> 
     assert base64.b64encode(b"secret").decode()[:6] not in shell.asked[0]
 
 
-def test_an_edit_of_another_file_than_was_read_is_refused(tmp_path: Path) -> None:
+def test_edit_refuses_a_concurrently_edited_file(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_text("other\n")
-    with pytest.raises(ChangeFailedError, match="somebody else edits it"):
+    with pytest.raises(ChangeFailedError, match="edited outside Requorum"):
         EditFile(HOST, str(path), "new\n", "old\n").do(LocalShell())
     assert path.read_text() == "other\n"

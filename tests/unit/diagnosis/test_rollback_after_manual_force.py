@@ -1,4 +1,4 @@
-"""An abort after somebody has forced another host by hand."""
+"""An abort after an operator has forced a new cluster on another host by hand."""
 
 from __future__ import annotations
 
@@ -17,20 +17,21 @@ from tests.unit.builders import data, deaf, inventory, mark, members, name, node
 BEGUN = replace(mark(), members=member_lines(deaf(0)))
 
 
-def found(second: HostFacts) -> RollbackPlan:
-    """A recovery has stopped its survivor, and fenced the third host, which has its data."""
+def plan_for(second: HostFacts) -> RollbackPlan:
+    """Plan the rollback of a recovery that has stopped its survivor and fenced the third host, which has its data."""
     now = (stopped(0), second, stopped(2, fenced=True))
     return plan_rollback(
         inventory(), survey(*(replace(f, marker=marker_for(deaf(n), BEGUN)) for n, f in enumerate(now)))
     )
 
 
-@pytest.mark.parametrize("held", [stopped, deaf])
-def test_another_host_was_forced_by_hand_meanwhile(held: Callable[[int, DataDir], HostFacts]) -> None:
-    """The survivor's list is as it was found; started with the third host, it would be the old quorum beside the new one."""
+@pytest.mark.parametrize("host", [stopped, deaf])
+def test_too_late_after_a_manual_force_on_another_host(host: Callable[[int, DataDir], HostFacts]) -> None:
+    """The survivor's member list is unchanged. With the third host, it would form the old quorum next to the new cluster."""
     removals = tuple(ConfChange(101 + k, "remove", node(n), "", ()) for k, n in enumerate((0, 2)))
     alone = data(1, members(1), last=(4, 150), commit=150, consistent=150, changes=removals, removed=(node(0), node(2)))
-    rollback_plan = found(held(1, alone))
+    rollback_plan = plan_for(host(1, alone))
     assert not rollback_plan.acts
-    assert f"{name(1)} has removed the member of {name(0)} for good" in "\n".join(rollback_plan.problems)
-    assert found(held(1, data(1))).acts
+    summary = f"{name(1)} has permanently removed the member on {name(0)}"
+    assert any(one.code == "abort-too-late" and summary in one.summary for one in rollback_plan.problems)
+    assert plan_for(host(1, data(1))).acts

@@ -1,4 +1,4 @@
-"""What an abort leaves as it is: old peers stay fenced, and an earlier force is there afterwards, as it was before."""
+"""What an abort leaves alone: removed members stay fenced, and an earlier forced start stays recorded."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ import pytest
 from requorum import operations
 from requorum.changes import Change
 from requorum.diagnosis.rollback import RollbackPlan, member_lines, plan_rollback
-from requorum.facts import marker as marks
+from requorum.facts import marker as markers
+from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.operations.marker import marker_for
 from requorum.platforms.flannel import config as flanneld_conf
@@ -27,11 +28,11 @@ ALONE = replace(healthy(0, members(0)), forced_by=FORCED)
 BEGUN = replace(mark(), members=member_lines(ALONE))
 
 
-def bears(now: HostFacts, before: HostFacts, *, removed: bool = False) -> HostFacts:
+def marked(now: HostFacts, before: HostFacts, *, removed: bool = False) -> HostFacts:
     return replace(now, marker=marker_for(before, BEGUN, removed=removed))
 
 
-def found(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> RollbackPlan:
+def plan_for(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> RollbackPlan:
     return plan_rollback(inventory(len(hosts), lost=lost), survey(*hosts))
 
 
@@ -41,90 +42,92 @@ def applied(changes: list[Change], to: HostFacts) -> HostFacts:
     return to
 
 
-NAMING = "etcdClientInfo:\n  urls:\n  - https://etcd-{}.example.com:2379\n"
+MASTER_CONFIG = "etcdClientInfo:\n  urls:\n  - https://etcd-{}.example.com:2379\n"
 
-SURVIVOR = bears(ALONE, ALONE)
-OLD = [bears(stopped(n, fenced=True), deaf(n), removed=True) for n in (1, 2)]
-
-
-# -- old peers
+SURVIVOR = marked(ALONE, ALONE)
+REMOVED = [marked(stopped(n, fenced=True), deaf(n), removed=True) for n in (1, 2)]
 
 
-def test_an_old_peer_stays_fenced() -> None:
-    """Step 11 fences it before step 20 signs it, from a survey that is older than the fence."""
-    rollback_plan = found(SURVIVOR, *OLD)
+# -- removed members
+
+
+def test_removed_member_stays_fenced() -> None:
+    """It is fenced before its marker is written, and the marker is built from a survey that predates the fence."""
+    rollback_plan = plan_for(SURVIVOR, *REMOVED)
     assert rollback_plan.acts
-    assert rollback_plan.words == tuple(f"{name(n)}: only the mark goes" for n in range(3))
-    for n, host in enumerate(OLD, 1):
+    assert rollback_plan.words == tuple(f"{name(n)}: Only remove the marker." for n in range(3))
+    for n, host in enumerate(REMOVED, 1):
         assert operations.fence.restore_fence(host) == []
         assert operations.etcd.restore_run_state(host) == []
-        [said] = [line for line in rollback_plan.left if line.startswith(f"{name(n)} stays fenced")]
-        assert "its member was removed" in said
-        assert "do not start etcd there" in said
+        [entry] = [line for line in rollback_plan.left if line.startswith(f"{name(n)} stays fenced")]
+        assert "its member was removed" in entry
+        assert "Do not start etcd there" in entry
 
 
-def test_what_was_found_of_an_old_peer_is_what_step_11_made_of_it() -> None:
-    """The same mark as where the run was killed between the two steps, and the next one signs."""
+def test_baseline_of_a_removed_member_includes_its_fence() -> None:
+    """The marker is the same as if the run had been killed after fencing, and the next run had written it."""
     again = marker_for(stopped(1, fenced=True), BEGUN)
     assert marker_for(deaf(1), BEGUN, removed=True) == again
     [change] = operations.marker.write_marker(deaf(1), BEGUN, removed=True)
     assert change.after(deaf(1)).marker == again
 
 
-def test_a_fence_that_is_lifted_is_not_told_as_left() -> None:
-    others = [bears(stopped(n, fenced=True), deaf(n)) for n in (1, 2)]
-    assert not [line for line in found(SURVIVOR, *others).left if "stays fenced" in line]
+def test_fence_that_is_lifted_is_not_reported_as_remaining() -> None:
+    others = [marked(stopped(n, fenced=True), deaf(n)) for n in (1, 2)]
+    assert not [line for line in plan_for(SURVIVOR, *others).left if "stays fenced" in line]
 
 
 # -- an earlier force
 
 
-@pytest.mark.parametrize("hosts", [(SURVIVOR, *OLD), (ALONE, silent(1), silent(2))], ids=["to undo", "nothing to undo"])
-def test_an_earlier_force_is_told(hosts: tuple[HostFacts | UnreachableHost, ...]) -> None:
-    rollback_plan = found(*hosts, lost=(1, 2))
-    [said] = [line for line in rollback_plan.left if "was forced" in line]
-    assert said.startswith(f"{name(0)} was forced by recovery {FORCED.recovery}")
-    assert "not undone" in said
+@pytest.mark.parametrize(
+    "hosts", [(SURVIVOR, *REMOVED), (ALONE, silent(1), silent(2))], ids=["to undo", "nothing to undo"]
+)
+def test_earlier_force_is_reported(hosts: tuple[HostFacts | UnreachableHost, ...]) -> None:
+    rollback_plan = plan_for(*hosts, lost=(1, 2))
+    [entry] = [line for line in rollback_plan.left if "forced a new cluster" in line]
+    assert entry.startswith(f"The earlier recovery {FORCED.recovery} forced a new cluster on {name(0)}.")
+    assert "not rolled back" in entry
 
 
-def test_an_earlier_force_is_told_where_this_recovery_has_noted_down_its_own() -> None:
+def test_earlier_force_is_reported_after_this_recovery_has_recorded_its_own() -> None:
     [change] = operations.marker.write_force_marker(SURVIVOR, BEGUN)
-    [said] = [line for line in found(change.after(SURVIVOR), *OLD).left if "was forced" in line]
-    assert FORCED.recovery in said
+    [entry] = [line for line in plan_for(change.after(SURVIVOR), *REMOVED).left if "forced a new cluster" in line]
+    assert FORCED.recovery in entry
 
 
-def test_no_force_no_word() -> None:
+def test_no_force_is_reported_if_there_was_none() -> None:
     begun = replace(mark(), members=member_lines(deaf(0)))
     hosts = [replace(deaf(n), marker=marker_for(deaf(n), begun)) for n in range(3)]
-    noted = applied(operations.marker.write_force_marker(hosts[0], begun), hosts[0])
-    assert not [line for line in found(noted, *hosts[1:]).left if "was forced" in line]
+    recorded = applied(operations.marker.write_force_marker(hosts[0], begun), hosts[0])
+    assert not [line for line in plan_for(recorded, *hosts[1:]).left if "forced a new cluster" in line]
 
 
-def test_an_abort_gives_the_earlier_force_back() -> None:
-    """Killed in step 42 right after it was written down, and carried on, and killed again."""
-    noted = applied(operations.marker.write_force_marker(SURVIVOR, BEGUN), SURVIVOR)
-    noted = applied(operations.marker.write_force_marker(noted, BEGUN), noted)
-    assert noted.forced_by is not None
-    assert (noted.forced_by.recovery, noted.forced_by.earlier) == (BEGUN.recovery, FORCED)
-    undone = applied(operations.marker.remove_marker_after_abort(noted), noted)
+def test_abort_restores_the_record_of_the_earlier_force() -> None:
+    """The run is killed just after recording its forced start, then resumed, then killed again."""
+    recorded = applied(operations.marker.write_force_marker(SURVIVOR, BEGUN), SURVIVOR)
+    recorded = applied(operations.marker.write_force_marker(recorded, BEGUN), recorded)
+    assert recorded.forced_by is not None
+    assert (recorded.forced_by.recovery, recorded.forced_by.earlier) == (BEGUN.recovery, FORCED)
+    undone = applied(operations.marker.remove_marker_after_abort(recorded), recorded)
     assert (undone.forced_by, undone.marker) == (FORCED, None)
 
 
-def test_of_earlier_forces_the_last_one_counts() -> None:
-    """The one before it was overwritten by a force that was made: no abort goes back there."""
+def test_only_the_latest_earlier_force_is_kept() -> None:
+    """The one before was superseded by a completed forced start, and no abort goes back that far."""
     twice = replace(SURVIVOR, forced_by=replace(FORCED, earlier=replace(FORCED, recovery="20250101-0000")))
     [change] = operations.marker.write_force_marker(twice, BEGUN)
-    noted = change.after(twice).forced_by
-    assert noted is not None
-    assert noted.earlier == FORCED
+    recorded = change.after(twice).forced_by
+    assert recorded is not None
+    assert recorded.earlier == FORCED
 
 
-def test_forced_json_is_read_as_it_was_written() -> None:
-    noted = replace(BEGUN, earlier=FORCED)
-    assert marks.parse(noted.text()) == noted
+def test_force_record_round_trip() -> None:
+    recorded = replace(BEGUN, earlier=FORCED)
+    assert markers.parse(recorded.text()) == recorded
     fields = json.loads(FORCED.text())
-    assert "earlier" not in fields, "an earlier version refuses what it does not know"
-    assert marks.parse(json.dumps({**fields, "earlier": None})) == FORCED, "of a version that wrote it"
+    assert "earlier" not in fields, "an earlier version rejects unknown keys"
+    assert markers.parse(json.dumps({**fields, "earlier": None})) == FORCED, "some versions wrote null"
 
 
 # -- masters
@@ -133,16 +136,17 @@ def test_forced_json_is_read_as_it_was_written() -> None:
 @pytest.mark.parametrize(
     ("forces", "now", "restarts"),
     [(False, healthy, True), (False, deaf, False), (True, deaf, False), (True, healthy, False)],
-    ids=["with a quorum", "it is lost since", "without one", "it came back by itself"],
+    ids=["with a quorum", "quorum lost since", "no quorum", "quorum returned by itself"],
 )
-def test_masters_are_restarted_where_the_recovery_had_a_quorum_and_there_is_one(
+def test_masters_are_restarted_only_with_quorum_then_and_now(
     forces: bool, now: Callable[[int], HostFacts], restarts: bool
 ) -> None:
-    """An API that is restarted without one stays away. Else it is told what to do by hand."""
-    sign = replace(mark(), members=member_lines(deaf(0)), forces=forces)
-    edited = Master(master_config.parse(NAMING.format("0")), master_config.parse(NAMING.format("1")))
-    hosts = [replace(now(n), marker=marker_for(deaf(n), sign), master=edited if n == 0 else None) for n in range(3)]
-    rollback_plan = found(*hosts)
+    """An API server does not start without quorum. In that case the operator is told how to restart it later."""
+    marker = replace(mark(), members=member_lines(deaf(0)), forces=forces)
+    edited = Master(master_config.parse(MASTER_CONFIG.format("0")), master_config.parse(MASTER_CONFIG.format("1")))
+    hosts = [replace(now(n), marker=marker_for(deaf(n), marker)) for n in range(3)]
+    hosts[0] = with_clients(hosts[0], edited)
+    rollback_plan = plan_for(*hosts)
     assert rollback_plan.acts
     assert rollback_plan.restarts == restarts
     assert [line.partition(":")[0] for line in rollback_plan.left if "master-restart api" in line] == [name(0)] * (
@@ -151,13 +155,13 @@ def test_masters_are_restarted_where_the_recovery_had_a_quorum_and_there_is_one(
 
 
 @pytest.mark.parametrize("began", [False, True])
-def test_a_restart_that_was_cut_off_before_the_quorum_was_lost_is_told(began: bool) -> None:
-    """Its note is there still, and the API may run with the edited file all the same."""
-    config, was = (master_config.parse(NAMING.format(n)) for n in "01")
-    edited = Master(config, was, pending_restarts=COMPONENTS, began=("api",) if began else ())
-    conf, conf_was = (flanneld_conf.parse(f"FLANNEL_ETCD_ENDPOINTS=http://etcd-{n}:2379\n") for n in "01")
+def test_interrupted_restart_is_reported_when_quorum_is_lost(began: bool) -> None:
+    """The restart is still pending, but the process may already be running with the edited file."""
+    config, original = (master_config.parse(MASTER_CONFIG.format(n)) for n in "01")
+    edited = Master(config, original, pending_restarts=COMPONENTS, began=("api",) if began else ())
+    conf, original_conf = (flanneld_conf.parse(f"FLANNEL_ETCD_ENDPOINTS=http://etcd-{n}:2379\n") for n in "01")
     assert conf is not None
-    daemon = Flannel(conf, conf_was, pending_restarts=True, active="active", began=began)
-    bearing = replace(bears(deaf(0), deaf(0)), master=edited, flannel=daemon)
-    left = [line for line in found(bearing, deaf(1), deaf(2)).left if "not restarted" in line]
+    daemon = Flannel(conf, original_conf, pending_restarts=("flanneld",), active="active", began=("flanneld",) * began)
+    host = with_clients(marked(deaf(0), deaf(0)), edited, daemon)
+    left = [line for line in plan_for(host, deaf(1), deaf(2)).left if "not restarted" in line]
     assert len(left) == 2 * began

@@ -1,4 +1,4 @@
-"""What the report tells of a host."""
+"""How a host is described in the journal and the report."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.unit.pods import container_unit, pod_unit
 
 
 @pytest.mark.parametrize(
-    ("unit", "says"),
+    ("unit", "text"),
     [
         (
             unit(),
@@ -26,14 +26,14 @@ from tests.unit.pods import container_unit, pod_unit
     ],
     ids=["service", "container", "pod", "parked"],
 )
-def test_how_etcd_runs_and_why_that_is_said(unit: Unit, says: str) -> None:
-    assert ("runs as", says) in describe_host(facts(0, unit=unit))
+def test_runtime_is_described_with_its_evidence(unit: Unit, text: str) -> None:
+    assert ("runs as", text) in describe_host(facts(0, unit=unit))
 
 
 @pytest.mark.parametrize(("removed", "label"), [((), "to be forced"), ((1, 2), "was forced")])
-def test_a_force_is_told_only_once_it_was_made(removed: tuple[int, ...], label: str) -> None:
-    """It is written down first; a run that was killed in between, and was undone, was told to have forced."""
+def test_force_is_reported_only_once_it_has_happened(removed: tuple[int, ...], label: str) -> None:
+    """It is recorded beforehand, so a run that is killed in between has not forced anything."""
     left = tuple(member for member in members(0, 1, 2) if member.id not in map(node, removed))
-    sign = replace(mark(), members=tuple(f"{node(n):x} {peer(n)}" for n in (0, 1, 2)))
-    found = replace(stopped(0, data(0, left, removed=tuple(map(node, removed)))), forced_by=sign)
+    marker = replace(mark(), members=tuple(f"{node(n):x} {peer(n)}" for n in (0, 1, 2)))
+    found = replace(stopped(0, data(0, left, removed=tuple(map(node, removed)))), forced_by=marker)
     assert [name for name, _ in describe_host(found) if name.endswith("forced")] == [label]

@@ -1,4 +1,4 @@
-"""What is read when, of hosts that are not there: each answers what the test says."""
+"""What the survey reads and when, tested with fake hosts."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def at(revision: int, host: HostFacts) -> HostFacts:
 
 @dataclass(frozen=True)
 class Scripted(Surveyor):
-    """A surveyor of hosts that are only told."""
+    """A surveyor that returns the given facts."""
 
     first: dict[str, HostFacts | UnreachableHost] = field(default_factory=dict)
     later: dict[str, HostFacts] = field(default_factory=dict)
@@ -57,7 +57,7 @@ class Scripted(Surveyor):
     def one_or_silent(self, name: str, known: HostFacts | UnreachableHost | None = None) -> HostFacts | UnreachableHost:
         return self.first[name]
 
-    def again(self, facts: HostFacts, *nouns: FactName) -> HostFacts:
+    def again(self, facts: HostFacts, *names: str) -> HostFacts:
         if facts.name not in self.later:
             raise RemoteError(facts.name, expected="an answer", found="none", advice="")
         return self.later[facts.name]
@@ -70,24 +70,26 @@ class Scripted(Surveyor):
         return self.logged
 
 
-@pytest.mark.parametrize(("last", "told"), [((2, 100), 1764062000.0), ((3, 101), None)], ids=["same log", "led since"])
-def test_when_the_leader_was_lost_outlives_the_container_that_said_it(
-    last: tuple[int, int], told: float | None
+@pytest.mark.parametrize(
+    ("last", "expected"), [((2, 100), 1764062000.0), ((3, 101), None)], ids=["same WAL", "had a leader since"]
+)
+def test_time_of_leader_loss_outlives_the_container_that_logged_it(
+    last: tuple[int, int], expected: float | None
 ) -> None:
-    """The liveness probe kills a pod while the operator reads the question: what was agreed to is still what there is."""
+    """The liveness probe may kill a pod while the operator reads the prompt. That must not invalidate the confirmation."""
     first = survey(deaf(0))
     before = Scripted(dict.fromkeys(first), "/backup", first=first, on_disk=data(0), logged=1764062000.0)  # type: ignore[arg-type]
     before.all()
     [found] = replace(before, on_disk=data(0, last=last), logged=None).all().values()
     assert isinstance(found, HostFacts)
-    assert found.data == replace(data(0, last=last), leader_lost=told)
+    assert found.data == replace(data(0, last=last), leader_lost=expected)
 
 
 @pytest.mark.parametrize(("later", "verdict"), [({}, Verdict.UNPROVEN), (None, Verdict.DEGRADED)])
-def test_a_member_that_runs_and_does_not_answer_is_not_ahead_by_what_it_got_meanwhile(
+def test_unhealthy_running_member_is_not_ahead_because_it_was_read_later(
     later: dict[str, HostFacts] | None, verdict: Verdict
 ) -> None:
-    """Its clients cannot reach it, its peers can; data is read after the others were asked."""
+    """Its peers can reach it although clients cannot, and its data is read after the others were queried."""
     deaf = facts(0, processes=(process(),))
     first = survey(deaf, at(50, healthy(1)), at(50, healthy(2)))
     then = {name(n): at(60, healthy(n)) for n in (1, 2)} if later is None else later
@@ -95,60 +97,60 @@ def test_a_member_that_runs_and_does_not_answer_is_not_ahead_by_what_it_got_mean
     assert diagnose(inventory(), surveyor.all()).verdict is verdict
 
 
-@pytest.mark.parametrize("behind", ['"', " # gone"])
-def test_a_slip_in_the_initial_cluster_is_told_where_a_host_is_silent(behind: str) -> None:
-    """Etcd does not read it once it has data; where the silent member may listen is to be known."""
-    wrong = facts(0, conf=conf(0, ETCD_INITIAL_CLUSTER=f"m0={peer(0)},m1={peer(1)}{behind}"))
+@pytest.mark.parametrize("suffix", ['"', " # gone"])
+def test_malformed_initial_cluster_is_reported_if_a_host_is_unreachable(suffix: str) -> None:
+    """etcd ignores the setting once it has data, but the survey needs it to probe the unreachable member."""
+    wrong = facts(0, conf=conf(0, ETCD_INITIAL_CLUSTER=f"m0={peer(0)},m1={peer(1)}{suffix}"))
     first = survey(replace(wrong, machine=machine(0, has_wal=False)), silent(1))
     surveyor = Scripted(dict.fromkeys(first), "/backup", first=first)  # type: ignore[arg-type]
-    with pytest.raises(UnexpectedOutputError, match=f"{peer(1)}{behind}") as told:
+    with pytest.raises(UnexpectedOutputError, match=f"{peer(1)}{suffix}") as raised:
         surveyor.all()
-    assert (told.value.host, "ETCD_INITIAL_CLUSTER" in told.value.expected) == (name(0), True)
+    assert (raised.value.host, "ETCD_INITIAL_CLUSTER" in raised.value.expected) == (name(0), True)
 
 
-class Cut:
-    """A remote on which everything hangs."""
+class TimingOut:
+    """A remote on which every command times out."""
 
     def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
-        return {noun: Output(124, "", "") for noun in commands}
+        return {fact: Output(124, "", "") for fact in commands}
 
 
 @dataclass(frozen=True)
-class MadeAnewRemote:
-    """A remote to a machine that was installed again; `more`: what is there besides. The survey asks its etcd's version."""
+class Reprovisioned:
+    """A reprovisioned host, on which the survey's own `etcd --version` is running. `more` is added to stderr."""
 
     more: str = ""
 
     def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
-        said = {noun: Output(1, "", f"cat: {CONF}: No such file or directory\n{self.more}") for noun in commands}
+        outputs = {fact: Output(1, "", f"cat: {CONF}: No such file or directory\n{self.more}") for fact in commands}
         argv, environ = (base64.b64encode(words).decode() for words in (b"etcd\0--version\0", b"PATH=/bin\0"))
-        return {**said, "process": Output(0, f"4242 99999 {argv} {environ} /system.slice/sshd.service\n", "")}
+        return {**outputs, "process": Output(0, f"4242 99999 {argv} {environ} /system.slice/sshd.service\n", "")}
 
 
-def test_a_machine_that_was_made_anew_is_given_up_where_it_is_declared_lost() -> None:
-    """It answers, and has nothing to say of the cluster: no run went on, whatever was declared."""
-    remotes, lost = {name(2): MadeAnewRemote()}, frozenset({name(2)})
+def test_reprovisioned_host_counts_as_unreachable_if_declared_lost() -> None:
+    """It responds over SSH, but knows nothing about the cluster, and must not block the run."""
+    remotes, lost = {name(2): Reprovisioned()}, frozenset({name(2)})
     found = Surveyor(remotes, "/backup", lost=lost).all()[name(2)]  # type: ignore[arg-type]
     assert isinstance(found, UnreachableHost)
     assert not found.alive
     assert "No such file" in found.reason
-    with pytest.raises(UnexpectedOutputError, match=r"made anew: .* or write `lost: true`"):
+    with pytest.raises(UnexpectedOutputError, match=r"(?s)reprovisioned, .*Or set `lost: true`"):
         Surveyor(remotes, "/backup").all()  # type: ignore[arg-type]
-    data_there = {name(2): MadeAnewRemote("/var/lib/etcd/member is there\n")}
+    data_there = {name(2): Reprovisioned("/var/lib/etcd/member is there\n")}
     with pytest.raises(UnexpectedOutputError, match="/var/lib/etcd/member is there"):
         Surveyor(data_there, "/backup", lost=lost).all()  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("noun", ["process", "mark", "lock"])
-def test_no_answer_is_no_fact(noun: FactName) -> None:
-    """Nothing would read as: no etcd lives, no recovery is under way, no other run holds the lock."""
-    with pytest.raises(UnexpectedOutputError, match="no whole answer in time"):
-        Surveyor({name(0): Cut()}, "/backup").again(facts(0), noun)  # type: ignore[dict-item]
+@pytest.mark.parametrize("fact", ["process", "mark", "lock"])
+def test_timeout_is_not_parsed_as_a_fact(fact: FactName) -> None:
+    """Empty output would mean that no etcd is running, no recovery is under way, and the lock is free."""
+    with pytest.raises(UnexpectedOutputError, match="no complete output in time"):
+        Surveyor({name(0): TimingOut()}, "/backup").again(facts(0), fact)  # type: ignore[dict-item]
 
 
 @dataclass
-class Says(Cut):
-    """One that has this etcd.conf."""
+class WithConfig(TimingOut):
+    """A remote that has this etcd.conf."""
 
     text: bytes
 
@@ -159,49 +161,49 @@ class Says(Cut):
         return dict.fromkeys(commands, self.run(""))
 
 
-def test_a_pods_etcd_conf_that_its_shell_reads_otherwise_is_refused() -> None:
-    """The data was looked for in a directory of another name, was not there, and the member counted as gone."""
-    surveyor = Surveyor({name(0): Says(b"ETCD_DATA_DIR=/var/lib/etcd/   # ssd\n")}, "/backup")  # type: ignore[dict-item]
-    assert surveyor.again(facts(0), "conf").conf.data_dir.endswith("# ssd"), "systemd knows no such comment"
-    with pytest.raises(UnexpectedOutputError, match=r"etcd\.conf, line 1: .* the pod sources this file"):
+def test_pod_config_that_a_shell_reads_differently_is_refused() -> None:
+    """Otherwise the data would be looked for in the wrong directory, and the member would count as empty."""
+    surveyor = Surveyor({name(0): WithConfig(b"ETCD_DATA_DIR=/var/lib/etcd/   # ssd\n")}, "/backup")  # type: ignore[dict-item]
+    assert surveyor.again(facts(0), "conf").conf.data_dir.endswith("# ssd"), "systemd has no trailing comments"
+    with pytest.raises(UnexpectedOutputError, match=r"etcd\.conf, line 1: .* pod sources this file"):
         surveyor.again(facts(0, unit=pod_unit()), "conf")
 
 
-def test_a_comment_in_latin_1_is_no_reason_not_to_edit_etcd_conf(tmp_path: Path) -> None:
-    """It seemed to be edited by somebody else, each time; for a joiner, after the force."""
+def test_latin_1_comment_does_not_prevent_editing_the_config(tmp_path: Path) -> None:
+    """If the bytes were not preserved, the file would always seem to have been edited concurrently."""
     text, path = "# der Schlüssel\nETCD_NAME=m0\n".encode("latin-1"), tmp_path / "etcd.conf"
     path.write_bytes(text)
-    says = Says(text)
-    run = SimpleNamespace(remotes={name(0): says}, survey={name(0): facts(0)})
+    remote = WithConfig(text)
+    run = SimpleNamespace(remotes={name(0): remote}, survey={name(0): facts(0)})
     member = EtcdMember(run, name(0))  # type: ignore[arg-type]
-    read = Surveyor({name(0): says}, "/backup").again(facts(0), "conf").conf  # type: ignore[dict-item]
+    read = Surveyor({name(0): remote}, "/backup").again(facts(0), "conf").conf  # type: ignore[dict-item]
     assert read == member.conf == member.conf_in(PurePosixPath("/copy"))
     assert read.sha256 == hashlib.sha256(text).hexdigest()
-    change = WriteFile(name(0), str(path), read.edited({"ETCD_NAME": "m1"}), before=read.text)
+    change = WriteFile(name(0), str(path), read.edited({"name": "m1"}), before=read.text)
     assert " # der Schl\\xfcssel\n-ETCD_NAME=m0\n" in change.describe()
     assert change.do(LocalShell())
     assert path.read_bytes() == text.replace(b"m0", b"m1")
 
 
-def test_members_that_cannot_be_told_are_refused_with_their_line() -> None:
-    """Who is not looked for there may live."""
+def test_malformed_initial_cluster_is_refused_with_its_line() -> None:
+    """A member that cannot be probed may still be running."""
     read = env_file.parse("# ours\nETCD_INITIAL_CLUSTER=a=https://10.0.0.1:2380 b=https://10.0.0.2:2380\n")
-    with pytest.raises(UnexpectedOutputError, match=r"etcd\.conf, line 2: NAME=URL in ETCD_INITIAL_CLUSTER"):
+    with pytest.raises(UnexpectedOutputError, match=r"NAME=URL pairs in ETCD_INITIAL_CLUSTER in .*etcd\.conf, line 2"):
         foreign_urls([facts(0, conf=read)])
 
 
 @dataclass
 class Slow:
-    """A remote that cannot read the database, and on which the log does not come whole, or is empty."""
+    """A remote with an unreadable database, on which fetching the WAL fails or returns nothing."""
 
     error: RemoteError | None
-    asked: int = 0
+    fetches: int = 0
 
     def run(self, script: str, **_: object) -> Output:
         return Output(1, "", "Input/output error")
 
     def fetch(self, script: str, to: Path, **_: object) -> str:
-        self.asked += 1
+        self.fetches += 1
         if self.error is not None:
             raise self.error
         to.write_bytes(gzip.compress(b""))
@@ -209,23 +211,23 @@ class Slow:
 
 
 @pytest.mark.parametrize("kind", [DeadlineError, ConnectionLostError, RemoteError])
-def test_what_did_not_come_is_not_read_and_what_came_damaged_is_damaged(kind: type[RemoteError]) -> None:
-    """Asking again at once would cost as long again."""
-    error = kind(name(0), expected="the log to come within 60 s", found="that it did not", advice="is it overloaded?")
+def test_failed_transfer_is_unread_and_bad_content_is_damaged(kind: type[RemoteError]) -> None:
+    """A failed transfer is not retried, because that would take just as long again."""
+    error = kind(name(0), expected="the WAL within 60 s", found="a timeout", advice="is it overloaded?")
     late, damaged = Slow(error), Slow(None)
     found = Surveyor({name(0): late}, "/backup").data(facts(0))  # type: ignore[dict-item]
-    assert (found.unread, late.asked) == (True, 1)
+    assert (found.unread, late.fetches) == (True, 1)
     assert "within 60 s" in found.error
     found = Surveyor({name(0): damaged}, "/backup").data(facts(0))  # type: ignore[dict-item]
-    assert (found.unread, damaged.asked) == (False, 2)
+    assert (found.unread, damaged.fetches) == (False, 2)
     assert "Input/output error" in found.error
 
 
-@pytest.mark.parametrize(("other", "asked"), [(healthy(0), 0), (deaf(0), 1)], ids=["quorum", "none"])
-def test_an_old_copy_is_fetched_only_where_no_quorum_answers(other: HostFacts, asked: int) -> None:
-    """Beside a quorum nobody asks what it holds, and its log may be large."""
-    remote = Slow(ConnectionLostError(name(1), expected="the log", found="that it did not come", advice="look"))
+@pytest.mark.parametrize(("other", "fetches"), [(healthy(0), 0), (deaf(0), 1)], ids=["quorum", "none"])
+def test_old_copy_is_fetched_only_without_quorum(other: HostFacts, fetches: int) -> None:
+    """With quorum its content is irrelevant, and its WAL may be large."""
+    remote = Slow(ConnectionLostError(name(1), expected="the WAL", found="a lost connection", advice=""))
     copy = machine(1, has_wal=False, near_by=("/var/lib/etcd/member.bak",))
     first = survey(other, replace(emptied(1), machine=copy))
-    Scripted({name(0): Cut(), name(1): remote}, "/backup", first=first, on_disk=data(0)).all()  # type: ignore[dict-item]
-    assert remote.asked == asked
+    Scripted({name(0): TimingOut(), name(1): remote}, "/backup", first=first, on_disk=data(0)).all()  # type: ignore[dict-item]
+    assert remote.fetches == fetches

@@ -1,6 +1,6 @@
-"""How often a survey asks a host: one batch for all its facts; only where its member does not answer, what its data takes.
+"""How many round trips a survey makes: one batch per host, plus the data of any unhealthy member.
 
-The hosts answer what real ones printed; what is asked beside the batch is done by bash here, on a recorded data directory.
+Batches return output recorded on real hosts. Other commands run in a local bash, on a recorded data directory.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.wal.log import read_entries
 from requorum.facts import leader_loss
 from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
+from requorum.platforms.flannel.platform import FlannelPlatform
+from requorum.platforms.openshift.platform import OpenShiftPlatform
 from requorum.remote import Output
 from tests.unit.builders import name
 from tests.unit.etcd.wal_writer import Writer
@@ -34,9 +36,9 @@ def printed(state: str) -> dict[str, dict[str, int | str]]:
 
 @dataclass
 class Counted(LocalShell):
-    """A host that answers what one printed, and keeps how it was asked: the nouns of each batch, or what else.
+    """A host that replays recorded output, and records each call: a batch's fact names, or what else was read.
 
-    `meanwhile`: what is asked beside that, at no certain moment.
+    `meanwhile` has the calls that run in parallel with those, in no fixed order.
     """
 
     said: Mapping[str, Mapping[str, int | str]] = field(default_factory=dict)
@@ -46,18 +48,18 @@ class Counted(LocalShell):
 
     def batch(self, commands: Mapping[FactName, str], **_: object) -> dict[FactName, Output]:
         self.calls.append(set(commands))
-        return {noun: self._output(noun) for noun in commands}
+        return {fact: self._output(fact) for fact in commands}
 
-    def _output(self, noun: FactName) -> Output:
-        """As it was printed, with the data where it lies here; nothing, where it was recorded before there was the noun."""
-        said = self.said.get(noun, {"exit": 0, "stdout": "", "stderr": ""})
+    def _output(self, fact: FactName) -> Output:
+        """Return the recorded output with the local data path; empty if the fact was not recorded."""
+        said = self.said.get(fact, {"exit": 0, "stdout": "", "stderr": ""})
         text = str(said["stdout"]).replace("/var/lib/etcd", str(self.data))
         return Output(int(said["exit"]), text, str(said["stderr"]), stdout_bytes=text.encode())
 
     def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
         assert not change, script
         if script == leader_loss.COMMAND:
-            self.meanwhile.append("contact")
+            self.meanwhile.append("leader loss")
             return super().run(script, seconds=seconds)
         known = {raft_snapshot.command(f"{self.data}/member/snap"): "snapshots"}
         self.calls.append(known.get(script, "database" if f"{self.data}/member/snap/db" in script else script))
@@ -78,7 +80,7 @@ def healthy() -> Counted:
 
 
 def deaf(folder: Path, log: list[tuple[str, bytes]]) -> Counted:
-    """A member that runs and does not answer, with this log, and the database of the sample."""
+    """Return a running but unhealthy member with this WAL and the sample database."""
     (folder / "member/snap").mkdir(parents=True)
     (folder / "member/wal").mkdir()
     (folder / "member/snap/db").write_bytes(SAMPLE.db("m0"))
@@ -88,48 +90,48 @@ def deaf(folder: Path, log: list[tuple[str, bytes]]) -> Counted:
 
 
 def test_one_batch_reads_a_host() -> None:
-    """Each noun once, in one round trip, and nothing else."""
+    """Each fact is read once, in one round trip."""
     remote = healthy()
     facts = Surveyor({name(0): remote}, "/backup").one(name(0))  # type: ignore[dict-item]
     assert facts.api.is_healthy
     assert remote.calls == [EVERY]
 
 
-def test_where_every_member_answers_one_batch_for_each_host_is_all() -> None:
+def test_healthy_cluster_takes_one_batch_per_host() -> None:
     hosts = {name(n): healthy() for n in range(3)}
     assert all(facts.api.is_healthy for facts in surveyed(hosts).values())
     assert [remote.calls for remote in hosts.values()] == [[EVERY]] * 3
 
 
-def test_to_look_again_is_one_batch_of_what_can_change() -> None:
+def test_second_survey_reads_only_what_can_change() -> None:
     hosts = {name(n): healthy() for n in range(3)}
     known = surveyed(hosts)
     Surveyor(hosts, "/backup").all(known)  # type: ignore[arg-type]
     assert [remote.calls[1:] for remote in hosts.values()] == [[EVERY - STATIC_FACTS]] * 3
 
 
-def test_a_master_takes_no_batch_of_its_own() -> None:
+def test_master_needs_no_extra_batch() -> None:
     remote = healthy()
-    surveyor = Surveyor({name(0): remote}, "/backup", frozenset({name(0)}))  # type: ignore[dict-item]
-    with pytest.raises(UnexpectedOutputError, match="a master's configuration"):  # it printed none
+    surveyor = Surveyor({name(0): remote}, "/backup", [OpenShiftPlatform(frozenset({name(0)})), FlannelPlatform()])  # type: ignore[dict-item]
+    with pytest.raises(UnexpectedOutputError, match="a master's configuration"):  # the recording has none
         surveyor.one(name(0))
-    assert remote.calls == [EVERY | {"master"}]
+    assert remote.calls == [EVERY | {"master", "flannel"}]
 
 
-def test_the_data_of_a_member_that_does_not_answer_is_read_beside_its_one_batch(tmp_path: Path) -> None:
-    """Database and log once each, and when it lost its leader; the others are asked once more, for their answer alone."""
+def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
+    """Database, WAL and time of leader loss are read once each. The other members are queried once more."""
     hosts = {name(0): deaf(tmp_path, SAMPLE.segments("m0")), name(1): healthy(), name(2): healthy()}
     data = surveyed(hosts)[name(0)].data
     assert data is not None
     assert (data.error, data.log and data.log.last_index) == ("", 185)
     assert hosts[name(0)].calls == [EVERY, "database", "log"]
-    assert hosts[name(0)].meanwhile == ["contact"]
+    assert hosts[name(0)].meanwhile == ["leader loss"]
     assert [hosts[name(n)].calls for n in (1, 2)] == [[EVERY, {"api"}]] * 2
 
 
 @pytest.mark.parametrize("folder", ["member.bak", "x's/member"])
-def test_data_near_by_is_read_where_no_member_has_its_own(tmp_path: Path, folder: str) -> None:
-    """Whatever its folder is called; what cannot be read is told as that."""
+def test_nearby_data_is_read_if_the_data_directory_is_empty(tmp_path: Path, folder: str) -> None:
+    """The directory may have any name. Unreadable data is reported as such."""
     kept = tmp_path / folder
     deaf(tmp_path / "made", SAMPLE.segments("m0"))
     kept.parent.mkdir(exist_ok=True)
@@ -146,8 +148,8 @@ def test_data_near_by_is_read_where_no_member_has_its_own(tmp_path: Path, folder
     assert not gone.shared
 
 
-def test_more_of_a_log_is_read_only_where_its_newest_segments_hold_no_entry(tmp_path: Path) -> None:
-    """Two segments first, then the double. As long as they are not all, Raft's own list is read from its snapshots, too."""
+def test_older_wal_segments_are_read_only_if_the_newest_have_no_entry(tmp_path: Path) -> None:
+    """Two segments are read first, then twice as many. While some are unread, the Raft snapshots are read too."""
     log, entries = read_entries(SAMPLE.segments("m0"), 0)
     oldest = Writer()
     for entry in entries:
@@ -165,8 +167,8 @@ def test_more_of_a_log_is_read_only_where_its_newest_segments_hold_no_entry(tmp_
     assert remote.calls == [EVERY, "database", "log", "snapshots", "log"]
 
 
-def test_what_reads_as_damaged_is_read_once_more(tmp_path: Path) -> None:
-    """A live file can be read in the middle of a write."""
+def test_data_that_looks_damaged_is_read_once_more(tmp_path: Path) -> None:
+    """A file may have been read in the middle of a write."""
     remote = deaf(tmp_path, [])
     data = surveyed({name(0): remote})[name(0)].data
     assert data is not None

@@ -1,4 +1,4 @@
-"""Flannel: what is to be edited and restarted, what is owed, which leases are gone, and how a restart is proven."""
+"""Flannel: reading its state, editing and restarting it, rolling it back, and the work left pending."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ import pytest
 
 from requorum.changes import Change, EditFile, RemoveFile, WriteFile
 from requorum.diagnosis import endpoints
+from requorum.diagnosis.client_hosts import check_not_edited_externally
 from requorum.diagnosis.health import check_no_leftovers
 from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.engine.describe import describe_host
 from requorum.engine.run import Run
+from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.operations.marker import marker_for
 from requorum.platforms.flannel import config
@@ -40,12 +42,12 @@ from requorum.platforms.flannel.operations import (
     restart,
     roll_back,
     set_endpoints,
-    was_edited_externally,
 )
 from tests.unit.builders import healthy, inventory, mark, members, name, names, silent, survey
 from tests.unit.local_shell import LocalShell, stand_in
 
 URLS = {name(n): f"https://10.0.0.{10 + n}:2379" for n in range(3)}
+PENDING = ("flanneld",)
 MINE = Lease("10.1.5.0-24", "10.0.0.10", "2026-11-30T01:00:00.5Z")
 OTHER = Lease("10.1.7.0-24", "10.0.0.11", "2026-11-29T01:00:00Z")
 
@@ -55,22 +57,22 @@ def text(*order: int, quote: str = '"') -> str:
     return f"# mine\nFLANNEL_ETCD_ENDPOINTS={quote}{urls}{quote}\nFLANNEL_ETCD_PREFIX=/net\n# the end"
 
 
-def conf(said: str) -> FlanneldConf:
-    found = config.parse(said)
+def conf(content: str) -> FlanneldConf:
+    found = config.parse(content)
     assert found is not None
     return found
 
 
-def on(n: int, said: str, *, found: str = "", **more: object) -> HostFacts:
-    """A healthy member with a flanneld that has this configuration."""
-    was = conf(found) if found else None
-    return replace(healthy(n), flannel=Flannel(conf(said), was, **more))  # type: ignore[arg-type]
+def on(n: int, content: str, *, found: str = "", **more: object) -> HostFacts:
+    """Return a healthy member whose flanneld has this configuration."""
+    original = conf(found) if found else None
+    return with_clients(healthy(n), Flannel(conf(content), original, **more))  # type: ignore[arg-type]
 
 
 KNOWN = endpoints.host_addresses(inventory(), survey(*(on(n, text(0, 1, 2)) for n in range(3))))
 
 
-def believed(facts: HostFacts, changes: list[Change]) -> HostFacts:
+def simulated(facts: HostFacts, changes: list[Change]) -> HostFacts:
     for change in changes:
         facts = change.after(facts)
     return facts
@@ -79,17 +81,19 @@ def believed(facts: HostFacts, changes: list[Change]) -> HostFacts:
 # The fact
 
 
-def printed(said: str, *, found: str = "", kept: str = "", keys: str = "", notes: str = "") -> str:
-    """What COMMAND prints."""
+def printed(content: str, *, found: str = "", leases: str = "", keys: str = "", notes: str = "") -> str:
+    """Return the output of COMMAND."""
     head = f"ActiveState=active\nUnitFileState=enabled\nJob=0\n{notes}"
-    digest = hashlib.sha256(said.encode()).hexdigest()
-    parts = [f"--- requorum: notes ---\n{head}sum={digest}  -\n--- requorum: configuration ---\n{said}"]
-    parts += [f"\n--- requorum: {one} ---\n{had}" for one, had in (("found", found), ("leases", kept), ("keys", keys))]
+    digest = hashlib.sha256(content.encode()).hexdigest()
+    parts = [f"--- requorum: notes ---\n{head}sum={digest}  -\n--- requorum: configuration ---\n{content}"]
+    parts += [
+        f"\n--- requorum: {one} ---\n{had}" for one, had in (("found", found), ("leases", leases), ("keys", keys))
+    ]
     return "".join(parts)
 
 
 def keys(*leases: Lease, network: bool = True) -> str:
-    """What etcd says of everything below Flannel's prefix."""
+    """Return etcd's response for the keys under Flannel's prefix."""
     nodes: list[dict[str, object]] = [
         {"key": f"/net/subnets/{one.subnet}", "value": json.dumps({"PublicIP": one.address}), "expiration": one.ends}
         for one in leases
@@ -99,31 +103,37 @@ def keys(*leases: Lease, network: bool = True) -> str:
     return json.dumps({"action": "get", "node": {"key": "/net", "dir": True, "nodes": below}})
 
 
-def test_a_host_without_the_file_has_no_flannel() -> None:
+def test_host_without_the_file_has_no_flannel() -> None:
     assert flannel_facts.parse("") is None
-    assert flannel_facts.COMMAND.startswith(f"#: Flannel\n[ -e {config.PATH} ] || exit 0\n")
+    assert flannel_facts.COMMAND.startswith(f"#: read Flannel\n[ -e {config.PATH} ] || exit 0\n")
     assert flannel_facts.parse(printed("FLANNEL_OPTIONS=--kube-subnet-mgr\n")) is None
 
 
-@pytest.mark.parametrize("said", [text(0, 1, 2), text(0) + "\n", text(1, quote="").replace("\n", "\r\n")])
-def test_what_is_read(said: str) -> None:
-    found = flannel_facts.parse(printed(said, notes="missing=curl\n"))
-    assert found == Flannel(conf(said), missing=("curl",))
-    noted = printed(
-        said, found=text(0, 1, 2), kept=flannel_facts.kept_text([MINE]), keys=keys(OTHER, MINE), notes="owes=yes\n"
+@pytest.mark.parametrize("content", [text(0, 1, 2), text(0) + "\n", text(1, quote="").replace("\n", "\r\n")])
+def test_output_is_parsed(content: str) -> None:
+    found = flannel_facts.parse(printed(content, notes="missing=curl\n"))
+    assert found == Flannel(conf(content), missing=("curl",))
+    output = printed(
+        content,
+        found=text(0, 1, 2),
+        leases=flannel_facts.format_leases([MINE]),
+        keys=keys(OTHER, MINE),
+        notes="owes=yes\n",
     )
-    found = flannel_facts.parse(noted)
-    assert found == Flannel(conf(said), conf(text(0, 1, 2)), (MINE,), True, keys=SERVED, leases=(MINE, OTHER))
+    found = flannel_facts.parse(output)
+    assert found == Flannel(
+        conf(content), conf(text(0, 1, 2)), PENDING, saved_leases=(MINE,), keys=SERVED, leases=(MINE, OTHER)
+    )
 
 
-@pytest.mark.parametrize(("noted", "old"), [(False, False), (True, False), (True, True)])
-def test_the_command_says_what_is_parsed(tmp_path: Path, noted: bool, old: bool) -> None:
-    """Under bash, with its own member asked by etcd's own certificates."""
-    said = text(0, 1, 2).replace("_PREFIX=/net", "_KEY=net/" if old else "_PREFIX=/net")
-    places = {config.PATH: said, "/etc/etcd/etcd.conf": "ETCD_ADVERTISE_CLIENT_URLS=https://a:1,https://b:2\n"
+@pytest.mark.parametrize(("has_saved_files", "old"), [(False, False), (True, False), (True, True)])
+def test_command_prints_what_the_parser_expects(tmp_path: Path, has_saved_files: bool, old: bool) -> None:
+    """It runs in bash, and queries the host's own member with etcd's certificates."""
+    content = text(0, 1, 2).replace("_PREFIX=/net", "_KEY=net/" if old else "_PREFIX=/net")
+    places = {config.PATH: content, "/etc/etcd/etcd.conf": "ETCD_ADVERTISE_CLIENT_URLS=https://a:1,https://b:2\n"
               "ETCD_TRUSTED_CA_FILE=/ca\nETCD_PEER_CERT_FILE=/crt\nETCD_PEER_KEY_FILE=/key\n"}  # fmt: skip
-    if noted:
-        places |= {ORIGINAL: text(1), LEASES: flannel_facts.kept_text([MINE]), RESTART_PENDING: ""}
+    if has_saved_files:
+        places |= {ORIGINAL: text(1), LEASES: flannel_facts.format_leases([MINE]), RESTART_PENDING: ""}
     (tmp_path / "keys").write_text(keys(MINE, OTHER))
     tools = stand_in(tmp_path / "tools", "systemctl", "printf 'ActiveState=failed\\nUnitFileState=enabled\\n'")
     words = "-sS --max-time 2 --cacert /ca --cert /crt --key /key https://a:1/v2/keys/net{}?recursive=true"
@@ -135,12 +145,16 @@ def test_the_command_says_what_is_parsed(tmp_path: Path, noted: bool, old: bool)
         if path in places:
             here.write_text(places[path])
     found = flannel_facts.parse(LocalShell(tools).run(command, seconds=10).stdout)
-    expected = Flannel(conf(said), active="failed", keys=SERVED, leases=(MINE, OTHER))
-    assert found == (replace(expected, found=conf(text(1)), kept=(MINE,), pending_restarts=True) if noted else expected)
+    expected = Flannel(conf(content), active="failed", keys=SERVED, leases=(MINE, OTHER))
+    assert found == (
+        replace(expected, original=conf(text(1)), saved_leases=(MINE,), pending_restarts=PENDING)
+        if has_saved_files
+        else expected
+    )
 
 
 @pytest.mark.parametrize(
-    ("answer", "means"),
+    ("response", "outcome"),
     [
         ("", UNKNOWN),
         ("404 page not found\n", NO_API),
@@ -151,12 +165,12 @@ def test_the_command_says_what_is_parsed(tmp_path: Path, noted: bool, old: bool)
         (keys(), SERVED),
     ],
 )
-def test_what_the_v2_api_says(answer: str, means: str) -> None:
-    assert flannel_facts.parse_keys(answer) == (means, ())
+def test_v2_responses(response: str, outcome: str) -> None:
+    assert flannel_facts.parse_keys(response) == (outcome, ())
 
 
 @pytest.mark.parametrize(
-    ("output", "says"),
+    ("output", "message"),
     [
         (printed("FLANNEL_ETCD='a\n"), "/etc/sysconfig/flanneld, line 1: expected a closing"),
         ("nonsense", "expected the configuration of flanneld"),
@@ -164,13 +178,13 @@ def test_what_the_v2_api_says(answer: str, means: str) -> None:
             printed("# \ufffd\n" + text(0)).replace("sum=", "sum=0"),
             "/etc/sysconfig/flanneld, line 1: expected text in UTF-8",
         ),
-        (printed(text(0)).replace("https", "httpx", 1), "it was edited meanwhile"),
-        (printed(text(0), kept="[1]"), "expected leases in /var/lib/requorum/flannel-leases.json"),
+        (printed(text(0)).replace("https", "httpx", 1), "was edited while it was read"),
+        (printed(text(0), leases="[1]"), "expected leases in /var/lib/requorum/flannel-leases.json"),
         (printed(text(0), keys=keys(MINE).replace("PublicIP", "Other")), "expected Flannel's leases in etcd"),
     ],
 )
-def test_what_cannot_be_read_is_told(output: str, says: str) -> None:
-    with pytest.raises(ValueError, match=says):
+def test_unreadable_output_is_an_error(output: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         flannel_facts.parse(output)
 
 
@@ -181,14 +195,14 @@ def test_what_cannot_be_read_is_told(output: str, says: str) -> None:
         ("failed", "disabled", False), ("inactive", "enabled", False), ("", "", False),
     ],
 )  # fmt: skip
-def test_where_it_runs(active: str, enabled: str, runs: bool) -> None:
-    """With etcd away a flanneld that starts tries again, or has failed: it is one that is to run."""
-    assert Flannel(conf(text(0)), active=active, enabled=enabled).is_to_run is runs
-    assert Flannel(conf(text(0)), active=active, enabled=enabled, queued=True).is_to_run
+def test_should_run(active: str, enabled: str, runs: bool) -> None:
+    """While etcd is down, a starting flanneld retries or fails, but is still meant to run."""
+    assert Flannel(conf(text(0)), active=active, enabled=enabled).should_run is runs
+    assert Flannel(conf(text(0)), active=active, enabled=enabled, queued=True).should_run
 
 
 UNUSED = 'FLANNEL_ETCD_ENDPOINTS="http://127.0.0.1:2379"\nFLANNEL_ETCD_PREFIX="/atomic.io/network"\n'
-"""As the package brings it."""
+"""The configuration as the package installs it."""
 
 
 @pytest.mark.parametrize(
@@ -196,21 +210,21 @@ UNUSED = 'FLANNEL_ETCD_ENDPOINTS="http://127.0.0.1:2379"\nFLANNEL_ETCD_PREFIX="/
     [
         ({}, False), ({"enabled": "masked"}, False), ({"active": "", "enabled": ""}, False),
         ({"active": "active"}, True), ({"active": "failed"}, True), ({"enabled": "enabled"}, True),
-        ({"enabled": "static"}, True), ({"queued": True}, True), ({"pending_restarts": True}, True), ({"kept": ()}, True),
-        ({"found": conf(UNUSED)}, True),
+        ({"enabled": "static"}, True), ({"queued": True}, True), ({"pending_restarts": PENDING}, True),
+        ({"saved_leases": ()}, True), ({"original": conf(UNUSED)}, True),
     ],
 )  # fmt: skip
-def test_a_package_left_as_it_came_is_nobodys_flannel(more: dict[str, Any], used: bool) -> None:
+def test_package_that_is_merely_installed_is_not_in_use(more: dict[str, Any], used: bool) -> None:
     there = Flannel(conf(UNUSED), **{"active": "inactive", "enabled": "disabled", **more})
     assert there.in_use is used
-    [left] = [words for what, words in describe_host(replace(healthy(0), flannel=there)) if what == "Flannel"]
-    assert ("nobody uses it" in left) is not used
+    [left] = [words for what, words in describe_host(with_clients(healthy(0), there)) if what == "Flannel"]
+    assert ("not in use" in left) is not used
 
 
-def test_flannel_that_nobody_uses_is_owed_nothing(tmp_path: Path) -> None:
-    """Neither a debt of a healthy cluster, nor a stranger that keeps another from being recovered."""
+def test_unused_flannel_is_ignored(tmp_path: Path) -> None:
+    """It neither leaves work pending on a healthy cluster nor blocks a recovery."""
     unused = Flannel(conf(UNUSED), active="inactive", enabled="disabled")
-    hosts = [replace(healthy(n), flannel=unused) for n in range(3)]
+    hosts = [with_clients(healthy(n), unused) for n in range(3)]
     assert diagnose(inventory(), survey(*hosts)).verdict is Verdict.HEALTHY
     run = Run("checks", inventory(), tmp_path, "20261125T000000Z", "ada@desk", 1, ())
     run.survey = survey(*hosts[:2], on(2, text(0, 1, 2)))
@@ -218,71 +232,71 @@ def test_flannel_that_nobody_uses_is_owed_nothing(tmp_path: Path) -> None:
     assert run.hosts("flannel") == names(2)
 
 
-def test_what_cannot_be_read_and_nobody_uses_stops_nothing() -> None:
+def test_unreadable_config_is_ignored_if_flannel_is_unused() -> None:
     broken = printed("FLANNEL_ETCD='a\n").replace("=active", "=inactive").replace("=enabled", "=disabled")
     assert flannel_facts.parse(broken) is None
     with pytest.raises(ValueError, match="expected a closing"):
         flannel_facts.parse(broken.replace("sum=", "owes=yes\nsum="))
 
 
-def test_docker_that_waits_for_flanneld_is_seen(tmp_path: Path) -> None:
-    [told] = [line for line in flannel_facts.COMMAND.splitlines() if "docker=waits" in line]
-    [asked] = [line for line in flannel_facts.COMMAND.splitlines() if line.startswith("docker=$(")]
+def test_docker_waiting_for_flanneld_is_detected(tmp_path: Path) -> None:
+    [report] = [line for line in flannel_facts.COMMAND.splitlines() if "docker=waits" in line]
+    [query] = [line for line in flannel_facts.COMMAND.splitlines() if line.startswith("docker=$(")]
     for state, requires, waits in (
         ("inactive", "sysinit.target flanneld.service", True),
         ("active", "flanneld.service", False),
         ("inactive", "", False),
     ):
         tools = stand_in(tmp_path, "systemctl", f"printf 'Requires={requires}\\nActiveState={state}\\n'")
-        assert LocalShell(tools).run(f"{asked}\n{told}", seconds=10).stdout == ("docker=waits\n" if waits else "")
+        assert LocalShell(tools).run(f"{query}\n{report}", seconds=10).stdout == ("docker=waits\n" if waits else "")
     found = flannel_facts.parse(printed(text(0), notes="docker=waits\n"))
     assert found is not None
     assert found.holds_docker
 
 
-def test_one_that_waits_for_etcd_at_boot_is_to_run() -> None:
-    """Its unit is ordered after etcd.service, which starts as long as there is no quorum: it is inactive, with a job."""
-    said = printed(text(0)).replace("ActiveState=active", "ActiveState=inactive").replace("Job=0", "Job=71")
-    found = flannel_facts.parse(said)
+def test_flanneld_waiting_for_etcd_at_boot_should_run() -> None:
+    """Its unit is ordered after etcd.service, which keeps activating without quorum. So it is inactive, with a queued job."""
+    content = printed(text(0)).replace("ActiveState=active", "ActiveState=inactive").replace("Job=0", "Job=71")
+    found = flannel_facts.parse(content)
     assert found == Flannel(conf(text(0)), active="inactive", queued=True)
-    gone = flannel_facts.parse(said.replace("Job=71\n", ""))
+    gone = flannel_facts.parse(content.replace("Job=71\n", ""))
     assert gone is not None
-    assert not gone.is_to_run
+    assert not gone.should_run
 
 
 # Operations
 
 
-def test_it_is_edited_and_later_put_together_again_byte_for_byte() -> None:
+def test_config_is_edited_and_later_restored_byte_for_byte() -> None:
     before = on(1, text(1, 0, 2), keys=SERVED, leases=(MINE,))
     changes = set_endpoints(before, names(0), URLS, KNOWN, restart=True)
     assert [c.path for c in changes if isinstance(c, WriteFile)] == [RESTART_PENDING, ORIGINAL, LEASES, config.PATH]
-    during = believed(before, changes)
-    assert during.flannel == Flannel(
-        conf(text(0)), conf(text(1, 0, 2)), (MINE,), True, keys=SERVED, leases=(MINE,)
+    during = simulated(before, changes)
+    assert Flannel.of(during) == Flannel(
+        conf(text(0)), conf(text(1, 0, 2)), PENDING, saved_leases=(MINE,), keys=SERVED, leases=(MINE,)
     )  # fmt: skip
     assert set_endpoints(during, names(0), URLS, KNOWN) == []
     changes = set_endpoints(during, names(0, 1, 2), URLS, KNOWN)
     assert [c.path for c in changes if isinstance(c, WriteFile)] == [RESTART_PENDING, config.PATH]
-    after = believed(during, [*changes, *restart(believed(during, changes)), *remove_saved_leases(during)])
-    after = believed(after, remove_original(after, whole=True))
+    after = simulated(during, [*changes, *restart(simulated(during, changes)), *remove_saved_leases(during)])
+    after = simulated(after, remove_original(after, whole=True))
     assert after == before
 
 
-def test_what_others_wrote_meanwhile_stays() -> None:
+def test_external_edits_are_kept() -> None:
     now = "# ticket 4711\n" + text(0)
     (edit,) = (c for c in set_endpoints(on(1, now, found=text(1, 0, 2)), names(0, 1, 2), URLS, KNOWN)
                if isinstance(c, EditFile))  # fmt: skip
     assert edit.content == "# ticket 4711\n" + text(1, 0, 2)
 
 
-def test_a_host_that_it_has_never_named_is_written_by_its_address() -> None:
+def test_host_that_was_never_listed_is_added_by_address() -> None:
     (edit,) = (c for c in set_endpoints(on(0, text(0)), names(0, 2), URLS, KNOWN) if isinstance(c, EditFile))
     assert edit.content == text(0).replace(':2379"', ':2379,https://10.0.0.12:2379"')
 
 
-def test_a_restart_is_owed_where_nothing_is_to_be_edited_after_a_force_alone() -> None:
-    """It watches from an index that the survivor may never have had."""
+def test_restart_without_an_edit_is_recorded_only_after_a_force() -> None:
+    """flanneld watches from an index that the survivor may never have reached."""
     facts = on(0, text(0))
     changes = set_endpoints(facts, names(0), URLS, KNOWN, restart=True)
     assert [c.path for c in changes if isinstance(c, WriteFile)] == [RESTART_PENDING]
@@ -290,117 +304,117 @@ def test_a_restart_is_owed_where_nothing_is_to_be_edited_after_a_force_alone() -
 
 
 @pytest.mark.parametrize("known", [UNKNOWN, NO_API, NO_NETWORK])
-def test_leases_that_are_not_known_are_not_noted(known: str) -> None:
+def test_unknown_leases_are_not_saved(known: str) -> None:
     changes = set_endpoints(on(0, text(0, 1, 2), keys=known), names(0), URLS, KNOWN)
     assert LEASES not in [c.path for c in changes if isinstance(c, WriteFile)]
 
 
-def test_restarts_only_what_is_owed_and_runs() -> None:
+def test_restart_only_if_pending_and_meant_to_run() -> None:
     assert restart(on(0, text(0))) == []
-    assert restart(on(0, text(0), pending_restarts=True)) == [RestartFlannel(name(0), conf(text(0)))]
-    assert restart(on(0, text(0), pending_restarts=True, active="inactive")) == [RemoveFile(name(0), RESTART_PENDING)]
+    assert restart(on(0, text(0), pending_restarts=PENDING)) == [RestartFlannel(name(0), conf(text(0)))]
+    assert restart(on(0, text(0), pending_restarts=PENDING, active="inactive")) == [
+        RemoveFile(name(0), RESTART_PENDING)
+    ]
     with pytest.raises(MissingFactError):
         restart(healthy(0))
-    assert restart(on(0, text(0), pending_restarts=True))[0].after(healthy(0)) == healthy(0)
+    assert restart(on(0, text(0), pending_restarts=PENDING))[0].after(healthy(0)) == healthy(0)
 
 
-def test_the_note_of_the_file_stays_while_hosts_are_missing() -> None:
-    facts = on(0, text(0), found=text(0, 1, 2), kept=(MINE,))
+def test_saved_original_stays_while_hosts_are_missing() -> None:
+    facts = on(0, text(0), found=text(0, 1, 2), saved_leases=(MINE,))
     assert remove_original(facts, whole=False) == []
     assert [c.path for c in remove_original(facts, whole=True) if isinstance(c, RemoveFile)] == [ORIGINAL]
     assert [c.path for c in remove_saved_leases(facts) if isinstance(c, RemoveFile)] == [LEASES]
     assert remove_saved_leases(on(0, text(0))) == []
 
 
-def test_the_abort_puts_it_back() -> None:
-    facts = on(0, text(0), found=text(0, 1, 2), pending_restarts=True, kept=(MINE,))
-    assert believed(facts, roll_back(facts, restarts=False)) == on(0, text(0, 1, 2))
+def test_abort_restores_flannel() -> None:
+    facts = on(0, text(0), found=text(0, 1, 2), pending_restarts=PENDING, saved_leases=(MINE,))
+    assert simulated(facts, roll_back(facts, restarts=False)) == on(0, text(0, 1, 2))
     restarted = roll_back(on(0, text(0), found=text(0, 1, 2)), restarts=True)
     assert [c.config.text for c in restarted if isinstance(c, RestartFlannel)] == [text(0, 1, 2)]
     stopped = roll_back(on(0, text(0), found=text(0, 1, 2), active="inactive"), restarts=True)
     assert not [c for c in stopped if isinstance(c, RestartFlannel)]
-    began = replace(facts, flannel=replace(facts.flannel, began=True))  # type: ignore[type-var]
+    began = with_clients(facts, replace(flannel_facts.flannel_of(facts), began=PENDING))
     assert not [c for c in roll_back(facts, restarts=True) if isinstance(c, RestartFlannel)]
-    assert [c for c in roll_back(began, restarts=True) if isinstance(c, RestartFlannel)], "killed in the restart"
-    owed_alone = on(0, text(0), pending_restarts=True)  # of a survivor that was named alone already
-    assert believed(owed_alone, roll_back(owed_alone, restarts=True)) == on(0, text(0))
+    assert [c for c in roll_back(began, restarts=True) if isinstance(c, RestartFlannel)], "killed during the restart"
+    pending_only = on(0, text(0), pending_restarts=PENDING)  # it already listed only the survivor
+    assert simulated(pending_only, roll_back(pending_only, restarts=True)) == on(0, text(0))
     assert roll_back(on(0, text(0)), restarts=True) == []
     assert roll_back(healthy(0), restarts=True) == []
 
 
-def test_without_a_quorum_an_abort_restarts_nothing_wherever_it_is_cut_off() -> None:
-    """It has removed the note of the restart by then."""
-    facts = on(0, text(0), found=text(0, 1, 2), pending_restarts=True, kept=(MINE,))
+def test_interrupted_abort_without_quorum_restarts_nothing() -> None:
+    """The interrupted abort may already have removed the pending restart."""
+    facts = on(0, text(0), found=text(0, 1, 2), pending_restarts=PENDING, saved_leases=(MINE,))
     changes = roll_back(facts, restarts=False)
-    for cut_after in range(len(changes) + 1):
-        now = believed(facts, changes[:cut_after])
+    for interrupted_after in range(len(changes) + 1):
+        now = simulated(facts, changes[:interrupted_after])
         again = roll_back(now, restarts=False)
-        assert not any(isinstance(change, RestartFlannel) for change in again), cut_after
-        assert believed(now, again) == on(0, text(0, 1, 2))
+        assert not any(isinstance(change, RestartFlannel) for change in again), interrupted_after
+        assert simulated(now, again) == on(0, text(0, 1, 2))
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_an_abort_that_was_cut_off_before_the_note_of_the_leases_removes_it(restarts: bool) -> None:
-    """Of a flanneld that named the survivor alone: it was not edited, and its restart is owed no more."""
-    facts = on(0, text(0), pending_restarts=True, kept=(MINE,))
-    now = believed(facts, roll_back(facts, restarts=restarts)[:1])
-    assert now == on(0, text(0), kept=(MINE,))
+def test_resumed_abort_removes_the_saved_leases(restarts: bool) -> None:
+    """flanneld already listed only the survivor, so it was not edited, and its pending restart is already cleared."""
+    facts = on(0, text(0), pending_restarts=PENDING, saved_leases=(MINE,))
+    now = simulated(facts, roll_back(facts, restarts=restarts)[:1])
+    assert now == on(0, text(0), saved_leases=(MINE,))
     again = roll_back(now, restarts=restarts)
     assert not [change for change in again if isinstance(change, RestartFlannel)]
-    assert believed(now, again) == on(0, text(0))
+    assert simulated(now, again) == on(0, text(0))
 
 
-def test_a_restart_in_which_an_abort_was_cut_off_is_made_again() -> None:
+def test_resumed_abort_repeats_an_interrupted_restart() -> None:
     facts = on(0, text(0), found=text(0, 1, 2))
     changes = roll_back(facts, restarts=True)
-    for cut_after in range(len(changes)):
-        now = believed(facts, changes[:cut_after])
+    for interrupted_after in range(len(changes)):
+        now = simulated(facts, changes[:interrupted_after])
         again = roll_back(now, restarts=True)
         assert [c for c in again if isinstance(c, RestartFlannel)] == [RestartFlannel(name(0), conf(text(0, 1, 2)))]
-        assert believed(now, again) == on(0, text(0, 1, 2))
+        assert simulated(now, again) == on(0, text(0, 1, 2))
 
 
-def test_somebody_else_at_work_is_noticed() -> None:
-    assert was_edited_externally(on(0, "# new\n" + text(0), found=text(0, 1, 2)), URLS, KNOWN)
-    assert not was_edited_externally(on(0, text(0), found=text(0, 1, 2)), URLS, KNOWN)
-    assert not was_edited_externally(on(0, text(0)), URLS, KNOWN)
+def test_external_edit_is_detected() -> None:
+    assert check_not_edited_externally(on(0, "# new\n" + text(0), found=text(0, 1, 2)), URLS, KNOWN)
+    assert not check_not_edited_externally(on(0, text(0), found=text(0, 1, 2)), URLS, KNOWN)
+    assert not check_not_edited_externally(on(0, text(0)), URLS, KNOWN)
 
 
 # The verdict
 
 
-def test_hosts_that_agree_owe_nothing() -> None:
+def test_correct_endpoints_leave_nothing_pending() -> None:
     found = diagnose(inventory(), survey(*(on(n, text(n, *({0, 1, 2} - {n}))) for n in range(3))))
     assert found.verdict is Verdict.HEALTHY
 
 
 @pytest.mark.parametrize(
-    ("last", "owed"),
+    ("last", "pending"),
     [
-        (on(2, text(2)), f"{name(2)}: FLANNEL_ETCD_ENDPOINTS does not name the member on {name(0)}"),
-        (on(2, text(0, 1, 2).replace(name(1), "vip")), "names https://vip:2379, which is no member"),
-        (on(2, text(0, 1, 2), pending_restarts=True), f"a restart of flanneld on {name(2)}"),
-        (on(2, text(0, 1, 2), kept=()), f"{name(2)} remembers which leases"),
-        (on(2, text(0, 1, 2), found=text(2, 0, 1)), f"{name(2)} remembers how Flannel's"),
+        (on(2, text(2)), f"{name(2)}: FLANNEL_ETCD_ENDPOINTS does not list the member on {name(0)}"),
+        (on(2, text(0, 1, 2).replace(name(1), "vip")), "lists https://vip:2379, which is not a member"),
+        (on(2, text(0, 1, 2), pending_restarts=PENDING), f"{name(2)}: A restart of flanneld is pending."),
+        (on(2, text(0, 1, 2), saved_leases=()), f"{name(2)}: A recovery saved {LEASES}"),
+        (on(2, text(0, 1, 2), found=text(2, 0, 1)), f"{name(2)}: A recovery saved {ORIGINAL}"),
     ],
 )
-def test_what_a_killed_run_left_is_owed(last: HostFacts, owed: str) -> None:
+def test_leftovers_of_a_killed_run_are_pending(last: HostFacts, pending: str) -> None:
     found = diagnose(inventory(), survey(on(0, text(0, 1, 2)), healthy(1), last))
     assert found.verdict is Verdict.UNFINISHED
-    assert any(owed in line for line in found.proof)
+    assert any(pending in line for line in found.proof)
     assert found.path
 
 
-def test_while_hosts_are_missing_the_found_file_is_no_debt() -> None:
+def test_saved_original_is_not_pending_while_hosts_are_missing() -> None:
     alone = replace(on(0, text(0), found=text(0, 1, 2)), api=healthy(0, members(0)).api)
     found = diagnose(inventory(lost=(1, 2)), survey(alone, silent(1), silent(2)))
     assert found.verdict is Verdict.HEALTHY
 
 
-def test_an_abort_says_so_and_checks_see_an_owed_restart() -> None:
-    facts = on(0, text(0), found=text(0, 1, 2), pending_restarts=True)
-    assert "Flannel's configuration is put back" in rollback_actions(
-        replace(facts, marker=marker_for(healthy(0), mark()))
-    )
-    assert any(RESTART_PENDING in line for line in check_no_leftovers(facts))
+def test_abort_lists_the_file_and_checks_report_the_pending_restart() -> None:
+    facts = on(0, text(0), found=text(0, 1, 2), pending_restarts=PENDING)
+    assert "Restore /etc/sysconfig/flanneld." in rollback_actions(replace(facts, marker=marker_for(healthy(0), mark())))
+    assert any(RESTART_PENDING in problem.summary for problem in check_no_leftovers(facts))
     assert check_no_leftovers(on(0, text(0))) == []
