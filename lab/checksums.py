@@ -18,15 +18,12 @@ the node service and docker's unit start it again.
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING
 
 from lab import runtimes
 from lab.errors import LabError
+from lab.hosts import LabHosts
 from lab.parallel import in_parallel
 from lab.spec import Host
-
-if TYPE_CHECKING:
-    from lab.cluster import Lab
 
 PLACES = (
     "/etc",
@@ -83,7 +80,7 @@ start 'process sshd' "$(systemctl show --property=MainPID --value ssh)"
 """
 
 
-def of_host(lab: Lab, host: Host) -> dict[str, str]:
+def of_host(lab: LabHosts, host: Host) -> dict[str, str]:
     """Everything comparable about one host; `{"power": "off"}` if it has none."""
     if not lab.is_on(host):
         return {"power": "off"}
@@ -112,7 +109,7 @@ def of_host(lab: Lab, host: Host) -> dict[str, str]:
     return result
 
 
-def of_lab(lab: Lab) -> dict[str, dict[str, str]]:
+def of_lab(lab: LabHosts) -> dict[str, dict[str, str]]:
     """Host name → everything comparable about it."""
     answers = in_parallel(lambda host: of_host(lab, host), lab.machines)
     return {host.name: answer for host, answer in zip(lab.machines, answers, strict=True)}

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import errno
-import json
 import os
-import shlex
 import shutil
 import time
 from collections.abc import Callable, Iterable
@@ -26,15 +24,13 @@ from lab import (
     provision,
     requirements,
     rootfs,
-    runtimes,
     saved,
     state,
     wait,
 )
-from lab.client import Client
 from lab.errors import LabError
 from lab.parallel import in_parallel
-from lab.shell import Completed
+from lab.power import PoweredHosts
 from lab.spec import Host, Spec
 from lab.state import Record
 
@@ -42,19 +38,11 @@ HOWS = ("dead", "data", "destroyed", "stopped", "masked")
 WHOLE = "whole"
 
 
-class Lab:
+class Lab(PoweredHosts):
     """Hosts that boot, etcd on them, and everything that can happen to them. Hosts are given by name, short or full.
 
     `hosts` are those of etcd, `machines` all of them: those beside the cluster, too.
     """
-
-    def __init__(self, record: Record) -> None:
-        self.record = record
-        self.hosts = record.hosts
-        self.machines = record.machines
-        self.inventory_path = record.directory / "inventory.yaml"
-        self.secrets = record.directory / "secrets"
-        self.runtime = runtimes.of(record.spec)
 
     # -- coming and going ------------------------------------------------------------------------------------------
 
@@ -152,147 +140,6 @@ class Lab:
                 path.unlink()
         (self.record.directory / "lab.json").unlink()
 
-    # -- looking -----------------------------------------------------------------------------------------------------
-
-    def host(self, name: str | Host) -> Host:
-        """The host called `name`: full or short. LabError if there is none."""
-        if isinstance(name, Host):
-            return name
-        for host in self.machines:
-            if name in (host.name, host.short):
-                return host
-        known = ", ".join(host.short for host in self.machines)
-        raise LabError(f"the lab {self.record.spec.name!r} has no host {name!r}; it has {known}")
-
-    def is_on(self, host: str | Host) -> bool:
-        """Whether the host has power."""
-        return machine.is_on(self.record, self.host(host))
-
-    def run(
-        self, host: str | Host, command: str, *, timeout: float = 60, stdin: str | None = None, check: bool = True
-    ) -> Completed:
-        """Run a shell line on the host as root, without SSH.
-
-        Args:
-            host: where.
-            command: for /bin/bash -c.
-            timeout: seconds.
-            stdin: text for its standard input.
-            check: raise LabError unless it exits with 0.
-        """
-        return machine.run_inside(self.record, self.host(host), command, timeout=timeout, stdin=stdin, check=check)
-
-    def etcdctl(self, host: str | Host, *arguments: str, timeout: float = 30, check: bool = True) -> Completed:
-        """Run etcdctl (v3) on the host against its own member; a single argument is shell text, as in `put a b`."""
-        where = self.host(host)
-        text = arguments[0] if len(arguments) == 1 else shlex.join(arguments)
-        tls = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/peer.crt --key /etc/etcd/peer.key"
-        line = f"{self.runtime.etcdctl} --endpoints {where.client_url} {tls} {text}"
-        return self.run(where, line, timeout=timeout, check=check)
-
-    def client(self, host: str | Host, timeout: float = 5) -> Client:
-        """A client of one member, from outside."""
-        return Client(self.host(host).address, self.secrets, timeout)
-
-    def healthy(self, host: str | Host) -> bool:
-        """Whether the member on this host answers a linearizable read."""
-        client = self.client(host, timeout=1)
-        try:
-            return client.healthy()
-        finally:
-            client.close()
-
-    def wait_healthy(self, hosts: Iterable[str | Host] | None = None, within: float = 60) -> None:
-        """Wait until every member (or those on `hosts`) answers linearizable reads; seconds."""
-        wanted = list(self.hosts) if hosts is None else [self.host(one) for one in hosts]
-
-        def one(host: Host) -> None:
-            wait.until(
-                lambda: self.healthy(host), f"etcd on {host.name} answers a linearizable read", within, every=0.2
-            )
-
-        in_parallel(one, wanted)
-
-    def leader(self) -> Host:
-        """The host of the leader, which speaks for the cluster.
-
-        Raises:
-            LabError: no member says that it leads.
-        """
-        for host in self.hosts:
-            own, led_by = self._ids(host)
-            if own and own == led_by:
-                return host
-        raise LabError("no member says that it leads")
-
-    def lead(self, host: str | Host) -> None:
-        """Make a host's member the leader."""
-        before, where = self.leader(), self.host(host)
-        if before != where:
-            self.etcdctl(before, "move-leader", f"{self._ids(where)[0]:x}")
-
-    def _ids(self, host: Host) -> tuple[int, int]:
-        """The ID of a host's member and that of its leader; 0 for what it does not say."""
-        done = self.etcdctl(host, "endpoint", "status", "-w", "json", check=False)
-        if done.returncode:
-            return 0, 0
-        said = json.loads(done.stdout)[0]["Status"]
-        return said["header"]["member_id"], said["leader"]
-
-    # -- power -------------------------------------------------------------------------------------------------------
-
-    def power_off(self, *hosts: str | Host) -> None:
-        """Power loss on all of these at once: no shutdown, no word to the peers."""
-        machine.cut_power(self.record, tuple(map(self.host, hosts)))
-
-    def boot(self, *hosts: str | Host, wipe: bool = False, new: bool = False, certificates: bool = True) -> None:
-        """Give power to hosts that have none, and wait until sshd answers.
-
-        Args:
-            hosts: which.
-            wipe: empty etcd's data directory first.
-            new: as newly installed machines under the same names (same addresses, keys and certificates).
-            certificates: `new` ones without etcd's, and without the CA.
-        """
-        wanted = list(map(self.host, hosts))
-        inotify.require(len(wanted))
-        for host in wanted:
-            if self.is_on(host):
-                raise LabError(f"{host.name} is already switched on")
-            if new:
-                provision.provision(self.record, host, self.secrets, certificates=certificates)
-            elif wipe and host in self.hosts:
-                provision.empty_data(self.record, host)
-        for host in wanted:
-            machine.switch_on(self.record, host)
-        in_parallel(lambda host: machine.wait_reachable(self.record, host), wanted)
-
-    def destroy_data(self, host: str | Host) -> None:
-        """Destroy the contents of etcd's data directory; the host must be without power."""
-        where = self.host(host)
-        if self.is_on(where):
-            raise LabError(f"{where.name} has power; take it first: its etcd would go on with what it has open")
-        provision.empty_data(self.record, where)
-
-    def reboot(self, *hosts: str | Host, within: float = 90) -> None:
-        """Clean reboot from inside, all at once; returns when sshd answers again."""
-        wanted = list(map(self.host, hosts))
-        before = {host: machine.boot_id(self.record, host) for host in wanted}
-        for host in wanted:
-            self.run(host, "systemctl reboot", check=False)
-
-        def back(host: Host) -> bool:
-            try:
-                return machine.boot_id(self.record, host) != before[host]
-            except (LabError, OSError):
-                return False  # between two boots
-
-        def one(host: Host) -> None:
-            wait.until(lambda: back(host), f"{host.name} has rebooted", within)
-            machine.wait_reachable(self.record, host, within)
-
-        in_parallel(one, wanted)
-
     # -- breaking and mending ----------------------------------------------------------------------------------------
 
     def break_hosts(self, hosts: Iterable[str | Host], how: str, *, reboot_survivor: bool = False) -> None:
@@ -326,14 +173,6 @@ class Lab:
                 self.destroy_data(host)
         if how != "dead":
             self.boot(*broken)
-
-    def wait_peers_listen(self, hosts: Iterable[str | Host], within: float = 60) -> None:
-        """Wait until etcd listens for its peers (port 2380) on each of `hosts`; seconds."""
-
-        def one(host: Host) -> None:
-            wait.until(lambda: machine.listens(self.record, host, 2380), f"etcd on {host.name} listens on 2380", within)
-
-        in_parallel(one, map(self.host, hosts))
 
     def heal(self) -> None:
         """Make the cluster whole: with what the hosts hold where that is enough, else as it was after `up`."""

@@ -9,16 +9,14 @@ import json
 import os
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from lab import pki, standins, wait
 from lab.docker import File, Link
+from lab.hosts import LabHosts
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.state import Record
-
-if TYPE_CHECKING:
-    from lab.cluster import Lab
 
 CONF = "/etc/sysconfig/flanneld"
 UNIT = "flanneld.service"
@@ -113,24 +111,24 @@ def files(record: Record, host: Host, secrets: Path) -> Iterable[File | Link]:
     yield Link(f"etc/systemd/system/multi-user.target.wants/{UNIT}", f"/etc/systemd/system/{UNIT}")
 
 
-def v2(lab: Lab, host: Host, words: str, key: str) -> Any:
+def v2(lab: LabHosts, host: Host, words: str, key: str) -> Any:
     """What etcd's v2 API on a host answers of a key; `words` are curl's, as in `-X PUT -d value=1`."""
     tls = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/peer.crt --key /etc/etcd/peer.key"
     return json.loads(lab.run(host, f"curl -sS --max-time 5 {tls} {words} '{host.client_url}/v2/keys{key}'").stdout)
 
 
-def write_network(lab: Lab) -> None:
+def write_network(lab: LabHosts) -> None:
     """What Flannel reads at its start."""
     v2(lab, lab.hosts[0], f"-X PUT --data-urlencode 'value={json.dumps(NETWORK)}'", f"{PREFIX}/config")
 
 
-def leases(lab: Lab, host: Host) -> dict[str, str]:
+def leases(lab: LabHosts, host: Host) -> dict[str, str]:
     """Subnet → the address of the host that has leased it, as the member on a host lists them with a quorum."""
     nodes = v2(lab, host, "", f"{PREFIX}/subnets?quorum=true").get("node", {}).get("nodes", [])
     return {os.path.basename(one["key"]): json.loads(one["value"])["PublicIP"] for one in nodes}
 
 
-def wait_ready(lab: Lab, hosts: Iterable[Host] | None = None, within: float = 60) -> None:
+def wait_ready(lab: LabHosts, hosts: Iterable[Host] | None = None, within: float = 60) -> None:
     """Wait until flanneld has its lease on every host, or on these; seconds."""
 
     def one(host: Host) -> None:
@@ -140,7 +138,7 @@ def wait_ready(lab: Lab, hosts: Iterable[Host] | None = None, within: float = 60
     in_parallel(one, list(lab.record.with_flannel if hosts is None else hosts))
 
 
-def begin(lab: Lab) -> None:
+def begin(lab: LabHosts) -> None:
     """Write the network, and have flanneld lease a subnet on every host."""
     write_network(lab)
     in_parallel(lambda host: lab.run(host, f"systemctl restart --no-block {UNIT}"), lab.record.with_flannel)

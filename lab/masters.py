@@ -6,20 +6,15 @@ stand-ins: lab/standins.
 
 from __future__ import annotations
 
-import base64
-import json
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from lab import machine, pki, standins, wait
 from lab.docker import File, Link
+from lab.hosts import LabHosts
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.state import Record
-
-if TYPE_CHECKING:
-    from lab.cluster import Lab
 
 FOLDER = "etc/origin/master"
 CONFIG = f"/{FOLDER}/master-config.yaml"
@@ -161,7 +156,7 @@ def files(record: Record, host: Host, secrets: Path) -> Iterable[File]:
     yield File(CONFIG.lstrip("/"), config(record, host), 0o600)
     yield File(f"{FOLDER}/master.env", "DEBUG_LOGLEVEL=2\nNO_PROXY=.svc,.cluster.local,172.30.0.1\n", 0o600)
     for place in (f"{FOLDER}/admin.kubeconfig", "root/.kube/config"):
-        yield File(place, kubeconfig(host, secrets), 0o600)
+        yield File(place, pki.kubeconfig(host, secrets), 0o600)
     for name, source in (
         ("master.etcd-ca.crt", secrets / "ca/ca.crt"),
         ("master.etcd-client.crt", own / "etcd-client.crt"),
@@ -192,31 +187,12 @@ def unit_files() -> Iterable[File | Link]:
         yield Link(f"etc/systemd/system/multi-user.target.wants/{unit}", f"/etc/systemd/system/{unit}")
 
 
-def kubeconfig(host: Host, secrets: Path) -> str:
-    """The administrator's, for the API of this host; JSON is YAML."""
-
-    def data(path: str) -> str:
-        return base64.b64encode((secrets / path).read_bytes()).decode("ascii")
-
-    cluster = {"certificate-authority-data": data("master-ca/ca.crt"), "server": f"https://{host.name}:8443"}
-    user = {"client-certificate-data": data("admin.crt"), "client-key-data": data("admin.key")}
-    said = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [{"name": "lab", "cluster": cluster}],
-        "users": [{"name": "system:admin", "user": user}],
-        "contexts": [{"name": "lab", "context": {"cluster": "lab", "user": "system:admin"}}],
-        "current-context": "lab",
-    }
-    return json.dumps(said, indent=1) + "\n"
-
-
 def oc(host: Host, words: str) -> str:
     """The command line of `oc` against one host's own API."""
     return f"oc --config=/{FOLDER}/admin.kubeconfig --server=https://{host.name}:8443 --request-timeout=15s {words}"
 
 
-def edit_config(lab: Lab, host: Host, lines: str) -> None:
+def edit_config(lab: LabHosts, host: Host, lines: str) -> None:
     """Change `c`, what master-config.yaml says, and write it anew, as the installer's later tasks do (sorted keys)."""
     script = (
         f"import yaml\np = '{CONFIG}'\nc = yaml.safe_load(open(p))\n{lines}\n"
@@ -225,7 +201,7 @@ def edit_config(lab: Lab, host: Host, lines: str) -> None:
     lab.run(host, "python3 -", stdin=script)
 
 
-def ready(lab: Lab, host: Host) -> bool:
+def ready(lab: LabHosts, host: Host) -> bool:
     """The API of this host says that it is ready, and the controllers that they are well."""
     if not all(machine.listens(lab.record, host, port) for port in (8443, 8444)):
         return False  # asked again and again, `oc` would take the processors from those that it waits for
@@ -234,7 +210,7 @@ def ready(lab: Lab, host: Host) -> bool:
     return (api.stdout, controllers.stdout) == ("ok", "ok")
 
 
-def wait_ready(lab: Lab, hosts: Iterable[Host] | None = None, within: float = 90) -> None:
+def wait_ready(lab: LabHosts, hosts: Iterable[Host] | None = None, within: float = 90) -> None:
     """Wait until API and controllers are there on every host, or on these; seconds."""
 
     def one(host: Host) -> None:

@@ -6,6 +6,8 @@ both extended key usages on server and peer, 1825 days, a CA called etcd-signer@
 
 from __future__ import annotations
 
+import base64
+import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -90,6 +92,25 @@ def make_all(directory: Path, hosts: tuple[Host, ...], ssh_user: str, ssh_port: 
         shown = [f"[{name}]:{ssh_port}" if ssh_port != 22 else name for name in where]
         lines.append(f"{','.join(shown)} {kind} {key}\n")
     (directory / "known_hosts").write_text("".join(lines), encoding="ascii")
+
+
+def kubeconfig(host: Host, secrets: Path) -> str:
+    """Return the administrator's kubeconfig for this host's API server, as JSON (which is valid YAML)."""
+
+    def data(path: str) -> str:
+        return base64.b64encode((secrets / path).read_bytes()).decode("ascii")
+
+    cluster = {"certificate-authority-data": data("master-ca/ca.crt"), "server": f"https://{host.name}:8443"}
+    user = {"client-certificate-data": data("admin.crt"), "client-key-data": data("admin.key")}
+    content = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{"name": "lab", "cluster": cluster}],
+        "users": [{"name": "system:admin", "user": user}],
+        "contexts": [{"name": "lab", "context": {"cluster": "lab", "user": "system:admin"}}],
+        "current-context": "lab",
+    }
+    return json.dumps(content, indent=1) + "\n"
 
 
 def _make_ssh_key(path: Path, comment: str) -> None:

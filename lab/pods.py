@@ -9,7 +9,7 @@ import json
 from collections.abc import Iterable
 from pathlib import Path
 
-from lab import images, masters, standins
+from lab import images, pki, standins
 from lab.docker import File, Link
 from lab.spec import Host
 
@@ -252,7 +252,7 @@ def master_manifest(component: str, port: int, listen: str = "") -> str:
 def files(host: Host, secrets: Path) -> Iterable[File | Link]:
     """What makes a master one whose parts are static pods."""
     own = secrets / host.short
-    yield File("etc/origin/node/node.kubeconfig", masters.kubeconfig(host, secrets), 0o600)
+    yield File("etc/origin/node/node.kubeconfig", pki.kubeconfig(host, secrets), 0o600)
     yield File("etc/origin/node/client-ca.crt", (secrets / "master-ca/ca.crt").read_bytes(), 0o600)
     both = (own / "master.crt").read_bytes() + (own / "master.key").read_bytes()
     yield File("etc/origin/node/certificates/kubelet-server-current.pem", both, 0o600)

@@ -11,16 +11,13 @@ import re
 import shutil
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from lab import cgroups, inotify, machine, state
 from lab.errors import LabError
 from lab.parallel import in_parallel
+from lab.power import PoweredHosts
 from lab.shell import run
 from lab.spec import Host
-
-if TYPE_CHECKING:
-    from lab.cluster import Lab
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,19 +37,19 @@ class Saved:
     healthy: bool
 
 
-def directory(lab: Lab, name: str) -> Path:
+def directory(lab: PoweredHosts, name: str) -> Path:
     """Where the state called `name` is kept."""
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]*", name):
         raise LabError(f"state {name!r}: letters, digits, dots, hyphens and underscores only")
     return lab.record.directory / "states" / name
 
 
-def names(lab: Lab) -> list[str]:
+def names(lab: PoweredHosts) -> list[str]:
     """The states kept of this lab."""
     return sorted(path.parent.name for path in (lab.record.directory / "states").glob("*/state.json"))
 
 
-def save(lab: Lab, name: str) -> None:
+def save(lab: PoweredHosts, name: str) -> None:
     """Keep the present state of all hosts under `name`."""
     target = directory(lab, name)
     part = target.with_name(f".{name}.part")
@@ -78,7 +75,7 @@ def save(lab: Lab, name: str) -> None:
     part.rename(target)
 
 
-def restore(lab: Lab, name: str) -> None:
+def restore(lab: PoweredHosts, name: str) -> None:
     """Put the state called `name` back; returns when its hosts answer, and those that were healthy are so again.
 
     Hosts with data boot first: an emptied one that boots while no survivor listens founds a new cluster with the same
@@ -112,7 +109,7 @@ def restore(lab: Lab, name: str) -> None:
     lab.wait_healthy([host for host, one in hosts.items() if one.healthy])
 
 
-def _boot(lab: Lab, wanted: list[Host], hosts: dict[Host, Saved]) -> None:
+def _boot(lab: PoweredHosts, wanted: list[Host], hosts: dict[Host, Saved]) -> None:
     """Boot; where etcd was stopped, without it, though its unit stays enabled."""
 
     def wants(host: Host) -> Path:
@@ -128,7 +125,7 @@ def _boot(lab: Lab, wanted: list[Host], hosts: dict[Host, Saved]) -> None:
         lab.run(host, f"ln -s {lab.runtime.wants_points_at} /{lab.runtime.wants}")
 
 
-def look(lab: Lab, host: Host) -> Saved:
+def look(lab: PoweredHosts, host: Host) -> Saved:
     """What would be recorded of this host now."""
     if not lab.is_on(host):
         return Saved(powered=False, stopped=False, empty=False, healthy=False)

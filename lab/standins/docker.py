@@ -21,23 +21,23 @@ from typing import Any, NoReturn
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 import containers  # type: ignore[import-not-found]
 from containers import Container, ContainerError, Volume
-from docker_show import Refused, inspect, logs, options_of, ps  # type: ignore[import-not-found]
+from docker_show import RefusedError, inspect, logs, options_of, ps  # type: ignore[import-not-found]
 
 
 def read_env_file(path: str) -> dict[str, str]:
-    """Variables as docker reads them: lines, nothing unquoted. Raises Refused."""
+    """Variables as docker reads them: lines, nothing unquoted. Raises RefusedError."""
     found: dict[str, str] = {}
     try:
         text = Path(path).read_text(encoding="utf-8")
     except OSError as error:
-        raise Refused(f"docker: open {path}: {(error.strerror or '').lower()}.", 125) from None
+        raise RefusedError(f"docker: open {path}: {(error.strerror or '').lower()}.", 125) from None
     for raw in text.splitlines():
         line = raw.lstrip(" \t")
         if not line or line.startswith("#"):
             continue
         name, equals, value = line.partition("=")
         if not name or re.search(r"[ \t]", name):
-            raise Refused(
+            raise RefusedError(
                 f"docker: poorly formatted environment: variable '{name}' has white spaces.\nSee 'docker run --help'.",
                 125,
             )
@@ -51,10 +51,10 @@ def read_env_file(path: str) -> dict[str, str]:
 def _volume(text: str) -> Volume:
     parts = text.split(":")
     if len(parts) not in (2, 3) or not all(part.startswith("/") for part in parts[:2]):
-        raise Refused(f"docker: Error response from daemon: invalid volume specification: '{text}'.", 125)
+        raise RefusedError(f"docker: Error response from daemon: invalid volume specification: '{text}'.", 125)
     modes = parts[2].split(",") if len(parts) == 3 else []
     if unknown := [mode for mode in modes if mode not in ("ro", "rw", "z", "Z", "rslave", "rshared")]:
-        raise Refused(f"docker: Error response from daemon: invalid mode: {','.join(unknown)}.", 125)
+        raise RefusedError(f"docker: Error response from daemon: invalid mode: {','.join(unknown)}.", 125)
     return Volume(parts[0], parts[1], "ro" in modes)
 
 
@@ -64,9 +64,9 @@ def _made(words: list[str], *, start: bool) -> tuple[dict[str, list[str]], Conta
     values = "name v,volume env-file e,env net,network entrypoint l,label w,workdir u,user"
     given, rest = options_of(words, flags, values, first_only=True)
     if not rest:
-        raise Refused("\"docker run\" requires at least 1 argument(s).\nSee 'docker run --help'.", 125)
+        raise RefusedError("\"docker run\" requires at least 1 argument(s).\nSee 'docker run --help'.", 125)
     if start and given.get("net", ["bridge"])[-1] != "host":
-        raise Refused("docker: Error response from daemon: this stand-in has --net=host only.", 125)
+        raise RefusedError("docker: Error response from daemon: this stand-in has --net=host only.", 125)
     environment: dict[str, str] = {}
     for path in given.get("env-file", []):
         environment |= read_env_file(path)
@@ -76,7 +76,7 @@ def _made(words: list[str], *, start: bool) -> tuple[dict[str, list[str]], Conta
     labels = dict(text.partition("=")[::2] for text in given.get("l", []))
     command = [*given.get("entrypoint", [])[-1:], *rest[1:]]
     if not command:
-        raise Refused("docker: Error response from daemon: No command specified.", 125)
+        raise RefusedError("docker: Error response from daemon: No command specified.", 125)
     try:
         container = containers.create(
             given.get("name", [f"standin_{os.getpid()}"])[-1],
@@ -91,7 +91,7 @@ def _made(words: list[str], *, start: bool) -> tuple[dict[str, list[str]], Conta
     except ContainerError as error:
         if "manifest" in str(error):
             print(f"Unable to find image '{rest[0]}' locally", file=sys.stderr)
-        raise Refused(f"docker: Error response from daemon: {error}.\nSee 'docker run --help'.", 125) from None
+        raise RefusedError(f"docker: Error response from daemon: {error}.\nSee 'docker run --help'.", 125) from None
     return given, container
 
 
@@ -109,7 +109,7 @@ def copy(words: list[str]) -> int:
         at = containers.image_root(containers.find(name).image) / path.lstrip("/")
         shutil.copy(at, rest[1], follow_symlinks="L" in given)
     except (ContainerError, OSError):
-        raise Refused(f"Error: No such container:path: {name}:{path}") from None
+        raise RefusedError(f"Error: No such container:path: {name}:{path}") from None
     return 0
 
 
@@ -176,20 +176,20 @@ def execute(words: list[str]) -> int:
     """docker exec."""
     given, rest = options_of(words, "i,interactive t,tty d,detach privileged", "e,env u,user", first_only=True)
     if len(rest) < 2:
-        raise Refused("\"docker exec\" requires at least 2 argument(s).\nSee 'docker exec --help'.")
+        raise RefusedError("\"docker exec\" requires at least 2 argument(s).\nSee 'docker exec --help'.")
     if "t" in given and not sys.stdin.isatty():
-        raise Refused("the input device is not a TTY")
+        raise RefusedError("the input device is not a TTY")
     try:
         container = containers.find(rest[0])
     except ContainerError as error:
-        raise Refused(f"Error: {error}") from None
+        raise RefusedError(f"Error: {error}") from None
     environment = dict(text.partition("=")[::2] for text in given.get("e", []))
     try:
         process = containers.execute(
             container, rest[1:], environment, stdin=None if "i" in given else subprocess.DEVNULL
         )
     except ContainerError as error:
-        raise Refused(f"Error response from daemon: {error}") from None
+        raise RefusedError(f"Error response from daemon: {error}") from None
     code = int(process.wait())
     if code in (126, 127):
         print(f'rpc error: code = 2 desc = oci runtime error: exec failed: "{rest[1]}"', file=sys.stderr)
@@ -198,7 +198,7 @@ def execute(words: list[str]) -> int:
 
 def _each(command: str, rest: list[str], do: Any, *, echo: bool = True) -> int:
     if not rest:
-        raise Refused(f"\"docker {command}\" requires at least 1 argument(s).\nSee 'docker {command} --help'.")
+        raise RefusedError(f"\"docker {command}\" requires at least 1 argument(s).\nSee 'docker {command} --help'.")
     code = 0
     for word in rest:
         try:
@@ -245,14 +245,14 @@ def main(words: list[str]) -> int:
         return daemon(words[1:])
     try:
         if not words or words[0] not in COMMANDS:
-            raise Refused(f"docker: '{' '.join(words[:1])}' is not a docker command.\nSee 'docker --help'.")
+            raise RefusedError(f"docker: '{' '.join(words[:1])}' is not a docker command.\nSee 'docker --help'.")
         if not containers.SOCKET.exists():
-            raise Refused(
+            raise RefusedError(
                 "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?",
                 125 if words[0] == "run" else 1,
             )
         return int(COMMANDS[words[0]](words[1:]))
-    except Refused as refused:
+    except RefusedError as refused:
         print(refused, file=sys.stderr)
         return int(refused.code)
 

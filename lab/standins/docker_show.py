@@ -14,7 +14,7 @@ import containers  # type: ignore[import-not-found]
 from containers import Container, ContainerError
 
 
-class Refused(Exception):
+class RefusedError(Exception):
     """What is printed on stderr, and the exit code."""
 
     def __init__(self, text: str, code: int = 1) -> None:
@@ -27,7 +27,7 @@ def options_of(
 ) -> tuple[dict[str, list[str]], list[str]]:
     """Options by their first name, and the rest; `flags` and `values` are names as in `f,follow tail`.
 
-    With `first_only` what follows the first word that is no option is left alone. Raises Refused.
+    With `first_only` what follows the first word that is no option is left alone. Raises RefusedError.
     """
     names = {name: (group.split(",")[0], False) for group in flags.split() for name in group.split(",")}
     names |= {name: (group.split(",")[0], True) for group in values.split() for name in group.split(",")}
@@ -51,11 +51,11 @@ def options_of(
             name, equals, value = head, "", ""
         if name not in names:
             kind = "flag: " if word.startswith("--") else "shorthand flag: "
-            raise Refused(f"unknown {kind}{name!r} in {word}\nSee 'docker --help'.", 125)
+            raise RefusedError(f"unknown {kind}{name!r} in {word}\nSee 'docker --help'.", 125)
         known, takes = names[name]
         if takes and not equals:
             if not queue:
-                raise Refused(f"flag needs an argument: {word}\nSee 'docker --help'.", 125)
+                raise RefusedError(f"flag needs an argument: {word}\nSee 'docker --help'.", 125)
             value = queue.pop(0)
         given.setdefault(known, []).append(value if takes else value or "true")
     return given, rest
@@ -72,7 +72,7 @@ def _matches(container: Container, text: str) -> bool:
         return str(container.id).startswith(value)
     if key == "status":
         return value == ("running" if container.running else "exited")
-    raise Refused(f"Error response from daemon: Invalid filter '{key}'")
+    raise RefusedError(f"Error response from daemon: Invalid filter '{key}'")
 
 
 def _status(container: Container) -> str:
@@ -100,7 +100,7 @@ def _render(template: str, container: Container, full: bool) -> str:
             return str(container.labels.get(label[1], ""))
         if inner[:1] == "." and inner[1:] in fields:
             return str(fields[inner[1:]])
-        raise Refused(f"Template parsing error: template: :1: function {inner!r} not defined", 64)
+        raise RefusedError(f"Template parsing error: template: :1: function {inner!r} not defined", 64)
 
     return re.sub(r"\{\{(.*?)\}\}", one, template).replace("\\t", "\t")
 
@@ -109,7 +109,7 @@ def ps(words: list[str]) -> int:
     """docker ps."""
     given, rest = options_of(words, "a,all l,latest q,quiet no-trunc", "f,filter format n,last")
     if rest:
-        raise Refused("\"docker ps\" accepts no argument(s).\nSee 'docker ps --help'.")
+        raise RefusedError("\"docker ps\" accepts no argument(s).\nSee 'docker ps --help'.")
     found = [one for one in containers.all_containers() if all(_matches(one, text) for text in given.get("f", []))]
     status = any(text.startswith("status=") for text in given.get("f", []))
     if "l" in given or "n" in given:
@@ -241,10 +241,10 @@ def _stamped(text: bytes, since: float) -> bytes:
 
 
 def one_of(command: str, rest: list[str]) -> Container:
-    """The only container that is named. Raises Refused."""
+    """The only container that is named. Raises RefusedError."""
     if len(rest) != 1:
-        raise Refused(f"\"docker {command}\" requires exactly 1 argument(s).\nSee 'docker {command} --help'.")
+        raise RefusedError(f"\"docker {command}\" requires exactly 1 argument(s).\nSee 'docker {command} --help'.")
     try:
         return containers.find(rest[0])
     except ContainerError as error:
-        raise Refused(f"Error: {error}") from None
+        raise RefusedError(f"Error: {error}") from None

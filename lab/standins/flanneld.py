@@ -47,7 +47,7 @@ class EtcdError(Exception):
     """No endpoint did what it was asked; the message has each one's answer."""
 
 
-class Refused(Exception):
+class RefusedError(Exception):
     """etcd has answered, and says no: `code` is its errorCode."""
 
     def __init__(self, code: int, message: str) -> None:
@@ -66,7 +66,7 @@ class EtcdV2:
             self._tls.load_cert_chain(options["etcd-certfile"], options["etcd-keyfile"])
 
     def ask(self, method: str, key: str, **form: str) -> dict[str, Any]:
-        """One request, to the first endpoint that answers. Raises Refused, EtcdError."""
+        """One request, to the first endpoint that answers. Raises RefusedError, EtcdError."""
         said = []
         for url in self.urls:
             try:
@@ -96,7 +96,7 @@ class EtcdV2:
             return dict(said["node"])
         if "errorCode" not in said or said["errorCode"] >= 300:  # no v2 API, or a member without a leader
             raise ValueError(f"{answer.status} {text.strip()}")
-        raise Refused(int(said["errorCode"]), f"{said.get('message')} ({said.get('cause')})")
+        raise RefusedError(int(said["errorCode"]), f"{said.get('message')} ({said.get('cause')})")
 
 
 def options_from(words: list[str]) -> dict[str, str]:
@@ -125,7 +125,7 @@ class Lease:
     """The subnet of this host."""
 
     def __init__(self, etcd: EtcdV2, prefix: str, public: str) -> None:
-        """Take the lease that this host has already, or a free one. Raises EtcdError, Refused."""
+        """Take the lease that this host has already, or a free one. Raises EtcdError, RefusedError."""
         self._etcd, self._public = etcd, public
         self._folder = f"{prefix}/subnets"
         self.config: dict[str, Any] = json.loads(etcd.ask("GET", f"{prefix}/config")["value"])
@@ -134,7 +134,7 @@ class Lease:
         for subnet in (*own, *self._free()):
             try:
                 self._put(subnet, prevExist="true" if subnet in own else "false")
-            except Refused as refused:
+            except RefusedError as refused:
                 if refused.code not in (EXISTS, NOT_FOUND):
                     raise
                 continue  # somebody else was faster, or it has just expired
@@ -145,7 +145,7 @@ class Lease:
     def _own(self) -> list[ipaddress.IPv4Network]:
         try:
             nodes = self._etcd.ask("GET", self._folder).get("nodes") or []
-        except Refused:
+        except RefusedError:
             return []
         mine = [node for node in nodes if json.loads(node["value"])["PublicIP"] == self._public]
         return [ipaddress.IPv4Network(node["key"].rpartition("/")[2].replace("-", "/")) for node in mine]
@@ -163,7 +163,7 @@ class Lease:
         self._etcd.ask("PUT", key, value=value, ttl=str(TTL_SECONDS), **more)
 
     def renew(self) -> None:
-        """Give the lease its whole time again. Raises EtcdError, Refused."""
+        """Give the lease its whole time again. Raises EtcdError, RefusedError."""
         self._put(self.subnet)
 
     def text(self) -> str:
@@ -188,7 +188,7 @@ def main(words: list[str]) -> int:
         options = options_from(words)
         etcd = EtcdV2(options)
         lease = Lease(etcd, options["etcd-prefix"], address_of(options["iface"]))
-    except (EtcdError, Refused, OSError, ValueError) as error:
+    except (EtcdError, RefusedError, OSError, ValueError) as error:
         print(f"E1125 main.go] Couldn't fetch network config: {error}", file=sys.stderr)
         return 1
     file = Path(options["subnet-file"])
@@ -204,7 +204,7 @@ def main(words: list[str]) -> int:
         try:
             lease.renew()
             pause = max(1, TTL_SECONDS - 60 * int(options["subnet-lease-renew-margin"]))
-        except (EtcdError, Refused) as error:
+        except (EtcdError, RefusedError) as error:
             print(f"E1125 network.go] Error renewing lease: {error}", file=sys.stderr, flush=True)
             pause = AGAIN_SECONDS
 

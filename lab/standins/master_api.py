@@ -26,7 +26,7 @@ from urllib.parse import parse_qs, quote, urlsplit
 
 sys.path.insert(0, str(Path(__file__).parent))
 from etcd_gateway import Etcd, EtcdError, decode  # type: ignore[import-not-found]
-from watch_cache import Cache, Expired, entry  # type: ignore[import-not-found]
+from watch_cache import Cache, ExpiredError, entry  # type: ignore[import-not-found]
 
 START_SECONDS = 30
 KINDS = {"configmaps": "ConfigMap", "pods": "Pod"}
@@ -138,7 +138,7 @@ class Api(BaseHTTPRequestHandler):
             for event in self.caches[kind].watch(after, seconds or WATCH_SECONDS):
                 if event.key.startswith(below) and (not name or event.key.endswith(f"/{name}")):
                     self._event(event.type, _object(event.value, event.revision))
-        except Expired as error:  # the answer has begun: it is an event, too
+        except ExpiredError as error:  # the answer has begun: it is an event, too
             gone = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "Gone", "code": 410}
             self._event("ERROR", {**gone, "message": str(error)})
         self.wfile.write(b"0\r\n\r\n")

@@ -32,7 +32,7 @@ from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 
-class Refused(Exception):
+class RefusedError(Exception):
     """What is printed on stderr, and the exit code."""
 
     def __init__(self, text: str, code: int = 1) -> None:
@@ -53,7 +53,7 @@ def context_of(kubeconfig: Path) -> tuple[ssl.SSLContext, str]:
     try:
         said = yaml.safe_load(kubeconfig.read_text(encoding="utf-8"))
     except FileNotFoundError:
-        raise Refused(f"error: stat {kubeconfig}: no such file or directory") from None
+        raise RefusedError(f"error: stat {kubeconfig}: no such file or directory") from None
     cluster, user = said["clusters"][0]["cluster"], said["users"][0]["user"]
     context = ssl.create_default_context(cadata=_pem(cluster["certificate-authority-data"]))
     with tempfile.NamedTemporaryFile("w") as both:
@@ -74,32 +74,32 @@ class Server:
         self._place, self._context, self._seconds = urlsplit(url), context, seconds
 
     def ask(self, method: str, path: str, body: str = "") -> str:
-        """The answer's body. Raises Refused in oc's words."""
+        """The answer's body. Raises RefusedError in oc's words."""
         return "".join(self.stream(method, path, body))
 
     def stream(self, method: str, path: str, body: str = "") -> Iterator[str]:
-        """The answer's body as it comes: that of a watch is without end. Raises Refused in oc's words."""
+        """The answer's body as it comes: that of a watch is without end. Raises RefusedError in oc's words."""
         host, port = self._place.hostname or "", self._place.port or 443
         connection = http.client.HTTPSConnection(host, port, timeout=self._seconds, context=self._context)
         try:
             connection.request(method, path, body or None, {"Content-Type": "application/json"})
             answer = connection.getresponse()
             if answer.status >= 400:
-                raise Refused(_words(answer.read().decode()))
+                raise RefusedError(_words(answer.read().decode()))
             while line := answer.readline():
                 yield line.decode()
         except ConnectionRefusedError:
-            raise Refused(
+            raise RefusedError(
                 f"The connection to the server {host}:{port} was refused - did you specify the right host or port?"
             ) from None
         except ssl.SSLError as error:
-            raise Refused(f"Unable to connect to the server: x509: {error.reason}") from None
+            raise RefusedError(f"Unable to connect to the server: x509: {error.reason}") from None
         except TimeoutError:
-            raise Refused(
+            raise RefusedError(
                 "Unable to connect to the server: net/http: request canceled (Client.Timeout exceeded while awaiting headers)"
             ) from None
         except (OSError, http.client.HTTPException) as error:
-            raise Refused(f"Unable to connect to the server: {error or 'EOF'}") from None
+            raise RefusedError(f"Unable to connect to the server: {error or 'EOF'}") from None
         finally:
             connection.close()
 
@@ -142,7 +142,7 @@ def options_of(words: list[str]) -> tuple[dict[str, str], list[str]]:
 
 
 def run(words: list[str], stdin: str) -> str:
-    """What is printed on stdout. Raises Refused."""
+    """What is printed on stdout. Raises RefusedError."""
     options, rest = options_of(words)
     seconds = float(options["request-timeout"].rstrip("s")) if "request-timeout" in options else None
     context, default = context_of(kubeconfig_of(options))
@@ -170,20 +170,20 @@ def run(words: list[str], stdin: str) -> str:
         found = json.loads(server.ask("GET", path))
         wanted = re.fullmatch(r"jsonpath=\{\.data\.([a-z]+)\}", options.get("output", ""))
         return str(found["data"].get(wanted[1], "")) if wanted else json.dumps(found) + "\n"
-    raise Refused(f"error: this stand-in for oc does not know: {' '.join(rest)}")
+    raise RefusedError(f"error: this stand-in for oc does not know: {' '.join(rest)}")
 
 
 def login(options: dict[str, str], urls: list[str], context: ssl.SSLContext, default: str) -> str:
     """As the administrator whose certificate the kubeconfig holds."""
     url = urls[0] if urls else options.get("server", default)
     if options.get("username", "system:admin") != "system:admin":
-        raise Refused("error: this stand-in for oc knows no passwords")
+        raise RefusedError("error: this stand-in for oc knows no passwords")
     place = urlsplit(url)
     try:
         said = Server(url, context, 30).ask("GET", "/apis/user.openshift.io/v1/users/~")
-    except Refused as refused:
+    except RefusedError as refused:
         if "was refused" in str(refused):
-            raise Refused(
+            raise RefusedError(
                 f"error: dial tcp {place.hostname}:{place.port or 443}: connect: connection refused - verify you have "
                 "provided the correct host and port and that the server is currently running."
             ) from None
@@ -210,10 +210,10 @@ def get_pods(server: Server, options: dict[str, str], names: list[str]) -> str:
         return "".join(f"pod/{one['metadata']['name']}\n" for one in pods)
     if form.startswith("jsonpath="):
         if form.removeprefix("jsonpath=").strip("'\"") != "{.items[*].metadata.name}" or names:
-            raise Refused(f"error: this stand-in for oc does not know {form}")
+            raise RefusedError(f"error: this stand-in for oc does not know {form}")
         return " ".join(one["metadata"]["name"] for one in pods)
     if form not in ("", "wide"):
-        raise Refused(f'error: output format "{form}" not recognized')
+        raise RefusedError(f'error: output format "{form}" not recognized')
     if not pods:
         print("No resources found.", file=sys.stderr)
         return ""
@@ -246,20 +246,20 @@ def _epoch(text: str) -> float:
 
 
 def execute(server: Server, options: dict[str, str], pod: str, command: list[str]) -> str:
-    """Run a command in a pod. Raises Refused with its exit code where that is not 0."""
+    """Run a command in a pod. Raises RefusedError with its exit code where that is not 0."""
     query = urlencode([("container", options.get("container", "")), *(("command", word) for word in command)])
     path = f"/api/v1/namespaces/{options.get('namespace', 'default')}/pods/{pod}/exec?{query}"
     try:
         said = json.loads(server.ask("POST", path))
-    except Refused as refused:
+    except RefusedError as refused:
         missing = re.search(r"container not found \(.*\)", str(refused))
-        raise Refused(f"error: unable to upgrade connection: {missing[0]}") if missing else refused from None
+        raise RefusedError(f"error: unable to upgrade connection: {missing[0]}") if missing else refused from None
     sys.stdout.buffer.write(base64.b64decode(said["stdout"]))
     sys.stdout.flush()
     sys.stderr.buffer.write(base64.b64decode(said["stderr"]))
     sys.stderr.flush()
     if said["code"] != 0:
-        raise Refused(f"command terminated with exit code {said['code']}", said["code"])
+        raise RefusedError(f"command terminated with exit code {said['code']}", said["code"])
     return ""
 
 
@@ -267,7 +267,7 @@ def main() -> int:
     """Exit 0, or 1 with the reason on stderr."""
     try:
         sys.stdout.write(run(sys.argv[1:], sys.stdin.read() if "create" in sys.argv[1:] else ""))
-    except Refused as refused:
+    except RefusedError as refused:
         print(refused, file=sys.stderr)
         return refused.code
     return 0

@@ -37,7 +37,7 @@ class Event:
     revision: int
 
 
-class Expired(Exception):
+class ExpiredError(Exception):
     """A watch from a revision of which the events are gone."""
 
 
@@ -99,13 +99,13 @@ class Cache:
         self._events.append(Event(kind, key, value, revision))
 
     def watch(self, after: int, seconds: float) -> Iterator[Event]:
-        """What a client's watch sees after a revision, until its time is over. Raises Expired."""
+        """What a client's watch sees after a revision, until its time is over. Raises ExpiredError."""
         end = time.monotonic() + seconds
         with self._news:
             self._news.wait_for(lambda: self.filled, seconds)
             first = [Event("ADDED", key, *self.objects[key]) for key in sorted(self.objects)] if after == 0 else []
             if 0 < after < self._complete:
-                raise Expired(f"too old resource version: {after} ({self._complete})")
+                raise ExpiredError(f"too old resource version: {after} ({self._complete})")
             seen, lists = after or self.revision, self._lists
         yield from first
         while time.monotonic() < end:

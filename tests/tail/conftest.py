@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tail.etcd_versions import SUITES, NotThere, get
+from tests.tail.etcd_versions import SUITES, EtcdUnavailableError, get
 from tests.tail.tail_cluster import Etcd
 from tests.tail.tail_results import Results
 
@@ -31,7 +31,7 @@ def etcds(pytestconfig: pytest.Config) -> list[Etcd]:
     for suite in SUITES:
         try:
             found.append(get(suite))
-        except NotThere as error:
+        except EtcdUnavailableError as error:
             missing.append(f"NOT TESTED: etcd of Debian {suite}: {error}")
     pytestconfig.stash[_missing] = missing
     if not found:

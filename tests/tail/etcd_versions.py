@@ -15,7 +15,7 @@ MIRROR = "http://deb.debian.org/debian"
 KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 
 
-class NotThere(Exception):
+class EtcdUnavailableError(Exception):
     """This etcd cannot be had here, and why."""
 
 
@@ -24,7 +24,7 @@ def cache() -> Path:
 
 
 def get(suite: str) -> Etcd:
-    """The etcd of a Debian release, fetched once. Raises NotThere."""
+    """The etcd of a Debian release, fetched once. Raises EtcdUnavailableError."""
     folder = cache() / suite
     if not (folder / "etcd").exists():
         _fetch(suite, folder)
@@ -32,7 +32,7 @@ def get(suite: str) -> Etcd:
     try:
         _ = etcd.version
     except (OSError, subprocess.CalledProcessError, IndexError) as error:
-        raise NotThere(f"{folder}/etcd does not run: {error}") from None
+        raise EtcdUnavailableError(f"{folder}/etcd does not run: {error}") from None
     return etcd
 
 
@@ -57,7 +57,7 @@ def _fetch(suite: str, folder: Path) -> None:
         for name in ("etcd", "etcdctl"):
             path = root / "unpacked/usr/bin" / name
             if not path.is_file():
-                raise NotThere(f"Debian's packages of {suite} have no /usr/bin/{name}")
+                raise EtcdUnavailableError(f"Debian's packages of {suite} have no /usr/bin/{name}")
             shutil.copy(path, root / "made" / name)
         shutil.rmtree(folder, ignore_errors=True)
         os.rename(root / "made", folder)
@@ -67,8 +67,8 @@ def _run(words: list[str], folder: Path) -> None:
     try:
         subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=300, check=True)
     except subprocess.CalledProcessError as error:
-        raise NotThere(
+        raise EtcdUnavailableError(
             f"`{' '.join(words[:2])} … {words[-1]}`: {(error.stderr or error.stdout).strip()[-300:]}"
         ) from None
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise NotThere(f"`{words[0]} … {words[-1]}`: {error}") from None
+        raise EtcdUnavailableError(f"`{words[0]} … {words[-1]}`: {error}") from None

@@ -25,7 +25,7 @@ POWER_LOSS = ("as killed", "cut after the last synced entry")
 QUICK = ("--force-new-cluster", "--heartbeat-interval", "20", "--election-timeout", "200")
 
 
-class Ended(Exception):
+class EtcdExitedError(Exception):
     """etcd does not start on this data."""
 
 
@@ -140,7 +140,7 @@ def lose(etcd: Etcd, seed: str, folder: Path, *, join: bool) -> Loss:
 def forced(etcd: Etcd, data: Path, like: Member | None = None) -> Iterator[Member]:
     """etcd, forced on this data, once it answers; under the name and URLs of the member that it was, if that is told.
 
-    Raises Ended where it does not start.
+    Raises EtcdExitedError where it does not start.
     """
     member = Member(etcd, data.parent, data.name)
     if like is not None:
@@ -149,7 +149,7 @@ def forced(etcd: Etcd, data: Path, like: Member | None = None) -> Iterator[Membe
     try:
         until("a forced etcd", lambda: _ended(member) or member.serves())
         if _ended(member):
-            raise Ended
+            raise EtcdExitedError
         yield member
     finally:
         member.kill()
@@ -170,7 +170,7 @@ def _starts(etcd: Etcd, data: Path) -> bool:
     try:
         with forced(etcd, data):
             return True
-    except Ended:
+    except EtcdExitedError:
         return False
 
 

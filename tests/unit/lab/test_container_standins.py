@@ -96,7 +96,7 @@ def test_without_inotify_the_folder_is_read_again_after_a_while(monkeypatch: pyt
     assert waited == [20]
 
 
-class Stopped(Exception):
+class StopLoopError(Exception):
     """The node service has waited as often as the test has something to say."""
 
 
@@ -157,12 +157,12 @@ def test_a_move_that_no_event_told_is_noticed_when_the_folder_is_read_again(
     def wait(self: object, seconds: float) -> None:
         waited.append(seconds)
         if len(waited) == 2:
-            raise Stopped
+            raise StopLoopError
         manifest.unlink()
 
     monkeypatch.setattr(node_service.Folder, "wait", wait)
     monkeypatch.setattr(ctypes, "CDLL", lambda *_, **__: NoInotify())
-    with pytest.raises(Stopped):
+    with pytest.raises(StopLoopError):
         node_service.main()
     assert [(one.unwanted.is_set(), one.left) for one in Recorded.known] == [(True, not heard)]
     # What is being ended is looked after more often, and so is the folder until an API has answered.
@@ -182,7 +182,7 @@ def test_an_env_file_is_read_as_docker_reads_it(tmp_path: Path, monkeypatch: pyt
         "export_G": "a=b",
     }
     path.write_text("export A=1\n")
-    with pytest.raises(docker.Refused, match="variable 'export A' has white spaces") as caught:
+    with pytest.raises(docker.RefusedError, match="variable 'export A' has white spaces") as caught:
         docker.read_env_file(str(path))
     assert caught.value.code == 125
 
@@ -197,7 +197,7 @@ def test_options_as_docker_takes_them() -> None:
     given, rest = docker_show.options_of(["-t", "30", "id", "--all"], flags, values, first_only=True)
     assert (given, rest) == ({"t": ["30"]}, ["id", "--all"])
     for words in (["-x"], ["--nonsense"], ["--filter"]):
-        with pytest.raises(docker_show.Refused):
+        with pytest.raises(docker_show.RefusedError):
             docker_show.options_of(words, flags, values)
 
 
@@ -215,9 +215,9 @@ def test_what_a_container_is_found_by_and_shown_as(tmp_path: Path, monkeypatch: 
     assert one.ended is not None
     assert one.ended[0] == 143
     assert docker_show._matches(one, "status=exited")
-    with pytest.raises(docker_show.Refused):
+    with pytest.raises(docker_show.RefusedError):
         docker_show._render("{{.Nonsense}}", one, False)
-    with pytest.raises(docker_show.Refused):
+    with pytest.raises(docker_show.RefusedError):
         docker_show._matches(one, "nonsense=1")
 
 

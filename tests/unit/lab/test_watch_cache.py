@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from lab.standins.etcd_gateway import encode, values
-from lab.standins.watch_cache import CAPACITY, Cache, Event, Expired
+from lab.standins.watch_cache import CAPACITY, Cache, Event, ExpiredError
 
 BELOW = "/kubernetes.io/configmaps/"
 
@@ -73,14 +73,14 @@ def test_a_watch_from_a_revision_says_what_came_since(cache: Cache) -> None:
     assert told(cache.watch(9, 0.1)) == [("ADDED", "two", 10)]
     assert told(cache.watch(7, 0.1)) == [("ADDED", "one", 9), ("ADDED", "two", 10)]
     assert told(cache.watch(99, 0.1)) == []  # still to come
-    with pytest.raises(Expired, match=r"too old resource version: 6 \(7\)"):
+    with pytest.raises(ExpiredError, match=r"too old resource version: 6 \(7\)"):
         next(cache.watch(6, 0.1))
 
 
 def test_events_that_are_too_many_are_forgotten(cache: Cache) -> None:
     cache.take([put("one", revision) for revision in range(8, 8 + CAPACITY + 1)])
     assert len(told(cache.watch(8, 0.1))) == CAPACITY
-    with pytest.raises(Expired, match=r"too old resource version: 7 \(8\)"):
+    with pytest.raises(ExpiredError, match=r"too old resource version: 7 \(8\)"):
         next(cache.watch(7, 0.1))
 
 

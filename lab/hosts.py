@@ -1,0 +1,123 @@
+"""Access to the hosts of an existing lab: commands and etcd health."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterable
+
+from lab import machine, runtimes, wait
+from lab.client import Client
+from lab.errors import LabError
+from lab.parallel import in_parallel
+from lab.shell import Completed
+from lab.spec import Host
+from lab.state import Record
+
+
+class LabHosts:
+    """Run commands on a lab's hosts and query their etcd members. A host is given as a `Host`, or by short or full name.
+
+    This is a base class of `Lab`. The modules that `Lab` itself uses take this type, so they need not import `Lab`.
+    """
+
+    def __init__(self, record: Record) -> None:
+        self.record = record
+        self.hosts = record.hosts
+        self.machines = record.machines
+        self.inventory_path = record.directory / "inventory.yaml"
+        self.secrets = record.directory / "secrets"
+        self.runtime = runtimes.of(record.spec)
+
+    def host(self, name: str | Host) -> Host:
+        """The host called `name`: full or short. LabError if there is none."""
+        if isinstance(name, Host):
+            return name
+        for host in self.machines:
+            if name in (host.name, host.short):
+                return host
+        known = ", ".join(host.short for host in self.machines)
+        raise LabError(f"the lab {self.record.spec.name!r} has no host {name!r}; it has {known}")
+
+    def is_on(self, host: str | Host) -> bool:
+        """Whether the host has power."""
+        return machine.is_on(self.record, self.host(host))
+
+    def run(
+        self, host: str | Host, command: str, *, timeout: float = 60, stdin: str | None = None, check: bool = True
+    ) -> Completed:
+        """Run a shell line on the host as root, without SSH.
+
+        Args:
+            host: where.
+            command: for /bin/bash -c.
+            timeout: seconds.
+            stdin: text for its standard input.
+            check: raise LabError unless it exits with 0.
+        """
+        return machine.run_inside(self.record, self.host(host), command, timeout=timeout, stdin=stdin, check=check)
+
+    def etcdctl(self, host: str | Host, *arguments: str, timeout: float = 30, check: bool = True) -> Completed:
+        """Run etcdctl (v3) on the host against its own member; a single argument is shell text, as in `put a b`."""
+        where = self.host(host)
+        text = arguments[0] if len(arguments) == 1 else shlex.join(arguments)
+        tls = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/peer.crt --key /etc/etcd/peer.key"
+        line = f"{self.runtime.etcdctl} --endpoints {where.client_url} {tls} {text}"
+        return self.run(where, line, timeout=timeout, check=check)
+
+    def client(self, host: str | Host, timeout: float = 5) -> Client:
+        """A client of one member, from outside."""
+        return Client(self.host(host).address, self.secrets, timeout)
+
+    def healthy(self, host: str | Host) -> bool:
+        """Whether the member on this host answers a linearizable read."""
+        client = self.client(host, timeout=1)
+        try:
+            return client.healthy()
+        finally:
+            client.close()
+
+    def wait_healthy(self, hosts: Iterable[str | Host] | None = None, within: float = 60) -> None:
+        """Wait until every member (or those on `hosts`) answers linearizable reads; seconds."""
+        wanted = list(self.hosts) if hosts is None else [self.host(one) for one in hosts]
+
+        def one(host: Host) -> None:
+            wait.until(
+                lambda: self.healthy(host), f"etcd on {host.name} answers a linearizable read", within, every=0.2
+            )
+
+        in_parallel(one, wanted)
+
+    def wait_peers_listen(self, hosts: Iterable[str | Host], within: float = 60) -> None:
+        """Wait until etcd listens for its peers (port 2380) on each of `hosts`; seconds."""
+
+        def one(host: Host) -> None:
+            wait.until(lambda: machine.listens(self.record, host, 2380), f"etcd on {host.name} listens on 2380", within)
+
+        in_parallel(one, map(self.host, hosts))
+
+    def leader(self) -> Host:
+        """The host of the leader, which speaks for the cluster.
+
+        Raises:
+            LabError: no member says that it leads.
+        """
+        for host in self.hosts:
+            own, led_by = self._ids(host)
+            if own and own == led_by:
+                return host
+        raise LabError("no member says that it leads")
+
+    def lead(self, host: str | Host) -> None:
+        """Make a host's member the leader."""
+        before, where = self.leader(), self.host(host)
+        if before != where:
+            self.etcdctl(before, "move-leader", f"{self._ids(where)[0]:x}")
+
+    def _ids(self, host: Host) -> tuple[int, int]:
+        """The ID of a host's member and that of its leader; 0 for what it does not say."""
+        done = self.etcdctl(host, "endpoint", "status", "-w", "json", check=False)
+        if done.returncode:
+            return 0, 0
+        said = json.loads(done.stdout)[0]["Status"]
+        return said["header"]["member_id"], said["leader"]
