@@ -55,7 +55,7 @@ def apart(count: int = 3, *, lost: tuple[int, ...] = ()) -> Inventory:
     return replace(inventory(count, lost=lost), masters=masters, nodes=nodes)
 
 
-def client_machine(host: str, **more: object) -> ClientMachine:
+def computer(host: str, **more: object) -> ClientMachine:
     own = ClientMachine(0, host, f"machine of {host}", "boot", (f"10.0.0.{NUMBERS[host]}",))
     return replace(own, **more)  # type: ignore[arg-type]
 
@@ -63,7 +63,7 @@ def client_machine(host: str, **more: object) -> ClientMachine:
 def a_master(host: str, *order: int, found: tuple[int, ...] = (), **more: object) -> ClientHostFacts:
     original = master_config.parse(config(*found)) if found else None
     one = Master(master_config.parse(config(*order)), original, **more)  # type: ignore[arg-type]
-    return with_clients(ClientHostFacts(host, client_machine(host)), one)
+    return with_clients(ClientHostFacts(host, computer(host)), one)
 
 
 def a_node(*order: int, found: tuple[int, ...] = (), **more: object) -> ClientHostFacts:
@@ -72,7 +72,7 @@ def a_node(*order: int, found: tuple[int, ...] = (), **more: object) -> ClientHo
         flanneld_conf.parse(endpoints(*found)) if found else None,
     )
     assert current is not None
-    return with_clients(ClientHostFacts(NODE, client_machine(NODE)), Flannel(current, original, **more))  # type: ignore[arg-type]
+    return with_clients(ClientHostFacts(NODE, computer(NODE)), Flannel(current, original, **more))  # type: ignore[arg-type]
 
 
 def at_rest() -> dict[str, ClientHostFacts | UnreachableHost]:
@@ -165,7 +165,7 @@ def test_saved_original_is_not_pending_while_etcd_hosts_are_missing() -> None:
     ],
 )
 def test_two_names_for_one_machine_are_refused(machine: dict[str, object], other: str) -> None:
-    found = seen(THREE, at_rest() | {M0: replace(a_master(M0, 0, 1, 2), machine=client_machine(M0, **machine))})
+    found = seen(THREE, at_rest() | {M0: replace(a_master(M0, 0, 1, 2), machine=computer(M0, **machine))})
     assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
     assert M0 in found.proof[-1]
     assert other in found.proof[-1]
@@ -314,6 +314,13 @@ def test_flannel_is_edited_and_restored_as_on_an_etcd_host() -> None:
     assert simulated(alone, flannel_operations.roll_back(alone, restarts=False)) == before
 
 
+def test_every_client_on_a_host_is_rolled_back_masters_first(tmp_path: Path) -> None:
+    edited = with_clients(a_master(M0, 0, found=(0, 1, 2)), *a_node(0, found=(2, 0, 1)).clients.values())
+    changes = ClientHost(run_on(tmp_path, LOST, {M0: edited}), M0).roll_back()
+    assert [change.writes for change in changes if change.writes] == [Master.path, Flannel.path]
+    assert simulated(edited, changes) == with_clients(a_master(M0, 0, 1, 2), *a_node(2, 0, 1).clients.values())
+
+
 def test_plan_rejects_an_etcd_change_on_a_client_host(tmp_path: Path) -> None:
     model = Model({}, beside={M0: a_master(M0, 0, 1, 2, pending_restarts=("api",))})
     executor = Executor({}, Journal(tmp_path / "journal.jsonl"), "s", model=model, alive=lambda: True)
@@ -329,7 +336,7 @@ def test_plan_rejects_an_etcd_change_on_a_client_host(tmp_path: Path) -> None:
 def test_localhost_is_not_a_member_on_a_client_host(tmp_path: Path) -> None:
     local = config(0, 1, 2).replace(name(1), "localhost")
     here = with_clients(a_master(M0, 0), Master(master_config.parse(local), missing=("oc",)))
-    masters = MastersFixture(run_on(tmp_path, LOST, {M0: replace(here, machine=client_machine(M0, uid=1000))}))
+    masters = MastersFixture(run_on(tmp_path, LOST, {M0: replace(here, machine=computer(M0, uid=1000))}))
     missing, root, unknown = masters.problems(M0)
     assert (missing.code, missing.summary) == ("master-missing-file", "The master lacks oc.")
     assert root == not_root(M0)
@@ -381,8 +388,6 @@ def test_abort_lists_client_files_and_is_refused_for_an_unreachable_host() -> No
     assert "no route to host" in refused.problems[-1].summary
     assert f"Bring up {M1}, then abort again" in refused.advice[-1]
     assert not refused.acts
-    exchanged = plan_rollback(
-        apart(), hosts, there | {M0: replace(a_master(M0, 0), machine=client_machine(M0, hostname=M1))}
-    )
+    exchanged = plan_rollback(apart(), hosts, there | {M0: replace(a_master(M0, 0), machine=computer(M0, hostname=M1))})
     assert any(M0 in problem.headline and M1 in problem.headline for problem in exchanged.problems)
     assert not exchanged.acts
