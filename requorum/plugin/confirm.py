@@ -131,11 +131,11 @@ def _joins(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
 def _runtime_changes(run: Run) -> Iterator[Item]:
     """Yield the changes to liveness probes and to what starts at boot."""
     restore = "Restoring the probe at the end will restart the pod."
-    killed = run.hosts("killed")
-    running = [name for name in run.hosts("probed") if run.reached[name].unit.probed]
-    stopped = [n for n in run.hosts("pods") if run.reached[n].unit.probed and n not in (*running, *killed)]
+    restarted = run.hosts(Role.PROBED_SURVIVOR)
+    running = [name for name in run.hosts(Role.PROBED_MEMBERS) if run.reached[name].unit.probed]
+    stopped = [n for n in run.hosts(Role.PODS) if run.reached[n].unit.probed and n not in (*running, *restarted)]
     yield from _about(
-        killed, "Pods", f"etcd will restart without its liveness probe before its data is copied. {restore}"
+        restarted, "Pods", f"etcd will restart without its liveness probe before its data is copied. {restore}"
     )
     yield from _about(stopped, "Pods", f"The liveness probe will be removed while etcd is stopped. {restore}")
     yield from _about(

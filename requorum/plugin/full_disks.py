@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from posixpath import dirname
 
 from requorum.audit.journal import JournalError
 from requorum.engine.roles import Role
@@ -13,10 +14,8 @@ from requorum.engine.run import Run
 from requorum.facts import disk
 from requorum.remote import THIS_NODE, RemoteError
 
-MEMBER_PATHS = ("/etc/etcd", "/etc/systemd/system", "/run", "/var/lib")
-"""Where a recovery writes on an etcd host, apart from the data directory and the backup directory."""
-CLIENT_PATHS = ("/etc/origin/master", "/etc/sysconfig", "/run", "/var/lib")
-"""Where a recovery writes on a client-only host."""
+STATE_PATHS = ("/run", "/var/lib")
+"""Where a recovery keeps its own files on every host."""
 
 
 @dataclass(frozen=True)
@@ -57,8 +56,13 @@ def _advice(hosts: Iterable[str]) -> str:
 def _paths(run: Run) -> dict[str, list[str]]:
     """Return where a recovery writes, for each host that the survey reached."""
     backup = str(run.inventory.backup.directory)
-    members = {name: [*MEMBER_PATHS, facts.conf.data_dir, backup] for name, facts in run.reached.items()}
-    return members | {name: [*CLIENT_PATHS] for name in run.hosts(Role.CLIENT_HOSTS)}
+    paths = {
+        name: [dirname(facts.conf.path), "/etc/systemd/system", *STATE_PATHS, facts.conf.data_dir, backup]
+        for name, facts in run.reached.items()
+    }
+    for name in run.hosts(Role.CLIENT_HOSTS):
+        paths[name] = [*(dirname(client.path) for client in run.all_reached[name].clients.values()), *STATE_PATHS]
+    return paths
 
 
 def _full_paths(run: Run, name: str, paths: Iterable[str]) -> list[str]:

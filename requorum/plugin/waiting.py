@@ -31,7 +31,7 @@ def wait_until(condition: Callable[[], object], timeout: float = 30) -> None:
     wait_for(lambda: bool(condition()), True, timeout)
 
 
-def wait_for(read: Callable[[], Value], expected: Value, timeout: float = 30) -> None:
+def wait_for(read: Callable[[], object], expected: object, timeout: float = 30) -> None:
     """Wait until `read()` equals `expected`. Fail the current phase after `timeout` seconds, showing the last value.
 
     If that value is a list of problems, the failure looks like one from `require`.

@@ -42,8 +42,8 @@ INVENTORIES = [
     ("comment only", b"# nothing yet\n", ["found no content"]),
     ("binary", b"cluster: prod\n\x00\x01\x02", ["found binary data", "is this the right file?"]),
     ("not utf-8", b"cluster: pr\xf6d\n", ["the byte 0xf6", "save the file as UTF-8"]),
-    ("tab", b"cluster: prod\netcd:\n\thosts: {}\n", [":3: ", "found a tab", "replace tabs by spaces"]),
-    ("no yaml", b"cluster: [prod\n", [":1: ", "what YAML cannot read", "close the `[` of column 10"]),
+    ("tab", b"cluster: prod\netcd:\n\thosts: {}\n", [":3: ", "found a tab", "replace tabs with spaces"]),
+    ("no yaml", b"cluster: [prod\n", [":1: ", "a syntax error", "close the `[` in column 10"]),
     ("list", b"- prod\n", ["found a list"]),
     ("no cluster", b"etcd: {hosts: {a: {address: 127.0.0.1}}}\n", ["cluster"]),
     ("no hosts", b"cluster: prod\netcd: {hosts: {}}\n", ["etcd.hosts"]),
@@ -84,7 +84,7 @@ INVENTORIES = [
         ["ssh.known_hosts", "/nowhere"],
     ),
     ("name unresolved", inventory_text("no-such-host.invalid: {}").encode(), ["no-such-host.invalid", "address"]),
-    ("python object", b"!!python/object:os.system {}\n", ["the tag", "plain YAML only"]),
+    ("python object", b"!!python/object:os.system {}\n", ["the tag", "only plain YAML"]),
     ("backup in root", inventory_text(A, more="backup: {directory: /}\n").encode(), ["backup.directory"]),
 ]
 
@@ -105,8 +105,8 @@ LOCAL = ["Workers must run on the control node", "-n NUMBER"]
 COMMAND_LINES: list[tuple[str, list[str]]] = [
     ("-k fence", ["-k is refused", *SUBSET]),
     ("-m slow", ["-m is refused", *SUBSET]),
-    ("--deselect=runbook/test_3_take_out.py", ["--deselect is refused", *SUBSET]),
-    ("--ignore=runbook/test_3_take_out.py", ["--ignore is refused", *SUBSET]),
+    ("--deselect=runbook/test_3_remove_members.py", ["--deselect is refused", *SUBSET]),
+    ("--ignore=runbook/test_3_remove_members.py", ["--ignore is refused", *SUBSET]),
     ("--ignore-glob=*3*", ["--ignore-glob is refused", *SUBSET]),
     ("--lf", ["--lf is refused", *SUBSET]),
     ("--ff", ["--ff is refused", *SUBSET]),
@@ -243,7 +243,7 @@ def test_checks_of_several_clusters_need_the_same_plugins(good: str, name: str) 
     ("path", "arguments", "shown"),
     [
         (RUNBOOK, "-k verdict", "test_verdict[bastion]"),
-        (RUNBOOK, "--abort -k undone", "test_can_be_undone[bastion]"),
+        (RUNBOOK, "--abort -k can_roll_back", "test_can_roll_back[bastion]"),
         (f"{RUNBOOK}/test_1_survey.py", "-v", "test_verdict[bastion]"),
     ],
     ids=["-k", "--abort -k", "a file"],
@@ -261,7 +261,7 @@ def test_an_unreadable_inventory_is_reported(tmp_path: Path) -> None:
     file = tmp_path / "prod.yaml"
     file.write_text(GOOD)
     file.chmod(0)
-    run(RUNBOOK, f"--inventory={file}").assert_output(USAGE, "permission denied", "change its mode")
+    run(RUNBOOK, f"--inventory={file}").assert_output(USAGE, "permission denied", "change its permissions")
 
 
 @pytest.mark.parametrize("args", [(), ("-s",), ("--capture=no", "-q"), ("-x",), ("-v", "--tb=no")], ids=" ".join)
@@ -269,7 +269,7 @@ def test_a_closed_ssh_port_makes_the_verdict_unproven(good: str, reports: Path, 
     """This is not a usage error. Harmless pytest options do not change the result."""
     result = run(RUNBOOK, good, f"--reports={reports}", *args)
     result.assert_output(
-        REFUSED, "unproven", "127.0.0.1 port 1 refuses connections", "check `port:` in the inventory",
+        REFUSED, "unproven", "127.0.0.1 port 1 refuses connections", "Check `port:` in the inventory",
         "Nothing was changed", "report.html",
     )  # fmt: skip
     assert len(list(reports.glob("prod/*/summary.json"))) == 1

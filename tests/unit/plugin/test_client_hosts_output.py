@@ -13,7 +13,7 @@ from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.openshift.addons import AddonEndpoints
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin.confirm import asked
-from requorum.plugin.full_disks import CLIENT_PATHS, _paths
+from requorum.plugin.full_disks import _paths
 from requorum.plugin.layout import flatten
 from requorum.plugin.outcome import outcome
 from requorum.remote import Output
@@ -70,8 +70,8 @@ def test_the_answer_says_which_hosts_are_still_awaited(
 @pytest.mark.parametrize(
     ("answer", "text"),
     [
-        ("404 page not found", [f"etcd on {name(0)} serves no v2 API, which Flannel needs"]),
-        ("", [f"etcd on {name(0)} does not answer by the v2 API now"]),
+        ("404 page not found", [f"etcd on {name(0)} does not serve the v2 API, which Flannel needs"]),
+        ("", [f"etcd on {name(0)} is not responding to v2 requests"]),
         (keys(MINE), []),
     ],
     ids=["no v2 API", "no answer", "served"],
@@ -90,7 +90,7 @@ def test_a_survivor_without_the_v2_api_for_flannel_is_noted(tmp_path: Path, answ
 
 def test_client_only_hosts_are_checked_for_full_disks(tmp_path: Path) -> None:
     places = _paths(run_on(tmp_path, LOST, {M0: a_master(M0, 0, 1, 2), M1: SILENT[M1]}))
-    assert places[M0] == list(CLIENT_PATHS)
+    assert places[M0] == ["/etc/origin/master", "/run", "/var/lib"]
     assert M1 not in places
 
 
@@ -99,7 +99,7 @@ def test_an_api_server_on_a_client_only_host_is_not_unknown(tmp_path: Path, monk
     two = replace(a_master(M1, 1, 2, 0), machine=computer(M1, addresses=("10.8.0.21",)))
     masters = Masters(run_on(tmp_path, THREE, at_rest() | {M1: two}))
     leases = ("10.0.0.20", "10.0.0.21", "10.8.0.21", "10.9.9.9")
-    monkeypatch.setattr(Masters, "_held", lambda self: AddonEndpoints({}, leases))
+    monkeypatch.setattr(Masters, "_addon_endpoints", lambda self, master: AddonEndpoints({}, leases))
     monkeypatch.setattr(Masters, "listed", lambda self: names(0, 1, 2))
     (task,) = masters.manual_tasks()
-    assert task.startswith("an API server at 10.9.9.9,")
+    assert task.startswith("An API server at 10.9.9.9 ")

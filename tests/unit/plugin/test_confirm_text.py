@@ -8,12 +8,12 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from requorum.platforms.registry import platforms_for
 
 from requorum.audit.records import VerdictGiven
 from requorum.diagnosis.rollback import member_lines, plan_rollback
 from requorum.diagnosis.verdict import diagnose
 from requorum.engine.run import Run
+from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Baseline
 from requorum.inventory import Inventory, MasterHost, Masters
@@ -21,6 +21,7 @@ from requorum.platforms.ansible.original import NAME, Original
 from requorum.platforms.ansible.reader import read
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
+from requorum.platforms.registry import platforms_for
 from requorum.plugin import confirm
 from requorum.plugin.confirm import NotConfirmedError, asked, resurvey_if_stale
 from requorum.plugin.layout import flatten
@@ -102,7 +103,7 @@ class FakeRun(Run):
         self.survey = survey(*hosts)
         self.diagnosis = diagnose(self.inventory, self.survey)
         self.rollback_plan = plan_rollback(self.inventory, self.survey)
-        self.recovery = max((m.recovery for m in self._marks()), default=self.name)
+        self.recovery = max((m.recovery for m in self._markers()), default=self.name)
 
 
 def confirmed_run(
@@ -237,7 +238,9 @@ def test_hosts_already_removed_from_the_ansible_group_are_only_listed_as_returni
     chosen = replace(inventory(), ansible_inventory=hosts)
     text = item(confirmation(tmp_path, deaf(0), emptied(1), emptied(2), chosen=chosen), "Ansible:")
     both = "etcd-1.example.com, etcd-2.example.com"
-    assert text.startswith(f"{both} return to [etcd]" if out else f"{both} leave [etcd]"), text
+    assert text.startswith(f"{both} will be added back to [etcd]" if out else f"{both} will be removed from [etcd]"), (
+        text
+    )
 
 
 @pytest.mark.parametrize(("pending_restarts", "is_listed"), [((), False), (("api",), True)], ids=["done", "pending"])
@@ -249,7 +252,7 @@ def test_masters_are_listed_only_if_they_need_a_change(
     config = master_config.parse(f"etcdClientInfo:\n  urls:\n{text}")
     listed = (*members(0, 1), member(2, learner=True))
     both = [facts(n, api=answers(n, listed), marker=mark()) for n in range(3)]
-    hosts = [replace(one, master=Master(config, pending_restarts=pending_restarts)) for one in both]  # type: ignore[arg-type]
+    hosts = [with_clients(one, Master(config, pending_restarts=pending_restarts)) for one in both]
     chosen = inventory()
     chosen = replace(chosen, masters=Masters(tuple(MasterHost(h.name, h.address, h.ssh) for h in chosen.etcd.hosts)))
     assert ("Masters:" in confirmation(tmp_path, *hosts, chosen=chosen)) == is_listed
