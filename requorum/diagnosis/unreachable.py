@@ -183,9 +183,3 @@ def _describe_failure(facts: UnreachableHost) -> str:
         return f"It is unreachable over SSH ({facts.reason})."
     responder = "Its jump host" if facts.jump else "Its SSH server"
     return f"{responder} responds, but the login fails ({facts.reason})."
-
-
-def describe_deferred_edit(name: str, *, is_master: bool) -> str:
-    """Return that the configuration of an unreachable etcd client will be edited later."""
-    kind, file = ("master", "its master-config.yaml") if is_master else ("node", "Flannel's configuration there")
-    return f"the {kind} {name} is silent: {file} is edited when the host is back, by this command"

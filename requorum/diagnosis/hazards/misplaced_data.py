@@ -88,7 +88,8 @@ def find_misplaced_data(
 def describe_uninspected(hosts: Iterable[HostFacts], inventory: Inventory, revision: int) -> str:
     """Return which possibly newer data is ignored because its host is declared lost; empty if there is none."""
     return "\n".join(
-        f"{facts.name} is declared lost, so writes that only it has are lost. {describe_other_data(facts)}"
+        f"{facts.name} is declared lost, so its data was not inspected. Writes that only it has are lost. "
+        + describe_other_data(facts)
         for facts in hosts
         if inventory.host(facts.name).lost and _may_have_newer_data(facts, revision)
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.operations.marker import marker_for
+from requorum.problems import Problem
 from tests.unit.builders import (
     STOPPED,
     THREE,
@@ -42,10 +44,10 @@ BACK = stopped(2, fenced=True, marker=marker_for(deaf(2), R1))
 class OfflineSurveyor(Scripted):
     """A surveyor that probes no unreachable host and reads no disk."""
 
-    def _listening(self, reached: list[HostFacts]) -> dict[str, HostFacts]:
+    def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         return {}
 
-    def _with_data(self, facts: HostFacts | UnreachableHost) -> HostFacts | UnreachableHost:
+    def _with_data(self, facts: HostFacts) -> HostFacts:
         return facts
 
 
@@ -63,7 +65,7 @@ def surveyed_run(directory: Path, *hosts: HostFacts | UnreachableHost, lost: tup
     return run
 
 
-def rollback_problems(run: Run) -> tuple[str, ...]:
+def rollback_problems(run: Run) -> tuple[Problem, ...]:
     """Return why the run could not be rolled back if it were interrupted after writing its markers."""
     old = run.current_diagnosis.stale_members
     hosts = [

@@ -11,7 +11,7 @@ from requorum.diagnosis.lineage import check_advertised_address, describe_wal_gr
 from requorum.diagnosis.start_failures import start_command
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.storage.wal.log import ConfChange
+from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Marker

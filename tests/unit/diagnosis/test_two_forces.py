@@ -13,7 +13,7 @@ from requorum.diagnosis.data_loss import SINCE_FORCED
 from requorum.diagnosis.lineage import find_stale_members
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.storage.wal.log import ConfChange
+from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, line_of

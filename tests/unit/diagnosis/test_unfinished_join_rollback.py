@@ -9,7 +9,7 @@ import pytest
 from requorum.diagnosis.lineage import is_rollback_obsolete
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.storage.wal.log import ConfChange
+from requorum.etcd.storage.wal.conf_change import ConfChange
 from tests.unit.builders import (
     data,
     emptied,

@@ -162,7 +162,8 @@ def test_cluster_of_one_is_healthy_while_the_other_hosts_are_lost() -> None:
         (healthy(2, unit=unit(forced=True)), f"{name(2)}: --force-new-cluster is still enabled."),
         (
             replace(healthy(2), processes=(process(forced=True),)),
-            f"{name(2)}: --force-new-cluster is enabled, but not by Requorum (ETCD_FORCE_NEW_CLUSTER in the running process 100).",
+            f"{name(2)}: --force-new-cluster is enabled, but not by Requorum "
+            "(ETCD_FORCE_NEW_CLUSTER in the running process 100).",
         ),
         (
             replace(healthy(2), unit=replace(unit(), forces=("/etc/temp.conf",))),

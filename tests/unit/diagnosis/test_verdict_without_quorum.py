@@ -11,7 +11,7 @@ import pytest
 from requorum.diagnosis.survivor import UNKNOWN_LOSS
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.etcd.storage.data_dir import unreadable
-from requorum.etcd.storage.wal.log import ConfChange
+from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.service import FENCE

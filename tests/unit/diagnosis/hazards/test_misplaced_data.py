@@ -75,7 +75,7 @@ def test_misplaced_data_blocks_a_forced_start(host: HostFacts, expected: str) ->
     assert "lost: true" in refused.problems[-1].remedy
     declared = found(host, lost=True)
     assert (declared.verdict, declared.acts) == (Verdict.LOST, True)
-    assert f"{name(1)} is declared lost, so writes that only it has are lost" in declared.loss
+    assert f"{name(1)} is declared lost, so its data was not inspected" in declared.loss
     assert expected in declared.loss
 
 
