@@ -49,7 +49,7 @@ MISSED = (
     "Restart the node service on every node (it may be named atomic-openshift-node):\n"
     "  systemctl restart origin-node\n"
     "From OpenShift 3.10 on, then restart the SDN pods, one node at a time:\n"
-    f"  {RENEW_SDN}\n"
+    f"{RENEW_SDN}\n"
     "Finally, restart the router pods."
 )
 
