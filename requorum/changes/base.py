@@ -15,7 +15,7 @@ from typing import Protocol
 
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import BACKUP_PREFIX
+from requorum.facts.machine import BACKUP_STEM
 from requorum.facts.shell import CTL
 
 quote = shlex.quote
@@ -23,7 +23,7 @@ quote = shlex.quote
 LABELLED = 'command -v getenforce >/dev/null && [ "$(getenforce)" != Disabled ]'
 """Shell condition: SELinux is enabled, so files have labels."""
 
-BACKUP_GLOB = f"{BACKUP_PREFIX.rstrip('-')}*"
+BACKUP_GLOB = f"{BACKUP_STEM}*"
 """Matches the backups inside a data directory, whether Requorum or an installer made them."""
 
 UNFINISHED = ".requorum.new-??????"

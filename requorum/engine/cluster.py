@@ -45,8 +45,6 @@ Parsed = TypeVar("Parsed")
 _SEPARATOR = "--- and ---"
 _PROCESSES_AND_PORTS = f"{process.COMMAND}\necho '{_SEPARATOR}'\n{machine.PORTS_COMMAND}"
 
-_BACKUP_STEM = machine.BACKUP_PREFIX.rstrip("-")
-
 
 def commit_wal_advice() -> str:
     """Return what to do if the survivor's uncommitted WAL entries cannot be committed. The lossless options come first."""
@@ -126,7 +124,7 @@ class EtcdMember:
     def log_command(self) -> str:
         """The command that shows etcd's service log on this host."""
         facts = self._run.survey[self.name]
-        return facts.unit.runtime.log_command if isinstance(facts, HostFacts) else "journalctl -u etcd"
+        return facts.unit.advisor.log_command(facts) if isinstance(facts, HostFacts) else "journalctl -u etcd"
 
     @property
     def unit(self) -> Unit:
@@ -190,7 +188,7 @@ class EtcdMember:
         conf = self.surveyed.conf
         directories = [shlex.quote(path) for path in (conf.data_dir, conf.own_wal_dir) if path]
         entries = self._read("\n".join(f"! [ -d {path} ] || ls -A {path}" for path in directories), str.splitlines)
-        return [name for name in entries if not name.startswith(_BACKUP_STEM)]
+        return [name for name in entries if not name.startswith(machine.BACKUP_STEM)]
 
     def log_written_since(self, aside: str) -> list[str]:
         """Return the WAL segments that etcd has written to since their originals were saved in `aside`."""

@@ -9,6 +9,7 @@ from typing import cast
 import pytest
 
 from requorum.diagnosis.verdict import diagnose
+from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.plugin import ordering, runner
 from requorum.plugin.step import Step
@@ -38,12 +39,12 @@ def test_a_learner_left_by_an_interrupted_run_joins_first(tmp_path: Path, monkey
             "step_of",
             lambda item: Step(51, "", on, frozenset(), parallel=False, destructive=False, blocks=True),
         )
-        steps = runner.Steps(cast("pytest.Config", None), run)
+        steps = runner.StepRunner(cast("pytest.Config", None), run)
         items = cast("list[pytest.Item]", [Item(f"test_x[{host}]") for host in names(1, 2)])
         return [placed.place.host for placed in ordering.put_in_order(items, steps.place_of)]
 
-    assert hosts("joiners") == [name(2), name(1)]
-    assert hosts("whole") == [name(1), name(2)]
+    assert hosts(Role.JOINERS) == [name(2), name(1)]
+    assert hosts(Role.FINAL_MEMBERS) == [name(1), name(2)]
 
 
 @pytest.mark.parametrize("survivor_first", [True, False])
@@ -54,10 +55,10 @@ def test_the_survivor_gets_its_marker_first(
     run = Run("recovery", inventory(lost=[2]), tmp_path, "r3", "eve@desk", 1, ())
     run.survey = survey(emptied(0, marker=mark(1)), stopped(1, data(1)), silent(2))
     run.diagnosis = diagnose(run.inventory, run.survey)
-    assert (run.current_diagnosis.survivor, run.hosts("touched")) == (name(1), names(0, 1))
-    write_marker = Step(20, "", "touched", frozenset(), True, False, True, survivor_first)
+    assert (run.current_diagnosis.survivor, run.hosts(Role.AFFECTED)) == (name(1), names(0, 1))
+    write_marker = Step(20, "", Role.AFFECTED, frozenset(), True, False, True, survivor_first)
     monkeypatch.setattr(runner, "step_of", lambda _: write_marker)
-    steps = runner.Steps(cast("pytest.Config", None), run)
+    steps = runner.StepRunner(cast("pytest.Config", None), run)
     items = cast("list[pytest.Item]", [Item(f"test_sign[{host}]") for host in names(0, 1)])
     plan = ordering.put_in_order(items, steps.place_of)
     assert [placed.place.host for placed in plan] == [name(n) for n in ((1, 0) if survivor_first else (0, 1))]
