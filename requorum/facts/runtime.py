@@ -208,11 +208,6 @@ class RuntimeFacts:
         return f"/etc/systemd/system/{self.unit}.d/requorum-force.conf"
 
     @property
-    def log_command(self) -> str:
-        """The command that shows etcd's service log."""
-        return "master-logs etcd etcd" if self.kind == "static-pod" else f"journalctl -u {self.short}"
-
-    @property
     def runs_at_boot(self) -> bool:
         """Whether a static pod's manifest is in the manifest directory. Always true for other runtimes."""
         return self.manifest in ("", MANIFEST)
