@@ -56,7 +56,7 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     wanted = json.loads(os.environ["REQUORUM_SABOTAGE"])
-    make, attempt, execute = Executor._make, Remote._attempt, sending.execute
+    make, attempt, execute = Executor._execute, Remote._attempt, sending.execute
 
     def marked(self: Executor, change: Change) -> None:
         with _marked():
@@ -70,7 +70,7 @@ def pytest_configure(config: pytest.Config) -> None:
         sink = stdout if watch is None else _Watched(stdout, lambda: watch(channel))
         return execute(channel, *words, stdout=sink, **more)
 
-    Executor._make = marked
+    Executor._execute = marked
     Remote._attempt = sabotaged
     sending.execute = executed
 
