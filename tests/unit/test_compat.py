@@ -82,7 +82,7 @@ def test_the_checker_finds_what_would_break(tmp_path: Path, isolated: Callable[.
         "def test(cluster: Cluster):\n"
         "    cluster.survivor.now('unit').unit.missing\n"
         "    cluster.member()\n"
-        "    cluster.survivor_refusal()\n"
+        "    cluster.survivor.check_copy_intact(None)\n"
     )
     faults, _ = isolated(find_faults, tmp_path)
     assert [fault.split(":")[1] for fault in faults] == ["3", "4", "5"]
@@ -138,12 +138,13 @@ def test_old_names_do_not_exist_until_an_old_module_is_imported() -> None:
 def check_result_types() -> None:
     old_step = import_module("requorum.stages").step
     facts = SimpleNamespace(name="etcd-0")
-    learner, results = api.Learner(None, None), []
-    lacks = _compat._OldAttribute("requorum.engine.join.Learner.lacks", lambda self: [PROBLEM])
-    with patch.object(api.Learner, "lacks", lacks):
+    baselines, results = api.ClientBaselines(None), []
+    with patch.object(vars(api.ClientBaselines)["problems"], "_replaced", lambda self: [PROBLEM]):
         for step in (old_step, api.step):
-            step(1, "Example", on="survivor", when=api.ALWAYS)(lambda: results.append(learner.lacks()))()
-    assert results == ["etcd-0: It is broken.\nRepair it.", [PROBLEM]]
+            step(1, "Example", on="survivor", when=api.ALWAYS)(lambda: results.append(baselines.problems()))()
+    assert results == [["etcd-0: It is broken.\nRepair it."], [PROBLEM]]
+    assert _compat._old_result([PROBLEM], "requorum.diagnosis.health.check_starts_at_boot") == str(PROBLEM)
+    assert _compat._old_result([], "requorum.diagnosis.health.check_starts_at_boot") == ""
     assert import_module("requorum.wellness").out_of_reach(facts, lost=False) == ("", "")
     assert _compat._old_result([PROBLEM], "requorum.diagnosis.health.reachability") == (PROBLEM.headline, "Repair it.")
     assert _compat._old_result(([PROBLEM], "a note"), "any other") == ([str(PROBLEM)], "a note")

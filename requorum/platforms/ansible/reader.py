@@ -8,8 +8,9 @@ import stat
 from dataclasses import replace
 from pathlib import Path
 
+from requorum.parsing.secrets import hide_secrets
 from requorum.platforms.ansible import original as ansible_original
-from requorum.platforms.ansible.facts import AnsibleFile, hide_secrets
+from requorum.platforms.ansible.facts import AnsibleFile
 from requorum.platforms.ansible.groups import MalformedError, NotEditableError
 from requorum.platforms.ansible.inventory import VAULT, Inventory
 from requorum.platforms.ansible.original import Original
