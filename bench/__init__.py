@@ -1,1 +1,1 @@
-"""Measurements of the runbook against the bare commands of the procedure; nothing else imports this."""
+"""Benchmarks. The main one compares the runbook with the "floor": the same recovery by plain commands."""

@@ -1,4 +1,4 @@
-"""When writes were possible again: a client that tries a put on one member again and again."""
+"""Measure when writes become possible again, by retrying a put on one member."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from lab.errors import LabError
 from lab.spec import Host
 
 EVERY = 0.05
-"""Seconds between two tries. One that hangs is given up after PATIENCE, and is answered by etcd's first leader."""
+"""Seconds between attempts. An attempt waits up to PATIENCE seconds, so a pending one completes once etcd has a leader."""
 PATIENCE = 0.5
 
 
 class FirstWrite:
-    """Polls from `with` on; `seconds` is the time to the first acknowledged put."""
+    """A context manager that polls in the background. `seconds` is the time to the first acknowledged put."""
 
     def __init__(self, lab: Lab, host: Host) -> None:
         self._client = lab.client(host, PATIENCE)
@@ -36,7 +36,7 @@ class FirstWrite:
 
     @property
     def seconds(self) -> float:
-        """From the beginning to the first acknowledged put. LabError: there was none."""
+        """Seconds from the start to the first acknowledged put. Raises LabError if there was none."""
         if self._seconds is None:
             raise LabError(f"no put on {self._client.address} was acknowledged while the recovery ran")
         return self._seconds

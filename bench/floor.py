@@ -1,4 +1,4 @@
-"""The floor of a recovery: `floor.sh` on a lab."""
+"""Measure the floor, a recovery by plain commands, by running `floor.sh` on a lab."""
 
 from __future__ import annotations
 
@@ -15,10 +15,7 @@ SCRIPT = Path(__file__).with_name("floor.sh")
 
 
 def recover(lab: Lab, survivor: Host) -> Timed:
-    """Recover the lab with the bare commands.
-
-    Raises LabError where they fail.
-    """
+    """Recover the lab with the plain commands. Raises LabError if they fail."""
     with TemporaryDirectory(prefix="rq-bench-") as folder:
         config = Path(folder) / "config"
         config.write_text(_ssh_config(lab, Path(folder)), encoding="utf-8")
@@ -26,13 +23,13 @@ def recover(lab: Lab, survivor: Host) -> Timed:
         try:
             return timed(["bash", str(SCRIPT), str(config), survivor.name, *joiners])
         finally:
-            for host in lab.hosts:  # a connection is opened by its first command, and kept for the others
+            for host in lab.hosts:  # close the shared connections that the script opened
                 ssh = ["ssh", "-F", str(config), "-O", "exit", host.name]
                 subprocess.run(ssh, capture_output=True, check=False)
 
 
 def phases(output: str) -> list[tuple[str, float]]:
-    """The script's phases with what each took, in seconds, from what it printed."""
+    """Parse the script's output into phases and their durations in seconds."""
     marks = [line.split(" ", 1) for line in output.splitlines()]
     return [(what, float(after) - float(at)) for (at, what), (after, _) in pairwise(marks)]
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# The floor: the bare commands of the procedure (38.1.2 to 38.1.4) over OpenSSH, one after the other, and the waits
-# without which they fail. No survey, no verdict, no backup, no record, no proof of the data; OpenShift's own timers.
+# The floor: the plain commands of the OpenShift 3.11 guide (sections 38.1.2 to 38.1.4) over OpenSSH, in sequence, with
+# only the waits that they need. No survey, verdict, backup, journal or data verification. etcd uses OpenShift's timers.
 #
 # usage: floor.sh SSH_CONFIG SURVIVOR JOINER...      (names as in SSH_CONFIG; each host knows its own etcd.conf)
 set -euo pipefail
@@ -18,12 +18,12 @@ ctl='ctl() {
     --cert="$ETCD_PEER_CERT_FILE" --key="$ETCD_PEER_KEY_FILE" "$@"
 }
 until_within_60s() {
-  local end=$((SECONDS + 60)) said
-  until said=$("$@" 2>&1); do
-    [ $SECONDS -lt $end ] || { echo "60 s in vain: $*: $said" >&2; exit 1; }
+  local end=$((SECONDS + 60)) output
+  until output=$("$@" 2>&1); do
+    [ $SECONDS -lt $end ] || { echo "timed out after 60 s: $*: $output" >&2; exit 1; }
     sleep 0.05
   done
-  printf "%s\n" "$said"
+  printf "%s\n" "$output"
 }'
 
 for joiner; do
@@ -42,7 +42,7 @@ systemctl daemon-reload
 systemctl start etcd
 [ "$(ctl member list | wc -l)" = 1 ]'
 
-phase "take the force away"
+phase "remove --force-new-cluster"
 on "$survivor" <<< "$ctl"'
 rm -r /etc/systemd/system/etcd.service.d
 systemctl daemon-reload
@@ -53,10 +53,10 @@ for joiner; do
   phase "add $joiner"
   own=$(on "$joiner" <<< '. /etc/etcd/etcd.conf; rm -Rf "${ETCD_DATA_DIR:?}"/*
     echo "$ETCD_NAME --peer-urls=$ETCD_INITIAL_ADVERTISE_PEER_URLS"')
-  # Refused for some five seconds after a join: "unhealthy cluster".
+  # etcd rejects this with "unhealthy cluster" for about five seconds after a join.
   added=$(on "$survivor" <<< "$ctl"$'\n'"until_within_60s ctl member add $own")
   cluster=$(sed -n 's/^ETCD_INITIAL_CLUSTER="\(.*\)"$/\1/p' <<< "$added")
-  [ -n "$cluster" ] || { echo "member add said: $added" >&2; exit 1; }
+  [ -n "$cluster" ] || { echo "member add printed: $added" >&2; exit 1; }
 
   phase "start $joiner"
   on "$joiner" <<< "$ctl"'

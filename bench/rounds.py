@@ -1,4 +1,4 @@
-"""One round: the same loss is recovered once by the bare commands and once by the runbook."""
+"""One benchmark round: recover from the same failure once with the plain commands and once with the runbook."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ KEYS = 200
 IDLE = 0.7
 """The machine counts as quiet when this share of its processors' time was idle for half a second."""
 SETTLE = 20.0
-"""Seconds until a recovery begins all the same; the load is in the result."""
+"""The longest wait for a quiet machine, in seconds. The load average is recorded either way."""
 
 
 @dataclass(frozen=True, slots=True)
 class Leg:
-    """One recovery, proven.
+    """The measurements of one verified recovery.
 
     Attributes:
-        seconds: in all.
-        cpu: seconds that it computed on the machine that runs it; the hosts' own are not in it.
+        seconds: the total time.
+        cpu: CPU seconds on the control node, excluding the hosts.
         first_write: seconds to the first acknowledged write.
-        load: the machine's, when it began.
-        spent: where the time went.
+        load: this machine's load average at the start.
+        spent: the time per step.
     """
 
     seconds: float
@@ -48,22 +48,23 @@ class Round:
 
     @property
     def ratio(self) -> float:
-        """The runbook's time to the floor's."""
+        """The runbook's time divided by the floor's."""
         return self.runbook.seconds / self.floor.seconds
 
 
 class Bench:
-    """A lab with a state to recover from: the first host survives, the others lost power and their data.
+    """A lab with a repeatable failure: the first host survives, and the others lose power and their data.
 
-    What is put back is the whole cluster, which is then broken in the same way each time. A broken state that is put
-    back has a survivor that lost power as well, and there the bare commands lose: its commit index on disk is behind
-    its database, and the joiners lacked the last write (seen with 3.4).
+    Each recovery restores the healthy cluster and breaks it again. Restoring a broken state would cut the survivor's
+    power too, and then the plain commands lose data: its commit index on disk is behind its database, and with etcd 3.4
+    the joiners lacked the last write.
     """
 
     def __init__(self, lab: Lab, folder: Path, reports: Path, *, tail: bool = False) -> None:
-        """Write keys to the lab and keep that state; the runs of the runbook leave theirs in `reports`.
+        """Write keys to the lab and save that state. The runbook writes its reports to `reports`.
 
-        `tail`: each time the survivor has a tail that nobody acknowledged, which the runbook keeps, and the floor cuts.
+        With `tail`, the survivor gets unacknowledged, uncommitted WAL entries. The runbook keeps them; the floor drops
+        them.
         """
         self.lab = lab
         self.tail = tail
@@ -74,11 +75,11 @@ class Bench:
         client = writer.Writer(lab, record)
         self.writes = client.write(KEYS)
         client.close()
-        wait.until(lambda: not writer.differences(lab), "every member holds what was written", within=30)
+        wait.until(lambda: not writer.differences(lab), "every member has the written keys", within=30)
         lab.save(WRITTEN)
 
     def round(self, *, floor_first: bool) -> Round:
-        """Recover twice from the same loss, in the given order. Raises LabError where a recovery is not whole."""
+        """Recover twice from the same failure, in the given order. Raises LabError if a recovery is incomplete."""
         if floor_first:
             bare, ours = self.floor(), self.runbook()
         else:
@@ -86,40 +87,40 @@ class Bench:
         return Round(bare, ours)
 
     def floor(self) -> Leg:
-        """One recovery by the bare commands."""
-        load = self._broken()
+        """Measure one recovery by the plain commands."""
+        load = self._break_cluster()
         with FirstWrite(self.lab, self.survivor) as first:
             done = floor.recover(self.lab, self.survivor)
-        self._prove()
+        self._verify()
         parts = tuple(Spent(what, seconds, seconds, 0) for what, seconds in floor.phases(done.output))
         return Leg(done.seconds, done.cpu, first.seconds, load, parts)
 
     def runbook(self) -> Leg:
-        """One recovery by the runbook."""
-        load = self._broken()
+        """Measure one recovery by the runbook."""
+        load = self._break_cluster()
         with FirstWrite(self.lab, self.survivor) as first:
             done = runbook.recover(self.lab, self.reports)
         if self.tail:
             tail.require_kept(done.output)
-        self._prove()
+        self._verify()
         return Leg(done.seconds, done.cpu, first.seconds, load, tuple(runbook.spent(self.reports, done.seconds)))
 
-    def _broken(self) -> float:
+    def _break_cluster(self) -> float:
         self.lab.restore(WRITTEN)
         if self.tail:
             tail.grow(self.lab, self.survivor)
         self.lab.break_hosts(self.lab.hosts[1:], "destroyed")
-        # Its last leader may be itself, and it goes on to say so for an election timeout or two: nobody is that quick.
-        wait.until(self._leaderless, f"{self.survivor.name} knows that it has no leader", within=30, every=0.2)
+        # A former leader claims to lead for another election timeout or two. No operator would start that soon.
+        wait.until(self._is_leaderless, f"{self.survivor.name} knows that it has no leader", within=30, every=0.2)
         _settle()
         return os.getloadavg()[0]
 
-    def _leaderless(self) -> bool:
+    def _is_leaderless(self) -> bool:
         return "no leader" in self.lab.etcdctl(self.survivor, "endpoint", "status", "-w", "json", check=False).stdout
 
-    def _prove(self) -> None:
+    def _verify(self) -> None:
         self.lab.wait_healthy(within=15)
-        wait.until(lambda: not writer.differences(self.lab), "every member holds the same", within=15)
+        wait.until(lambda: not writer.differences(self.lab), "all members have the same data", within=15)
         listed = self.lab.etcdctl(self.survivor, "member list").stdout.splitlines()
         whole = [line for line in listed if ", started, " in line and line.endswith("false")]
         if len(listed) != len(self.lab.hosts) or whole != listed:
@@ -127,18 +128,18 @@ class Bench:
         for host in self.lab.hosts:
             wrong = writer.missing(self.writes, writer.read_all(self.lab, host))
             if wrong:
-                raise LabError(f"{host.name} lacks what was acknowledged:\n" + "\n".join(wrong[:20]))
+                raise LabError(f"{host.name} lacks acknowledged writes:\n" + "\n".join(wrong[:20]))
 
 
 def _settle() -> None:
-    """Wait until the machine is quiet; at most SETTLE seconds."""
+    """Wait until the machine is quiet, for at most SETTLE seconds."""
     deadline = time.monotonic() + SETTLE
     while _idle_share(0.5) < IDLE and time.monotonic() < deadline:
         pass
 
 
 def _idle_share(seconds: float) -> float:
-    """The share of all processors' time that is idle in the next `seconds`."""
+    """Return the share of CPU time that is idle during the next `seconds`."""
     idle, whole = _cpu_times()
     time.sleep(seconds)
     idle_then, whole_then = _cpu_times()
@@ -146,7 +147,7 @@ def _idle_share(seconds: float) -> float:
 
 
 def _cpu_times() -> tuple[int, int]:
-    """Idle (with waiting for disks) and whole time of all processors since boot, in ticks; proc(5)."""
+    """Return idle (including iowait) and total CPU ticks since boot. See proc(5)."""
     with open("/proc/stat", encoding="ascii") as stream:
         ticks = [int(word) for word in stream.readline().split()[1:9]]
     return ticks[3] + ticks[4], sum(ticks)

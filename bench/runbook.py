@@ -1,4 +1,4 @@
-"""The runbook on a lab, as an operator starts it; where its time went; and what it costs to look at its outline."""
+"""Run the runbook on a lab as an operator would, break down its time, and time `--collect-only`."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ class Spent:
     """What one step took on one host.
 
     Attributes:
-        step: as pytest names it, or one of BEFORE, BETWEEN, REST.
-        seconds: from its beginning to its end.
-        remote: what its commands on the hosts took together, in seconds.
-        commands: how many.
+        step: the pytest ID, or one of BEFORE, BETWEEN and REST.
+        seconds: the step's duration.
+        remote: the total duration of its commands on the hosts, in seconds.
+        commands: the number of those commands.
     """
 
     step: str
@@ -37,13 +37,13 @@ class Spent:
 
 
 def recover(lab: Lab, reports: Path) -> Timed:
-    """`pytest runbook/` on the lab, one host after the other; LabError where it does not recover it."""
+    """Run `pytest runbook/` on the lab, one host at a time. Raises LabError if the recovery fails."""
     inventory = ["--inventory", str(lab.inventory_path), "--reports", str(reports)]
     return timed([sys.executable, "-m", "pytest", "runbook/", *inventory])
 
 
 def outline_seconds(lab: Lab, times: int = 5) -> tuple[float, float]:
-    """What `pytest runbook/ --collect-only` takes, and the same of an empty folder; medians, in seconds."""
+    """Return the median seconds of `pytest --collect-only` on runbook/ and on an empty directory."""
     with TemporaryDirectory(prefix="rq-bench-") as name:
         folder = Path(name)
         (folder / "empty").mkdir()
@@ -58,10 +58,10 @@ def outline_seconds(lab: Lab, times: int = 5) -> tuple[float, float]:
 
 
 def spent(reports: Path, wall: float) -> list[Spent]:
-    """Where the time of the newest run in `reports` went, by its journal; `wall` is the whole in seconds.
+    """Break down the newest run in `reports` by step, from its journal. `wall` is the run's total time in seconds.
 
-    In the order of the run; serial runs only. Raises LabError where no run left steps in a journal, JournalError where
-    the journal's chain does not hold.
+    This works for serial runs only. Raises LabError if no journal has a finished step, and JournalError if the
+    journal's hash chain is broken.
     """
     journals = sorted(reports.glob("*/*/journal.jsonl"))
     entries = list(Journal(journals[-1]).entries()) if journals else []
@@ -82,11 +82,11 @@ def spent(reports: Path, wall: float) -> list[Spent]:
             found.append(Spent(entry.record.step, (at - begun).total_seconds(), _remote(inside), len(inside)))
             last = at
     if first is None or not found:
-        raise LabError(f"no run left a step that ended in a journal in {reports}")
+        raise LabError(f"no journal in {reports} has a finished step")
     start = datetime.fromisoformat(entries[0].at.replace("Z", "+00:00"))
     before = (first - start).total_seconds()
     between = (last - first).total_seconds() - sum(one.seconds for one in found)
-    # Before the first record there is the interpreter's start, after the last step the reports.
+    # The rest is Python's startup before the first record, and writing the reports after the last step.
     rest = wall - (last - start).total_seconds()
     survey = max((one.milliseconds for one in outside), default=0) / 1000  # all hosts at once
     return [

@@ -1,12 +1,10 @@
-"""A tail for the survivor: entries of its log above its commit index, without a power loss of its own.
+"""Give the survivor a tail (WAL entries above its commit index) without cutting its power.
 
-As a leader whose followers stand still it appends what it is sent, and commits none of it. Nothing of that is
-acknowledged: the bare commands, which cut the tail, lose no write by it, and are proven like the runbook.
+A leader whose followers are paused appends writes but cannot commit them. None is acknowledged, so the plain commands
+lose nothing by dropping them and pass the same verification as the runbook.
 """
 
 from __future__ import annotations
-
-import re
 
 from bench.first_write import PATIENCE
 from lab import Lab, LabError
@@ -18,12 +16,12 @@ ENTRIES = 20
 
 
 def grow(lab: Lab, host: Host) -> None:
-    """Let the member on a host of a whole cluster have a tail; the others stand still from then on: they are to be lost."""
+    """Give a member of a healthy cluster uncommitted WAL entries. The other members stay paused until they are broken."""
     lab.lead(host)
     clients = [lab.client(host, PATIENCE) for _ in range(ENTRIES)]
-    # Connections first: a leader that hears nobody steps down after an election timeout.
+    # Connect first: a leader without responsive followers steps down after an election timeout.
     if not all(in_parallel(Client.healthy, clients)):
-        raise LabError(f"{host.name} does not lead a whole cluster")
+        raise LabError(f"{host.name} is not the leader of a healthy cluster")
     in_parallel(
         lambda other: lab.run(other, "kill -STOP $(pidof etcd)"), [other for other in lab.hosts if other != host]
     )
@@ -31,17 +29,17 @@ def grow(lab: Lab, host: Host) -> None:
     for client in clients:
         client.close()
     if any(acknowledged):
-        raise LabError(f"{host.name} acknowledges writes, though every other member stands still")
+        raise LabError(f"{host.name} acknowledged a write although all other members are paused")
 
 
 def require_kept(output: str) -> None:
-    """Raise LabError where a run of the runbook did not find a tail and keep it."""
-    if not re.search(r"kept: \d+ log entries", output):
-        raise LabError("the runbook has found no tail:\n" + "\n".join(output.splitlines()[-40:]))
+    """Raise LabError unless the runbook's output shows that it kept uncommitted WAL entries."""
+    if "Keeping the uncommitted WAL entries" not in " ".join(output.split()):
+        raise LabError("the runbook found no uncommitted WAL entries:\n" + "\n".join(output.splitlines()[-40:]))
 
 
 def _put(number: int, client: Client) -> bool:
-    """Whether a write was acknowledged."""
+    """Write one key and return whether it was acknowledged."""
     try:
         client.put(b"/bench/tail-%d" % number, b"1")
     except LabError:

@@ -1,4 +1,4 @@
-"""Run a command to its end and say how long it took."""
+"""Run a command and measure how long it takes."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from lab.errors import LabError
 
 PROJECT = Path(__file__).resolve().parents[1]
 PATIENCE = 300.0
-"""Seconds for one command; a recovery of a lab takes less than thirty."""
+"""The timeout of one command in seconds. Recovering a lab takes less than thirty."""
 
 
 @dataclass(frozen=True, slots=True)
 class Timed:
-    """A command that ended as it should: what it took in seconds, of these on this processor, and what it printed."""
+    """A successful command's wall time, CPU time on this machine (both in seconds) and output."""
 
     seconds: float
     cpu: float
@@ -29,9 +29,9 @@ class Timed:
 def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> Timed:
     """Run `command` in `folder`.
 
-    Raises LabError where it does not exit with `exits`, with the end of what it said, or where it takes too long.
+    Raises LabError, with the end of the output, if the exit code is not `exits`. Also raises it on a timeout.
     """
-    # As an operator's shell has it: nothing of a pytest that may have started us, and Python keeps its bytecode.
+    # Imitate an operator's shell: drop the variables of any parent pytest, and let Python cache bytecode.
     others = ("PYTEST_", "REQUORUM_RUN", "PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(others)}
     began, used = time.monotonic(), _cpu_of_children()
@@ -47,15 +47,15 @@ def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> 
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise LabError(f"no end after {PATIENCE:g} s: {' '.join(command)}") from error
+        raise LabError(f"timed out after {PATIENCE:g} s: {' '.join(command)}") from error
     seconds = time.monotonic() - began
     if done.returncode != exits:
-        said = "\n".join((done.stdout + done.stderr).splitlines()[-40:])
-        raise LabError(f"exit code {done.returncode}, {exits} was expected: {' '.join(command)}\n{said}")
+        output = "\n".join((done.stdout + done.stderr).splitlines()[-40:])
+        raise LabError(f"exit code {done.returncode}, {exits} was expected: {' '.join(command)}\n{output}")
     return Timed(seconds, _cpu_of_children() - used, done.stdout)
 
 
 def _cpu_of_children() -> float:
-    """Seconds that all ended children of this process have computed."""
+    """Return the CPU seconds used by all exited children of this process."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime

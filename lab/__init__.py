@@ -1,4 +1,4 @@
-"""Real hosts on one Linux machine, to rehearse on: booted Debian systems with etcd, that can be broken and put back."""
+"""A test lab on one Linux machine: booted Debian hosts with etcd that can be broken and restored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The CA of etcd on a lab's first host, in the shape that the OpenShift installer leaves behind.
+"""The etcd CA on a lab's first host, laid out as the OpenShift installer leaves it.
 
 Source: OpenShift 3.11, openshift-ansible, roles/etcd/tasks/certificates/deploy_ca.yml and
 roles/etcd/templates/openssl_append.j2.
@@ -50,7 +50,7 @@ _USAGES = {"peer": "clientAuth,serverAuth", "server": "serverAuth,clientAuth", "
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """One file; a directory where the content is None. Everything here is root's alone."""
+    """A file owned by root, or a directory if `content` is None."""
 
     path: str
     content: bytes | None
@@ -58,7 +58,7 @@ class File:
 
 
 def extensions() -> str:
-    """What is appended to a distribution's openssl.cnf."""
+    """Return the sections that are appended to the distribution's openssl.cnf."""
     sections = (
         f"\n[ etcd_v3_ca_{kind} ]\n"
         "authorityKeyIdentifier = keyid,issuer:always\n"
@@ -72,7 +72,10 @@ def extensions() -> str:
 
 
 def files(secrets: Path, hosts: tuple[Host, ...], distribution: str) -> Iterator[File]:
-    """Everything of the CA, its database of what `secrets` holds included; `distribution` is the text of openssl.cnf."""
+    """Yield the CA's files, including its database of the certificates in `secrets`.
+
+    `distribution` is the text of the distribution's openssl.cnf.
+    """
     ca = secrets / "ca"
     made = [
         *sorted(secrets.glob("*.crt")),
@@ -87,8 +90,8 @@ def files(secrets: Path, hosts: tuple[Host, ...], distribution: str) -> Iterator
     yield File(f"{FOLDER}/ca.crt", (ca / "ca.crt").read_bytes(), 0o644)
     yield File(f"{FOLDER}/ca.key", (ca / "ca.key").read_bytes(), 0o600)
     index, last = "", 0
-    for serial, ends, name, path in known:
-        index += f"V\t{ends}\t\t{serial:02X}\tunknown\t/CN={name}\n"
+    for serial, expiry, name, path in known:
+        index += f"V\t{expiry}\t\t{serial:02X}\tunknown\t/CN={name}\n"
         last = max(last, serial)
         yield File(f"{FOLDER}/certs/{serial:02X}.pem", path.read_bytes(), 0o644)
     yield File(f"{FOLDER}/index.txt", index.encode(), 0o644)
@@ -98,24 +101,26 @@ def files(secrets: Path, hosts: tuple[Host, ...], distribution: str) -> Iterator
 
 
 def _certificates(ca: Path, paths: list[Path]) -> list[tuple[int, str, str, Path]]:
-    """Serial, end as the database has it, common name and path of what this CA has signed, by serial."""
-    wanted = _said(ca, "-subject")["subject"]
+    """Return serial, expiry (in index.txt format), common name and path of each certificate this CA signed, by serial."""
+    wanted = _read_fields(ca, "-subject")["subject"]
     found = []
     for path in paths:
-        said = _said(path, "-serial", "-enddate", "-subject", "-issuer")
-        if said["issuer"] == wanted:
-            ends = datetime.strptime(said["notAfter"], "%b %d %H:%M:%S %Y %Z").replace(tzinfo=timezone.utc)
-            found.append((int(said["serial"], 16), f"{ends:%y%m%d%H%M%SZ}", said["subject"].partition("CN=")[2], path))
+        fields = _read_fields(path, "-serial", "-enddate", "-subject", "-issuer")
+        if fields["issuer"] == wanted:
+            expiry = datetime.strptime(fields["notAfter"], "%b %d %H:%M:%S %Y %Z").replace(tzinfo=timezone.utc)
+            found.append(
+                (int(fields["serial"], 16), f"{expiry:%y%m%d%H%M%SZ}", fields["subject"].partition("CN=")[2], path)
+            )
     return sorted(found)
 
 
-def _said(path: Path, *what: str) -> dict[str, str]:
+def _read_fields(path: Path, *what: str) -> dict[str, str]:
     lines = run(["openssl", "x509", "-noout", *what, "-nameopt", "RFC2253", "-in", str(path)]).stdout.splitlines()
     return {key: value for key, _, value in (line.partition("=") for line in lines)}
 
 
 def _generated(secrets: Path, hosts: tuple[Host, ...]) -> Iterator[File]:
-    """What the installer made on this host for the others, keys included, and leaves there."""
+    """Yield the certificates and keys that the installer generates for every host and leaves on the CA host."""
     yield File(GENERATED, None, 0o700)
     for host in hosts:
         folder, own = f"{GENERATED}/etcd-{host.name}", secrets / host.short

@@ -1,7 +1,8 @@
-"""One control group for each host: what is in it is the host, and nothing else.
+"""Manage the control groups of lab hosts. Each host has one group, which contains exactly its processes.
 
-Works with cgroup v2 alone and with the hybrid of a v1 `name=systemd` tree and a v2 tree; a host's group then exists in
-both, under the same path. Guests are told to use v2 only, so they never touch the machine's v1 controllers.
+Both pure cgroup v2 and the hybrid layout (a v1 `name=systemd` tree plus a v2 tree) work. In the hybrid layout a host's
+group has the same path in both trees. Guests are configured for v2 only, so they never touch this machine's v1
+controllers.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ TOP = "requorum-lab"
 
 
 def trees() -> tuple[Path, ...]:
-    """Mount points of the trees that a host's group must exist in: v2 first, then v1 `name=systemd` where there is one.
+    """Return the mount points of the trees that a host's group must exist in: v2, then v1 `name=systemd` if present.
 
     Raises:
         LabError: no cgroup v2 is mounted.
@@ -34,17 +35,17 @@ def trees() -> tuple[Path, ...]:
             elif kind == "cgroup" and "name=systemd" in options.split(","):
                 named.append(mount_point)
     if not unified:
-        raise LabError("no cgroup v2 tree is mounted here; the lab's hosts need one")
+        raise LabError("no cgroup v2 tree is mounted, and the lab's hosts need one")
     return tuple(unified[:1] + named[:1])
 
 
 def group_of(lab: str, network: int, member: str) -> str:
-    """Path of a group below each tree, unique on the machine because the network number is."""
+    """Return a group's path below each tree. The network number makes it unique on this machine."""
     return f"{TOP}/{network}-{lab}/{member}"
 
 
 def create(group: str) -> tuple[Path, ...]:
-    """Make the group in every tree; return its directories."""
+    """Create the group in every tree and return its directories."""
     directories = tuple(tree / group for tree in trees())
     with state.locked(state.MACHINE_LOCK, "the list of control groups"):
         for directory in directories:
@@ -53,23 +54,23 @@ def create(group: str) -> tuple[Path, ...]:
 
 
 def pids(group: str) -> set[int]:
-    """All processes in the group and below it, in any tree."""
+    """Return the processes in the group and its subgroups, across all trees."""
     found: set[int] = set()
     for tree in trees():
         for folder, _, _ in os.walk(tree / group):
             try:
                 found.update(int(word) for word in Path(folder, "cgroup.procs").read_text(encoding="ascii").split())
             except (FileNotFoundError, OSError):
-                continue  # the group went away, or is a threaded one whose root is listed above it
+                continue  # the group was removed, or is threaded and its root lists the processes
     found.discard(0)
     return found
 
 
 def kill(group: str, within: float = 10) -> None:
-    """SIGKILL everything in the group until it is proven empty.
+    """Send SIGKILL to the group's processes until it is empty.
 
     Raises:
-        LabError: something survives for `within` seconds.
+        LabError: a process is still there after `within` seconds.
     """
 
     def empty() -> bool:
@@ -85,7 +86,7 @@ def kill(group: str, within: float = 10) -> None:
 
 
 def freeze(group: str, frozen: bool) -> None:
-    """Stop (or let go on) all processes of the group at one instant."""
+    """Freeze or thaw all processes of the group at once."""
     path = trees()[0] / group / "cgroup.freeze"
     path.write_text("1" if frozen else "0", encoding="ascii")
     if frozen:
@@ -94,7 +95,7 @@ def freeze(group: str, frozen: bool) -> None:
 
 
 def remove(group: str) -> None:
-    """Remove the empty group with everything below it, in every tree; and the top if it was the last."""
+    """Remove an empty group and its subgroups from every tree. The last group takes the top directory with it."""
     with state.locked(state.MACHINE_LOCK, "the list of control groups"):
         for tree in trees():
             for folder, _, _ in os.walk(tree / group, topdown=False):

@@ -14,7 +14,7 @@ from lab.errors import LabError
 from lab.spec import Host, Spec
 
 
-def _say(text: str) -> None:
+def _print(text: str) -> None:
     print(text, flush=True)
 
 
@@ -35,49 +35,51 @@ def _up(arguments: argparse.Namespace) -> None:
         flannel=arguments.flannel,
         masters=arguments.masters,
         nodes=arguments.nodes,
-        etcd=_own_etcd(arguments),
+        etcd=_custom_etcd(arguments),
     )
-    lab = Lab.up(wanted, say=_say)
-    _say(f"{len(lab.machines)} host{'s' if len(lab.machines) > 1 else ''} up after {time.monotonic() - started:.1f} s")
-    _say(f"inventory: {lab.inventory_path}")
+    lab = Lab.up(wanted, say=_print)
+    _print(
+        f"{len(lab.machines)} host{'s' if len(lab.machines) > 1 else ''} up after {time.monotonic() - started:.1f} s"
+    )
+    _print(f"inventory: {lab.inventory_path}")
 
 
-def _own_etcd(arguments: argparse.Namespace) -> str:
+def _custom_etcd(arguments: argparse.Namespace) -> str:
     return os.path.abspath(arguments.etcd) if arguments.etcd else ""
 
 
 def _status(arguments: argparse.Namespace) -> None:
-    if sentence := requirements.forbidden():
-        raise LabError(sentence)
+    if reason := requirements.forbidden():
+        raise LabError(reason)
     names = state.all_names()
     if not names:
-        _say("there is no lab here; run: python -m lab up")
+        _print("no lab exists; run: python -m lab up")
     for name in names:
         try:
             lab = Lab.attach(name)
         except LabError as error:
-            _say(f"lab {name}: {error}")
+            _print(f"lab {name}: {error}")
             continue
-        _say(f"lab {name}: inventory {lab.inventory_path}; saved states: {', '.join(saved.names(lab)) or 'none'}")
+        _print(f"lab {name}: inventory {lab.inventory_path}; saved states: {', '.join(saved.names(lab)) or 'none'}")
         for host in lab.machines:
-            _say(f"  {host.name}  {host.address}  {_state_of(lab, host)}")
+            _print(f"  {host.name}  {host.address}  {_describe_host(lab, host)}")
 
 
-def _state_of(lab: Lab, host: Host) -> str:
-    """Of one host, for `status`. Others may switch it off, or take its lab down, while it is asked."""
+def _describe_host(lab: Lab, host: Host) -> str:
+    """Describe one host for `status`. Another process may power it off or remove its lab meanwhile."""
     if lab.is_on(host):
         if host not in lab.hosts:
-            return "on; beside the cluster"
+            return "on; client-only host"
         try:
             shown = lab.run(host, lab.runtime.state, check=False)
         except LabError as error:
             if machine.init_pid(lab.record, host) is not None:
                 return f"on; {error}"
             if lab.is_on(host):
-                return "goes on or off this moment"
+                return "powering on or off"
         else:
             unit = "/".join(shown.stdout.split()) or "unknown"
-            answers = "answers linearizable reads" if lab.healthy(host) else "does not answer linearizable reads"
+            answers = "serves linearizable reads" if lab.healthy(host) else "does not serve linearizable reads"
             return f"on; {lab.runtime.what} {unit}; {answers}"
     since = machine.last_power(lab.record, host)
     return "without power" + (f" ({since})" if since else "")
@@ -91,22 +93,22 @@ def _ssh(arguments: argparse.Namespace) -> None:
 def _break(arguments: argparse.Namespace) -> None:
     hosts = [name for name in arguments.hosts.split(",") if name]
     Lab.attach(arguments.name).break_hosts(hosts, arguments.how, reboot_survivor=arguments.reboot_survivor)
-    _say(f"{', '.join(hosts)}: {arguments.how}")
+    _print(f"{', '.join(hosts)}: {arguments.how}")
 
 
 def _heal(arguments: argparse.Namespace) -> None:
     Lab.attach(arguments.name).heal()
-    _say("every member answers linearizable reads")
+    _print("every member serves linearizable reads")
 
 
 def _save(arguments: argparse.Namespace) -> None:
     Lab.attach(arguments.name).save(arguments.state)
-    _say(f"saved as {arguments.state}")
+    _print(f"saved as {arguments.state}")
 
 
 def _restore(arguments: argparse.Namespace) -> None:
     seconds = Lab.attach(arguments.name).restore(arguments.state)
-    _say(f"{arguments.state} is back after {seconds:.1f} s")
+    _print(f"{arguments.state} restored in {seconds:.1f} s")
 
 
 def _boot(arguments: argparse.Namespace) -> None:
@@ -114,15 +116,15 @@ def _boot(arguments: argparse.Namespace) -> None:
     Lab.attach(arguments.name).boot(
         arguments.host, wipe=arguments.wipe, new=arguments.new, certificates=with_certificates
     )
-    _say(f"{arguments.host} is up")
+    _print(f"{arguments.host} is up")
 
 
 def _down(arguments: argparse.Namespace) -> None:
     if state.forget_unmade(arguments.name):
-        _say(f"the lab {arguments.name!r} had made nothing yet")
+        _print(f"the lab {arguments.name!r} had not created anything yet")
         return
     Lab.attach(arguments.name).down()
-    _say(f"the lab {arguments.name!r} is gone")
+    _print(f"the lab {arguments.name!r} is gone")
 
 
 def _write(arguments: argparse.Namespace) -> None:
@@ -131,7 +133,7 @@ def _write(arguments: argparse.Namespace) -> None:
     done = client.write(arguments.count)
     client.close()
     acknowledged = sum(one.revision is not None for one in done)
-    _say(f"{acknowledged} of {len(done)} writes acknowledged; recorded in {arguments.record}")
+    _print(f"{acknowledged} of {len(done)} writes acknowledged; recorded in {arguments.record}")
 
 
 def _compare(arguments: argparse.Namespace) -> None:
@@ -143,73 +145,80 @@ def _compare(arguments: argparse.Namespace) -> None:
             lost = writer.missing(writer.read(arguments.record), writer.read_all(lab, host))
             wrong += [f"{host.short}: {one}" for one in lost]
     if wrong:
-        raise LabError("the members' data is not as it should be:\n  " + "\n  ".join(wrong[:50]))
-    _say(f"equal data on {len(on)} members" + ("; no acknowledged write is missing" if arguments.record else ""))
+        raise LabError("the members differ or lack acknowledged writes:\n  " + "\n  ".join(wrong[:50]))
+    _print(f"equal data on {len(on)} members" + ("; no acknowledged write is missing" if arguments.record else ""))
 
 
 def _check(arguments: argparse.Namespace) -> None:
     requirements.require()
     inotify.require(Spec().members)
-    _say("a lab can run here")
+    _print("a lab can run here")
 
 
 def _install(arguments: argparse.Namespace) -> None:
     packages = requirements.install()
-    _say(f"installed: {', '.join(packages)}" if packages else "nothing is missing")
+    _print(f"installed: {', '.join(packages)}" if packages else "nothing is missing")
 
 
 def _rehearse(arguments: argparse.Namespace) -> int:
-    return rehearse.rehearse(arguments.name, _say, _own_etcd(arguments))
+    return rehearse.rehearse(arguments.name, _print, _custom_etcd(arguments))
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m lab", description="Real hosts to rehearse a recovery on.")
+    parser = argparse.ArgumentParser(
+        prog="python -m lab", description="Build and break local etcd clusters to rehearse a recovery."
+    )
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
-    def command(name: str, does: object, text: str, *, of_a_lab: bool = True) -> argparse.ArgumentParser:
+    def command(name: str, handler: object, text: str, *, takes_name: bool = True) -> argparse.ArgumentParser:
         added = commands.add_parser(name, help=text, description=text)
-        added.set_defaults(does=does)
-        if of_a_lab:
+        added.set_defaults(handler=handler)
+        if takes_name:
             added.add_argument("--name", default="lab", help="name of the lab and of its cluster (default: lab)")
         return added
 
     up = command("up", _up, "build and boot a lab")
     up.add_argument("--members", type=int, default=3, choices=spec.MEMBERS)
-    up.add_argument("--user", default="root", choices=spec.USERS, help="ops: logs in and has sudo; root may not log in")
+    up.add_argument("--user", default="root", choices=spec.USERS, help="SSH user; ops has sudo and disables root login")
     up.add_argument("--ssh-port", type=int, default=22)
     up.add_argument("--data-dir", default="/var/lib/etcd")
-    up.add_argument("--etcd-names", default="host", choices=spec.ETCD_NAMES, help="what ETCD_NAME is")
-    up.add_argument("--quoted", action="store_true", help="values in etcd.conf stand in double quotes")
-    up.add_argument("--exec-start", default="bash", choices=spec.EXEC_STARTS, help="shape of the unit's ExecStart")
-    up.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
-    etcd = "of Debian, and with it etcd: bullseye 3.3, bookworm 3.4 (default), trixie 3.5"
-    up.add_argument("--release", default="bookworm", choices=spec.RELEASES, help=etcd)
-    own = "a folder with an etcd and an etcdctl, those of your hosts for one, to be run in place of Debian's"
-    up.add_argument("--etcd", default="", metavar="FOLDER", help=own)
-    up.add_argument("--disk-mib", type=int, default=0, help="size of each host's disk; 0: it shares this machine's")
-    up.add_argument("--flannel", action="store_true", help="a flanneld (a stand-in) on every host")
     up.add_argument(
-        "--masters", type=int, default=0, help="OpenShift masters (stand-ins) on so many hosts of their own"
+        "--etcd-names",
+        default="host",
+        choices=spec.ETCD_NAMES,
+        help="ETCD_NAME is the full host name, its first label, or m0, m1 and so on",
     )
-    up.add_argument("--nodes", type=int, default=0, help="so many hosts that have Flannel alone")
-    command("status", _status, "show all labs here", of_a_lab=False)
+    up.add_argument("--quoted", action="store_true", help="put the values in etcd.conf in double quotes")
+    up.add_argument("--exec-start", default="bash", choices=spec.EXEC_STARTS, help="form of the unit's ExecStart")
+    up.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
+    etcd = "Debian release, which determines the etcd version: bullseye 3.3, bookworm 3.4 (default), trixie 3.5"
+    up.add_argument("--release", default="bookworm", choices=spec.RELEASES, help=etcd)
+    own = "directory with the etcd and etcdctl to use instead of Debian's, such as those from your hosts"
+    up.add_argument("--etcd", default="", metavar="FOLDER", help=own)
+    up.add_argument("--disk-mib", type=int, default=0, help="size of each host's disk; 0 shares this machine's disk")
+    up.add_argument(
+        "--flannel", action="store_true", help="run a fake flanneld on the client-only hosts, or else on every host"
+    )
+    up.add_argument("--masters", type=int, default=0, help="number of separate hosts that run a fake OpenShift master")
+    up.add_argument("--nodes", type=int, default=0, help="number of hosts that run only Flannel")
+    command("status", _status, "show all labs on this machine", takes_name=False)
     ssh = command("ssh", _ssh, "log in to a host, or run a command there")
     ssh.add_argument("host")
     ssh.add_argument("command", nargs=argparse.REMAINDER)
     broken = command("break", _break, "break hosts, abruptly and all at once")
-    broken.add_argument("--hosts", required=True, help="as in etcd-1,etcd-2")
+    broken.add_argument("--hosts", required=True, help="comma-separated, for example etcd-1,etcd-2")
     broken.add_argument(
         "--how",
         required=True,
         choices=HOWS,
-        help="after a loss of power they stay off (dead), boot with their data (data) or without it (destroyed); "
-        "or etcd alone is stopped, or stopped and masked",
+        help="dead: power loss, stays off; data: power loss, boots with its data; destroyed: power loss, boots "
+        "without data; stopped: etcd is stopped; masked: etcd is stopped and masked",
     )
     broken.add_argument("--reboot-survivor", action="store_true", help="the other hosts lose power too, and boot again")
-    command("heal", _heal, "make the cluster whole again")
-    command("save", _save, "keep the state of all hosts").add_argument("state")
-    command("restore", _restore, "put a kept state back").add_argument("state")
-    boot = command("boot", _boot, "give power to a dead host")
+    command("heal", _heal, "bring all members back, restoring the initial state if necessary")
+    command("save", _save, "save the state of all hosts").add_argument("state")
+    command("restore", _restore, "restore a saved state").add_argument("state")
+    boot = command("boot", _boot, "power on a host")
     boot.add_argument("host")
     boot.add_argument("--wipe", action="store_true", help="with an empty data directory")
     boot.add_argument("--new", action="store_true", help="as a newly installed host under the same name")
@@ -221,39 +230,41 @@ def _parser() -> argparse.ArgumentParser:
     write.add_argument("record", type=Path, help="JSON-lines file, appended to")
     compare = command("compare", _compare, "compare the members key by key, and with the acknowledgements")
     compare.add_argument("record", type=Path, nargs="?", help="what `write` recorded")
-    command("down", _down, "remove a lab and everything it made")
+    command("down", _down, "remove a lab and everything it created")
     text = "build a lab, break its quorum, run the runbook, compare the data, take the lab down"
-    rehearsal = command("rehearse", _rehearse, text, of_a_lab=False)
+    rehearsal = command("rehearse", _rehearse, text, takes_name=False)
     rehearsal.add_argument(
-        "--name", default=rehearse.NAME, help=f"of the lab, made for this (default: {rehearse.NAME})"
+        "--name", default=rehearse.NAME, help=f"name of the temporary lab (default: {rehearse.NAME})"
     )
     rehearsal.add_argument("--etcd", default="", metavar="FOLDER", help=own)
-    command("check", _check, "say whether a lab can run here", of_a_lab=False)
-    command("install", _install, "install the Debian packages a lab needs", of_a_lab=False)
+    command("check", _check, "check whether a lab can run on this machine", takes_name=False)
+    command("install", _install, "install the Debian packages a lab needs", takes_name=False)
     return parser
 
 
 def main(words: list[str]) -> int:
-    """Run one command; return its exit code (0; 1: not done, with the reason on stderr; 2: wrong command line).
+    """Run one command and return its exit code: 0 on success, 1 on failure, 2 for a usage error, 130 if interrupted.
 
-    `rehearse` returns the runbook's exit code where that is not 0.
+    `rehearse` returns the runbook's exit code if that is not 0.
     """
     arguments = _parser().parse_args(words)
     code: int | None = None
     try:
-        code = arguments.does(arguments)
+        code = arguments.handler(arguments)
     except LabError as error:
         print(f"lab: {error}", file=sys.stderr)
         return 1
     except PermissionError as error:
-        if not (sentence := requirements.forbidden()):
+        if not (reason := requirements.forbidden()):
             raise
-        print(f"lab: {sentence} ({error.filename}: {error.strerror})", file=sys.stderr)
+        print(f"lab: {reason} ({error.filename}: {error.strerror})", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        if arguments.does is _rehearse:
-            print("lab: interrupted; the lab of the rehearsal is gone", file=sys.stderr)
+        if arguments.handler is _rehearse:
+            print("lab: interrupted; the rehearsal's lab was removed", file=sys.stderr)
         else:
-            print("lab: interrupted; nothing was cleaned up: python -m lab down", file=sys.stderr)
+            print(
+                "lab: interrupted; nothing was cleaned up. To remove the lab, run: python -m lab down", file=sys.stderr
+            )
         return 130
     return code or 0

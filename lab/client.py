@@ -1,6 +1,6 @@
-"""A small etcd client over the JSON gateway (https://…:2379/v3/kv/…), with the lab's own client certificate.
+"""A small client for etcd's JSON gateway (`/v3/kv/...` on port 2379), using the lab's client certificate.
 
-It needs nothing but the standard library, and sees etcd as an application does.
+It needs only the standard library, and sees etcd as an application does.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from urllib.parse import urlencode
 from lab.errors import LabError
 
 _GATEWAYS = ("/v3", "/v3beta", "/v3alpha")
-"""etcd 3.5 has the first one only, 3.2 the last."""
+"""etcd 3.5 serves only the first prefix, 3.2 only the last."""
 _ALL = base64.b64encode(b"\0").decode("ascii")
 
 
 @dataclass(frozen=True, slots=True)
 class KeyValue:
-    """One key as a member holds it; two members are equal when these are."""
+    """One key as a member stores it. Two members are equal if all their keys are."""
 
     value: bytes
     create_revision: int
@@ -31,10 +31,10 @@ class KeyValue:
 
 
 class Client:
-    """A connection to one member, kept open. Not for use by several threads."""
+    """A persistent connection to one member. Not thread-safe."""
 
     def __init__(self, address: str, secrets: Path, timeout: float = 5) -> None:
-        """`secrets` holds `ca/ca.crt` and `client.{crt,key}`; `timeout` in seconds for each request."""
+        """`secrets` contains `ca/ca.crt` and `client.{crt,key}`. `timeout` is in seconds per request."""
         self.address = address
         self._gateway = _GATEWAYS[0]
         context = ssl.create_default_context(cafile=str(secrets / "ca/ca.crt"))
@@ -42,7 +42,7 @@ class Client:
         self._connection = http.client.HTTPSConnection(address, 2379, timeout=timeout, context=context)
 
     def _post(self, path: str, body: dict[str, object]) -> dict[str, object]:
-        """Ask; a gateway that is not there (404, nothing happened) is followed by the next one."""
+        """Send a request. A 404 means that the prefix is not served and nothing happened, so try the next prefix."""
         status, text = self._send(self._gateway + path, body)
         for gateway in _GATEWAYS:
             if status != 404:
@@ -53,7 +53,7 @@ class Client:
             raise LabError(f"{self.address}:2379{path}: {status} {text.decode(errors='replace').strip()}")
         parsed = json.loads(text)
         if not isinstance(parsed, dict):
-            raise LabError(f"{self.address}:2379{path}: unexpected answer {text[:200]!r}")
+            raise LabError(f"{self.address}:2379{path}: unexpected response {text[:200]!r}")
         return parsed
 
     def _send(self, path: str, body: dict[str, object]) -> tuple[int, bytes]:
@@ -62,14 +62,14 @@ class Client:
     def _request(self, method: str, path: str, body: str | None = None) -> tuple[int, bytes]:
         try:
             self._connection.request(method, path, body, {"Content-Type": "application/json"})
-            answer = self._connection.getresponse()
-            return answer.status, answer.read()
+            response = self._connection.getresponse()
+            return response.status, response.read()
         except (OSError, http.client.HTTPException) as error:
             self._connection.close()
             raise LabError(f"{self.address}:2379{path}: {error or type(error).__name__}") from error
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> int:
-        """Write a key; return the revision etcd acknowledged. LabError: not acknowledged, which is *unknown*."""
+        """Write a key and return the acknowledged revision. After a LabError the write may or may not have happened."""
         encoded = {"key": _encode(key), "value": _encode(value), "lease": str(lease)}
         return _revision(self._post("/kv/put", dict(encoded)))
 
@@ -82,11 +82,11 @@ class Client:
         return int(json.loads(text)["node"]["modifiedIndex"])
 
     def grant(self, seconds: int) -> int:
-        """Begin a lease; return its ID. LabError: not acknowledged."""
+        """Grant a lease and return its ID. Raises LabError if it is not acknowledged."""
         return int(str(self._post("/lease/grant", {"TTL": str(seconds)})["ID"]))
 
     def healthy(self) -> bool:
-        """Whether the member answers a linearizable read: there is a quorum, and it is part of it."""
+        """Return whether the member serves a linearizable read, which means that it is part of a quorum."""
         try:
             self._post("/kv/range", {"key": _encode(b"health")})
         except LabError:
@@ -94,19 +94,19 @@ class Client:
         return True
 
     def read_all(self, page: int = 1000, revision: int = 0) -> dict[bytes, KeyValue]:
-        """Every key that this member itself holds, at one revision (serializable reads: no quorum needed).
+        """Return all keys of this member at one revision. The reads are serializable and need no quorum.
 
-        `page` is the number of keys asked for at once, `revision` 0 the newest.
+        `page` is the number of keys per request. A `revision` of 0 means the newest.
         """
         found: dict[bytes, KeyValue] = {}
         begin = b"\0"
         while True:
-            question = {"key": _encode(begin), "range_end": _ALL, "serializable": True, "limit": page}
-            answer = self._post("/kv/range", {**question, "revision": revision})
-            revision = revision or _revision(answer)
-            pairs = answer.get("kvs", [])
+            request = {"key": _encode(begin), "range_end": _ALL, "serializable": True, "limit": page}
+            response = self._post("/kv/range", {**request, "revision": revision})
+            revision = revision or _revision(response)
+            pairs = response.get("kvs", [])
             if not isinstance(pairs, list):
-                raise LabError(f"{self.address}:2379: unexpected answer to a range request")
+                raise LabError(f"{self.address}:2379: unexpected response to a range request")
             for pair in pairs:
                 begin = base64.b64decode(pair["key"])
                 found[begin] = KeyValue(
@@ -115,19 +115,19 @@ class Client:
                     mod_revision=int(pair["mod_revision"]),
                     version=int(pair["version"]),
                 )
-            if not answer.get("more"):
+            if not response.get("more"):
                 return found
             begin += b"\0"
 
     def revision(self) -> int:
-        """The revision this member is at (a serializable read)."""
+        """Return the member's current revision, by a serializable read."""
         return _revision(self._post("/kv/range", {"key": _ALL, "serializable": True}))
 
     def members(self) -> list[str]:
-        """Every member that this one knows, as JSON, in the order of their IDs."""
+        """Return this member's member list as JSON strings, sorted by ID."""
         found = self._post("/cluster/member/list", {})["members"]
         if not isinstance(found, list):
-            raise LabError(f"{self.address}:2379: unexpected answer to a member list")
+            raise LabError(f"{self.address}:2379: unexpected response to a member list")
         return [json.dumps(one, sort_keys=True) for one in sorted(found, key=lambda one: int(one["ID"]))]
 
     def close(self) -> None:
@@ -139,8 +139,8 @@ def _encode(raw: bytes) -> str:
     return base64.b64encode(raw).decode("ascii")
 
 
-def _revision(answer: dict[str, object]) -> int:
-    header = answer.get("header")
+def _revision(response: dict[str, object]) -> int:
+    header = response.get("header")
     if not isinstance(header, dict):
-        raise LabError(f"etcd answered without a header: {answer!r:.200}")
+        raise LabError(f"etcd's response has no header: {response!r:.200}")
     return int(header["revision"])

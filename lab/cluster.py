@@ -1,4 +1,4 @@
-"""One lab: bring it up, break it, keep its states, take it down."""
+"""The `Lab` class: build a lab, break it, save and restore its state, and remove it."""
 
 from __future__ import annotations
 
@@ -39,25 +39,25 @@ WHOLE = "whole"
 
 
 class Lab(PoweredHosts):
-    """Hosts that boot, etcd on them, and everything that can happen to them. Hosts are given by name, short or full.
+    """A set of booted hosts that run etcd. A host is given as a `Host`, or by short or full name.
 
-    `hosts` are those of etcd, `machines` all of them: those beside the cluster, too.
+    `hosts` are the etcd hosts. `machines` also includes the client-only hosts.
     """
 
-    # -- coming and going ------------------------------------------------------------------------------------------
+    # -- creation and removal ----------------------------------------------------------------------------------------
 
     @classmethod
     def up(cls, spec: Spec, *, say: Callable[[str], None] = lambda text: None) -> Lab:
-        """Build and boot a lab, and wait until every member answers linearizable reads.
+        """Build and boot a lab, wait until every member is healthy, and save that state as `whole`.
 
-        A lab of this name that is up and of the same shape is taken as it is. The whole state is saved as `whole`.
+        A running lab with the same name and spec is reused as it is.
 
         Args:
             spec: what to build.
-            say: is told what happens, one line at a time.
+            say: receives progress messages, one line at a time.
 
         Raises:
-            LabError: this machine cannot run a lab, the name is taken by a lab of another shape, etcd did not come up.
+            LabError: this machine cannot run a lab, a lab with another spec has this name, or etcd did not start.
         """
         spec.validate()
         requirements.require()
@@ -67,14 +67,14 @@ class Lab(PoweredHosts):
             if (directory / "lab.json").exists():
                 lab = cls.attach(spec.name)
                 if lab.record.spec == spec and lab.inventory_path.exists() and any(map(lab.is_on, lab.machines)):
-                    say(f"the lab {spec.name!r} is already there")
+                    say(f"the lab {spec.name!r} is already running")
                     return lab
                 if any(map(lab.is_on, lab.machines)) and lab.inventory_path.exists():
                     raise LabError(
                         f"a lab called {spec.name!r} exists in another shape; take it down first: "
                         f"python -m lab down --name {spec.name}, or give this one another --name"
                     )
-                lab._remove_all()  # what an interrupted `up` left
+                lab._remove_all()  # left by an interrupted `up`
             with state.forgotten_if_refused(spec.name):
                 inotify.require(spec.members + spec.masters + spec.nodes)
                 wanted = (spec.release, spec.topology, spec.has_standins, spec.etcd)
@@ -113,40 +113,40 @@ class Lab(PoweredHosts):
 
     @classmethod
     def attach(cls, name: str = "lab") -> Lab:
-        """The lab of this name, as recorded; LabError if there is none."""
+        """Return the existing lab with this name. Raises LabError if there is none."""
         return cls(state.load(name))
 
     def down(self) -> None:
-        """Remove the lab and everything it made, and nothing else; also after a crash at any point."""
+        """Remove the lab and everything it created, and nothing else. This works after a crash at any point."""
         with state.locked(self.record.directory / "lock", f"the lab {self.record.spec.name!r}", wait=False):
             self._remove_all()
             shutil.rmtree(self.record.directory)
 
     def _remove_all(self) -> None:
-        # Another state directory's lab may have been given our number, once our bridge was gone.
+        # Once our bridge is gone, a lab in another state directory may have been given our network number.
         if not network.is_anothers(self.record):
             machine.cut_power(self.record, self.machines)
             cgroups.remove(cgroups.group_of(self.record.spec.name, self.record.network, ""))
-            # Last: without it, another lab may be given the number, and with it the names of all of the above.
+            # Remove the bridge last: it reserves the network number, from which all the names above are derived.
             network.bridge_down(self.record)
         disks.remove_below(self.record.directory)
         for path in self.record.directory.iterdir():
-            # The record goes last: as long as it is there, `down` knows what to look for.
+            # Remove the record last: a repeated `down` needs it to find the rest.
             if path.name in ("lock", "lab.json"):
                 continue
             if path.is_dir():
-                wait.until(partial(_removed, path), f"{path} is removed", within=10)
+                wait.until(partial(_try_remove, path), f"{path} is removed", within=10)
             else:
                 path.unlink()
         (self.record.directory / "lab.json").unlink()
 
-    # -- breaking and mending ----------------------------------------------------------------------------------------
+    # -- breaking and restoring --------------------------------------------------------------------------------------
 
     def break_hosts(self, hosts: Iterable[str | Host], how: str, *, reboot_survivor: bool = False) -> None:
         """Break `hosts`, all at once.
 
         Args:
-            hosts: which.
+            hosts: the hosts to act on.
             how: `dead`: power loss, stays off. `data`: power loss, boots with its data. `destroyed`: power loss, data
                 directory emptied, boots. `stopped`: etcd's unit stopped, or its manifest parked. `masked`: stopped and masked.
             reboot_survivor: the other hosts lose power as well, at the same instant, and boot with their data.
@@ -166,7 +166,7 @@ class Lab(PoweredHosts):
         self.power_off(*broken, *others)
         if others:
             self.boot(*others)
-            # Emptied hosts that boot while no survivor listens found a new cluster with the same ids (seen).
+            # Emptied hosts that boot while no survivor is listening bootstrap a new cluster with the same IDs.
             self.wait_peers_listen(others)
         if how == "destroyed":
             for host in broken:
@@ -175,7 +175,7 @@ class Lab(PoweredHosts):
             self.boot(*broken)
 
     def heal(self) -> None:
-        """Make the cluster whole: with what the hosts hold where that is enough, else as it was after `up`."""
+        """Bring all members back: with their present data if that suffices, else by restoring the state after `up`."""
         off = [host for host in self.machines if not self.is_on(host)]
         self.boot(*off)
         in_parallel(lambda host: self.run(host, self.runtime.start), self.hosts)
@@ -188,44 +188,44 @@ class Lab(PoweredHosts):
             self.restore(WHOLE)
 
     def save(self, name: str) -> None:
-        """Keep the present state of all hosts under `name`, replacing what was kept there."""
+        """Save the state of all hosts as `name`, replacing any state of that name."""
         saved.save(self, name)
 
     def restore(self, name: str) -> float:
-        """Put a saved state back and boot what had power in it; return how long it took, in seconds."""
+        """Restore a saved state, boot the hosts that were on in it, and return the seconds that this took."""
         started = time.monotonic()
         saved.restore(self, name)
         return time.monotonic() - started
 
     def checksums(self) -> dict[str, dict[str, str]]:
-        """Host name → what is on it, comparable; see `lab.checksums` for what counts, and `checksums.changes`."""
+        """Return a fingerprint of every host, by name. See `lab.checksums` for what it covers and how to compare it."""
         return checksums.of_lab(self)
 
     def ssh_command(self, host: str | Host, command: Iterable[str] = ()) -> list[str]:
-        """The ssh command line an operator would type, with the lab's key and known hosts."""
+        """Return the ssh command line that an operator would type, with the lab's key and known hosts."""
         spec, where = self.record.spec, self.host(host)
         options = ["-o", f"UserKnownHostsFile={self.secrets / 'known_hosts'}", "-o", "StrictHostKeyChecking=yes"]
         options += ["-o", "IdentitiesOnly=yes", "-i", str(self.secrets / "id_ed25519"), "-p", str(spec.ssh_port)]
         return ["ssh", "-F", os.devnull, *options, f"{spec.user}@{where.address}", *command]
 
     def fill_disk(self, host: str | Host) -> None:
-        """Take all room that is left on the host's disk; it must have a size (`Spec.disk_mib`)."""
+        """Use up the free space on the host's disk. The lab must have been built with `Spec.disk_mib`."""
         disks.fill(self.record.disk(self.host(host)))
 
     def make_room(self, host: str | Host) -> None:
-        """Give back what `fill_disk` took."""
+        """Free the space that `fill_disk` used."""
         disks.make_room(self.record.disk(self.host(host)))
 
     def data_directory(self, host: str | Host) -> Path:
-        """etcd's data directory on the disk of a host without power."""
+        """Return the path on this machine of a host's etcd data directory. Use it while the host is powered off."""
         return self.record.upper(self.host(host)) / self.record.spec.data_dir.strip("/")
 
 
-def _removed(folder: Path) -> bool:
-    """Remove a folder; False where something was written there meanwhile: a child of a command that was killed lives on."""
+def _try_remove(directory: Path) -> bool:
+    """Try to remove a directory. Return False if it was written to meanwhile, as by the child of a killed command."""
     try:
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
     except OSError as error:
         if error.errno not in (errno.ENOTEMPTY, errno.ENOENT):
             raise
-    return not folder.exists()
+    return not directory.exists()

@@ -1,7 +1,7 @@
-"""Disks of a size of their own, so that they can be full: an ext4 image, mounted where a host's disk lies.
+"""Fixed-size host disks that can be filled up. Each is an ext4 image mounted at the host's disk directory.
 
-Full is real: the file system has no block left, for whoever writes, and the kernel says so. The file that takes the
-room lies beside what the host sees of its disk.
+A full disk is really full: the kernel returns ENOSPC to every writer. The filler file is outside the part of the disk
+that the host sees.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ _BLOCK = 4096
 
 
 def make(place: Path, mebibytes: int) -> None:
-    """Mount a new disk of this size at `place`; its image lies beside it."""
+    """Mount a new disk of this size at `place`. Its image file is created next to `place`."""
     place.mkdir(parents=True, exist_ok=True)
     image = _image(place)
     with image.open("wb") as stream:
         stream.truncate(mebibytes << 20)
-    # No room is kept for root: on a host, everything that writes here is root or etcd, and it is full for both.
+    # Reserve no blocks for root, so that the disk is full for both root and etcd.
     run(["mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_itable_init=1,nodiscard", str(image)])
     run(["mount", "-o", "loop,noatime", str(image), str(place)])
 
 
 def remove_below(folder: Path) -> None:
-    """Unmount every disk that lies below `folder`, also one that a killed process made; the images stay."""
+    """Unmount every disk below `folder`, including any that a killed process left. The images stay."""
     mounted = Path("/proc/self/mounts").read_text(encoding="utf-8").splitlines()
     places = [line.split()[1].encode().decode("unicode_escape") for line in mounted]
     for place in sorted((one for one in places if folder in Path(one).parents), reverse=True):
@@ -37,9 +37,9 @@ def remove_below(folder: Path) -> None:
 
 
 def fill(place: Path) -> None:
-    """Take every block that is left on the disk mounted at `place`."""
+    """Allocate every free block of the disk mounted at `place`."""
     if not place.is_mount():
-        raise LabError(f"{place} has no disk of its own: nothing is filled but what was made for it")
+        raise LabError(f"{place} has no disk of its own: only a disk created with --disk-mib can be filled")
     with (place / _FILLER).open("ab") as stream:
         size = os.fstat(stream.fileno()).st_size
         chunk = 1 << 30
@@ -51,12 +51,12 @@ def fill(place: Path) -> None:
                 if error.errno != errno.ENOSPC:
                     raise
                 chunk //= 2
-                os.truncate(stream.fileno(), size)  # what a failed try took
+                os.truncate(stream.fileno(), size)  # release what the failed attempt allocated
         os.fsync(stream.fileno())
 
 
 def make_room(place: Path) -> None:
-    """Give back what `fill` took."""
+    """Free the space that `fill` allocated."""
     (place / _FILLER).unlink(missing_ok=True)
 
 

@@ -1,7 +1,7 @@
-"""Docker on the hosts of a lab, and etcd in a container that a systemd unit runs: the files of both.
+"""Host files for the fake Docker (lab/standins/docker.py), and for a systemd unit that runs etcd in a container.
 
-Source of the unit: OpenShift 3.9, roles/etcd/templates/etcd.docker.service (unused in 3.11, and there on clusters that
-were upgraded). Docker itself is a stand-in: lab/standins/docker.py.
+The unit follows OpenShift 3.9, roles/etcd/templates/etcd.docker.service. 3.11 no longer installs it, but upgraded
+clusters still have it.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ WantedBy={UNIT}
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """One file of a host; its path has no slash in front."""
+    """A file on a host. The path has no leading slash."""
 
     path: str
     content: str | bytes
@@ -65,14 +65,14 @@ class File:
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A symbolic link of a host."""
+    """A symbolic link on a host."""
 
     path: str
     points_at: str
 
 
 def files() -> Iterable[File | Link]:
-    """Docker, and what its images need on this host."""
+    """Yield the files of the fake Docker, and what its images need on the host."""
     for name in ("containers.py", "docker.py", "docker_show.py"):
         yield File(f"{standins.PLACE}/{name}", standins.text(name), 0o755)
     yield Link("usr/bin/docker", f"/{standins.PLACE}/docker.py")
@@ -84,7 +84,7 @@ def files() -> Iterable[File | Link]:
 
 
 def etcd_files() -> Iterable[File | Link]:
-    """The unit that runs etcd in a container; that of the package is masked."""
+    """Yield the unit that runs etcd in a container, and mask the package's etcd.service."""
     yield File(f"etc/systemd/system/{ETCD_UNIT}", _ETCD_UNIT, 0o644)
     yield Link(ETCD_WANTS, f"/etc/systemd/system/{ETCD_UNIT}")
     yield Link("etc/systemd/system/etcd.service", "/dev/null")

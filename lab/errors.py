@@ -1,7 +1,7 @@
-"""The one error of the lab."""
+"""The lab's exception type."""
 
 from __future__ import annotations
 
 
 class LabError(Exception):
-    """The lab could not do what was asked; the message says what, where, and what to do next."""
+    """A lab operation failed. The message says what failed, where, and what to do next."""

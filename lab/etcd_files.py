@@ -1,4 +1,4 @@
-"""etcd's configuration and unit, in the shape an OpenShift 3.11 installation leaves behind; pure text."""
+"""Render etcd's configuration and unit file as an OpenShift 3.11 installation leaves them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ WantedBy=multi-user.target
 """
 
 EXEC_START = {
-    # systemd leaves $( alone: only $NAME and ${NAME} are its own. The line ends in a quote, as RHEL's does.
+    # systemd expands only $NAME and ${NAME}, not $(...). The line ends in a quote, as on RHEL.
     "bash": '/bin/bash -c "GOMAXPROCS=$(nproc) exec /usr/bin/etcd"',
     "plain": "/usr/bin/etcd",
     "rhel": r'/bin/bash -c "GOMAXPROCS=$(nproc) /usr/bin/etcd --name=\"${ETCD_NAME}\" '
@@ -35,12 +35,12 @@ EXEC_START = {
 
 
 def unit(spec: Spec) -> str:
-    """The text of /lib/systemd/system/etcd.service."""
+    """Return the text of /lib/systemd/system/etcd.service."""
     return UNIT.format(exec_start=EXEC_START[spec.exec_start])
 
 
 def conf(spec: Spec, hosts: tuple[Host, ...], host: Host) -> str:
-    """The text of one host's /etc/etcd/etcd.conf (roles/etcd/templates/etcd.conf.j2, rendered)."""
+    """Return one host's /etc/etcd/etcd.conf, following roles/etcd/templates/etcd.conf.j2."""
     quote = '"' if spec.quoted else ""
 
     def line(key: str, value: str) -> str:
@@ -73,7 +73,7 @@ def conf(spec: Spec, hosts: tuple[Host, ...], host: Host) -> str:
         line("ADVERTISE_CLIENT_URLS", host.client_url),
         "#ETCD_STRICT_RECONFIG_CHECK=false",
         "#ETCD_AUTO_COMPACTION_RETENTION=0",
-        # In 3.2, which the images had, v2 is always there, and the liveness probe asks it.
+        # The real images had etcd 3.2, which always serves v2, and the liveness probe uses that API.
         line("ENABLE_V2", "true")
         if spec.v2 or spec.flannel or spec.topology in IN_CONTAINERS
         else "#ETCD_ENABLE_V2=true",

@@ -1,6 +1,6 @@
-"""Flannel on the hosts of a lab: its files in the shapes that an installation leaves behind, and what to ask of it.
+"""Flannel on lab hosts: its files as installations leave them, and helpers to query it.
 
-Source: OpenShift 3.11, roles/flannel and roles/flannel_register. flanneld is a stand-in: lab/standins.
+Source: OpenShift 3.11, roles/flannel and roles/flannel_register. flanneld is a fake: see lab/standins.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ UNIT = "flanneld.service"
 PREFIX = "/openshift.com/network"
 NETWORK = {"Network": "10.1.0.0/16", "SubnetLen": 24, "Backend": {"Type": "vxlan"}}
 
-_FOLDER = "etc/origin/node"
+_DIRECTORY = "etc/origin/node"
 _OPTIONS = (
-    f"--iface={{address}} --etcd-cafile=/{_FOLDER}/flannel.etcd-ca.crt "
-    f"--etcd-keyfile=/{_FOLDER}/flannel.etcd-client.key --etcd-certfile=/{_FOLDER}/flannel.etcd-client.crt"
+    f"--iface={{address}} --etcd-cafile=/{_DIRECTORY}/flannel.etcd-ca.crt "
+    f"--etcd-keyfile=/{_DIRECTORY}/flannel.etcd-client.key --etcd-certfile=/{_DIRECTORY}/flannel.etcd-client.crt"
 )
 
 _UNIT = """\
@@ -42,10 +42,10 @@ Before=docker.service
 Type=notify
 EnvironmentFile=/etc/sysconfig/flanneld
 ExecStart=/usr/bin/flanneld-start $FLANNEL_OPTIONS
-# With what docker is started; the real one has a script for it.
+# Write Docker's start options. The real package has a script for this.
 ExecStartPost=/bin/sed -n "s/^FLANNEL_SUBNET=/DOCKER_NETWORK_OPTIONS=--bip=/w /run/flannel/docker" /run/flannel/subnet.env
 {post}Restart=on-failure
-# The real one goes on trying; the stand-in ends, and is started again.
+# The real flanneld keeps retrying. The fake exits and is restarted.
 RestartSec=5s
 
 [Install]
@@ -54,13 +54,13 @@ RequiredBy=docker.service
 """
 
 _REQUIRED = """\
-# RequiredBy=docker.service comes into force once flanneld is ready, at each boot anew. The real one is in force before: where
-# etcd runs in docker, hosts that all boot at once wait for each other for ever.
+# On each boot, RequiredBy=docker.service takes effect only once flanneld is ready. With the real unit it applies from
+# the start, so if etcd runs in Docker and all hosts boot at once, they deadlock.
 ExecStartPost=/bin/systemctl --runtime add-requires docker.service flanneld.service
 """
 
-_SHAPES = (
-    # As the package has it: quoted, with comments.
+_FORMATS = (
+    # The package's format: quoted, with comments.
     """\
 # Where Flannel finds etcd
 FLANNEL_ETCD_ENDPOINTS="{urls}"   
@@ -70,23 +70,23 @@ FLANNEL_ETCD_PREFIX="{prefix}"
 
 # What else is to be passed on
 FLANNEL_OPTIONS="{options}"
-""",  # noqa: W291 (somebody's blanks)
-    # As the installer has it: bare.
+""",  # noqa: W291 (the trailing blanks are deliberate)
+    # The installer's format: unquoted.
     "FLANNEL_ETCD_ENDPOINTS={urls}\nFLANNEL_ETCD_PREFIX={prefix}\nFLANNEL_OPTIONS={options}\n\n",
-    # As older releases have it; here with addresses, and no end to the last line.
+    # The format of older releases, here with IP addresses and no final newline.
     "; rack 3\nFLANNEL_ETCD='{urls}'\nFLANNEL_ETCD_KEY={prefix}\nFLANNEL_OPTIONS=\"{options}\"",
 )
 
 
 def conf(hosts: tuple[Host, ...], host: Host) -> str:
-    """/etc/sysconfig/flanneld; one host after the other has it in another shape."""
-    shape = host.index % len(_SHAPES)
-    urls = ",".join(one.client_url if shape == 2 else f"https://{one.name}:2379" for one in hosts)
-    return _SHAPES[shape].format(urls=urls, prefix=PREFIX, options=_OPTIONS.format(address=host.address))
+    """Return a host's /etc/sysconfig/flanneld. Successive hosts get different formats."""
+    variant = host.index % len(_FORMATS)
+    urls = ",".join(one.client_url if variant == 2 else f"https://{one.name}:2379" for one in hosts)
+    return _FORMATS[variant].format(urls=urls, prefix=PREFIX, options=_OPTIONS.format(address=host.address))
 
 
 def make_certificates(secrets: Path, hosts: tuple[Host, ...]) -> None:
-    """Of Flannel as a client of etcd, on each host."""
+    """Create Flannel's etcd client certificate for each host."""
     for host in hosts:
         names = f"IP:{host.address},DNS:{host.name}"
         pki.make_certificate(
@@ -95,7 +95,7 @@ def make_certificates(secrets: Path, hosts: tuple[Host, ...]) -> None:
 
 
 def files(record: Record, host: Host, secrets: Path) -> Iterable[File | Link]:
-    """Everything of Flannel on a host."""
+    """Yield all Flannel files of a host."""
     own = secrets / host.short
     yield File(CONF.lstrip("/"), conf(record.hosts, host), 0o644)
     for name, source in (
@@ -103,7 +103,7 @@ def files(record: Record, host: Host, secrets: Path) -> Iterable[File | Link]:
         ("flannel.etcd-client.crt", own / "flannel.crt"),
         ("flannel.etcd-client.key", own / "flannel.key"),
     ):
-        yield File(f"{_FOLDER}/{name}", source.read_bytes(), 0o600)
+        yield File(f"{_DIRECTORY}/{name}", source.read_bytes(), 0o600)
     yield File("usr/bin/flanneld", standins.text("flanneld.py"), 0o755)
     yield File("usr/bin/flanneld-start", standins.text("flanneld-start"), 0o755)
     post = _REQUIRED if record.spec.topology == "container" else ""
@@ -112,24 +112,24 @@ def files(record: Record, host: Host, secrets: Path) -> Iterable[File | Link]:
 
 
 def v2(lab: LabHosts, host: Host, words: str, key: str) -> Any:
-    """What etcd's v2 API on a host answers of a key; `words` are curl's, as in `-X PUT -d value=1`."""
+    """Request a key from etcd's v2 API on a host. `words` are curl options, such as `-X PUT -d value=1`."""
     tls = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/peer.crt --key /etc/etcd/peer.key"
     return json.loads(lab.run(host, f"curl -sS --max-time 5 {tls} {words} '{host.client_url}/v2/keys{key}'").stdout)
 
 
 def write_network(lab: LabHosts) -> None:
-    """What Flannel reads at its start."""
+    """Write the network configuration that Flannel reads at startup."""
     v2(lab, lab.hosts[0], f"-X PUT --data-urlencode 'value={json.dumps(NETWORK)}'", f"{PREFIX}/config")
 
 
 def leases(lab: LabHosts, host: Host) -> dict[str, str]:
-    """Subnet → the address of the host that has leased it, as the member on a host lists them with a quorum."""
+    """Return the address of the lease holder for each subnet, by a quorum read through the member on `host`."""
     nodes = v2(lab, host, "", f"{PREFIX}/subnets?quorum=true").get("node", {}).get("nodes", [])
     return {os.path.basename(one["key"]): json.loads(one["value"])["PublicIP"] for one in nodes}
 
 
 def wait_ready(lab: LabHosts, hosts: Iterable[Host] | None = None, within: float = 60) -> None:
-    """Wait until flanneld has its lease on every host, or on these; seconds."""
+    """Wait up to `within` seconds until flanneld has its lease on every host, or on `hosts`."""
 
     def one(host: Host) -> None:
         shown = f"systemctl show {UNIT} -p ActiveState --value"
@@ -139,7 +139,7 @@ def wait_ready(lab: LabHosts, hosts: Iterable[Host] | None = None, within: float
 
 
 def begin(lab: LabHosts) -> None:
-    """Write the network, and have flanneld lease a subnet on every host."""
+    """Write the network configuration and have flanneld lease a subnet on every host."""
     write_network(lab)
     in_parallel(lambda host: lab.run(host, f"systemctl restart --no-block {UNIT}"), lab.record.with_flannel)
     wait_ready(lab)

@@ -30,7 +30,7 @@ class LabHosts:
         self.runtime = runtimes.of(record.spec)
 
     def host(self, name: str | Host) -> Host:
-        """The host called `name`: full or short. LabError if there is none."""
+        """Return the host with this full or short name. Raises LabError if there is none."""
         if isinstance(name, Host):
             return name
         for host in self.machines:
@@ -40,7 +40,7 @@ class LabHosts:
         raise LabError(f"the lab {self.record.spec.name!r} has no host {name!r}; it has {known}")
 
     def is_on(self, host: str | Host) -> bool:
-        """Whether the host has power."""
+        """Return whether the host is powered on."""
         return machine.is_on(self.record, self.host(host))
 
     def run(
@@ -49,8 +49,8 @@ class LabHosts:
         """Run a shell line on the host as root, without SSH.
 
         Args:
-            host: where.
-            command: for /bin/bash -c.
+            host: the host to run it on.
+            command: passed to /bin/bash -c.
             timeout: seconds.
             stdin: text for its standard input.
             check: raise LabError unless it exits with 0.
@@ -58,7 +58,7 @@ class LabHosts:
         return machine.run_inside(self.record, self.host(host), command, timeout=timeout, stdin=stdin, check=check)
 
     def etcdctl(self, host: str | Host, *arguments: str, timeout: float = 30, check: bool = True) -> Completed:
-        """Run etcdctl (v3) on the host against its own member; a single argument is shell text, as in `put a b`."""
+        """Run etcdctl (v3) on the host against its own member. A single argument is shell text, such as `put a b`."""
         where = self.host(host)
         text = arguments[0] if len(arguments) == 1 else shlex.join(arguments)
         tls = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/peer.crt --key /etc/etcd/peer.key"
@@ -66,11 +66,11 @@ class LabHosts:
         return self.run(where, line, timeout=timeout, check=check)
 
     def client(self, host: str | Host, timeout: float = 5) -> Client:
-        """A client of one member, from outside."""
+        """Return a client that connects to the host's member from this machine."""
         return Client(self.host(host).address, self.secrets, timeout)
 
     def healthy(self, host: str | Host) -> bool:
-        """Whether the member on this host answers a linearizable read."""
+        """Return whether the host's member serves a linearizable read."""
         client = self.client(host, timeout=1)
         try:
             return client.healthy()
@@ -78,18 +78,16 @@ class LabHosts:
             client.close()
 
     def wait_healthy(self, hosts: Iterable[str | Host] | None = None, within: float = 60) -> None:
-        """Wait until every member (or those on `hosts`) answers linearizable reads; seconds."""
+        """Wait up to `within` seconds until every member, or those on `hosts`, serves linearizable reads."""
         wanted = list(self.hosts) if hosts is None else [self.host(one) for one in hosts]
 
         def one(host: Host) -> None:
-            wait.until(
-                lambda: self.healthy(host), f"etcd on {host.name} answers a linearizable read", within, every=0.2
-            )
+            wait.until(lambda: self.healthy(host), f"etcd on {host.name} serves a linearizable read", within, every=0.2)
 
         in_parallel(one, wanted)
 
     def wait_peers_listen(self, hosts: Iterable[str | Host], within: float = 60) -> None:
-        """Wait until etcd listens for its peers (port 2380) on each of `hosts`; seconds."""
+        """Wait up to `within` seconds until etcd listens on its peer port, 2380, on each of `hosts`."""
 
         def one(host: Host) -> None:
             wait.until(lambda: machine.listens(self.record, host, 2380), f"etcd on {host.name} listens on 2380", within)
@@ -97,16 +95,16 @@ class LabHosts:
         in_parallel(one, map(self.host, hosts))
 
     def leader(self) -> Host:
-        """The host of the leader, which speaks for the cluster.
+        """Return the host of the current leader.
 
         Raises:
-            LabError: no member says that it leads.
+            LabError: no member reports being the leader.
         """
         for host in self.hosts:
             own, led_by = self._ids(host)
             if own and own == led_by:
                 return host
-        raise LabError("no member says that it leads")
+        raise LabError("no member reports being the leader")
 
     def lead(self, host: str | Host) -> None:
         """Make a host's member the leader."""
@@ -115,9 +113,9 @@ class LabHosts:
             self.etcdctl(before, "move-leader", f"{self._ids(where)[0]:x}")
 
     def _ids(self, host: Host) -> tuple[int, int]:
-        """The ID of a host's member and that of its leader; 0 for what it does not say."""
+        """Return the IDs of the host's member and of its leader; 0 for an ID that it does not report."""
         done = self.etcdctl(host, "endpoint", "status", "-w", "json", check=False)
         if done.returncode:
             return 0, 0
-        said = json.loads(done.stdout)[0]["Status"]
-        return said["header"]["member_id"], said["leader"]
+        status = json.loads(done.stdout)[0]["Status"]
+        return status["header"]["member_id"], status["leader"]

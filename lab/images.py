@@ -1,8 +1,8 @@
-"""Images of containers: trees beside each other on the shared root file system, made of hard links to its own files.
+"""Container images for the lab: directory trees on the shared root file system, hard-linked to its files.
 
-An image holds what a container sees as its root. `etcd` is rhel7/etcd: its `/bin/sh` is bash, as RHEL's is, and etcd and
-etcdctl are there whether the host has them or not. `control-plane` is OpenShift's own, with Python for the stand-ins.
-What a host adds to an image lies in the host's own layer, at the same path.
+An image is the root directory that a container sees. `etcd` imitates rhel7/etcd: /bin/sh is bash, as on RHEL, and it
+has etcd and etcdctl even if the host does not. `control-plane` imitates OpenShift's image and has Python for the fakes.
+A host adds files to an image by writing them to the same path in its own layer.
 """
 
 from __future__ import annotations
@@ -13,29 +13,29 @@ from pathlib import Path
 from lab.shell import run
 
 PLACE = "var/lib/openshift-images"
-"""Where they lie on a host."""
+"""The directory of the images on a host."""
 
 REFERENCES = {
     "etcd": ("registry.redhat.io/rhel7/etcd", "registry.access.redhat.com/rhel7/etcd"),
     "control-plane": ("docker.io/openshift/origin-control-plane", "docker.io/openshift/origin-pod"),
 }
-"""Image → the repositories that it is found under, without a tag."""
+"""The repositories, without a tag, under which each image is found."""
 
 FIRST_IN_PATH = f"{PLACE}/etcd/usr/local/bin"
-"""On a host: a program that is put there comes before the one of the image `etcd`."""
+"""A host directory whose programs take precedence over those of the `etcd` image."""
 
 ETCDCTL = "usr/bin/etcdctl"
-"""Where the image `etcd` keeps the real one; before it in PATH, below /usr/local, comes a stand-in for that of 3.2."""
+"""The real etcdctl in the `etcd` image. A fake of etcdctl 3.2 in /usr/local/bin precedes it in PATH."""
 
 RECIPE = 2
-"""Raise it when the code below changes what it builds."""
+"""Increment this when the code below changes what it builds."""
 
 _LINKED = ("bin", "sbin", "lib", "lib64", "usr/bin", "usr/sbin", "usr/lib", "usr/lib64")
 _COPIED = ("passwd", "group", "nsswitch.conf", "ld.so.cache", "ssl")
 
 
 def make(root: Path) -> None:
-    """Make the images below `root`."""
+    """Create the images below `root`."""
     for name in REFERENCES:
         image = root / PLACE / name
         image.mkdir(parents=True)

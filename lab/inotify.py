@@ -1,7 +1,7 @@
-"""Room for the inotify instances of booting hosts.
+"""Check that enough inotify instances are free to boot more hosts.
 
-The kernel counts them for each user, and all hosts of all labs are root's. A guest's init that gets none ends with 255
-and says nothing (seen); with too few it goes on and misses what it watches.
+The kernel limits them per user, and the hosts of all labs run as root. A guest's init that gets none exits with 255 and
+no message. With too few, it keeps running but misses events.
 """
 
 from __future__ import annotations
@@ -14,30 +14,30 @@ from lab import state
 from lab.errors import LabError
 
 EACH = 6
-"""For one host: the five that its init keeps open (counted, systemd 252), and one to spare."""
+"""Instances per host: the five that init keeps open (measured with systemd 252), and one spare."""
 LIMIT = Path("/proc/sys/fs/inotify/max_user_instances")
 
 
 def require(hosts: int) -> None:
-    """Raise LabError unless there is room for `hosts` more hosts. Nothing is changed: the limit is the machine's."""
+    """Raise LabError unless there are enough instances for `hosts` more hosts. This machine's limit is never changed."""
     needed = EACH * max(0, hosts)
-    room = _room(needed)
+    room = _count_available(needed)
     if room == needed:
         return
     limit = int(LIMIT.read_text(encoding="ascii"))
     raise LabError(
-        f"no room for {hosts} more host{'s' if hosts > 1 else ''}: they need {needed} inotify instances, and of the "
-        f"{limit} that the kernel gives to one user {room} are free. Take a lab down (python -m lab status names "
-        f"them), or raise the limit: sysctl -w {LIMIT.relative_to('/proc/sys').as_posix().replace('/', '.')}="
-        f"{max(1024, 2 * limit)}"
+        f"no room for {hosts} more host{'s' if hosts > 1 else ''}: {needed} inotify instances are needed, "
+        f"but only {room} of the {limit} per user are free.\n"
+        "Take a lab down. To list the labs, run:\n  python -m lab status\n"
+        f"Or raise the limit:\n  sysctl -w fs.inotify.max_user_instances={max(1024, 2 * limit)}"
     )
 
 
-def _room(wanted: int) -> int:
-    """How many of `wanted` instances can be had: they are taken, and given back at once. Nothing else knows."""
+def _count_available(wanted: int) -> int:
+    """Return how many of `wanted` instances are available. The only way to find out is to open and close them."""
     library = ctypes.CDLL(None, use_errno=True)
     taken: list[int] = []
-    # Two that try at once would take each other's.
+    # Two concurrent probes would take instances from each other.
     with state.locked(state.MACHINE_LOCK, "the count of inotify instances"):
         try:
             while len(taken) < wanted:

@@ -1,4 +1,4 @@
-"""The inventory of a lab, as an operator would have written it."""
+"""Render a lab's inventory as an operator would write it."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from lab.state import Record
 
 
 def text(record: Record) -> str:
-    """The inventory as YAML; every value is plain, so no library is needed to write it."""
+    """Return the inventory as YAML. All values are plain scalars, so no YAML library is needed."""
     spec, directory = record.spec, record.directory
     hosts = "".join(f"    {host.name}: {{address: {host.address}}}\n" for host in record.hosts)
     masters = "".join(f"    {host.name}: {{}}\n" for host in record.hosts)
     masters = f"masters:\n  hosts:\n{masters}" if spec.topology in ON_MASTERS else ""
-    for section, apart in (("masters", record.beside[: spec.masters]), ("nodes", record.beside[spec.masters :])):
-        lines = "".join(f"    {host.name}: {{address: {host.address}}}\n" for host in apart)
-        masters += f"{section}:\n  hosts:\n{lines}" if apart else ""
+    for section, clients in (("masters", record.beside[: spec.masters]), ("nodes", record.beside[spec.masters :])):
+        lines = "".join(f"    {host.name}: {{address: {host.address}}}\n" for host in clients)
+        masters += f"{section}:\n  hosts:\n{lines}" if clients else ""
     return (
         f"# Inventory of the lab {spec.name!r}, written by `python -m lab up`.\n"
         f"cluster: {spec.name}\n"

@@ -1,4 +1,4 @@
-"""Switch one host on and off: systemd-nspawn on an overlay, in a control group and a network namespace of its own."""
+"""Power one host on and off: systemd-nspawn on an overlay, in its own control group and network namespace."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from lab.shell import CLEAN_ENVIRONMENT, Completed, run
 from lab.spec import Host
 from lab.state import Record
 
-# The overlay is mounted in a mount namespace of the host's own: it is gone when the host is. nspawn ends with 133 when
-# the guest asks for a reboot; anything else means that the host is off, and is written down: the guest itself may have
-# said nothing.
+# The overlay is mounted in the host's own mount namespace, so it disappears with the host. nspawn exits with 133 when
+# the guest reboots. Any other code means that the host is off. It is logged, because the guest may have printed
+# nothing.
 _POWER = """\
 #!/bin/sh
-# Written by the lab: keeps one host running through its own reboots.
-# A group that is gone means that the lab was taken down meanwhile.
+# Written by the lab: keeps one host running across its reboots.
+# A missing group means that the lab was taken down meanwhile.
 for group in {power_groups}; do echo 0 > "$group/cgroup.procs" || exit 1; done
 while :; do
     (
@@ -40,35 +40,35 @@ ENDED = "systemd-nspawn ended with exit code"
 
 
 def power_log(record: Record, host: Host) -> Path:
-    """When the host got its power, lost it, or went off by itself, and with which exit code: one line each."""
+    """Return the path of the log that has one line per power-on, power loss, or shutdown with its exit code."""
     return record.host_directory(host) / "power.log"
 
 
 def last_power(record: Record, host: Host) -> str:
-    """The last line of the power log; empty if there is none."""
+    """Return the last line of the power log, or an empty string."""
     try:
         return power_log(record, host).read_text(encoding="utf-8").rstrip().rpartition("\n")[2]
     except FileNotFoundError:
         return ""
 
 
-def _note_power(record: Record, host: Host, what: str) -> None:
+def _log_power(record: Record, host: Host, what: str) -> None:
     with open(power_log(record, host), "a", encoding="utf-8") as stream:
         stream.write(f"{datetime.now(timezone.utc):%Y-%m-%dT%H:%M:%SZ} {what}\n")
 
 
 def group(record: Record, host: Host) -> str:
-    """The host's control group: everything that runs on it."""
+    """Return the control group that contains all of the host's processes."""
     return cgroups.group_of(record.spec.name, record.network, host.short)
 
 
 def propagated(record: Record, host: Host) -> Path:
-    """The directory that nspawn makes for later mounts into the host, and leaves there when it is killed."""
+    """Return nspawn's directory for propagating mounts into the host. A killed nspawn leaves it behind."""
     return Path("/run/systemd/nspawn/propagate") / network.namespace(record, host)
 
 
 def power_group(record: Record, host: Host) -> str:
-    """The control group of what restarts the host when it reboots itself."""
+    """Return the control group of the script that restarts the host when it reboots."""
     return cgroups.group_of(record.spec.name, record.network, f"{host.short}.power")
 
 
@@ -76,7 +76,7 @@ def switch_on(record: Record, host: Host) -> None:
     """Start the host and return at once; see `wait_reachable`.
 
     Raises:
-        LabError: it runs already, or its network cannot be made.
+        LabError: it is already running, or its network cannot be set up.
     """
     if cgroups.pids(group(record, host)):
         raise LabError(f"{host.name} is already switched on")
@@ -90,7 +90,7 @@ def switch_on(record: Record, host: Host) -> None:
             f"lowerdir={record.root}",
             f"upperdir={record.upper(host)}",
             f"workdir={work}",
-            # A saved upper layer is put back as a copy: nothing in it may point at inodes.
+            # A saved upper layer is restored as a copy, so nothing in it may refer to inodes.
             "index=off,xino=off,redirect_dir=off,metacopy=off",
         ]
     )
@@ -122,9 +122,9 @@ def switch_on(record: Record, host: Host) -> None:
         log=shlex.quote(str(power_log(record, host))),
     )
     script.write_text(text, encoding="utf-8")
-    _note_power(record, host, "switched on")
+    _log_power(record, host, "switched on")
     with open(directory / "console.log", "ab") as console:
-        # setsid --fork: the host outlives this process and is nobody's child here.
+        # With setsid --fork, the host outlives this process and is not its child.
         subprocess.run(
             ["setsid", "--fork", "/bin/sh", str(script)],
             stdin=subprocess.DEVNULL,
@@ -138,10 +138,10 @@ def switch_on(record: Record, host: Host) -> None:
 
 
 def cut_power(record: Record, hosts: tuple[Host, ...]) -> None:
-    """Take the power from all of `hosts` at once: their peers hear nothing, their processes end where they are.
+    """Cut the power of all `hosts` at once. Their processes are killed and their peers get no notice.
 
-    SIGKILL of nspawn alone is not enough: the guest's init, and etcd with it, outlives it (seen). Afterwards nothing is
-    left in their control groups, which proves that etcd is gone, and their addresses are on no interface.
+    Killing nspawn is not enough, because the guest's init and etcd outlive it. On return the hosts' control groups are
+    empty, so etcd is gone, and no interface has their addresses.
     """
     on = [host for host in hosts if is_on(record, host)]
     for host in hosts:
@@ -156,16 +156,16 @@ def cut_power(record: Record, hosts: tuple[Host, ...]) -> None:
         with contextlib.suppress(FileNotFoundError):
             propagated(record, host).rmdir()
     for host in on:
-        _note_power(record, host, "power taken")
+        _log_power(record, host, "power taken")
 
 
 def is_on(record: Record, host: Host) -> bool:
-    """Whether anything of the host runs."""
+    """Return whether any process of the host is running."""
     return bool(cgroups.pids(group(record, host)) or cgroups.pids(power_group(record, host)))
 
 
 def init_pid(record: Record, host: Host) -> int | None:
-    """The guest's init as this machine sees it; None while the host is off or between two boots."""
+    """Return the PID of the guest's init on this machine, or None while the host is off or between boots."""
     for pid in sorted(cgroups.pids(group(record, host))):
         try:
             status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
@@ -173,7 +173,7 @@ def init_pid(record: Record, host: Host) -> int | None:
             continue
         for line in status.splitlines():
             words = line.split()
-            # Two pid namespaces, ours and the guest's: a container of the guest has a process 1 as well, in a third one.
+            # Require exactly two PID namespaces, ours and the guest's. A container in the guest has a PID 1 in a third.
             if words and words[0] == "NSpid:" and len(words) == 3 and words[-1] == "1":
                 return pid
     return None
@@ -196,7 +196,7 @@ def run_inside(
 
 
 def listens(record: Record, host: Host, port: int) -> bool:
-    """Whether something on the host listens on TCP `port`; read from the kernel, so that no server notices."""
+    """Return whether the host listens on TCP `port`. This reads /proc, so the server sees no connection."""
     pid = init_pid(record, host)
     if pid is None:
         return False
@@ -205,20 +205,20 @@ def listens(record: Record, host: Host, port: int) -> bool:
         try:
             rows += Path(f"/proc/{pid}/net/{table}").read_text(encoding="ascii").splitlines()[1:]
         except (FileNotFoundError, ProcessLookupError, OSError):
-            return False  # switched off this moment
+            return False  # just powered off
     # proc(5): local address:port in hexadecimal is the second field, the state is the fourth; 0A is LISTEN.
     return any(row.split()[1].endswith(f":{port:04X}") and row.split()[3] == "0A" for row in rows)
 
 
 def wait_reachable(record: Record, host: Host, within: float = 60) -> None:
-    """Wait until sshd greets.
+    """Wait until sshd sends its banner.
 
-    A host that goes off again is switched on once more: others may have taken the inotify instances that were there for
-    it when it was switched on, and then it ends and says nothing (see `inotify`). A second time is an error.
+    A host that powers off while booting is started once more: another process may have taken the inotify instances that
+    were free for it (see `inotify`). A second failure is an error.
     """
     tried_again = False
 
-    def greets() -> bool:
+    def has_banner() -> bool:
         nonlocal tried_again
         if not is_on(record, host):
             if tried_again:
@@ -226,7 +226,7 @@ def wait_reachable(record: Record, host: Host, within: float = 60) -> None:
                 tail = "\n".join(log.read_text(encoding="utf-8", errors="replace").splitlines()[-15:])
                 raise LabError(
                     f"{host.name} went off while booting, twice: {last_power(record, host)}. "
-                    f"The end of its console, {log}:\n{tail or '(it said nothing)'}"
+                    f"The end of its console, {log}:\n{tail or '(no output)'}"
                 )
             inotify.require(1)
             tried_again = True
@@ -240,11 +240,11 @@ def wait_reachable(record: Record, host: Host, within: float = 60) -> None:
         except OSError:
             return False
 
-    wait.until(greets, f"sshd of {host.name} ({host.address}:{record.spec.ssh_port}) answers", within)
+    wait.until(has_banner, f"sshd of {host.name} ({host.address}:{record.spec.ssh_port}) responds", within)
 
 
 def boot_id(record: Record, host: Host) -> str:
-    """The kernel's boot id as the host sees it: another one after every boot."""
+    """Return the host's boot ID, which changes with every boot."""
     pid = init_pid(record, host)
     if pid is None:
         raise LabError(f"{host.name} is switched off")

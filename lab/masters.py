@@ -1,7 +1,7 @@
-"""OpenShift masters of a lab: their files in the shape that an installation leaves behind, and what to ask of them.
+"""OpenShift masters in a lab: their files as an installation leaves them, and helpers to query them.
 
-Source: OpenShift 3.11, roles/openshift_control_plane/templates/master.yaml.v1.j2. API, controllers and tools are
-stand-ins: lab/standins.
+Source: OpenShift 3.11, roles/openshift_control_plane/templates/master.yaml.v1.j2. The API server, the controllers and
+the tools are fakes: see lab/standins.
 """
 
 from __future__ import annotations
@@ -122,10 +122,10 @@ servingInfo:
 
 
 def config(record: Record, host: Host) -> str:
-    """master-config.yaml: each master lists itself first, or, where it runs no member, has an order of its own.
+    """Return master-config.yaml. A master lists its own member first; masters without one each use a different order.
 
-    On the first one as the installer's template writes it (the dash at 4, and a comment by an administrator), elsewhere
-    as the installer's own later edits leave it (the dash under `urls`).
+    The first master has the indentation of the installer's template, plus an administrator's comments. The others have
+    the indentation that the installer's later edits leave, with the dash directly under `urls`.
     """
     hosts, masters = record.hosts, record.masters
     at = masters.index(host)
@@ -139,7 +139,7 @@ def config(record: Record, host: Host) -> str:
 
 
 def make_certificates(secrets: Path, hosts: tuple[Host, ...]) -> None:
-    """The masters' own CA with a server's certificate for each and an administrator's, and etcd's for its clients."""
+    """Create the masters' CA, their server and administrator certificates, and their etcd client certificates."""
     ca = secrets / "master-ca"
     pki.make_ca(ca)
     pki.make_certificate(ca, secrets / "admin", 2, "system:admin", "", "clientAuth")
@@ -151,7 +151,7 @@ def make_certificates(secrets: Path, hosts: tuple[Host, ...]) -> None:
 
 
 def files(record: Record, host: Host, secrets: Path) -> Iterable[File]:
-    """What makes a host a master, whatever runs its parts."""
+    """Yield the files of a master, whether its components run as units or as static pods."""
     own = secrets / host.short
     yield File(CONFIG.lstrip("/"), config(record, host), 0o600)
     yield File(f"{FOLDER}/master.env", "DEBUG_LOGLEVEL=2\nNO_PROXY=.svc,.cluster.local,172.30.0.1\n", 0o600)
@@ -172,13 +172,13 @@ def files(record: Record, host: Host, secrets: Path) -> Iterable[File]:
 
 
 def scripts() -> Iterable[File]:
-    """What came with the static pods of 3.10. They know units, too, where a master has both."""
+    """Yield the master-* scripts that came with static pods in 3.10. They also handle systemd units."""
     for name in ("master-restart", "master-exec", "master-logs"):
         yield File(f"usr/local/bin/{name}", standins.text(name), 0o500)
 
 
 def unit_files() -> Iterable[File | Link]:
-    """API and controllers as systemd units, as up to 3.9."""
+    """Yield the API server and the controllers as systemd units, as in OpenShift up to 3.9."""
     for name in standins.MASTER_PROCESSES:
         yield File(f"{standins.PLACE}/{name}", standins.text(name), 0o644)
     for unit, what, script in ((API, "API", "master_api.py"), (CONTROLLERS, "controllers", "master_controllers.py")):
@@ -188,12 +188,12 @@ def unit_files() -> Iterable[File | Link]:
 
 
 def oc(host: Host, words: str) -> str:
-    """The command line of `oc` against one host's own API."""
+    """Return an `oc` command line that targets the host's own API server."""
     return f"oc --config=/{FOLDER}/admin.kubeconfig --server=https://{host.name}:8443 --request-timeout=15s {words}"
 
 
 def edit_config(lab: LabHosts, host: Host, lines: str) -> None:
-    """Change `c`, what master-config.yaml says, and write it anew, as the installer's later tasks do (sorted keys)."""
+    """Edit master-config.yaml with Python `lines` that modify the parsed dict `c`. Keys get sorted, as by the installer."""
     script = (
         f"import yaml\np = '{CONFIG}'\nc = yaml.safe_load(open(p))\n{lines}\n"
         "t = yaml.safe_dump(c, default_flow_style=False)\nopen(p, 'w').write(t)\n"
@@ -202,16 +202,16 @@ def edit_config(lab: LabHosts, host: Host, lines: str) -> None:
 
 
 def ready(lab: LabHosts, host: Host) -> bool:
-    """The API of this host says that it is ready, and the controllers that they are well."""
+    """Return whether the host's API server is ready and its controllers are healthy."""
     if not all(machine.listens(lab.record, host, port) for port in (8443, 8444)):
-        return False  # asked again and again, `oc` would take the processors from those that it waits for
+        return False  # polling with `oc` would take CPU time from the processes that are starting
     api = lab.run(host, oc(host, "get --raw /healthz/ready"), check=False)
     controllers = lab.run(host, "curl -ksS --max-time 5 https://127.0.0.1:8444/healthz", check=False)
     return (api.stdout, controllers.stdout) == ("ok", "ok")
 
 
 def wait_ready(lab: LabHosts, hosts: Iterable[Host] | None = None, within: float = 90) -> None:
-    """Wait until API and controllers are there on every host, or on these; seconds."""
+    """Wait up to `within` seconds until API server and controllers are ready on every master, or on `hosts`."""
 
     def one(host: Host) -> None:
         wait.until(lambda: ready(lab, host), f"API and controllers on {host.name} are ready", within)

@@ -1,9 +1,9 @@
-"""A mount namespace of one's own, also in a bare chroot."""
+"""Command prefixes that give a process a private mount namespace, even in a plain chroot."""
 
 from __future__ import annotations
 
-# In a bare chroot `/` is not a mount point: nothing can be said about its propagation, and systemd-nspawn ends with an
-# error. There the root is bound below /proc, which is always a mount point, and entered.
+# In a plain chroot `/` is not a mount point, so its propagation cannot be set and systemd-nspawn fails. In that case,
+# bind the root below /proc, which is always a mount point, and chroot into it.
 _ENTER = """\
 mount --make-rslave / 2>/dev/null && exec "$@"
 mount --make-private /proc && mount --rbind / /proc/fs && exec chroot /proc/fs sh -c 'mount --make-rslave / && exec "$@"' sh "$@"
@@ -11,6 +11,6 @@ exit 1
 """
 
 OWN = ("unshare", "--mount", "--propagation", "unchanged")
-"""Begins a command: a namespace from which nothing is seen outside once `ENTER` ran."""
+"""The start of the command: creates the namespace. Its mounts are private once `ENTER` has run."""
 ENTER = ("sh", "-c", _ENTER, "sh")
-"""Goes between `OWN` and the command: it sees what is mounted later outside, and nothing of it is seen there."""
+"""Goes between `OWN` and the command. Later outside mounts propagate in, and none propagate out."""

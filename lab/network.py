@@ -1,7 +1,7 @@
-"""A bridge for the lab, and for each powered host a network namespace with one cable to it.
+"""The lab's network: one bridge, and a network namespace with a veth pair (the "cable") for each powered host.
 
-The namespace is made when a host is switched on and is there through its reboots; power loss pulls the cable first, so
-that the peers hear nothing, as from a host without power.
+The namespace is created at power-on and survives reboots. A power loss removes the cable first, so that the peers
+receive nothing more, as with a real power loss.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ NETWORKS = range(1, 255)
 
 
 def free_number(taken: set[int]) -> int:
-    """The lowest N not in `taken` such that neither a bridge rqlabN nor a route into 10.213.N.0/24 exists here."""
+    """Return the lowest N not in `taken` for which neither a bridge rqlabN nor a route into 10.213.N.0/24 exists."""
     listed = json.loads(run(["ip", "-4", "-j", "route", "show", "table", "all"]).stdout)
     routes = {str(route.get("dst", "")) for route in listed}
     for number in NETWORKS:
@@ -30,17 +30,17 @@ def free_number(taken: set[int]) -> int:
 
 
 def cable(record: Record, host: Host) -> str:
-    """This machine's end of the host's cable."""
+    """Return the name of this machine's end of the host's veth pair."""
     return f"{record.bridge}p{host.index}"
 
 
 def namespace(record: Record, host: Host) -> str:
-    """Name of the host's network namespace."""
+    """Return the name of the host's network namespace."""
     return f"{record.bridge}-{host.short}"
 
 
 def bridge_up(record: Record) -> None:
-    """Make the bridge, with this machine at .1; nothing if it is there."""
+    """Create the bridge, with this machine at address .1, unless it exists."""
     if Path(f"/sys/class/net/{record.bridge}").exists():
         return
     script = (
@@ -56,22 +56,22 @@ def _owner(record: Record) -> str:
 
 
 def is_anothers(record: Record) -> bool:
-    """Whether the bridge is that of a lab of another state directory, which got the same number."""
+    """Return whether the bridge belongs to a lab in another state directory that was given the same number."""
     alias = Path(f"/sys/class/net/{record.bridge}/ifalias")
-    # No alias: made, and killed before it was named. An empty bridge can be taken down by anybody.
+    # A bridge without an alias was left by a process killed before naming it. It is empty, so any lab may remove it.
     return alias.exists() and alias.read_text(encoding="utf-8").strip() not in ("", _owner(record))
 
 
 def plug_in(record: Record, host: Host) -> None:
-    """Give the host its namespace, its cable and its address."""
+    """Create the host's namespace and veth pair, and assign its address."""
     name, inside, outside = namespace(record, host), "host0", cable(record, host)
     unplug(record, host)
     remove(record, host)
     run(["ip", "netns", "add", name])
-    # A host keeps its card when it boots: to another one nobody finds the way for some seconds, until it says something.
-    card = "02:00:" + ":".join(f"{int(part):02x}" for part in host.address.split("."))
+    # Keep the MAC address across boots. With a new one, stale ARP entries make the host unreachable for some seconds.
+    mac = "02:00:" + ":".join(f"{int(part):02x}" for part in host.address.split("."))
     script = (
-        f"link add {outside} type veth peer name {inside} address {card} netns {name}\n"
+        f"link add {outside} type veth peer name {inside} address {mac} netns {name}\n"
         f"link set {outside} master {record.bridge}\nlink set {outside} up\n"
     )
     run(["ip", "-batch", "-"], stdin=script)
@@ -79,23 +79,23 @@ def plug_in(record: Record, host: Host) -> None:
         f"link set lo up\naddress add {host.address}/24 dev {inside}\nlink set {inside} up\n"
         f"route add default via 10.213.{record.network}.1\n"
     )
-    # Not `ip -n`: that makes a mount namespace, and ends with an error in a bare chroot, where `/` is no mount point.
+    # `ip -n` would create a mount namespace, which fails in a plain chroot, where `/` is not a mount point.
     run(["nsenter", f"--net=/run/netns/{name}", "ip", "-batch", "-"], stdin=script)
 
 
 def unplug(record: Record, host: Host) -> None:
-    """Pull the host's cable; nothing if there is none."""
+    """Remove the host's veth pair if it exists."""
     if Path(f"/sys/class/net/{cable(record, host)}").exists():
         run(["ip", "link", "delete", cable(record, host)])
 
 
 def remove(record: Record, host: Host) -> None:
-    """Remove the host's namespace; nothing if there is none."""
+    """Remove the host's namespace if it exists."""
     if Path(f"/run/netns/{namespace(record, host)}").exists():
         run(["ip", "netns", "delete", namespace(record, host)])
 
 
 def bridge_down(record: Record) -> None:
-    """Remove the bridge; nothing if there is none."""
+    """Remove the bridge if it exists."""
     if Path(f"/sys/class/net/{record.bridge}").exists():
         run(["ip", "link", "delete", record.bridge])

@@ -1,4 +1,4 @@
-"""The same work on several hosts at once."""
+"""Run a function on several hosts at once."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 def in_parallel(work: Callable[[One], T], each: Iterable[One]) -> list[T]:
-    """Do `work` on all (hosts, clients) at once, in the order given; the first error is raised after all have ended."""
+    """Call `work` on all items concurrently and return the results in order. Raise the first error once all have ended."""
     wanted = list(each)
     with ThreadPoolExecutor(max_workers=max(1, len(wanted))) as pool:
         return list(pool.map(work, wanted))

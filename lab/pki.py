@@ -1,7 +1,8 @@
-"""Keys and certificates of a lab: TLS for etcd as the OpenShift installer makes it, SSH keys for the hosts.
+"""Create a lab's secrets: etcd TLS certificates like those of the OpenShift installer, and SSH keys.
 
-Certificates: OPENSHIFT 3.11 installer, roles/etcd/tasks/certificates: CN is the host name, SAN its address and name,
-both extended key usages on server and peer, 1825 days, a CA called etcd-signer@<epoch> on the first host.
+The certificates follow OpenShift 3.11, roles/etcd/tasks/certificates. The CN is the host name, and the SANs are its
+address and name. Server and peer certificates have both extended key usages and last 1825 days. The CA is called
+etcd-signer@<epoch> and is on the first host.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _CA_EXTENSIONS = (
 
 
 def make_ca(directory: Path) -> None:
-    """Make `ca.key` and `ca.crt` in `directory`."""
+    """Create `ca.key` and `ca.crt` in `directory`."""
     directory.mkdir(parents=True, exist_ok=True)
     config = directory / "make-ca.cnf"
     config.write_text(_CA_EXTENSIONS, encoding="ascii")
@@ -36,15 +37,15 @@ def make_ca(directory: Path) -> None:
 
 
 def make_certificate(ca: Path, target: Path, serial: int, common_name: str, names: str, usage: str) -> None:
-    """Make `<target>.key` and `<target>.crt`, signed by the CA in `ca`.
+    """Create `<target>.key` and `<target>.crt`, signed by the CA in `ca`.
 
     Args:
         ca: directory of the CA.
         target: path without suffix.
         serial: unique within this CA.
         common_name: CN of the subject.
-        names: subjectAltName in openssl's words, as in `IP:192.0.2.1,DNS:m1.example.com`; empty for none.
-        usage: extendedKeyUsage in openssl's words.
+        names: subjectAltName in openssl syntax, such as `IP:192.0.2.1,DNS:m1.example.com`; empty for none.
+        usage: extendedKeyUsage in openssl syntax.
     """
     request, extensions = target.with_suffix(".csr"), target.with_suffix(".ext")
     text = f"basicConstraints = CA:FALSE\nkeyUsage = digitalSignature,keyEncipherment\nextendedKeyUsage = {usage}\n"
@@ -62,9 +63,9 @@ def make_certificate(ca: Path, target: Path, serial: int, common_name: str, name
 
 
 def make_all(directory: Path, hosts: tuple[Host, ...], ssh_user: str, ssh_port: int) -> None:
-    """Make everything secret that a lab needs, below `directory` (mode 0700).
+    """Create all keys and certificates of a lab in `directory` (mode 0700).
 
-    Afterwards there are: `ca/`, `<short>/server.*`, `<short>/peer.*`, `<short>/ssh_host_ed25519_key*`,
+    The result is `ca/`, `<short>/server.*`, `<short>/peer.*`, `<short>/ssh_host_ed25519_key*`,
     `client.*` (for the lab's own client), `id_ed25519*` (for the operator) and `known_hosts`.
     """
     directory.mkdir(parents=True, exist_ok=True)

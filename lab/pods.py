@@ -1,4 +1,4 @@
-"""Static pods on the masters of a lab: manifests, the node service and the tools, as OpenShift 3.11 leaves them behind.
+"""Static pods on a lab's masters: manifests, node service and tools, as OpenShift 3.11 installs them.
 
 Source: roles/etcd/files/etcd.yaml, roles/openshift_control_plane/files/{apiserver,controller}.yaml and scripts/docker.
 """
@@ -15,7 +15,7 @@ from lab.spec import Host
 
 FOLDER = "etc/origin/node/pods"
 STOPPED = "etc/origin/node/pods-stopped"
-"""Where the lab parks a manifest; no installer makes it."""
+"""Where the lab moves a manifest to stop its pod. The installer does not create this directory."""
 MANIFESTS = ("apiserver.yaml", "controller.yaml", "etcd.yaml")
 UNIT = "origin-node.service"
 TIMING = "etc/openshift-standins/timing.json"
@@ -35,7 +35,7 @@ RestartSec=5s
 WantedBy=multi-user.target
 """
 
-# As the installer's files are written; yedit has put the address in.
+# The layout of the installer's file, with the address that yedit inserts.
 _ETCD = """\
 kind: Pod
 apiVersion: v1
@@ -99,7 +99,7 @@ spec:
       path: /etc/localtime
 """
 
-# The same, as yedit writes it: keys in order, dashes below their key, the script in one string.
+# The same manifest as yedit rewrites it: sorted keys, unindented list items, and the script as a quoted string.
 _ETCD_REWRITTEN = """\
 apiVersion: v1
 kind: Pod
@@ -226,7 +226,7 @@ spec:
       path: /var/lib/origin
 """
 
-# Of the API alone. It restarts nothing: no stand-in asks for it.
+# Only the API server has a readiness probe. It never causes a restart, so the fakes ignore it.
 _READINESS = """\
     readinessProbe:
       httpGet:
@@ -239,18 +239,18 @@ _READINESS = """\
 
 
 def etcd_manifest(host: Host) -> str:
-    """etcd.yaml of one host; the first one's as the installer has it, the others' as yedit writes it."""
+    """Return a host's etcd.yaml: in the installer's layout on the first host, and in yedit's on the others."""
     return (_ETCD if host.index == 0 else _ETCD_REWRITTEN).format(address=host.address)
 
 
 def master_manifest(component: str, port: int, listen: str = "") -> str:
-    """The manifest of the API, or of the controllers."""
+    """Return the manifest of the API server or of the controllers."""
     readiness = _READINESS if component == "api" else ""
     return _MASTER.format(component=component, port=port, listen=listen, readiness=readiness)
 
 
 def files(host: Host, secrets: Path) -> Iterable[File | Link]:
-    """What makes a master one whose parts are static pods."""
+    """Yield the files that run a master's components as static pods."""
     own = secrets / host.short
     yield File("etc/origin/node/node.kubeconfig", pki.kubeconfig(host, secrets), 0o600)
     yield File("etc/origin/node/client-ca.crt", (secrets / "master-ca/ca.crt").read_bytes(), 0o600)
@@ -275,5 +275,5 @@ def files(host: Host, secrets: Path) -> Iterable[File | Link]:
 
 
 def timing(**seconds: float) -> File:
-    """Other times for the node service than the real ones: see TIMES in lab/standins/node_service.py."""
+    """Return a file that overrides the node service's timings. See TIMES in lab/standins/node_service.py."""
     return File(TIMING, json.dumps(seconds, indent=1) + "\n", 0o644)

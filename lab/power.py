@@ -16,17 +16,17 @@ class PoweredHosts(LabHosts):
     """
 
     def power_off(self, *hosts: str | Host) -> None:
-        """Power loss on all of these at once: no shutdown, no word to the peers."""
+        """Cut the power of these hosts at once, without a shutdown or any notice to their peers."""
         machine.cut_power(self.record, tuple(map(self.host, hosts)))
 
     def boot(self, *hosts: str | Host, wipe: bool = False, new: bool = False, certificates: bool = True) -> None:
-        """Give power to hosts that have none, and wait until sshd answers.
+        """Power on hosts that are off, and wait until sshd responds.
 
         Args:
-            hosts: which.
+            hosts: the hosts to act on.
             wipe: empty etcd's data directory first.
-            new: as newly installed machines under the same names (same addresses, keys and certificates).
-            certificates: `new` ones without etcd's, and without the CA.
+            new: reprovision them first, with the same names, addresses, keys and certificates.
+            certificates: if false, `new` hosts get neither etcd's certificates nor the CA.
         """
         wanted = list(map(self.host, hosts))
         inotify.require(len(wanted))
@@ -42,14 +42,14 @@ class PoweredHosts(LabHosts):
         in_parallel(lambda host: machine.wait_reachable(self.record, host), wanted)
 
     def destroy_data(self, host: str | Host) -> None:
-        """Destroy the contents of etcd's data directory; the host must be without power."""
+        """Empty etcd's data directory. The host must be powered off."""
         where = self.host(host)
         if self.is_on(where):
-            raise LabError(f"{where.name} has power; take it first: its etcd would go on with what it has open")
+            raise LabError(f"{where.name} has power; take it first: a running etcd would keep using its open files")
         provision.empty_data(self.record, where)
 
     def reboot(self, *hosts: str | Host, within: float = 90) -> None:
-        """Clean reboot from inside, all at once; returns when sshd answers again."""
+        """Reboot the hosts cleanly, all at once, and wait until sshd responds again."""
         wanted = list(map(self.host, hosts))
         before = {host: machine.boot_id(self.record, host) for host in wanted}
         for host in wanted:

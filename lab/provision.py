@@ -1,4 +1,4 @@
-"""Write what makes a host itself into its disk (the upper layer over the shared root file system)."""
+"""Write a host's own files to its disk, which is the upper layer over the shared root file system."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Disk:
     upper: Path
 
     def directory(self, path: str, mode: int | None = None, owner: tuple[int, int] | None = None) -> Path:
-        """Make a directory. Without a mode it looks as in the lower layer, since the upper one hides it."""
+        """Create a directory. Mode and owner default to those in the lower layer, which this directory hides."""
         target = self.upper / path
         if not target.is_dir():
             if path not in ("", "."):
@@ -45,7 +45,7 @@ class Disk:
         return target
 
     def write(self, path: str, content: str | bytes, mode: int = 0o644, owner: tuple[int, int] = (0, 0)) -> None:
-        """Write one file, making its directories."""
+        """Write a file, creating its parent directories."""
         self.directory(os.path.dirname(path))
         target = self.upper / path
         target.write_bytes(content.encode() if isinstance(content, str) else content)
@@ -53,17 +53,17 @@ class Disk:
         target.chmod(mode)
 
     def link(self, path: str, points_at: str) -> None:
-        """Make one symbolic link, making its directories."""
+        """Create a symbolic link and its parent directories."""
         self.directory(os.path.dirname(path))
         (self.upper / path).symlink_to(points_at)
 
     def hide(self, path: str) -> None:
-        """Take a file of the lower layer away: a whiteout (a character device 0:0) hides it."""
+        """Hide a file of the lower layer with a whiteout (a character device 0:0)."""
         self.directory(os.path.dirname(path))
         os.mknod(self.upper / path, stat.S_IFCHR, os.makedev(0, 0))
 
     def owner_of(self, user: str) -> tuple[int, int]:
-        """User and group id of a user of the lower layer."""
+        """Return the UID and GID of a user in the lower layer."""
         for line in (self.lower / "etc/passwd").read_text(encoding="utf-8").splitlines():
             fields = line.split(":")
             if fields[0] == user:
@@ -72,13 +72,13 @@ class Disk:
 
 
 def provision(record: Record, host: Host, secrets: Path, *, certificates: bool = True) -> None:
-    """Make the host's disk anew: as installed, with no data.
+    """Reset the host's disk to a fresh installation without etcd data.
 
     Args:
         record: the lab.
-        host: the host, which must be without power.
+        host: the host, which must be powered off.
         secrets: where `pki.make_all` has put keys and certificates.
-        certificates: without them, and without the CA, it is a new host that nobody has installed etcd's on.
+        certificates: if false, install neither etcd's certificates nor the CA, as on a brand-new host.
     """
     spec = record.spec
     upper = record.upper(host)
@@ -91,7 +91,7 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
     unit_path = f"usr/{ETCD_UNIT}" if (disk.lower / "lib").is_symlink() else ETCD_UNIT
     is_member = host in record.hosts
     if not is_member:
-        for path in (unit_path, "usr/bin/etcd", "usr/bin/etcdctl"):  # it is no host of etcd
+        for path in (unit_path, "usr/bin/etcd", "usr/bin/etcdctl"):  # a client-only host has no etcd
             disk.hide(path)
     else:
         disk.write(unit_path, etcd_files.unit(spec))
@@ -130,7 +130,7 @@ def _ssh(record: Record, host: Host, secrets: Path, disk: Disk) -> None:
 
 def _etcd(record: Record, host: Host, secrets: Path, disk: Disk, *, certificates: bool) -> None:
     spec = record.spec
-    # In a container it runs as root.
+    # In a container, etcd runs as root.
     etcd = disk.owner_of("etcd") if runtimes.of(spec) == runtimes.SERVICE else (0, 0)
     own = secrets / host.short
     disk.directory("etc/etcd", 0o700, etcd)
@@ -140,7 +140,7 @@ def _etcd(record: Record, host: Host, secrets: Path, disk: Disk, *, certificates
         for name in ("server", "peer"):
             for suffix in ("crt", "key"):
                 disk.write(f"etc/etcd/{name}.{suffix}", (own / f"{name}.{suffix}").read_bytes(), 0o600, etcd)
-        # The CA is on the first host alone; elsewhere the installer leaves an empty directory.
+        # Only the first host has the CA. On the others the installer leaves an empty directory.
         disk.directory("etc/etcd/ca", 0o700, (0, 0))
         if host.index == 0:
             for one in authority.files(
@@ -155,7 +155,7 @@ def _etcd(record: Record, host: Host, secrets: Path, disk: Disk, *, certificates
 
 
 def _openshift(record: Record, host: Host, secrets: Path) -> Iterator[File | Link]:
-    """What a topology has beside sshd and etcd."""
+    """Yield the files that the topology needs in addition to sshd and etcd."""
     topology = record.spec.topology
     if host in record.with_flannel:
         yield from flannel.files(record, host, secrets)
@@ -180,7 +180,7 @@ def _openshift(record: Record, host: Host, secrets: Path) -> Iterator[File | Lin
 
 
 def empty_data(record: Record, host: Host) -> None:
-    """Destroy the contents of etcd's data directory on a host without power; the directory itself stays."""
+    """Empty etcd's data directory on a powered-off host. The directory itself stays."""
     directory = record.upper(host) / record.spec.data_dir.strip("/")
     for path in directory.iterdir():
         if path.is_dir() and not path.is_symlink():

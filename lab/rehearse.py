@@ -1,4 +1,4 @@
-"""The whole story once, for a reader: a cluster is built, written to, broken, and recovered by the runbook."""
+"""An end-to-end demonstration: build a cluster, write to it, break it, and recover it with the runbook."""
 
 from __future__ import annotations
 
@@ -16,40 +16,43 @@ from lab.errors import LabError
 from lab.spec import Spec
 
 NAME = "rehearsal"
-"""Of the lab, unless another is chosen: a lab of this name is taken for what a killed rehearsal left."""
+"""The default lab name. An existing lab with this name is treated as left over from a killed rehearsal."""
 KEYS = 200
 PROJECT = Path(__file__).resolve().parents[1]
 
 
 def rehearse(name: str, say: Callable[[str], None], etcd: str = "") -> int:
-    """Rehearse the main job; the runbook's own exit code, or 1 where the members' data is not as it should be.
+    """Rehearse a recovery from quorum loss and return the runbook's exit code.
 
-    `etcd`: a folder with the etcd and the etcdctl to do it with; empty: Debian's. The lab is taken down afterwards, also
-    after Ctrl-C, SIGTERM or a closed terminal (KeyboardInterrupt). Raises LabError where a lab cannot run here.
+    `etcd` is a directory with the etcd and etcdctl to use; if it is empty, Debian's are used. The lab is always taken
+    down afterwards, even after Ctrl-C, SIGTERM or a closed terminal, which all raise KeyboardInterrupt.
+
+    Raises:
+        LabError: no lab can run here, or the recovered members differ or lack acknowledged writes.
     """
     wanted = Spec(name=name, etcd=etcd)
     wanted.validate()
     with _signals(_interrupt), contextlib.ExitStack() as locks:
-        if sentence := requirements.impossible():
-            raise LabError(sentence)
-        if name not in state.all_names():  # else what a killed rehearsal left is taken down first, and leaves room
+        if reason := requirements.impossible():
+            raise LabError(reason)
+        if name not in state.all_names():  # otherwise removing the leftover lab frees enough
             inotify.require(wanted.members)
         requirements.install()
         requirements.require()
         if name != NAME and name in state.all_names():
             raise LabError(
-                f"there is a lab {name!r} already: choose another --name, or: python -m lab down --name {name}"
+                f"the lab {name!r} already exists; choose another --name, or run: python -m lab down --name {name}"
             )
         locks.enter_context(state.locked(state.base() / f"{name}.lock", f"the rehearsal {name!r}", wait=False))
-        _down(name)  # what a killed rehearsal left
-        say("A cluster of three members is built: three hosts with systemd, sshd and etcd.")
+        _down(name)  # left over from a killed rehearsal
+        say("Building a three-member cluster on three hosts with systemd, sshd and etcd.")
         try:
-            return _story(Lab.up(wanted, say=say), say)
+            return _break_and_recover(Lab.up(wanted, say=say), say)
         finally:
-            # Ignored, not handled: what `down` starts ignores them as well.
+            # Ignore the signals rather than handle them, so that the child processes of `down` ignore them too.
             with _signals(signal.SIG_IGN):
                 _down(name)
-            say("The lab is taken down; the report stays.")
+            say("The lab was taken down. The report is kept.")
 
 
 def _down(name: str) -> None:
@@ -63,18 +66,18 @@ def _interrupt(number: int, frame: FrameType | None) -> None:
 
 @contextlib.contextmanager
 def _signals(handler: Callable[[int, FrameType | None], None] | signal.Handlers) -> Iterator[None]:
-    """SIGINT, SIGTERM (tox) and SIGHUP (a closed terminal) are handled so for a while."""
+    """Temporarily set the handler of SIGINT, SIGTERM (sent by tox) and SIGHUP (a closed terminal)."""
     before = {number: signal.signal(number, handler) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
     try:
         yield
     finally:
-        for number, former in before.items():
-            signal.signal(number, former)
+        for number, previous in before.items():
+            signal.signal(number, previous)
 
 
 def _run(command: list[str]) -> int:
-    """Run to its end with our terminal. An interruption is passed on, once, and its end is waited for."""
-    # In a session of its own: Ctrl-C would reach it twice, from the terminal and from here.
+    """Run a command on our terminal and return its exit code. Forward an interrupt once, then wait for the exit."""
+    # Use a new session. Otherwise Ctrl-C would reach the command twice, from the terminal and from this process.
     with subprocess.Popen(command, cwd=PROJECT, start_new_session=True) as process:
         try:
             return process.wait()
@@ -85,20 +88,18 @@ def _run(command: list[str]) -> int:
             raise
 
 
-def _story(lab: Lab, say: Callable[[str], None]) -> int:
+def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
     record = lab.record.directory / "acknowledged.jsonl"
     client = writer.Writer(lab, record)
     acknowledged = [one for one in client.write(KEYS) if one.revision is not None]
     client.close()
-    wait.until(lambda: not writer.differences(lab), "every member holds what was written", within=30)
+    wait.until(lambda: not writer.differences(lab), "every member has the written keys", within=30)
     say(f"\n{len(acknowledged)} of {KEYS} writes were acknowledged.")
 
     survivor, *lost = lab.hosts
     lab.break_hosts(lost, "destroyed")
     names = " and ".join(host.short for host in lost)
-    say(
-        f"{names} lost power and their data, and are on again. Quorum is lost: {survivor.short} alone can write nothing."
-    )
+    say(f"{names} lost power and their data, and have rebooted. Quorum is lost: {survivor.short} cannot accept writes.")
 
     command = [sys.executable, "-m", "pytest", "runbook/", "--inventory", str(lab.inventory_path)]
     say(f"\n$ pytest runbook/ --inventory {lab.inventory_path}")
@@ -111,9 +112,9 @@ def _story(lab: Lab, say: Callable[[str], None]) -> int:
     for host in lab.hosts:
         wrong += [f"{host.short}: {one}" for one in writer.missing(writer.read(record), writer.read_all(lab, host))]
     if wrong:
-        raise LabError("the members' data is not as it should be:\n  " + "\n  ".join(wrong[:50]))
+        raise LabError("the members differ or lack acknowledged writes:\n  " + "\n  ".join(wrong[:50]))
     say(
-        f"\nAll three members are back. Every key was compared: they hold the same, and none of the {len(acknowledged)} "
-        "acknowledged writes is missing.\nThe line `report` above names the audit report: open it in a browser."
+        f"\nAll three members are back with identical data. None of the {len(acknowledged)} acknowledged writes is "
+        "missing.\nThe `report` line above has the path of the audit report. Open it in a browser."
     )
     return 0

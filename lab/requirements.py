@@ -1,4 +1,4 @@
-"""What this machine must have to run a lab."""
+"""Check and install what this machine needs to run a lab."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 
 
 def missing_packages() -> list[str]:
-    """Debian packages to install before a lab can run."""
+    """Return the Debian packages that must be installed before a lab can run."""
     found = {package for program, package in PROGRAMS.items() if shutil.which(program) is None}
     if not KEYRING.exists():
         found.add("debian-archive-keyring")
@@ -43,43 +43,43 @@ def missing_packages() -> list[str]:
 
 
 def forbidden() -> str | None:
-    """One sentence that says why nobody who runs this can have a lab, or even look at one; or None."""
+    """Return why this user or operating system cannot use or even inspect a lab, or None."""
     if platform.system() != "Linux":
         return f"The lab needs Linux; this is {platform.system()}."
     if os.geteuid() != 0:
-        return "The lab must be run as root: it boots hosts, mounts file systems and makes a bridge."
+        return "The lab must be run as root: it boots hosts, mounts file systems and creates a bridge."
     return None
 
 
 def impossible() -> str | None:
-    """One sentence that says why no lab can run here, whatever is installed, or None. Trying it changes nothing."""
-    if sentence := forbidden():
-        return sentence
+    """Return why no lab can run here regardless of installed packages, or None. The probes change nothing."""
+    if reason := forbidden():
+        return reason
     try:
         cgroups.trees()
     except LabError as error:
         return f"The lab cannot run here: {error}."
     if shutil.which("unshare") is None or shutil.which("mount") is None:
-        return None  # without them nothing can be tried; they are among the packages
-    return _cannot_mount() or _cannot_separate() or _cannot_bridge()
+        return None  # the probes need both, and `missing_packages` reports them
+    return _probe_overlay() or _probe_namespaces() or _probe_bridge()
 
 
 def missing() -> str | None:
-    """One sentence that says what is missing, or None if a lab can run here."""
-    return impossible() or _not_installed(missing_packages())
+    """Return why a lab cannot run here, or None if it can."""
+    return impossible() or _describe_missing(missing_packages())
 
 
 def require() -> None:
-    """Raise LabError with that sentence if a lab cannot run here."""
-    sentence = missing()
-    if sentence:
-        raise LabError(sentence)
+    """Raise LabError with the reason if a lab cannot run here."""
+    reason = missing()
+    if reason:
+        raise LabError(reason)
 
 
-def _not_installed(packages: list[str]) -> str | None:
+def _describe_missing(packages: list[str]) -> str | None:
     if not packages:
         return None
-    how = "run: python -m lab install" if _can_install() else "there is no apt-get here that could install it"
+    how = "run: python -m lab install" if _can_install() else "apt-get is not available, so install it manually"
     return f"Not installed here: {', '.join(packages)}; {how}"
 
 
@@ -88,15 +88,15 @@ def _can_install() -> bool:
 
 
 def install() -> list[str]:
-    """Install the missing packages with apt-get; return their names. Where no lab can run, nothing is installed.
+    """Install the missing packages with apt-get and return their names. Install nothing if no lab can run here.
 
     Raises:
         LabError: no lab can run here, there is no apt-get, or it failed.
     """
     packages = missing_packages()
-    sentence = impossible() or (None if _can_install() else _not_installed(packages))
-    if sentence:
-        raise LabError(sentence)
+    reason = impossible() or (None if _can_install() else _describe_missing(packages))
+    if reason:
+        raise LabError(reason)
     if packages:
         quiet = {"DEBIAN_FRONTEND": "noninteractive"}
         run(["apt-get", "update", "-q"], timeout=600, extra_environment=quiet)
@@ -111,8 +111,8 @@ mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work root
 """
 
 
-def _cannot_mount() -> str | None:
-    """A host's disk is an overlay beside the lab's files: not every file system can be under one."""
+def _probe_overlay() -> str | None:
+    """Return why no overlay can be mounted in the state directory, or None. Not every file system supports one."""
     place = next(path for path in (state.base(), *state.base().parents) if path.is_dir())
     try:
         with tempfile.TemporaryDirectory(prefix=".requorum-lab-", dir=place) as folder:
@@ -120,18 +120,18 @@ def _cannot_mount() -> str | None:
     except OSError as error:
         return f"The lab cannot run here: nothing can be written in {place} ({error.strerror})."
     if done.returncode != 0:
-        return f"The lab cannot run here: no overlay can be mounted in {place} ({_said(done)})."
+        return f"The lab cannot run here: no overlay can be mounted in {place} ({_stderr(done)})."
     return None
 
 
-def _cannot_separate() -> str | None:
+def _probe_namespaces() -> str | None:
     done = run(["unshare", "--net", "--pid", "--ipc", "--uts", "--cgroup", "--fork", "true"], check=False)
     if done.returncode != 0:
-        return f"The lab cannot run here: no namespaces for its hosts ({_said(done)})."
+        return f"The lab cannot run here: no namespaces for its hosts ({_stderr(done)})."
     return None
 
 
-# SIOCBRADDBR: what `ip link add … type bridge` does, where there is no `ip` yet.
+# SIOCBRADDBR creates a bridge like `ip link add NAME type bridge`, and works before `ip` is installed.
 _BRIDGE = """\
 import fcntl, socket, sys
 try:
@@ -141,13 +141,13 @@ except OSError as error:
 """
 
 
-def _cannot_bridge() -> str | None:
-    # In a network namespace of its own: nothing of this machine is touched.
+def _probe_bridge() -> str | None:
+    # Probe in a new network namespace, so that this machine's network is untouched.
     done = run(["unshare", "--net", sys.executable, "-c", _BRIDGE], check=False)
     if done.returncode != 0:
-        return f"The lab cannot run here: no bridge can be made ({_said(done)})."
+        return f"The lab cannot run here: no bridge can be created ({_stderr(done)})."
     return None
 
 
-def _said(done: Completed) -> str:
+def _stderr(done: Completed) -> str:
     return " ".join(done.stderr.split())

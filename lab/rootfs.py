@@ -1,4 +1,4 @@
-"""The shared root file system: built once, read-only ever after."""
+"""Build the root file system that all hosts share. It is built once and never modified."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lab.errors import LabError
 from lab.shell import run
 from lab.spec import PROGRAMS
 
-# What a host of an etcd cluster has. No Python on purpose: the runbook may not need one.
+# The packages of an etcd host. Python is left out on purpose: the runbook must work without it.
 PACKAGES = (
     "systemd",
     "systemd-sysv",
@@ -27,10 +27,10 @@ PACKAGES = (
     "less",
 )
 
-# What the stand-ins for OpenShift and Docker need beside that (lab/standins).
+# Additional packages for the fakes of OpenShift and Docker (lab/standins).
 STANDIN_PACKAGES = ("python3", "python3-yaml", "curl")
 
-# Not needed for the work, and each costs time at every boot.
+# These units are not needed, and each slows down every boot.
 MASKED = (
     "systemd-logind.service",
     "systemd-pstore.service",
@@ -65,7 +65,7 @@ MASKED = (
     "proc-sys-fs-binfmt_misc.automount",
 )
 
-# They make units of what these hosts do not have (encrypted disks, rc.local, terminals), at each boot and each
+# These generators handle things that lab hosts lack (encrypted disks, rc.local, terminals). They run on every boot and
 # daemon-reload, and take half of its time.
 GENERATORS = (
     "cryptsetup",
@@ -95,22 +95,22 @@ AcceptEnv LANG LC_*
 Subsystem sftp /usr/lib/openssh/sftp-server
 """
 
-# RHEL 7 keeps its journal in memory unless told otherwise.
+# RHEL 7 keeps its journal in memory by default.
 JOURNALD = "[Journal]\nStorage=volatile\nRuntimeMaxUse=64M\nRateLimitIntervalSec=0\n"
 
 SUDOERS = "ops ALL=(ALL:ALL) NOPASSWD: ALL\n"
 
-# Raise it when the code below changes what it builds.
+# Increment this when the code below changes what it builds.
 RECIPE = 2
 
 
 def packages(topology: str, flannel: bool = False) -> tuple[str, ...]:
-    """What is installed on the hosts of a topology, with Flannel or without."""
+    """Return the packages to install for a topology, with or without Flannel."""
     return PACKAGES if topology == "external" and not flannel else (*PACKAGES, *STANDIN_PACKAGES)
 
 
 def path_of(release: str, topology: str = "external", flannel: bool = False, etcd: str = "") -> Path:
-    """Where the root file system of a Debian release lies, or will lie; another recipe, or another etcd, another path."""
+    """Return the path of a root file system, built or not. It includes a hash of the recipe and of any custom etcd."""
     parts = (release, *packages(topology, flannel), *MASKED, *GENERATORS, SSHD, JOURNALD, SUDOERS)
     recipe = "\n".join([str(RECIPE), *parts])
     for program in PROGRAMS if etcd else ():
@@ -121,9 +121,9 @@ def path_of(release: str, topology: str = "external", flannel: bool = False, etc
 
 
 def build(release: str, topology: str = "external", flannel: bool = False, etcd: str = "") -> Path:
-    """Build the root file system of `release` for a topology unless it is there; about half a minute.
+    """Build the root file system for a release and topology unless it exists. This takes about half a minute.
 
-    `etcd`: a folder with the etcd and the etcdctl that it gets; empty: Debian's.
+    `etcd` is a directory with the etcd and etcdctl to install. If it is empty, Debian's are used.
 
     Returns:
         Its path.
@@ -145,8 +145,8 @@ def build(release: str, topology: str = "external", flannel: bool = False, etcd:
         if keyring.exists():
             command += [f"--keyring={keyring}"]
         command += [*options, f"--include={','.join(packages(topology, flannel))}", release, str(part)]
-        # In a process namespace of its own, so that all of it ends when this process is killed, and keeps the lock till
-        # then: mmdebstrap itself does not heed SIGTERM while apt works (seen).
+        # Run in a new PID namespace, so that the whole build ends if this process is killed, and holds the lock until
+        # then. mmdebstrap ignores SIGTERM while apt is running.
         enclosed = ["setpriv", "--pdeathsig", "KILL", "unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
         own_mounts = [*mounts.OWN[1:], *mounts.ENTER]
         run([*enclosed, *own_mounts, *command], timeout=900, keep_open=[lock])
@@ -160,7 +160,7 @@ def build(release: str, topology: str = "external", flannel: bool = False, etcd:
 
 
 def _apt_options() -> list[str]:
-    """What this machine's own apt needs to reach its mirror; mmdebstrap does not look for itself."""
+    """Return the options that this machine's apt needs to reach its mirror. mmdebstrap does not read them itself."""
     wanted = ("Acquire::http::Proxy", "Acquire::https::Proxy", "Acquire::Check-Valid-Until", "Acquire::Check-Date")
     found = []
     for line in run(["apt-config", "dump"]).stdout.splitlines():
@@ -171,7 +171,7 @@ def _apt_options() -> list[str]:
 
 
 def _customize(root: Path) -> None:
-    """Make one host's root out of a bare Debian; what differs from host to host is not in here."""
+    """Apply the settings that all hosts share to a minimal Debian installation."""
     run(["chroot", str(root), "useradd", "--create-home", "--shell", "/bin/bash", "--password", "*", "ops"])
     units = root / "etc/systemd/system"
     for unit in MASKED:
@@ -182,7 +182,7 @@ def _customize(root: Path) -> None:
     generators.mkdir(exist_ok=True)
     for name in GENERATORS:
         (generators / f"systemd-{name}-generator").symlink_to("/dev/null")
-    # Each host brings its own etcd unit, and is itself the one to enable it.
+    # Each host installs and enables its own etcd unit.
     for leftover in ("multi-user.target.wants/etcd.service", "etcd2.service", "sshd.service"):
         (units / leftover).unlink(missing_ok=True)
     (units / "sshd.service").symlink_to("/lib/systemd/system/ssh.service")
@@ -194,11 +194,11 @@ def _customize(root: Path) -> None:
     sudoers = root / "etc/sudoers.d/ops"
     sudoers.write_text(SUDOERS, encoding="utf-8")
     sudoers.chmod(0o440)
-    # Without user sessions nothing would ever take /run/nologin away again.
+    # systemd-user-sessions is masked, so nothing would remove /run/nologin.
     (root / "etc/tmpfiles.d/systemd-nologin.conf").symlink_to("/dev/null")
     (root / "etc/default/locale").write_text("LANG=C.UTF-8\n", encoding="utf-8")
     shutil.rmtree(root / "var/log/journal", ignore_errors=True)
     for name in ("etc/machine-id", "etc/hostname", "etc/resolv.conf"):
         (root / name).unlink(missing_ok=True)
     if not (root / "usr/bin/etcd").exists() or not (root / "usr/sbin/sshd").exists():
-        raise LabError(f"the new root file system {root} has no etcd or no sshd; look at it, then remove it")
+        raise LabError(f"the new root file system {root} has no etcd or no sshd; inspect it, then remove it")

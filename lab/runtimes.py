@@ -1,6 +1,6 @@
-"""How etcd runs on the hosts of a lab: a systemd service, a static pod, a container. What the lab does with it.
+"""Shell commands that control etcd on a lab host, as a systemd service, a static pod or a container.
 
-Each is shell text for the host, run as root; Requorum has its own, and neither uses the other's.
+They run on the host as root. They are deliberately independent of Requorum's own runtimes.
 """
 
 from __future__ import annotations
@@ -10,22 +10,24 @@ from dataclasses import dataclass
 from lab import docker, images, pods
 from lab.spec import Spec
 
-_GONE = "for _ in {1..400}; do pidof etcd > /dev/null || exit 0; sleep 0.1; done; echo etcd still runs >&2; exit 1"
+_WAIT_FOR_EXIT = (
+    "for _ in {1..400}; do pidof etcd > /dev/null || exit 0; sleep 0.1; done; echo etcd still runs >&2; exit 1"
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Runtime:
-    """One way.
+    """The commands for one way of running etcd.
 
     Attributes:
-        what: in words, as in `etcd.service`.
-        stop: ends etcd, and keeps the host as it would start it again; for a static pod the manifest is parked.
-        mask: after `stop`, so that a reboot does not start it; empty where there is no such thing.
-        start: undoes both, and does not wait.
-        state: prints `active`, `inactive`, `failed` or `activating`, and more words for a reader.
-        wants: the symbolic link on the host's disk that starts it at boot; empty where something else does.
-        wants_points_at: what that link says.
-        etcdctl: the program and what stands before its arguments; ETCDCTL_API is in the environment.
+        what: a name for messages, such as `etcd.service`.
+        stop: stops etcd but leaves its unit enabled. For a static pod, it moves the manifest away.
+        mask: run after `stop`, it prevents a start at boot. Empty if the runtime cannot be masked.
+        start: undoes both, without waiting.
+        state: prints `active`, `inactive`, `failed` or `activating`, followed by details.
+        wants: the symbolic link on the host's disk that starts etcd at boot. Empty if there is none.
+        wants_points_at: the target of that link.
+        etcdctl: the command prefix that runs etcdctl with ETCDCTL_API set.
     """
 
     what: str
@@ -39,7 +41,7 @@ class Runtime:
 
 
 def _state(unit: str) -> str:
-    # systemctl prints properties in an order of its own.
+    # systemctl does not print properties in the order requested, so query them one by one.
     shown = (f"systemctl show --property={name} --value {unit}" for name in ("ActiveState", "SubState", "LoadState"))
     return "{ " + "; ".join(shown) + "; } | xargs"
 
@@ -58,7 +60,7 @@ SERVICE = Runtime(
 CONTAINER = Runtime(
     what=docker.ETCD_UNIT,
     stop=f"systemctl stop {docker.ETCD_UNIT}",
-    mask="",  # its file lies in /etc, where a mask would
+    mask="",  # the unit file is in /etc, where the mask would go
     start=f"systemctl start --no-block {docker.ETCD_UNIT}",
     state=_state(docker.ETCD_UNIT),
     wants=docker.ETCD_WANTS,
@@ -70,8 +72,8 @@ _MANIFEST, _PARKED = f"/{pods.FOLDER}/etcd.yaml", f"/{pods.STOPPED}/etcd.yaml"
 
 STATIC_POD = Runtime(
     what=f"static pod {_MANIFEST}",
-    # Within a file system: a move is one event for the node service.
-    stop=f"mkdir -p /{pods.STOPPED} && if [ -e {_MANIFEST} ]; then mv {_MANIFEST} {_PARKED}; fi; {_GONE}",
+    # A move within one file system is a single event for the node service.
+    stop=f"mkdir -p /{pods.STOPPED} && if [ -e {_MANIFEST} ]; then mv {_MANIFEST} {_PARKED}; fi; {_WAIT_FOR_EXIT}",
     mask="",
     start=f"if [ -e {_PARKED} ]; then mv {_PARKED} {_MANIFEST} && rmdir /{pods.STOPPED}; fi; "
     f"systemctl start docker {pods.UNIT}",
@@ -79,11 +81,11 @@ STATIC_POD = Runtime(
     "elif pidof etcd > /dev/null; then echo active; else echo activating; fi",
     wants="",
     wants_points_at="",
-    # The image's: the host has none, and the container may be between two lives.
+    # Use the image's etcdctl: the host has none, and the container may be restarting.
     etcdctl=f"env ETCDCTL_API=3 /{images.PLACE}/etcd/{images.ETCDCTL}",
 )
 
 
 def of(spec: Spec) -> Runtime:
-    """The runtime of a lab."""
+    """Return the runtime of a lab."""
     return {"static-pod": STATIC_POD, "container": CONTAINER}.get(spec.topology, SERVICE)

@@ -1,7 +1,7 @@
-"""Saved states: copies of the disks of all hosts at one instant, and who had power.
+"""Save and restore lab states: a copy of every host's disk at one instant, and which hosts were on.
 
-All hosts are frozen together while their disks are copied, so a state is what a power loss at that instant would leave
-(with everything written, synced or not).
+All hosts are frozen while their disks are copied. A state is therefore what a power loss at that instant would leave,
+except that unsynced writes are kept too.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ class Saved:
     """One host in a saved state.
 
     Attributes:
-        powered: it had power.
-        stopped: it had power, and etcd was neither running nor about to.
-        empty: its data directory had no write-ahead log of a member that had once started: it boots after the others.
-        healthy: its member answered linearizable reads.
+        powered: the host was on.
+        stopped: the host was on, and etcd was neither running nor starting.
+        empty: its data directory had no WAL. Such a host boots after the others.
+        healthy: its member served linearizable reads.
     """
 
     powered: bool
@@ -38,19 +38,19 @@ class Saved:
 
 
 def directory(lab: PoweredHosts, name: str) -> Path:
-    """Where the state called `name` is kept."""
+    """Return the directory of the saved state `name`."""
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]*", name):
         raise LabError(f"state {name!r}: letters, digits, dots, hyphens and underscores only")
     return lab.record.directory / "states" / name
 
 
 def names(lab: PoweredHosts) -> list[str]:
-    """The states kept of this lab."""
+    """Return the names of the lab's saved states."""
     return sorted(path.parent.name for path in (lab.record.directory / "states").glob("*/state.json"))
 
 
 def save(lab: PoweredHosts, name: str) -> None:
-    """Keep the present state of all hosts under `name`."""
+    """Save the current state of all hosts as `name`."""
     target = directory(lab, name)
     part = target.with_name(f".{name}.part")
     if part.exists():
@@ -76,10 +76,10 @@ def save(lab: PoweredHosts, name: str) -> None:
 
 
 def restore(lab: PoweredHosts, name: str) -> None:
-    """Put the state called `name` back; returns when its hosts answer, and those that were healthy are so again.
+    """Restore the state `name`. Return once its hosts are reachable and the members that were healthy are again.
 
-    Hosts with data boot first: an emptied one that boots while no survivor listens founds a new cluster with the same
-    ids (seen).
+    Hosts with data boot first. An emptied host that boots while no survivor is listening bootstraps a new cluster with
+    the same IDs.
     """
     source = directory(lab, name)
     try:
@@ -92,13 +92,13 @@ def restore(lab: PoweredHosts, name: str) -> None:
     inotify.require(sum(one.powered for one in hosts.values()) - sum(map(lab.is_on, lab.machines)))
     machine.cut_power(record, lab.machines)
 
-    def put_back(host: Host) -> None:
+    def restore_disk(host: Host) -> None:
         upper = record.upper(host)
         if upper.exists():
             shutil.rmtree(upper)
         _copy(source / host.short, upper)
 
-    in_parallel(put_back, lab.machines)
+    in_parallel(restore_disk, lab.machines)
     first = [host for host, one in hosts.items() if one.powered and not one.empty]
     second = [host for host, one in hosts.items() if one.powered and one.empty]
     _boot(lab, first, hosts)
@@ -110,38 +110,39 @@ def restore(lab: PoweredHosts, name: str) -> None:
 
 
 def _boot(lab: PoweredHosts, wanted: list[Host], hosts: dict[Host, Saved]) -> None:
-    """Boot; where etcd was stopped, without it, though its unit stays enabled."""
+    """Boot hosts. Where etcd was stopped, keep it from starting but leave its unit enabled."""
 
     def wants(host: Host) -> Path:
         return lab.record.upper(host) / lab.runtime.wants
 
-    # A parked manifest stays where it is: there is no such link.
-    held = [host for host in wanted if hosts[host].stopped and lab.runtime.wants and wants(host).is_symlink()]
-    for host in held:
+    # A static pod has no such link: its manifest simply stays where it was moved.
+    suppressed = [host for host in wanted if hosts[host].stopped and lab.runtime.wants and wants(host).is_symlink()]
+    for host in suppressed:
         wants(host).unlink()
     lab.boot(*wanted)
-    for host in held:
-        # By hand, since `systemctl enable` would reload and say so in the journal.
+    for host in suppressed:
+        # Create the link directly, because `systemctl enable` would reload systemd and log that.
         lab.run(host, f"ln -s {lab.runtime.wants_points_at} /{lab.runtime.wants}")
 
 
 def look(lab: PoweredHosts, host: Host) -> Saved:
-    """What would be recorded of this host now."""
+    """Return the current state of a host, as `save` would record it."""
     if not lab.is_on(host):
         return Saved(powered=False, stopped=False, empty=False, healthy=False)
-    if host not in lab.hosts:  # beside the cluster: it runs no etcd
+    if host not in lab.hosts:  # a client-only host runs no etcd
         return Saved(powered=True, stopped=False, empty=False, healthy=False)
     active = (lab.run(host, lab.runtime.state).stdout.split() or ["unknown"])[0]
     healthy = active == "active" and lab.healthy(host)
-    # A crash-looping emptied host is for a moment `inactive` or `failed` as well: its data says which it is.
+    # A crash-looping emptied member is also briefly `inactive` or `failed`. Its data distinguishes it from a stopped
+    # one.
     wal = lab.record.upper(host) / lab.record.spec.data_dir.strip("/") / "member/wal"
     empty = not any(wal.glob("*.wal")) if wal.is_dir() else True
     return Saved(powered=True, stopped=active in ("inactive", "failed") and not empty, empty=empty, healthy=healthy)
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Copy a layer with everything overlayfs keeps in it (owners, whiteouts, extended attributes).
+    """Copy a layer with all its overlayfs metadata: owners, whiteouts and extended attributes.
 
-    Zeros become holes: etcd allocates its logs far ahead, and most of a layer is that.
+    The copy is sparse, because most of a layer is zeros in etcd's preallocated WAL segments.
     """
     run(["cp", "--archive", "--reflink=auto", "--sparse=always", str(source), str(target)], timeout=120)

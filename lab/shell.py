@@ -1,4 +1,4 @@
-"""Run a command on this machine, and say plainly what went wrong."""
+"""Run commands on this machine and report failures clearly."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lab.errors import LabError
 
 Completed = subprocess.CompletedProcess[str]
 
-# What a command is given: no more, so that the operator's environment does not leak into the hosts.
+# Commands get only this environment, so that the operator's does not leak into the hosts.
 CLEAN_ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
@@ -29,7 +29,7 @@ def run(
     extra_environment: Mapping[str, str] | None = None,
     keep_open: Sequence[int] = (),
 ) -> Completed:
-    """Run `command` to its end.
+    """Run `command` and wait for it to exit.
 
     Args:
         command: program and arguments, never a shell line.
@@ -64,7 +64,7 @@ def run(
     except FileNotFoundError as error:
         raise LabError(f"{command[0]} is not installed here; run: python -m lab install") from error
     except subprocess.TimeoutExpired as error:
-        raise LabError(f"no end after {timeout:g} s: {shown}") from error
+        raise LabError(f"timed out after {timeout:g} s: {shown}") from error
     if check and done.returncode != 0:
         raise LabError(f"exit code {done.returncode}: {shown}\n{(done.stderr or done.stdout).strip()[-2000:]}")
     return done

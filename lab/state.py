@@ -1,7 +1,7 @@
-"""Where the lab keeps what it made, so that `down` finds it again, whatever happened.
+"""The state directory, which records every lab so that `down` can clean up after any failure.
 
-Everything is recorded here before it is made. All names outside this directory (bridge, network namespaces,
-cgroups) follow from the lab's record.
+A lab is recorded before anything is created. The names of all outside resources (bridge, network namespaces, cgroups)
+are derived from its record.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from pathlib import Path
 from lab.errors import LabError
 from lab.spec import ON_MASTERS, Host, Spec, beside_of, hosts_of
 
-# Two state directories on one machine must not hand out the same network: this lock is the machine's.
+# This lock is machine-wide, so that two state directories cannot assign the same network.
 MACHINE_LOCK = Path("/run/lock/requorum-lab.lock")
 
 
 def base() -> Path:
-    """The state directory of all labs: $REQUORUM_LAB_STATE, or /var/lib/requorum-lab."""
+    """Return the state directory of all labs: $REQUORUM_LAB_STATE, or /var/lib/requorum-lab."""
     return Path(os.environ.get("REQUORUM_LAB_STATE", "/var/lib/requorum-lab")).absolute()
 
 
 def write_atomically(path: Path, text: str) -> None:
-    """Write a file so that a reader, or a crash, sees the old or the new content and nothing between."""
+    """Write a file so that it has either the old or the new content, even after a crash."""
     new = path.with_name(path.name + ".new")
     with open(new, "w", encoding="utf-8") as stream:
         stream.write(text)
@@ -39,25 +39,25 @@ def write_atomically(path: Path, text: str) -> None:
 
 @contextlib.contextmanager
 def locked(path: Path, what: str, *, wait: bool = True) -> Iterator[int]:
-    """Hold an exclusive flock on `path`; with wait=False raise LabError if somebody else has it.
+    """Hold an exclusive flock on `path`. With wait=False, raise LabError if another process holds it.
 
-    Yields the descriptor: a child that inherits it holds the lock too, as long as it lives.
+    Yields the file descriptor. A child that inherits it also holds the lock until it exits.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     with open(path, "a", encoding="utf-8") as stream:
         try:
             fcntl.flock(stream, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
         except BlockingIOError as error:
-            raise LabError(f"{what} is being worked on by another process (lock: {path}); wait for it") from error
+            raise LabError(f"{what} is in use by another process (lock: {path}); wait for it to finish") from error
         yield stream.fileno()
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """One lab as recorded: all other names follow from it.
+    """The stored record of one lab, from which all its paths and resource names are derived.
 
     Attributes:
-        spec: what was asked for.
+        spec: the lab's specification.
         network: the N of 10.213.N.0/24, unique on this machine.
         root: path of the shared root file system.
     """
@@ -68,64 +68,64 @@ class Record:
 
     @property
     def directory(self) -> Path:
-        """Where this lab keeps its files."""
+        """The directory of this lab's files."""
         return directory_of(self.spec.name)
 
     @property
     def hosts(self) -> tuple[Host, ...]:
-        """Its hosts of etcd, in order."""
+        """The etcd hosts, in order."""
         return hosts_of(self.spec, self.network)
 
     @property
     def beside(self) -> tuple[Host, ...]:
-        """The hosts beside the cluster, in order."""
+        """The client-only hosts, in order."""
         return beside_of(self.spec, self.network)
 
     @property
     def machines(self) -> tuple[Host, ...]:
-        """All of them."""
+        """All hosts: etcd hosts first, then client-only hosts."""
         return (*self.hosts, *self.beside)
 
     @property
     def masters(self) -> tuple[Host, ...]:
-        """Those that are OpenShift masters."""
+        """The hosts that are OpenShift masters."""
         return self.hosts if self.spec.topology in ON_MASTERS else self.beside[: self.spec.masters]
 
     @property
     def with_flannel(self) -> tuple[Host, ...]:
-        """Those that have a flanneld."""
+        """The hosts that run flanneld."""
         return (self.beside or self.hosts) if self.spec.flannel else ()
 
     @property
     def bridge(self) -> str:
-        """The lab's own bridge."""
+        """The name of the lab's bridge."""
         return f"rqlab{self.network}"
 
     def host_directory(self, host: Host) -> Path:
-        """The host's own directory: `disk` is its disk, `console.log` what it printed."""
+        """Return the host's directory, which contains its `disk` and its `console.log`."""
         return self.directory / "hosts" / host.short
 
     def disk(self, host: Host) -> Path:
-        """Where the host's disk lies; a file system of its own where the spec gives it a size."""
+        """Return the directory of the host's disk. It is a separate file system if the spec sets a disk size."""
         return self.host_directory(host) / "disk"
 
     def upper(self, host: Host) -> Path:
-        """The writable layer over the shared root file system: what is on the host's disk."""
+        """Return the host's writable layer over the shared root file system."""
         return self.disk(host) / "upper"
 
     def save(self) -> None:
-        """Write the record, before anything it names is made."""
+        """Write the record. Call this before creating anything that it describes."""
         self.directory.mkdir(parents=True, exist_ok=True)
         write_atomically(self.directory / "lab.json", json.dumps(asdict(self), indent=1) + "\n")
 
 
 def directory_of(name: str) -> Path:
-    """The directory of the lab called `name`."""
+    """Return the directory of the lab `name`."""
     return base() / "labs" / name
 
 
 def load(name: str) -> Record:
-    """Read a lab's record; LabError if there is no such lab."""
+    """Read a lab's record. Raises LabError if there is no such lab."""
     path = directory_of(name) / "lab.json"
     try:
         raw = json.loads(path.read_text(encoding="utf-8"))
@@ -140,16 +140,16 @@ def load(name: str) -> Record:
 
 
 def networks() -> set[int]:
-    """The numbers that labs here have been given; also those of a lab that another version of this program made."""
+    """Return the network numbers of all recorded labs, including labs created by another version."""
     numbers = set()
     for name in all_names():
-        with contextlib.suppress(FileNotFoundError):  # taken down this moment
+        with contextlib.suppress(FileNotFoundError):  # just taken down
             numbers.add(int(json.loads((directory_of(name) / "lab.json").read_text(encoding="utf-8"))["network"]))
     return numbers
 
 
 def forget_unmade(name: str) -> bool:
-    """Remove the directory of a lab that was killed before it recorded anything; False if it did record."""
+    """Remove the directory of a lab that was killed before its record was written. Return whether there was one."""
     directory = directory_of(name)
     if not directory.is_dir() or (directory / "lab.json").exists():
         return False
@@ -160,7 +160,7 @@ def forget_unmade(name: str) -> bool:
 
 @contextlib.contextmanager
 def forgotten_if_refused(name: str) -> Iterator[None]:
-    """A lab that is refused (LabError) before it is recorded leaves no directory. The caller holds its lock."""
+    """Remove the lab's directory if LabError is raised before its record is written. The caller must hold its lock."""
     try:
         yield
     except LabError:
@@ -170,5 +170,5 @@ def forgotten_if_refused(name: str) -> Iterator[None]:
 
 
 def all_names() -> list[str]:
-    """The labs recorded in this state directory."""
+    """Return the names of the labs in this state directory."""
     return sorted(path.parent.name for path in (base() / "labs").glob("*/lab.json"))

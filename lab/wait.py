@@ -9,19 +9,19 @@ from lab.errors import LabError
 
 
 def until(condition: Callable[[], bool], what: str, within: float, every: float = 0.05) -> None:
-    """Poll `condition` until it holds.
+    """Poll `condition` until it is true.
 
     Args:
-        condition: asked again and again.
-        what: what is waited for, for the message.
+        condition: the function to poll.
+        what: the awaited condition, for the error message.
         within: seconds.
-        every: seconds between two questions.
+        every: seconds between polls.
 
     Raises:
-        LabError: it did not hold in time.
+        LabError: it did not become true in time.
     """
     deadline = time.monotonic() + within
     while not condition():
         if time.monotonic() > deadline:
-            raise LabError(f"waited {within:g} s in vain: {what}")
+            raise LabError(f"timed out after {within:g} s waiting until {what}")
         time.sleep(every)

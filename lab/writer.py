@@ -1,7 +1,7 @@
-"""Write keys and keep every acknowledgement; afterwards, compare the members key by key.
+"""Write keys and record every acknowledgement, then compare the members key by key.
 
-An acknowledged write is one that etcd answered with a revision. A write that got an error is *unknown*: it may have
-happened. Each is one JSON line, on disk before the next write begins.
+A write is acknowledged if etcd returned a revision. A write that returned an error may or may not have happened. Each
+write is flushed to the record as one JSON line before the next begins.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from lab.parallel import in_parallel
 from lab.spec import Host
 
 CATCH_UP = 10.0
-"""Seconds for a member to apply what another one has."""
+"""Seconds that a member gets to catch up with the others."""
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """One write: `revision` is what etcd acknowledged, None if it is not known whether the write happened."""
+    """One write. `revision` is the acknowledged revision, or None if the outcome is unknown."""
 
     key: str
     value: str
@@ -36,10 +36,10 @@ class Write:
 
 
 class Writer:
-    """A client that writes to one member after the other and records what each said."""
+    """A client that writes to the members in turn and records each result."""
 
     def __init__(self, lab: Lab, path: Path, hosts: Iterable[str | Host] | None = None, timeout: float = 5) -> None:
-        """`path`: the JSON-lines file, appended to. `hosts`: where to write; all by default. `timeout`: seconds."""
+        """Append records to the JSON-lines file `path`. Write to `hosts` (default: all), with `timeout` in seconds."""
         self.path = path
         wanted = lab.hosts if hosts is None else tuple(map(lab.host, hosts))
         self._clients: list[Client] = [lab.client(host, timeout) for host in wanted]
@@ -47,7 +47,7 @@ class Writer:
         self._next = len(read(path)) if path.exists() else 0
 
     def write(self, count: int, prefix: str = "/rehearsal/") -> list[Write]:
-        """Write `count` new keys; return what became of each, in order."""
+        """Write `count` new keys and return the results in order."""
         done = []
         with open(self.path, "a", encoding="utf-8") as stream:
             for _ in range(count):
@@ -72,12 +72,12 @@ class Writer:
 
 
 def read(path: Path) -> list[Write]:
-    """The writes recorded in a JSON-lines file."""
+    """Return the writes recorded in a JSON-lines file."""
     return [Write(**json.loads(line)) for line in path.read_text(encoding="utf-8").splitlines()]
 
 
 def read_all(lab: Lab, host: str | Host) -> dict[bytes, KeyValue]:
-    """Every key that the member on `host` itself holds (see `Client.read_all`)."""
+    """Return all keys of the member on `host` (see `Client.read_all`)."""
     client = lab.client(host)
     try:
         return client.read_all()
@@ -86,30 +86,30 @@ def read_all(lab: Lab, host: str | Host) -> dict[bytes, KeyValue]:
 
 
 def missing(writes: Iterable[Write], held: dict[bytes, KeyValue]) -> list[str]:
-    """The acknowledged writes that `held` does not hold as acknowledged, in words; empty if nothing is lost."""
+    """Describe each acknowledged write that is missing or different in `held`. The list is empty if none was lost."""
     last = {one.key: one for one in writes if one.revision is not None}
     wrong = []
     for one in last.values():
         seen = held.get(one.key.encode())
         if seen is None:
-            wrong.append(f"{one.key}: acknowledged at revision {one.revision} by {one.endpoint}, not there")
+            wrong.append(f"{one.key}: acknowledged at revision {one.revision} by {one.endpoint}, but missing")
         elif (seen.value, seen.mod_revision) != (one.value.encode(), one.revision):
-            wrong.append(f"{one.key}: acknowledged {one.value!r} at revision {one.revision}, there is {seen}")
+            wrong.append(f"{one.key}: acknowledged {one.value!r} at revision {one.revision}, found {seen}")
     return wrong
 
 
 def differences(lab: Lab, hosts: Iterable[str | Host] | None = None) -> list[str]:
-    """Compare the members key by key (values and revisions); the differences in words, empty if they are equal.
+    """Compare the members' keys, values and revisions, and describe each difference.
 
-    They are read at one revision, the highest that any of them is at when this begins: others may write meanwhile. A
-    member that does not come to it is behind, and that is a difference.
+    Other clients may write meanwhile, so all members are read at the highest revision that any of them has at the
+    start. A member that does not reach that revision counts as a difference.
     """
     wanted = list(lab.hosts) if hosts is None else [lab.host(host) for host in hosts]
     clients = [lab.client(host) for host in wanted]
     try:
         revision = max(in_parallel(Client.revision, clients))
         try:
-            wait.until(lambda: min(in_parallel(Client.revision, clients)) >= revision, "all at one revision", CATCH_UP)
+            wait.until(lambda: min(in_parallel(Client.revision, clients)) >= revision, "all members catch up", CATCH_UP)
         except LabError:
             at = zip(wanted, in_parallel(Client.revision, clients), strict=True)
             return [f"{host.short} is at revision {found}, not {revision}" for host, found in at if found < revision]

@@ -1,4 +1,4 @@
-"""What ansible-core itself reads in an inventory."""
+"""Read an inventory with ansible-core itself, as a reference for the tests."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ OWN = (
     "ansible_playbook_python",
     "ansible_version",
 )
-"""Variables of Ansible's own, which tell of the file's place and of all groups."""
+"""Ansible's built-in variables that depend on the file's location or on other groups."""
 
 
 class Ansible:
-    """An inventory as Ansible has it: the hosts of every group, in their order, and the variables of every host."""
+    """An inventory as Ansible parses it: each group's hosts in order, and each host's variables."""
 
     def __init__(self, path: Path) -> None:
         loader = DataLoader()
@@ -38,7 +38,7 @@ class Ansible:
 
 
 def assert_left(before: Ansible, after: Ansible, gone: set[str]) -> None:
-    """These hosts, and nobody else, left [etcd]; every other group is as it was, and so is what stands beside the rest."""
+    """Assert that exactly the hosts in `gone` left [etcd], and that other groups and hosts' variables are unchanged."""
     assert after.direct["etcd"] == [host for host in before.direct["etcd"] if host not in gone]
     assert after.groups.keys() == before.groups.keys()
     for name, hosts in before.direct.items():

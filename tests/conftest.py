@@ -1,9 +1,10 @@
-"""For all tests."""
+"""Setup shared by all tests."""
 
 from __future__ import annotations
 
 import signal
 
-# Tests press Ctrl-C in runs that they start. A shell's background job ignores SIGINT, and all that it starts inherits that.
+# Some tests send SIGINT to runs that they start. A shell's background job ignores SIGINT, and its children would
+# inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)

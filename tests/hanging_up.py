@@ -1,4 +1,4 @@
-"""A port that takes every connection and ends it: sshd does so by MaxStartups, hosts.deny and penalties."""
+"""A server that closes every connection at once, as sshd does under MaxStartups, hosts.deny or penalties."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from contextlib import contextmanager
 
 @contextmanager
 def hanging_up() -> Iterator[tuple[int, list[object]]]:
-    """The port, and who has come."""
-    came: list[object] = []
+    """Yield the server's port and a list of the addresses that have connected."""
+    clients: list[object] = []
 
     def serve() -> None:
         while True:
@@ -20,13 +20,13 @@ def hanging_up() -> Iterator[tuple[int, list[object]]]:
             except OSError:
                 return
             sock.close()
-            came.append(address)
+            clients.append(address)
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(target=serve)
         thread.start()
         try:
-            yield server.getsockname()[1], came
+            yield server.getsockname()[1], clients
         finally:
             server.shutdown(socket.SHUT_RDWR)
             thread.join()

@@ -1,7 +1,7 @@
-"""Stand-ins for what OpenShift 3.11 has and Debian does not: each file is copied to the hosts of a lab and run there.
+"""Fakes of the OpenShift 3.11 programs that Debian lacks. Each file is copied to the lab's hosts and runs there.
 
-They accept what the real ones accept and are as strict; what they must honour is OpenShift's behaviour as read in its
-source, told in the docstring of each. They know nothing of Requorum.
+They accept and reject the same input as the real programs. Each docstring lists the behaviour that the fake reproduces,
+taken from OpenShift's source. They know nothing about Requorum.
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ from __future__ import annotations
 from pathlib import Path
 
 PLACE = "usr/local/lib/openshift-standins"
-"""Where they lie on a host."""
+"""Their directory on a host."""
 
 MASTER_PROCESSES = ("etcd_gateway.py", "watch_cache.py", "master_api.py", "master_controllers.py")
-"""What a master's API and controllers are made of."""
+"""The files of the fake API server and controllers."""
 
 
 def text(name: str) -> str:
-    """The text of one file."""
+    """Return the text of one fake."""
     return (Path(__file__).parent / name).read_text(encoding="utf-8")

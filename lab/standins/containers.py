@@ -1,10 +1,11 @@
-"""Part of the stand-ins: containers, as docker and the node service of OpenShift 3.11 need them.
+"""The container runtime behind the fake docker and the fake OpenShift 3.11 node service.
 
-A container is a transient unit `docker-<id>.service` with a root, mounts, process numbers and an environment of its own,
-in the host's network. As the real ones: it sees its image, its volumes and nothing else of the host; what it writes
-elsewhere is gone when it is removed; its environment is exactly what it was given; its first process is number 1 (etcd
-then ends a SIGTERM with exit code 0), and when that ends, every other process in it is killed. Containers outlive whoever
-started them, and end with the host: the state is below /run.
+A container is a transient unit `docker-<id>.service` on the host's network, with its own root, mounts, PIDs and
+environment. Like a real container:
+- it sees only its image and volumes, and what it writes elsewhere is lost when it is removed;
+- its environment is exactly what it was given;
+- its first process is PID 1 (so etcd exits with 0 on SIGTERM), and when that exits, all its other processes are killed;
+- it outlives the process that started it, but not the host: the state is under /run.
 """
 
 from __future__ import annotations
@@ -25,17 +26,17 @@ from pathlib import Path
 STATE = Path("/run/openshift-standins/containers")
 IMAGES = Path("/var/lib/openshift-images")
 SOCKET = Path("/run/docker.sock")
-"""There while docker.service is up."""
+"""Exists while docker.service is active."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class ContainerError(Exception):
-    """The daemon's refusal, in docker's words."""
+    """An error from the daemon, worded as by Docker."""
 
 
 @dataclass(frozen=True)
 class Volume:
-    """A directory of the host in the container."""
+    """A host directory mounted in the container."""
 
     source: str
     target: str
@@ -44,14 +45,14 @@ class Volume:
 
 @dataclass(frozen=True)
 class Container:
-    """One container as it was created; what became of it is asked by the properties.
+    """A container's configuration. The properties report its current state.
 
     Attributes:
         id: 64 hexadecimal digits.
-        name: without a slash.
-        image: as it was asked for.
+        name: without a leading slash.
+        image: as requested.
         command: entry point and arguments.
-        environment: all of it.
+        environment: the complete environment.
         created: seconds since the epoch.
         labels, volumes, directory: as given.
     """
@@ -68,12 +69,12 @@ class Container:
 
     @property
     def place(self) -> Path:
-        """Its folder below STATE."""
+        """Its directory below STATE."""
         return STATE / self.id
 
     @property
     def unit(self) -> str:
-        """Of systemd."""
+        """The name of its systemd unit."""
         return f"docker-{self.id}.service"
 
     @property
@@ -85,18 +86,18 @@ class Container:
                 at = os.fstat(stream.fileno()).st_mtime
         except (FileNotFoundError, ValueError):
             return None
-        if not status.isalnum():  # systemd knew of no exit of its first process, and left the variable's name
+        if not status.isalnum():  # systemd recorded no exit status and left the variable unexpanded
             return 137, at
         return int(status) if status.isdigit() else 128 + signal.Signals[f"SIG{status}"], at
 
     @property
     def running(self) -> bool:
-        """Its first process lives."""
+        """Whether its first process is running."""
         return self.ended is None
 
     @property
     def pid(self) -> int:
-        """Of its first process; 0 where it has ended."""
+        """The PID of its first process, or 0 if that has exited."""
         try:
             return int((self.place / "pid").read_text(encoding="ascii")) if self.running else 0
         except (FileNotFoundError, ValueError):
@@ -104,17 +105,17 @@ class Container:
 
 
 def all_containers() -> list[Container]:
-    """The newest first."""
+    """Return all containers, newest first."""
     found = []
     for path in STATE.glob("*/config.json"):
-        with contextlib.suppress(FileNotFoundError):  # removed this moment
+        with contextlib.suppress(FileNotFoundError):  # just removed
             raw = json.loads(path.read_text(encoding="utf-8"))
             found.append(Container(**{**raw, "volumes": [Volume(**one) for one in raw["volumes"]]}))
     return sorted(found, key=lambda one: one.created, reverse=True)
 
 
 def find(word: str) -> Container:
-    """By id, a beginning of it, or name. Raises ContainerError."""
+    """Return the container with this ID, ID prefix or name. Raises ContainerError."""
     known = all_containers()
     exact = [one for one in known if word.lstrip("/") == one.name or word == one.id]
     found = exact or [one for one in known if word and one.id.startswith(word)]
@@ -132,7 +133,7 @@ def _locked() -> Iterator[None]:
 
 
 def image_root(image: str) -> Path:
-    """The tree of an image. Raises ContainerError."""
+    """Return the root directory of an image. Raises ContainerError."""
     repository = image.rpartition(":")[0] if ":" in image.rpartition("/")[2] else image
     for path in IMAGES.glob("*/references"):
         if repository in path.read_text(encoding="ascii").split():
@@ -151,7 +152,7 @@ def create(
     *,
     start: bool = True,
 ) -> Container:
-    """Create a container, and `start` it. Raises ContainerError: the name is taken, no such image."""
+    """Create a container, and start it if `start` is set. Raises ContainerError for a used name or an unknown image."""
     root = image_root(image)
     container = Container(
         id=os.urandom(32).hex(),
@@ -173,7 +174,7 @@ def create(
                 )
         container.place.mkdir()
         (container.place / "launch").write_text(_launch(container, root), encoding="utf-8")
-        # Others read it at any moment.
+        # Write atomically: other processes may read it at any moment.
         (container.place / "config.new").write_text(json.dumps(asdict(container), indent=1), encoding="utf-8")
         (container.place / "config.new").rename(container.place / "config.json")
     place = container.place
@@ -188,7 +189,7 @@ def create(
             f"--unit={container.unit}",
             f"--description=Container {name}",
             "--slice=kubepods.slice" if "io.kubernetes.pod.uid" in container.labels else "--slice=system.slice",
-            # At shutdown it ends after those who would start it again, and before docker.
+            # At shutdown, stop it after the services that would restart it, and before Docker.
             "--property=After=docker.service",
             "--property=Before=origin-node.service",
             "--property=TimeoutStopSec=30",
@@ -210,7 +211,7 @@ def create(
 
 
 def _launch(container: Container, image: Path) -> str:
-    """A script: it makes the root, then what becomes the container's first process, and ends as that ends."""
+    """Return a script that sets up the container's root, runs its first process, and exits with that process's status."""
     root = container.place / "root"
     lines = [
         "set -e",
@@ -218,7 +219,7 @@ def _launch(container: Container, image: Path) -> str:
         "mkdir -p tmp run var/tmp root proc sys dev && chmod 1777 tmp var/tmp",
         f"cp -a {image}/etc . && cp -L /etc/hosts /etc/hostname etc/",
     ]
-    # Its own number as the host sees it: the host's /proc is still there.
+    # Record the PID as the host sees it, while the host's /proc is still mounted.
     first = f"read -r pid _ < /proc/self/stat && echo $pid > {container.place}/pid"
     mounts = [*(f"mount --rbind /{name} {name}" for name in ("sys", "dev")), "mount -t proc proc proc"]
     for path in sorted(image.iterdir()):
@@ -229,7 +230,7 @@ def _launch(container: Container, image: Path) -> str:
             mounts.append(f"mount --bind -o ro {path} {path.name}")
     for volume in container.volumes:
         source, target = shlex.quote(volume.source), shlex.quote(volume.target.lstrip("/"))
-        # Docker makes a directory on the host where there is nothing.
+        # Docker creates a missing volume source as a directory on the host.
         lines.append(
             f"if [ -f {source} ]; then mkdir -p $(dirname {target}); : >> {target}; else mkdir -p {source} {target}; fi"
         )
@@ -237,7 +238,8 @@ def _launch(container: Container, image: Path) -> str:
         if volume.read_only:
             mounts.append(f"mount -o remount,bind,ro {target}")
     environment = [f"{name}={value}" for name, value in container.environment.items()]
-    # unshare of Debian 11 has its child ignore SIGTERM, and a shell cannot trap what it was told to ignore.
+    # Debian 11's unshare makes its child ignore SIGTERM, and a shell cannot trap a signal that was ignored at its
+    # start.
     env = ["/usr/bin/env", "-i", "--default-signal", "-C", container.directory]
     inside = ["chroot", ".", *env, *environment, *container.command]
     inner = "\n".join(["set -e", first, *mounts, f"exec {shlex.join(inside)}"])
@@ -249,7 +251,7 @@ def _launch(container: Container, image: Path) -> str:
 
 
 def send(container: Container, name: str) -> None:
-    """A signal to its first process, or to what is about to become that."""
+    """Send a signal to the container's first process, or to its unit if that process has not started yet."""
     pid = container.pid
     if pid:
         with contextlib.suppress(ProcessLookupError):
@@ -260,21 +262,21 @@ def send(container: Container, name: str) -> None:
 
 
 def wait(container: Container, seconds: float | None = None) -> int | None:
-    """Its exit code, or None where it still runs after so many seconds."""
+    """Wait for the container and return its exit code, or None if it is still running after `seconds`."""
     end = None if seconds is None else time.monotonic() + seconds
     while True:
         ended = container.ended
         if ended is not None:
             return ended[0]
         if not container.place.is_dir():
-            return 137  # removed by somebody else
+            return 137  # removed by another process
         if end is not None and time.monotonic() > end:
             return None
         time.sleep(0.05)
 
 
 def stop(container: Container, grace: float = 10) -> None:
-    """SIGTERM, and SIGKILL to what is still there after `grace` seconds."""
+    """Send SIGTERM, then SIGKILL if the container is still running after `grace` seconds."""
     send(container, "TERM")
     if wait(container, grace) is None:
         send(container, "KILL")
@@ -282,7 +284,7 @@ def stop(container: Container, grace: float = 10) -> None:
 
 
 def remove(container: Container) -> None:
-    """Forget one that has ended, with all that it wrote outside of its volumes."""
+    """Remove an exited container and everything it wrote outside its volumes."""
     with _locked():
         shutil.rmtree(container.place, ignore_errors=True)
 
@@ -296,7 +298,7 @@ def execute(
     stdout: int | None = None,
     stderr: int | None = None,
 ) -> subprocess.Popen[bytes]:
-    """Start a command in a container; it ends with the container. Raises ContainerError: that does not run."""
+    """Start a command that ends with the container. Raises ContainerError if the container is not running."""
     pid = container.pid
     if not pid:
         raise ContainerError(f"Container {container.id} is not running")
@@ -309,7 +311,7 @@ def execute(
 
 
 def _groups(pid: int) -> list[Path]:
-    """The control groups of a process, as this host sees them."""
+    """Return the cgroup.procs files of a process's control groups on this host."""
     found = []
     for line in Path(f"/proc/{pid}/cgroup").read_text(encoding="ascii").splitlines():
         number, controllers, path = line.split(":", 2)

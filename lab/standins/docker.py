@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""Stand-in for docker 1.13, as far as OpenShift's scripts, a unit that runs etcd, and an operator beside them need it.
+"""A fake of docker 1.13, covering what OpenShift's scripts, an etcd container unit and an operator need.
 
-ps, run, create, cp (out of an image), rm, stop, kill, wait, logs, exec, inspect. As the real one: `--env-file` keeps quotes as
-they are; refusals are docker's, with its exit codes; `exec` gives no standard input without `-i`; without the daemon
-(docker.service) nothing works. What it does not know it refuses.
+It supports ps, run, create, cp (out of an image), rm, stop, kill, wait, logs, exec and inspect, and rejects the rest.
+Like the real program, `--env-file` keeps quotes, errors have Docker's wording and exit codes, `exec` passes standard
+input only with `-i`, and nothing works unless docker.service is active.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from docker_show import RefusedError, inspect, logs, options_of, ps  # type: ign
 
 
 def read_env_file(path: str) -> dict[str, str]:
-    """Variables as docker reads them: lines, nothing unquoted. Raises RefusedError."""
+    """Parse an env file as Docker does: line by line, keeping quotes. Raises RefusedError."""
     found: dict[str, str] = {}
     try:
         text = Path(path).read_text(encoding="utf-8")
@@ -58,15 +58,15 @@ def _volume(text: str) -> Volume:
     return Volume(parts[0], parts[1], "ro" in modes)
 
 
-def _made(words: list[str], *, start: bool) -> tuple[dict[str, list[str]], Container]:
-    """The options of docker run, or docker create, and the container that they make."""
+def _create_container(words: list[str], *, start: bool) -> tuple[dict[str, list[str]], Container]:
+    """Create a container for docker run or docker create. Return the parsed options and the container."""
     flags = "rm d,detach i,interactive t,tty privileged"
     values = "name v,volume env-file e,env net,network entrypoint l,label w,workdir u,user"
     given, rest = options_of(words, flags, values, first_only=True)
     if not rest:
         raise RefusedError("\"docker run\" requires at least 1 argument(s).\nSee 'docker run --help'.", 125)
     if start and given.get("net", ["bridge"])[-1] != "host":
-        raise RefusedError("docker: Error response from daemon: this stand-in has --net=host only.", 125)
+        raise RefusedError("docker: Error response from daemon: this fake supports only --net=host.", 125)
     environment: dict[str, str] = {}
     for path in given.get("env-file", []):
         environment |= read_env_file(path)
@@ -97,12 +97,12 @@ def _made(words: list[str], *, start: bool) -> tuple[dict[str, list[str]], Conta
 
 def create(words: list[str]) -> int:
     """docker create."""
-    print(_made(words, start=False)[1].id)
+    print(_create_container(words, start=False)[1].id)
     return 0
 
 
 def copy(words: list[str]) -> int:
-    """docker cp, out of a container: what its image has, and nothing that it has written."""
+    """docker cp out of a container. It sees only the image's files, not what the container wrote."""
     given, rest = options_of(words, "L,follow-link", "")
     name, _, path = rest[0].partition(":") if len(rest) == 2 else ("", "", "")
     try:
@@ -114,8 +114,8 @@ def copy(words: list[str]) -> int:
 
 
 def run(words: list[str]) -> int:
-    """docker run; in front, it ends as the container does, and passes SIGTERM and SIGINT on."""
-    given, container = _made(words, start=True)
+    """docker run. In the foreground it forwards SIGTERM and SIGINT, and returns the container's exit code."""
+    given, container = _create_container(words, start=True)
     if "d" in given:
         print(container.id)
         return 0
@@ -211,7 +211,7 @@ def _each(command: str, rest: list[str], do: Any, *, echo: bool = True) -> int:
 
 
 def daemon(words: list[str]) -> int:
-    """What docker.service runs: there is no daemon, only the sign that it is up. Its end ends every container."""
+    """Start or stop for docker.service. A marker file replaces the daemon. Stopping also stops every container."""
     if words == ["start"]:
         containers.SOCKET.touch()
         return 0
@@ -240,7 +240,7 @@ COMMANDS = {
 
 
 def main(words: list[str]) -> int:
-    """Run one command; its exit code."""
+    """Run one command and return its exit code."""
     if words[:1] == ["standin-daemon"]:
         return daemon(words[1:])
     try:
@@ -260,7 +260,7 @@ def main(words: list[str]) -> int:
 def _exit() -> NoReturn:
     code = main(sys.argv[1:])
     sys.stdout.flush()
-    os._exit(code)  # a follower of logs may still read
+    os._exit(code)  # a thread may still be following the logs
 
 
 if __name__ == "__main__":

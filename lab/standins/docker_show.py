@@ -1,4 +1,4 @@
-"""Part of the stand-in for docker: its options, and the commands that only look: ps, inspect, logs."""
+"""Option parsing for the fake docker, and its read-only commands: ps, inspect and logs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from containers import Container, ContainerError
 
 
 class RefusedError(Exception):
-    """What is printed on stderr, and the exit code."""
+    """An error message for stderr, with an exit code."""
 
     def __init__(self, text: str, code: int = 1) -> None:
         super().__init__(text)
@@ -25,9 +25,10 @@ class RefusedError(Exception):
 def options_of(
     words: list[str], flags: str, values: str, *, first_only: bool = False
 ) -> tuple[dict[str, list[str]], list[str]]:
-    """Options by their first name, and the rest; `flags` and `values` are names as in `f,follow tail`.
+    """Parse a command line into options, keyed by their first name, and the remaining arguments.
 
-    With `first_only` what follows the first word that is no option is left alone. Raises RefusedError.
+    `flags` and `values` list option names, as in `f,follow tail`. With `first_only`, parsing stops at the first
+    argument that is not an option. Raises RefusedError.
     """
     names = {name: (group.split(",")[0], False) for group in flags.split() for name in group.split(",")}
     names |= {name: (group.split(",")[0], True) for group in values.split() for name in group.split(",")}
@@ -83,7 +84,7 @@ def _status(container: Container) -> str:
 
 
 def _render(template: str, container: Container, full: bool) -> str:
-    """The verbs of a Go template that `docker ps` has."""
+    """Render the subset of Go templates that `docker ps` needs."""
     fields = {
         "ID": container.id if full else container.id[:12],
         "Names": container.name,
@@ -138,7 +139,7 @@ def inspect(words: list[str]) -> int:
     shown = []
     for word in rest:
         try:
-            shown.append(_described(containers.find(word)))
+            shown.append(_describe(containers.find(word)))
         except ContainerError:
             print(f"Error: No such object: {word}", file=sys.stderr)
             code = 1
@@ -151,7 +152,7 @@ def inspect(words: list[str]) -> int:
     return code
 
 
-def _described(container: Container) -> dict[str, Any]:
+def _describe(container: Container) -> dict[str, Any]:
     ended = container.ended
 
     def moment(seconds: float) -> str:
@@ -206,7 +207,7 @@ def _value(described: dict[str, Any], path: str) -> str:
 
 
 def logs(words: list[str]) -> int:
-    """docker logs: what the container wrote on stdout and stderr, each on its own."""
+    """docker logs: replay the container's stdout and stderr on the same streams."""
     given, rest = options_of(words, "f,follow t,timestamps", "tail")
     container = one_of("logs", rest)
     tail = given.get("tail", ["all"])[0]
@@ -222,7 +223,7 @@ def logs(words: list[str]) -> int:
             if first and tail.isdigit():
                 lines = new.splitlines(keepends=True)
                 new = b"".join(lines[len(lines) - min(int(tail), len(lines)) :])
-            stream.write(_stamped(new, container.created) if "t" in given else new)
+            stream.write(_add_timestamps(new, container.created) if "t" in given else new)
             stream.flush()
         first = False
         if "f" not in given or not running:
@@ -230,8 +231,8 @@ def logs(words: list[str]) -> int:
         time.sleep(0.2)
 
 
-def _stamped(text: bytes, since: float) -> bytes:
-    """Each line after the time at which docker got it. Nobody notes that here: the line's own, else that of the one before."""
+def _add_timestamps(text: bytes, since: float) -> bytes:
+    """Prefix each line with a timestamp. Arrival times are not recorded, so use the line's own or the previous line's."""
     at, lines = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(since)).encode() + b".000000000Z", []
     for line in text.splitlines(keepends=True):
         if match := re.search(rb"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d:\d\d)\.(\d{3,6})", line):
@@ -241,7 +242,7 @@ def _stamped(text: bytes, since: float) -> bytes:
 
 
 def one_of(command: str, rest: list[str]) -> Container:
-    """The only container that is named. Raises RefusedError."""
+    """Return the container named by the only argument. Raises RefusedError."""
     if len(rest) != 1:
         raise RefusedError(f"\"docker {command}\" requires exactly 1 argument(s).\nSee 'docker {command} --help'.")
     try:

@@ -1,7 +1,8 @@
-"""Part of the stand-ins: etcd as the master's processes reach it, by what master-config.yaml says.
+"""The etcd client of the fake master processes, configured by master-config.yaml.
 
-As the real ones: an explicit etcd-servers wins over etcdClientInfo.urls; relative paths of certificates start at the
-folder of master-config.yaml. The way is etcd's JSON gateway, not gRPC: /v3/kv/…, /v3beta/kv/… of etcd 3.3, /v3alpha/kv/… of 3.2.
+As in OpenShift, an explicit etcd-servers overrides etcdClientInfo.urls, and certificate paths are relative to the
+directory of master-config.yaml. It uses etcd's JSON gateway rather than gRPC: /v3, /v3beta (etcd 3.3) or /v3alpha
+(3.2).
 """
 
 from __future__ import annotations
@@ -21,15 +22,15 @@ GATEWAYS = ("/v3", "/v3beta", "/v3alpha")
 
 
 class EtcdError(Exception):
-    """etcd did not do what it was asked; the message is its own."""
+    """An etcd request failed. The message is etcd's."""
 
 
 class Etcd:
-    """The cluster that one master-config.yaml names. Safe to use from several threads."""
+    """A thread-safe client for the cluster listed in one master-config.yaml."""
 
     def __init__(self, config: Path) -> None:
-        """Read the configuration once, as a process does at its start."""
-        import yaml  # only on the hosts' side of the lab
+        """Read the configuration once, as the real process does at startup."""
+        import yaml  # needed only on the lab's hosts
 
         self.settings: dict[str, Any] = yaml.safe_load(config.read_text(encoding="utf-8"))
         info = self.settings["etcdClientInfo"]
@@ -47,7 +48,7 @@ class Etcd:
         )
 
     def post(self, path: str, body: dict[str, Any], seconds: float = 10) -> dict[str, Any]:
-        """One request; the urls are tried in order until the time is over. Raises EtcdError."""
+        """Send a request, trying the URLs in order until the timeout. Raises EtcdError."""
         end = time.monotonic() + seconds
         while True:
             for url in self.urls:
@@ -60,58 +61,58 @@ class Etcd:
                     answer = connection.getresponse()
                     if answer.status == 404:
                         self._gateway = GATEWAYS[(GATEWAYS.index(gateway) + 1) % len(GATEWAYS)]
-                    said = json.loads(answer.read())
+                    reply = json.loads(answer.read())
                 except (OSError, http.client.HTTPException, ValueError):
-                    continue  # the next one
+                    continue  # try the next URL
                 finally:
                     connection.close()
-                if answer.status == 200 and isinstance(said, dict):
-                    return said
+                if answer.status == 200 and isinstance(reply, dict):
+                    return reply
                 if time.monotonic() >= end - 0.5:
                     raise EtcdError("etcdserver: request timed out")
             time.sleep(0.2)
 
     def get(self, key: str, seconds: float = 10) -> dict[str, Any] | None:
-        """One key by a linearizable read: value, mod_revision; None where it is not there."""
+        """Return a key's value and mod_revision by a linearizable read, or None if it does not exist."""
         found = self.post("/kv/range", {"key": encode(key)}, seconds).get("kvs") or []
         return found[0] if found else None
 
     def below(self, prefix: str) -> tuple[list[dict[str, Any]], int]:
-        """Every key below a prefix by a linearizable read, and the revision at which that is so."""
-        said = self.post("/kv/range", {"key": encode(prefix), "range_end": encode(_behind(prefix))})
-        return said.get("kvs") or [], int(said["header"]["revision"])
+        """Return all keys with a prefix by a linearizable read, and the revision of that read."""
+        reply = self.post("/kv/range", {"key": encode(prefix), "range_end": encode(_range_end(prefix))})
+        return reply.get("kvs") or [], int(reply["header"]["revision"])
 
     def put_if(self, key: str, value: str, mod_revision: int) -> int:
-        """Write a key if it was last written at this revision (0: is not there); the new revision, or 0."""
+        """Write a key if it has this mod_revision (0: does not exist). Return the new revision, or 0 on a mismatch."""
         return self._if(key, mod_revision, {"requestPut": {"key": encode(key), "value": encode(value)}})
 
     def delete_if(self, key: str, mod_revision: int) -> int:
-        """Remove a key if it was last written at this revision; the new revision, or 0."""
+        """Delete a key if it has this mod_revision. Return the new revision, or 0 on a mismatch."""
         return self._if(key, mod_revision, {"requestDeleteRange": {"key": encode(key)}})
 
     def _if(self, key: str, mod_revision: int, request: dict[str, Any]) -> int:
         compare = {"key": encode(key), "target": "MOD", "result": "EQUAL", "mod_revision": str(mod_revision)}
-        said = self.post("/kv/txn", {"compare": [compare], "success": [request]})
-        return int(said["header"]["revision"]) if said.get("succeeded") else 0
+        reply = self.post("/kv/txn", {"compare": [compare], "success": [request]})
+        return int(reply["header"]["revision"]) if reply.get("succeeded") else 0
 
     def watch(self, prefix: str, start: int) -> Iterator[list[dict[str, Any]]]:
-        """Events below a prefix from a revision on, until the connection ends. Raises EtcdError where etcd refuses.
+        """Yield the events for a prefix from revision `start` until the connection ends. Raises EtcdError if cancelled.
 
-        A revision that etcd has not reached yet is no error: etcd waits for it. So a store whose revision went back
-        says nothing until it has passed the old one.
+        A future revision is not an error: etcd waits for it. So after etcd's revision has gone back, a watch receives
+        nothing until the old revision is passed again.
         """
         for url in self.urls:
             connection = self._connection(url, 5)
-            request = {"key": encode(prefix), "range_end": encode(_behind(prefix)), "start_revision": str(start)}
+            request = {"key": encode(prefix), "range_end": encode(_range_end(prefix)), "start_revision": str(start)}
             try:
                 connection.request("POST", f"{self._gateway}/watch", json.dumps({"create_request": request}))
                 answer = connection.getresponse()
                 if connection.sock is not None:
                     connection.sock.settimeout(None)
-                for said in values(answer):
-                    result = said.get("result") or {}
-                    if result.get("canceled") or "error" in said:
-                        raise EtcdError(result.get("cancel_reason") or str(said.get("error")))
+                for reply in values(answer):
+                    result = reply.get("result") or {}
+                    if result.get("canceled") or "error" in reply:
+                        raise EtcdError(result.get("cancel_reason") or str(reply.get("error")))
                     if result.get("events"):
                         yield result["events"]
                 return
@@ -122,28 +123,28 @@ class Etcd:
 
 
 def values(answer: BufferedIOBase) -> Iterator[dict[str, Any]]:
-    """Each JSON value of a stream as it comes; etcd 3.2 ends no line between them."""
+    """Yield each JSON value of a stream as it arrives. etcd 3.2 puts no newline between them."""
     text, decoder = "", json.JSONDecoder()
     while part := answer.read1():
         text += part.decode("ascii", "replace")
         while text := text.lstrip():
             try:
-                said, end = decoder.raw_decode(text)
-            except ValueError:  # the rest of it is still to come
+                reply, end = decoder.raw_decode(text)
+            except ValueError:  # the value is incomplete
                 break
             text = text[end:]
-            yield said
+            yield reply
 
 
 def encode(text: str) -> str:
-    """Text for the gateway."""
+    """Encode text for the gateway."""
     return base64.b64encode(text.encode()).decode("ascii")
 
 
 def decode(text: str) -> str:
-    """Text from the gateway."""
+    """Decode text from the gateway."""
     return base64.b64decode(text).decode(errors="replace")
 
 
-def _behind(prefix: str) -> str:
+def _range_end(prefix: str) -> str:
     return prefix[:-1] + chr(ord(prefix[-1]) + 1)

@@ -1,6 +1,6 @@
 #!/bin/bash
-# /etc/profile.d/etcdctl.sh in the shape of OpenShift 3.11: etcdctl with this member's certificates and address. It goes
-# through master-exec where there is one, so that without a pod it says nothing and exits with 0.
+# /etc/profile.d/etcdctl.sh as in OpenShift 3.11: runs etcdctl with this member's certificates and address. It uses
+# master-exec if that exists, so without a pod it prints no result and exits with 0.
 
 etcdctl2() {
   if [ -f /usr/local/bin/master-exec ]; then

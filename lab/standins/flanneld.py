@@ -1,12 +1,16 @@
 #!/usr/bin/python3
-"""Stand-in for flanneld: leases a subnet to this host in etcd, by etcd's v2 API, and keeps the lease.
+"""A fake flanneld: leases a subnet for this host through etcd's v2 API and renews the lease. It routes no packets.
 
-What of the real one it honours (flannel 0.7, which OpenShift 3.11 uses): its flags, with one dash or two; the endpoints
-are tried in their order; the certificates that are given must be there, and etcd's is checked against the CA; the
-network is read from PREFIX/config, with a quorum; the lease is PREFIX/subnets/<a.b.c.0-24> with a TTL of 24 hours, taken
-again by the host whose PublicIP it holds, and renewed a margin before its end; the subnet file is written before systemd
-is told that it is ready. Without the network it does not become ready: the real one tries until systemd's start timeout
-ends it, this one tries each endpoint once and ends. It moves no packet.
+It reproduces this behaviour of flannel 0.7, which OpenShift 3.11 uses:
+- flags take one dash or two, and the endpoints are tried in order;
+- the given certificates must exist, and etcd's certificate is verified against the CA;
+- the network configuration is read from PREFIX/config by a quorum read;
+- the lease is PREFIX/subnets/<a.b.c.0-24> with a TTL of 24 hours. The host with its PublicIP reuses it, and renews it a
+  margin before it expires;
+- the subnet file is written before systemd is notified of readiness.
+
+Without the network configuration it never becomes ready. The real flanneld retries until systemd's start timeout; this
+one tries each endpoint once and exits.
 """
 
 from __future__ import annotations
@@ -28,7 +32,7 @@ from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
 TTL_SECONDS = 24 * 60 * 60
-PATIENCE_SECONDS, AGAIN_SECONDS = 5, 5
+TIMEOUT_SECONDS, RETRY_SECONDS = 5, 5
 DEFAULTS = {
     "etcd-endpoints": "http://127.0.0.1:4001,http://127.0.0.1:2379",
     "etcd-prefix": "/coreos.com/network",
@@ -40,15 +44,15 @@ DEFAULTS = {
     "subnet-lease-renew-margin": "60",
 }
 NOT_FOUND, EXISTS = 100, 105
-"""etcd's errorCode where a key is not there, and where it is."""
+"""etcd's errorCode for a missing key, and for one that already exists."""
 
 
 class EtcdError(Exception):
-    """No endpoint did what it was asked; the message has each one's answer."""
+    """The request failed on every endpoint. The message has each endpoint's error."""
 
 
 class RefusedError(Exception):
-    """etcd has answered, and says no: `code` is its errorCode."""
+    """etcd rejected the request. `code` is its errorCode."""
 
     def __init__(self, code: int, message: str) -> None:
         super().__init__(message)
@@ -56,32 +60,32 @@ class RefusedError(Exception):
 
 
 class EtcdV2:
-    """The keys of etcd's v2 API."""
+    """A client for etcd's v2 keys API."""
 
     def __init__(self, options: dict[str, str]) -> None:
-        """Raises OSError where a certificate is not there."""
+        """Raises OSError if a certificate is missing."""
         self.urls = [url for url in options["etcd-endpoints"].split(",") if url]
         self._tls = ssl.create_default_context(cafile=options["etcd-cafile"] or None)
         if options["etcd-certfile"]:
             self._tls.load_cert_chain(options["etcd-certfile"], options["etcd-keyfile"])
 
-    def ask(self, method: str, key: str, **form: str) -> dict[str, Any]:
-        """One request, to the first endpoint that answers. Raises RefusedError, EtcdError."""
-        said = []
+    def request(self, method: str, key: str, **form: str) -> dict[str, Any]:
+        """Send a request to the first endpoint that responds. Raises RefusedError or EtcdError."""
+        errors = []
         for url in self.urls:
             try:
-                return self._ask_one(url, method, key, form)
+                return self._request_from(url, method, key, form)
             except (OSError, http.client.HTTPException, ValueError) as error:
-                said.append(f"{url}: {error}")
-        raise EtcdError("; ".join(said))
+                errors.append(f"{url}: {error}")
+        raise EtcdError("; ".join(errors))
 
-    def _ask_one(self, url: str, method: str, key: str, form: dict[str, str]) -> dict[str, Any]:
+    def _request_from(self, url: str, method: str, key: str, form: dict[str, str]) -> dict[str, Any]:
         place = urlsplit(url)
         where, port = place.hostname or "", place.port or 2379
         connection = (
-            http.client.HTTPSConnection(where, port, timeout=PATIENCE_SECONDS, context=self._tls)
+            http.client.HTTPSConnection(where, port, timeout=TIMEOUT_SECONDS, context=self._tls)
             if place.scheme == "https"
-            else http.client.HTTPConnection(where, port, timeout=PATIENCE_SECONDS)
+            else http.client.HTTPConnection(where, port, timeout=TIMEOUT_SECONDS)
         )
         path = f"/v2/keys{quote(key)}" + ("?quorum=true" if method == "GET" else "")
         try:
@@ -91,16 +95,16 @@ class EtcdV2:
             text = answer.read().decode(errors="replace")
         finally:
             connection.close()
-        said = json.loads(text) if text.startswith("{") else {}
+        reply = json.loads(text) if text.startswith("{") else {}
         if answer.status in (200, 201):
-            return dict(said["node"])
-        if "errorCode" not in said or said["errorCode"] >= 300:  # no v2 API, or a member without a leader
+            return dict(reply["node"])
+        if "errorCode" not in reply or reply["errorCode"] >= 300:  # no v2 API, or a member without a leader
             raise ValueError(f"{answer.status} {text.strip()}")
-        raise RefusedError(int(said["errorCode"]), f"{said.get('message')} ({said.get('cause')})")
+        raise RefusedError(int(reply["errorCode"]), f"{reply.get('message')} ({reply.get('cause')})")
 
 
 def options_from(words: list[str]) -> dict[str, str]:
-    """The flags. Raises ValueError for one that is not known."""
+    """Parse the flags. Raises ValueError for an unknown one."""
     found, rest = dict(DEFAULTS), list(words)
     while rest:
         word = rest.pop(0)
@@ -112,23 +116,23 @@ def options_from(words: list[str]) -> dict[str, str]:
 
 
 def address_of(iface: str) -> str:
-    """The address of an interface, which may be given by its address. Raises OSError."""
+    """Return the address of an interface, given by name or address. Raises OSError."""
     try:
         return str(ipaddress.IPv4Address(iface))
     except ValueError:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asked:
-            answer = fcntl.ioctl(asked, 0x8915, struct.pack("256s", iface.encode()[:15]))  # SIOCGIFADDR
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+            answer = fcntl.ioctl(sock, 0x8915, struct.pack("256s", iface.encode()[:15]))  # SIOCGIFADDR
         return socket.inet_ntoa(answer[20:24])
 
 
 class Lease:
-    """The subnet of this host."""
+    """This host's subnet lease."""
 
     def __init__(self, etcd: EtcdV2, prefix: str, public: str) -> None:
-        """Take the lease that this host has already, or a free one. Raises EtcdError, RefusedError."""
+        """Reuse this host's lease, or acquire a free subnet. Raises EtcdError or RefusedError."""
         self._etcd, self._public = etcd, public
-        self._folder = f"{prefix}/subnets"
-        self.config: dict[str, Any] = json.loads(etcd.ask("GET", f"{prefix}/config")["value"])
+        self._directory = f"{prefix}/subnets"
+        self.config: dict[str, Any] = json.loads(etcd.request("GET", f"{prefix}/config")["value"])
         self.network = ipaddress.IPv4Network(self.config["Network"])
         own = self._own()
         for subnet in (*own, *self._free()):
@@ -137,14 +141,14 @@ class Lease:
             except RefusedError as refused:
                 if refused.code not in (EXISTS, NOT_FOUND):
                     raise
-                continue  # somebody else was faster, or it has just expired
+                continue  # another host took it first, or it has just expired
             self.subnet = subnet
             return
         raise EtcdError("out of subnets")
 
     def _own(self) -> list[ipaddress.IPv4Network]:
         try:
-            nodes = self._etcd.ask("GET", self._folder).get("nodes") or []
+            nodes = self._etcd.request("GET", self._directory).get("nodes") or []
         except RefusedError:
             return []
         mine = [node for node in nodes if json.loads(node["value"])["PublicIP"] == self._public]
@@ -158,32 +162,32 @@ class Lease:
             yield ipaddress.IPv4Network((first, length))
 
     def _put(self, subnet: ipaddress.IPv4Network, **more: str) -> None:
-        key = f"{self._folder}/{subnet.network_address}-{subnet.prefixlen}"
+        key = f"{self._directory}/{subnet.network_address}-{subnet.prefixlen}"
         value = json.dumps({"PublicIP": self._public})
-        self._etcd.ask("PUT", key, value=value, ttl=str(TTL_SECONDS), **more)
+        self._etcd.request("PUT", key, value=value, ttl=str(TTL_SECONDS), **more)
 
     def renew(self) -> None:
-        """Give the lease its whole time again. Raises EtcdError, RefusedError."""
+        """Reset the lease's TTL. Raises EtcdError or RefusedError."""
         self._put(self.subnet)
 
     def text(self) -> str:
-        """The subnet file."""
+        """Return the text of the subnet file."""
         first = f"{self.subnet.network_address + 1}/{self.subnet.prefixlen}"
         lines = (f"FLANNEL_NETWORK={self.network}", f"FLANNEL_SUBNET={first}", "FLANNEL_MTU=1450")
         return "\n".join((*lines, "FLANNEL_IPMASQ=false")) + "\n"
 
 
-def tell_systemd(words: str) -> None:
-    """What sd_notify does."""
+def notify_systemd(words: str) -> None:
+    """Send a message to systemd, like sd_notify."""
     place = os.environ.get("NOTIFY_SOCKET", "")
     if place:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as said:
-            said.connect(f"\0{place[1:]}" if place.startswith("@") else place)
-            said.send(words.encode())
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+            sock.connect(f"\0{place[1:]}" if place.startswith("@") else place)
+            sock.send(words.encode())
 
 
 def main(words: list[str]) -> int:
-    """Lease, tell, and renew for ever; 1 where no endpoint gives the network or the lease."""
+    """Acquire a lease, notify systemd and renew forever. Return 1 if the configuration or the lease is unavailable."""
     try:
         options = options_from(words)
         etcd = EtcdV2(options)
@@ -196,7 +200,7 @@ def main(words: list[str]) -> int:
     part = file.with_name(f"{file.name}.part")
     part.write_text(lease.text(), encoding="ascii")
     part.replace(file)
-    tell_systemd("READY=1")
+    notify_systemd("READY=1")
     print(f"I1125 manager.go] Lease acquired: {lease.subnet}", file=sys.stderr, flush=True)
     pause: float = max(1, TTL_SECONDS - 60 * int(options["subnet-lease-renew-margin"]))
     while True:
@@ -206,7 +210,7 @@ def main(words: list[str]) -> int:
             pause = max(1, TTL_SECONDS - 60 * int(options["subnet-lease-renew-margin"]))
         except (EtcdError, RefusedError) as error:
             print(f"E1125 network.go] Error renewing lease: {error}", file=sys.stderr, flush=True)
-            pause = AGAIN_SECONDS
+            pause = RETRY_SECONDS
 
 
 if __name__ == "__main__":

@@ -1,9 +1,8 @@
-"""Part of the stand-ins: the manifests of static pods, as the node service of OpenShift 3.11 reads its folder.
+"""Read static pod manifests as the OpenShift 3.11 node service (kubelet 1.11) does.
 
-As the real one (kubelet 1.11): every regular file without a leading dot counts, whatever its suffix; folders do not. A
-pod's uid comes from its host, its file's name and what the manifest says, so a comment makes no other pod and a second
-copy does. Of two files that name the same pod, the first in the order of names is taken. A file that is no pod is said
-so, and is not there.
+Every regular file without a leading dot counts, whatever its suffix; directories do not. A pod's UID depends on the
+host, the file name and the parsed manifest, so a comment does not change it but a second copy has another. If two files
+name the same pod, the first by name wins. An invalid file is logged and skipped.
 """
 
 from __future__ import annotations
@@ -18,18 +17,18 @@ from typing import Any
 
 
 class ManifestError(Exception):
-    """Why a file is no pod."""
+    """A file is not a valid pod manifest."""
 
 
 @dataclass(frozen=True)
 class Probe:
-    """A liveness probe: a command in the container, or a path that HTTPS answers below 400.
+    """A liveness probe: a command in the container, or an HTTPS request that must return a status below 400.
 
     Attributes:
-        command: to be run; empty for a probe by HTTP.
+        command: the command to run; empty for an HTTP probe.
         url: as in https://127.0.0.1:8443/healthz; empty for a command.
-        delay, period, timeout: seconds; the timeout is for HTTP alone, as with docker.
-        failures: in a row, before the container is killed.
+        delay, period, timeout: seconds. As with Docker, the timeout applies only to HTTP probes.
+        failures: consecutive failures after which the container is killed.
     """
 
     command: tuple[str, ...]
@@ -55,7 +54,7 @@ class Program:
 
 @dataclass(frozen=True)
 class Pod:
-    """One pod as a manifest declares it, with the node's name behind its own."""
+    """A pod as its manifest declares it. The node's name is appended to its name."""
 
     uid: str
     name: str
@@ -66,7 +65,7 @@ class Pod:
 
 
 def read_folder(folder: Path) -> list[Pod]:
-    """The pods that the folder asks for; what is wrong with a file goes to stderr."""
+    """Return the pods declared in a directory. Invalid files are reported on stderr."""
     pods: dict[tuple[str, str], Pod] = {}
     try:
         names = sorted(path for path in folder.iterdir() if not path.name.startswith(".") and path.is_file())
@@ -91,19 +90,19 @@ def read_folder(folder: Path) -> list[Pod]:
 
 
 def read(path: Path) -> Pod:
-    """One manifest. Raises ManifestError."""
-    import yaml  # only on the hosts' side of the lab
+    """Parse one manifest. Raises ManifestError."""
+    import yaml  # needed only on the lab's hosts
 
     try:
-        said = yaml.safe_load(path.read_text(encoding="utf-8"))
+        parsed = yaml.safe_load(path.read_text(encoding="utf-8"))
     except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:
         raise ManifestError(f"couldn't parse as pod: {error}") from None
-    if not isinstance(said, dict) or said.get("kind") != "Pod" or said.get("apiVersion") != "v1":
+    if not isinstance(parsed, dict) or parsed.get("kind") != "Pod" or parsed.get("apiVersion") != "v1":
         raise ManifestError("couldn't parse as pod(Object 'Kind' is missing, or it is no Pod of v1), please check")
     node = platform.node().lower()
-    text = json.dumps(said, sort_keys=True, default=str)
+    text = json.dumps(parsed, sort_keys=True, default=str)
     try:
-        metadata, spec = said["metadata"], said["spec"]
+        metadata, spec = parsed["metadata"], parsed["spec"]
         volumes = {
             one["name"]: one["hostPath"]["path"] for one in spec.get("volumes") or () if (one.get("hostPath") or {})
         }
@@ -119,37 +118,37 @@ def read(path: Path) -> Pod:
         raise ManifestError(f"invalid pod: {type(error).__name__} {error}") from None
 
 
-def _program(said: dict[str, Any], volumes: dict[str, str]) -> Program:
+def _program(parsed: dict[str, Any], volumes: dict[str, str]) -> Program:
     return Program(
-        name=said["name"],
-        image=said["image"],
-        command=tuple(map(str, [*(said.get("command") or ()), *(said.get("args") or ())])),
-        directory=said.get("workingDir") or "/",
-        environment=tuple((one["name"], str(one.get("value", ""))) for one in said.get("env") or ()),
+        name=parsed["name"],
+        image=parsed["image"],
+        command=tuple(map(str, [*(parsed.get("command") or ()), *(parsed.get("args") or ())])),
+        directory=parsed.get("workingDir") or "/",
+        environment=tuple((one["name"], str(one.get("value", ""))) for one in parsed.get("env") or ()),
         volumes=tuple(
             (volumes[one["name"]], one["mountPath"], bool(one.get("readOnly")))
-            for one in said.get("volumeMounts") or ()
+            for one in parsed.get("volumeMounts") or ()
         ),
-        probe=_probe(said.get("livenessProbe")),
+        probe=_probe(parsed.get("livenessProbe")),
     )
 
 
-def _probe(said: dict[str, Any] | None) -> Probe | None:
-    """Kubernetes' defaults: 0 s, every 10 s, 1 s, 3 failures."""
-    if not said:
+def _probe(parsed: dict[str, Any] | None) -> Probe | None:
+    """Parse a probe with Kubernetes' defaults: no delay, a 10 s period, a 1 s timeout and 3 failures."""
+    if not parsed:
         return None
     url = ""
-    if "httpGet" in said:
-        get = said["httpGet"]
+    if "httpGet" in parsed:
+        get = parsed["httpGet"]
         host = get.get("host") or "127.0.0.1"
         url = f"{get.get('scheme', 'HTTP').lower()}://{host}:{int(get['port'])}/{str(get.get('path', '')).lstrip('/')}"
-    elif "exec" not in said:
-        raise ManifestError("this stand-in knows the probes exec and httpGet")
+    elif "exec" not in parsed:
+        raise ManifestError("this fake supports only exec and httpGet probes")
     return Probe(
-        command=tuple(map(str, (said.get("exec") or {}).get("command") or ())),
+        command=tuple(map(str, (parsed.get("exec") or {}).get("command") or ())),
         url=url,
-        delay=float(said.get("initialDelaySeconds", 0)),
-        period=float(said.get("periodSeconds", 10)),
-        timeout=float(said.get("timeoutSeconds", 1)),
-        failures=int(said.get("failureThreshold", 3)),
+        delay=float(parsed.get("initialDelaySeconds", 0)),
+        period=float(parsed.get("periodSeconds", 10)),
+        timeout=float(parsed.get("timeoutSeconds", 1)),
+        failures=int(parsed.get("failureThreshold", 3)),
     )

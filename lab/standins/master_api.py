@@ -1,14 +1,14 @@
-"""Stand-in for the master API (`openshift start master api --config=…`): ConfigMaps, pods, /healthz, lists and watches.
+"""A fake master API server (`openshift start master api`): ConfigMaps, pods, /healthz, lists and watches.
 
-What of the real one it honours (OpenShift 3.11, kubernetes 1.11):
-- at its start it needs a linearizable read of etcd within 30 s, else it says `could not reach etcd(v3)` and exits;
-- /healthz says ok without a quorum; /healthz/ready says ok once the watch cache has been filled;
-- a client needs a certificate of the master's CA for /api; reads and writes go to etcd with quorum, and are answered
-  with 500 `etcdserver: request timed out` after some 10 s without one;
-- a list with resourceVersion=0, and every watch, comes from memory: each resource has a watch cache of its own, which goes
-  stale when etcd's revision goes back (watch_cache.py). A watch is a chunked answer, one event in JSON a line, and ends
-  after timeoutSeconds;
-- pods are what nodes say of them; a command for one goes to its node, after the pod has been read from etcd.
+It reproduces this behaviour of OpenShift 3.11 (Kubernetes 1.11):
+- at startup it needs a linearizable read from etcd within 30 s, or it logs `could not reach etcd(v3)` and exits;
+- /healthz returns ok even without quorum, and /healthz/ready once the watch cache is filled;
+- /api requires a client certificate from the master's CA. Reads and writes need quorum; without it they return 500
+  `etcdserver: request timed out` after about 10 s;
+- lists with resourceVersion=0 and all watches are served from a watch cache per resource, which goes stale when etcd's
+  revision goes back (watch_cache.py). A watch is a chunked response with one JSON event per line, and ends after
+  timeoutSeconds;
+- pods are stored as their nodes report them. An exec request reads the pod from etcd and is forwarded to its node.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ START_SECONDS = 30
 KINDS = {"configmaps": "ConfigMap", "pods": "Pod"}
 NODE_PORT = 10250
 WATCH_SECONDS = 1800
-"""Of a watch that does not say for how long."""
+"""The duration of a watch without timeoutSeconds."""
 
 
 class Api(BaseHTTPRequestHandler):
-    """One request."""
+    """The handler of one API request."""
 
     protocol_version = "HTTP/1.1"
     timeout = 60
@@ -49,45 +49,47 @@ class Api(BaseHTTPRequestHandler):
         """Requests are not logged."""
 
     def do_GET(self) -> None:
-        """Health, one object, a list, or a watch."""
+        """Serve a health check, an object, a list or a watch."""
         url = urlsplit(self.path)
         if url.path == "/healthz":
             return self._text(200, "ok")
         if url.path == "/apis/user.openshift.io/v1/users/~":
-            return self._guarded(lambda: self._json(200, {"kind": "User", "metadata": {"name": "system:admin"}}))
+            return self._serve_authenticated(
+                lambda: self._json(200, {"kind": "User", "metadata": {"name": "system:admin"}})
+            )
         if url.path == "/healthz/ready":
             filled = all(cache.filled for cache in self.caches.values())
             return self._text(200, "ok") if filled else self._text(500, "healthz check failed")
-        self._guarded(lambda: self._read(url.path, parse_qs(url.query)))
+        self._serve_authenticated(lambda: self._read(url.path, parse_qs(url.query)))
         return None
 
     def do_POST(self) -> None:
         """Create an object, or run a command in a pod."""
         url = urlsplit(self.path)
         if url.path.endswith("/exec"):
-            self._guarded(lambda: self._execute(url.path.removesuffix("/exec"), url.query))
+            self._serve_authenticated(lambda: self._execute(url.path.removesuffix("/exec"), url.query))
         else:
-            self._guarded(self._create)
+            self._serve_authenticated(self._create)
 
     def do_PUT(self) -> None:
-        """Write an object, whatever was there."""
-        self._guarded(self._replace)
+        """Create or replace an object."""
+        self._serve_authenticated(self._replace)
 
     def do_DELETE(self) -> None:
         """Remove an object."""
-        self._guarded(self._delete)
+        self._serve_authenticated(self._delete)
 
-    def _guarded(self, does: Any) -> None:
+    def _serve_authenticated(self, handler: Any) -> None:
         if not isinstance(self.connection, ssl.SSLSocket) or not self.connection.getpeercert():
             return self._status(403, "Forbidden", 'User "system:anonymous" cannot access the API')
         try:
-            does()
+            handler()
         except EtcdError as error:
             self._status(500, "", str(error))
         return None
 
-    def _place(self, path: str) -> tuple[str, str, str] | None:
-        """Kind, namespace and name (or none) of /api/v1[/namespaces/NS]/KIND[/NAME]."""
+    def _parse_path(self, path: str) -> tuple[str, str, str] | None:
+        """Parse /api/v1[/namespaces/NS]/KIND[/NAME] into kind, namespace and name, or return None."""
         words = path.strip("/").split("/")
         if words[:2] != ["api", "v1"]:
             return None
@@ -98,7 +100,7 @@ class Api(BaseHTTPRequestHandler):
         return None
 
     def _read(self, path: str, query: dict[str, list[str]]) -> None:
-        place = self._place(path)
+        place = self._parse_path(path)
         if place is None:
             return self._status(404, "NotFound", "the server could not find the requested resource")
         kind, namespace, name = place
@@ -112,7 +114,7 @@ class Api(BaseHTTPRequestHandler):
             return self._watch(kind, below, query)
         if query.get("resourceVersion") == ["0"]:
             cache = self.caches[kind]
-            objects = {key: held for key, held in cache.objects.items() if key.startswith(below)}
+            objects = {key: cached for key, cached in cache.objects.items() if key.startswith(below)}
             revision = cache.revision
         else:
             found, revision = self.etcd.below(below)
@@ -138,7 +140,7 @@ class Api(BaseHTTPRequestHandler):
             for event in self.caches[kind].watch(after, seconds or WATCH_SECONDS):
                 if event.key.startswith(below) and (not name or event.key.endswith(f"/{name}")):
                     self._event(event.type, _object(event.value, event.revision))
-        except ExpiredError as error:  # the answer has begun: it is an event, too
+        except ExpiredError as error:  # the response has begun, so send the error as an event
             gone = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "Gone", "code": 410}
             self._event("ERROR", {**gone, "message": str(error)})
         self.wfile.write(b"0\r\n\r\n")
@@ -149,7 +151,7 @@ class Api(BaseHTTPRequestHandler):
 
     def _create(self) -> None:
         body = self._body()
-        place = self._place(urlsplit(self.path).path)
+        place = self._parse_path(urlsplit(self.path).path)
         if place is None or not place[1]:
             return self._status(404, "NotFound", "the server could not find the requested resource")
         kind, namespace, _ = place
@@ -163,7 +165,7 @@ class Api(BaseHTTPRequestHandler):
 
     def _replace(self) -> None:
         body = self._body()
-        place = self._place(urlsplit(self.path).path)
+        place = self._parse_path(urlsplit(self.path).path)
         if place is None or not place[2]:
             return self._status(405, "MethodNotAllowed", "the server does not allow this method")
         kv = self.etcd.get(self._key(*place))
@@ -178,7 +180,7 @@ class Api(BaseHTTPRequestHandler):
         return found
 
     def _execute(self, path: str, query: str) -> None:
-        place = self._place(path)
+        place = self._parse_path(path)
         kv = self.etcd.get(self._key(*place)) if place and place[0] == "pods" else None
         if place is None or kv is None:
             return self._status(404, "NotFound", f'pods "{path.rpartition("/")[2]}" not found')
@@ -195,7 +197,7 @@ class Api(BaseHTTPRequestHandler):
             connection.close()
 
     def _delete(self) -> None:
-        place = self._place(urlsplit(self.path).path)
+        place = self._parse_path(urlsplit(self.path).path)
         if place is None or not place[2]:
             return self._status(405, "MethodNotAllowed", "the server does not allow this method")
         kv = self.etcd.get(self._key(*place))
@@ -229,7 +231,7 @@ def _object(text: str, revision: int) -> dict[str, Any]:
 
 
 def server_context(config: Path, settings: dict[str, Any]) -> ssl.SSLContext:
-    """TLS as servingInfo says; a certificate of the client is asked for, and not needed by everything."""
+    """Return the TLS context for servingInfo. A client certificate is requested but optional."""
     serving = settings["servingInfo"]
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(str(config.parent / serving["certFile"]), str(config.parent / serving["keyFile"]))
@@ -239,7 +241,7 @@ def server_context(config: Path, settings: dict[str, Any]) -> ssl.SSLContext:
 
 
 def node_context(config: Path, settings: dict[str, Any]) -> ssl.SSLContext:
-    """TLS to the nodes as kubeletClientInfo says; without it, none of them takes a command."""
+    """Return the TLS context for kubeletClientInfo. Without that section, the nodes reject every command."""
     info = settings.get("kubeletClientInfo")
     if not info:
         return ssl.create_default_context()
@@ -249,7 +251,7 @@ def node_context(config: Path, settings: dict[str, Any]) -> ssl.SSLContext:
 
 
 class Server(ThreadingHTTPServer):
-    """Its TLS handshakes are made by the threads: a client that says nothing must not hold up the others."""
+    """An HTTPS server that does each handshake in the request's thread, so that a stalled client blocks no others."""
 
     daemon_threads = True
     request_queue_size = 64
@@ -259,21 +261,21 @@ class Server(ThreadingHTTPServer):
         self._context = context
 
     def finish_request(self, request: Any, client_address: Any) -> None:
-        """In the request's own thread."""
+        """Do the TLS handshake and handle the request."""
         try:
             request.settimeout(30)
             request = self._context.wrap_socket(request, server_side=True)
         except OSError:
-            return  # the client did not like us, or is no TLS client
+            return  # the client rejected the handshake or does not speak TLS
         super().finish_request(request, client_address)
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """A client that goes away is no error."""
+        """Ignore clients that disconnect."""
 
 
 def main(words: list[str]) -> int:
-    """Serve for ever; 255 where etcd cannot be read at the start."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # the first process of a container has no default
+    """Serve forever. Return 255 if etcd cannot be read at startup."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # PID 1 has no default signal handlers
     config = Path(next(word for word in words if word.startswith("--config=")).partition("=")[2])
     etcd = Etcd(config)
     storage = etcd.settings.get("etcdStorageConfig") or {}

@@ -1,8 +1,7 @@
-"""Stand-in for the controllers (`openshift start master controllers --config=…`): /healthz on 8444, and one leader.
+"""Fake controllers (`openshift start master controllers`): /healthz on port 8444, and leader election.
 
-What of the real one it honours (OpenShift 3.11): it serves /healthz over TLS, and says ok without leading; of all
-masters' controllers one leads, by a lock called openshift-master-controllers in etcd that it renews; the others take it
-over when it has not been renewed for 15 s.
+As in OpenShift 3.11, /healthz is served over TLS and returns ok on non-leaders too. The leader renews a lock called
+openshift-master-controllers in etcd. Another master takes it over after 15 s without a renewal.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ class Health(BaseHTTPRequestHandler):
         """Requests are not logged."""
 
     def do_GET(self) -> None:
-        """The process lives: more it does not say."""
+        """Return ok whenever the process is running."""
         code, text = (200, b"ok") if self.path == "/healthz" else (404, b"404 page not found")
         self.send_response(code)
         self.send_header("Content-Length", str(len(text)))
@@ -43,16 +42,16 @@ class Health(BaseHTTPRequestHandler):
 
 
 def lead(etcd: Etcd, name: str) -> None:
-    """Take the lock where it is free, and renew it."""
+    """Acquire the lock when it is free or expired, and keep renewing it."""
     seen: tuple[int, float] = (0, time.monotonic())
     while True:
         try:
             kv = etcd.get(LOCK)
-            held = json.loads(decode(kv["value"]))["metadata"]["annotations"]["holder"] if kv else ""
+            holder = json.loads(decode(kv["value"]))["metadata"]["annotations"]["holder"] if kv else ""
             revision = int(kv["mod_revision"]) if kv else 0
             if revision != seen[0]:
                 seen = (revision, time.monotonic())
-            if held in ("", name) or time.monotonic() - seen[1] > LEASE_SECONDS:
+            if holder in ("", name) or time.monotonic() - seen[1] > LEASE_SECONDS:
                 metadata = {
                     "name": "openshift-master-controllers",
                     "namespace": "kube-system",
@@ -65,8 +64,8 @@ def lead(etcd: Etcd, name: str) -> None:
 
 
 def main(words: list[str]) -> int:
-    """Serve for ever."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # the first process of a container has no default
+    """Serve forever."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # PID 1 has no default signal handlers
     config = Path(next(word for word in words if word.startswith("--config=")).partition("=")[2])
     etcd = Etcd(config)
     threading.Thread(target=lead, args=(etcd, platform.node()), daemon=True).start()

@@ -1,7 +1,7 @@
-"""Part of the stand-ins: the port of the node service, 10250, by which the API runs commands in containers.
+"""Port 10250 of the fake node service, through which the API server runs commands in containers.
 
-As the real one: it wants a certificate of the masters' CA; it is away while the node service is. The answer is JSON instead
-of a stream: `{"code": 0, "stdout": base64, "stderr": base64}`, and there is no standard input.
+Like the real port, it requires a certificate from the masters' CA and is down while the node service is. Unlike it,
+there is no standard input and the response is JSON, not a stream: `{"code": 0, "stdout": base64, "stderr": base64}`.
 """
 
 from __future__ import annotations
@@ -34,25 +34,25 @@ class Handler(BaseHTTPRequestHandler):
         """Requests are not logged."""
 
     def do_POST(self) -> None:
-        """Run the command to its end."""
+        """Run the command and wait for it to exit."""
         url = urlsplit(self.path)
         words = [unquote(word) for word in url.path.strip("/").split("/")]
         query = parse_qs(url.query, keep_blank_values=True)
         if len(words) != 3 or words[0] != "exec" or not query.get("command"):
-            return self._say(404, "404 page not found")
+            return self._respond(404, "404 page not found")
         name = query.get("container", [""])[0]
         container = find(words[1], words[2], name)
         if container is None or not container.running:
-            return self._say(500, f'container not found ("{name}")')
+            return self._respond(500, f'container not found ("{name}")')
         pipe = subprocess.PIPE
         try:
             process = containers.execute(container, query["command"], stdout=pipe, stderr=pipe)
         except ContainerError:
-            return self._say(500, f'container not found ("{name}")')
+            return self._respond(500, f'container not found ("{name}")')
         out, err = (base64.b64encode(stream).decode("ascii") for stream in process.communicate())
-        return self._say(200, json.dumps({"code": process.returncode, "stdout": out, "stderr": err}))
+        return self._respond(200, json.dumps({"code": process.returncode, "stdout": out, "stderr": err}))
 
-    def _say(self, code: int, text: str) -> None:
+    def _respond(self, code: int, text: str) -> None:
         content = text.encode()
         self.send_response(code)
         self.send_header("Content-Length", str(len(content)))
@@ -61,7 +61,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def find(namespace: str, pod: str, name: str) -> Container | None:
-    """The newest container of that name, or the only one's where the name is empty."""
+    """Return the pod's newest container with this name, or with any name if `name` is empty."""
     labels = "io.kubernetes.pod.namespace", "io.kubernetes.pod.name", "io.kubernetes.container.name"
     for one in containers.all_containers():
         if [one.labels.get(label) for label in labels[:2]] != [namespace, pod] or one.labels[labels[2]] == "POD":
@@ -72,7 +72,7 @@ def find(namespace: str, pod: str, name: str) -> Container | None:
 
 
 def serve() -> None:
-    """In threads of its own."""
+    """Start the server in a background thread."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(str(CERTIFICATE))
     context.load_verify_locations(str(CLIENT_CA))
@@ -82,7 +82,7 @@ def serve() -> None:
         daemon_threads = True
 
         def finish_request(self, request: ssl.SSLSocket, client_address: tuple[str, int]) -> None:  # type: ignore[override]
-            """The handshake is made in the request's own thread."""
+            """Do the TLS handshake in the request's own thread."""
             try:
                 request.settimeout(30)
                 request = context.wrap_socket(request, server_side=True)
@@ -92,6 +92,6 @@ def serve() -> None:
             super().finish_request(request, client_address)
 
         def handle_error(self, request: object, client_address: object) -> None:
-            """A client that goes away is no error."""
+            """Ignore clients that disconnect."""
 
     threading.Thread(target=Server(("0.0.0.0", PORT), Handler).serve_forever, daemon=True).start()

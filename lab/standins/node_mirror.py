@@ -1,7 +1,8 @@
-"""Part of the stand-ins: the node service tells the API of its static pods ("mirror pods"), so that `oc get pods` has them.
+"""Report the fake node's static pods to the API server as mirror pods, so that `oc get pods` lists them.
 
-As the real one: it tries again until the API is told; a pod of a node that says nothing any more stays listed as it was. And
-it asks once what else is to run on this node: nothing, here, but no pod is ended before that is known.
+Like the kubelet, it retries until the API server accepts the update, and the pods of a node that stops reporting stay
+listed unchanged. It also asks once which other pods are assigned to the node. There are none, but no pod is stopped
+until that request has succeeded.
 """
 
 from __future__ import annotations
@@ -28,12 +29,12 @@ import manifests  # type: ignore[import-not-found]
 KUBECONFIG = Path("/etc/origin/node/node.kubeconfig")
 EVERY = 2
 ALL = "/api/v1/pods?resourceVersion=0"
-"""What the API holds in its memory: it answers without a quorum, too."""
+"""A list from the API server's cache, which works without quorum."""
 POD = "/api/v1/namespaces/{}/pods/{}"
 
 
-def described(pod: manifests.Pod) -> dict[str, Any]:
-    """A pod and its containers, as the API keeps it."""
+def describe(pod: manifests.Pod) -> dict[str, Any]:
+    """Return the API object for a pod and its containers."""
     mine = [one for one in containers.all_containers() if one.labels.get("io.kubernetes.pod.uid") == pod.uid]
     statuses = []
     for program in pod.programs:
@@ -73,32 +74,32 @@ def described(pod: manifests.Pod) -> dict[str, Any]:
 
 
 def keep(wanted: Callable[[], list[manifests.Pod]], ready: Event) -> None:
-    """Tell the API whenever something has changed, for ever; `ready` is set once it has answered."""
-    told: dict[tuple[str, str], dict[str, Any]] = {}
+    """Report every change to the API server, forever. Set `ready` after its first response."""
+    reported: dict[tuple[str, str], dict[str, Any]] = {}
     while True:
-        now = {(pod.namespace, pod.name): described(pod) for pod in wanted()}
+        now = {(pod.namespace, pod.name): describe(pod) for pod in wanted()}
         try:
             if not ready.is_set():
-                ask("GET", ALL)
+                request("GET", ALL)
                 ready.set()
             for key, what in now.items():
-                if told.get(key) != what:
-                    ask("PUT", POD.format(*key), json.dumps(what))
-                    told[key] = what
-            for key in told.keys() - now.keys():
-                ask("DELETE", POD.format(*key))
-                del told[key]
+                if reported.get(key) != what:
+                    request("PUT", POD.format(*key), json.dumps(what))
+                    reported[key] = what
+            for key in reported.keys() - now.keys():
+                request("DELETE", POD.format(*key))
+                del reported[key]
         except (OSError, http.client.HTTPException):
-            pass  # no API: later
+            pass  # the API server is unavailable; retry later
         time.sleep(EVERY)
 
 
-def ask(method: str, path: str, body: str = "") -> None:
-    """One request. Raises OSError: not done."""
-    import yaml  # only on the hosts' side of the lab
+def request(method: str, path: str, body: str = "") -> None:
+    """Send one request. Raises OSError if it fails."""
+    import yaml  # needed only on the lab's hosts
 
-    said = yaml.safe_load(KUBECONFIG.read_text(encoding="utf-8"))
-    cluster, user = said["clusters"][0]["cluster"], said["users"][0]["user"]
+    config = yaml.safe_load(KUBECONFIG.read_text(encoding="utf-8"))
+    cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
     context = ssl.create_default_context(cadata=b64decode(cluster["certificate-authority-data"]).decode("ascii"))
     with tempfile.NamedTemporaryFile("wb") as both:
         both.write(b64decode(user["client-certificate-data"]) + b64decode(user["client-key-data"]))

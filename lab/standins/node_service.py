@@ -1,20 +1,19 @@
-"""Stand-in for the node service of OpenShift 3.11 (origin-node.service): it runs the static pods of its folder.
+"""A fake of OpenShift 3.11's node service (origin-node.service), which runs the static pods in its manifest directory.
 
-What of the real one (kubelet 1.11) it honours:
-- it notices by inotify what comes into /etc/origin/node/pods and what leaves it, and reads the folder again every 20 s;
-- a pod has a container that holds it (POD, the pause container) and its own; where the first ends, the others are
-  stopped, and all are made anew; one that has ended is started again;
-- a stop is SIGTERM, 30 s, SIGKILL;
-- a container that ends again is started again at once the first time, then 10 s after its end, 20 s, … at most 5 min;
-  the count is forgotten 10 min after the last start, and when this service is restarted;
-- liveness probes: after the delay every 10 s; three failures in a row, and the container is stopped and started again;
-- stopped, it leaves its containers running, and ignores its folder; started, it takes them over, and stops those whose
-  pods are not asked for any more;
-- it needs docker, and no API, to start pods; but none is ended before an API has told it, since its own start, what else is
-  to run here ("skipping delete because sources aren't ready yet", Kubernetes issue 59275);
-- it tells the API of its pods, and runs commands for it, where there is one.
+It reproduces this behaviour of kubelet 1.11:
+- it watches /etc/origin/node/pods with inotify, and also rescans it every 20 s;
+- each pod has a pause container (POD). If that exits, the pod's other containers are stopped and all are recreated;
+- stopping a container means SIGTERM, then SIGKILL after 30 s;
+- an exited container is restarted at once the first time, then after 10 s, 20 s and so on, up to 5 min. The back-off
+  resets 10 min after the last start, and when this service restarts;
+- liveness probes run every 10 s after the initial delay. Three consecutive failures restart the container;
+- while the service is stopped, containers keep running and the directory is ignored. On startup it adopts them, and
+  stops those whose manifests are gone;
+- starting pods needs Docker but no API server. No pod is stopped until an API server has responded since the service
+  started ("skipping delete because sources aren't ready yet", Kubernetes issue 59275);
+- if an API server is available, the service reports its pods to it and runs commands for it.
 
-The lab may shorten its times: see TIMES.
+The lab can shorten these times: see TIMES.
 """
 
 from __future__ import annotations
@@ -42,14 +41,14 @@ from containers import Container, ContainerError, Volume
 FOLDER = Path("/etc/origin/node/pods")
 TIMING = Path("/etc/openshift-standins/timing.json")
 TIMES: dict[str, float | None] = {
-    "rescan": 20,  # of the folder
+    "rescan": 20,  # of the manifest directory
     "backoff_first": 10,
     "backoff_most": 300,
-    "probe_delay": None,  # what the manifest says
+    "probe_delay": None,  # from the manifest
     "probe_period": None,
     "grace": None,
 }
-"""Seconds; what the lab's file TIMING says, read once at the start, goes before. None: what the manifest says."""
+"""Times in seconds. The file TIMING, read once at startup, overrides them. None means the manifest's value."""
 POD = "POD"
 _UID, _NAME, _CONTAINER = "io.kubernetes.pod.uid", "io.kubernetes.pod.name", "io.kubernetes.container.name"
 _NAMESPACE, _ATTEMPT = "io.kubernetes.pod.namespace", "annotation.io.kubernetes.container.restartCount"
@@ -58,12 +57,12 @@ _CHANGES = 0x80 | 0x40 | 0x200 | 0x100 | 0x8 | 0x400  # moved to, moved from, de
 
 
 def log(text: str) -> None:
-    """To the journal."""
+    """Write a line to the journal."""
     print(text, file=sys.stderr, flush=True)
 
 
 def times() -> dict[str, Any]:
-    """TIMES, with what the lab's file says."""
+    """Return TIMES with the overrides from the lab's file."""
     try:
         return {**TIMES, **json.loads(TIMING.read_text(encoding="utf-8"))}
     except FileNotFoundError:
@@ -71,31 +70,31 @@ def times() -> dict[str, Any]:
 
 
 class Backoff:
-    """When a container that has ended may start again (client-go's flowcontrol.Backoff)."""
+    """The restart back-off of one container, like client-go's flowcontrol.Backoff."""
 
     def __init__(self, first: float, most: float) -> None:
-        self._first, self._most = first, most
+        self._first, self._longest = first, most
         self._seconds, self._updated = 0.0, 0.0
 
     def left(self, ended: float) -> float:
-        """Seconds still to wait for one that ended then."""
-        if self._seconds == 0 or ended - self._updated > 2 * self._most:
+        """Return the seconds left to wait for a container that exited at `ended`."""
+        if self._seconds == 0 or ended - self._updated > 2 * self._longest:
             return 0
         return max(0.0, ended + self._seconds - time.time())
 
     def started(self) -> None:
-        """One was started again."""
+        """Record a restart."""
         now = time.time()
-        forgotten = self._seconds == 0 or now - self._updated > 2 * self._most
-        self._seconds = self._first if forgotten else min(2 * self._seconds, self._most)
+        forgotten = self._seconds == 0 or now - self._updated > 2 * self._longest
+        self._seconds = self._first if forgotten else min(2 * self._seconds, self._longest)
         self._updated = now
 
 
 class Worker(threading.Thread):
-    """Keeps one pod as it is to be, until it is told to end it."""
+    """A thread that keeps one pod running until `end` or `leave` is called."""
 
     backoffs: ClassVar[dict[tuple[str, str], Backoff]] = {}
-    """By uid and container: a manifest that goes and comes back changes nothing about it."""
+    """Keyed by pod UID and container name, so that the back-off survives removing and restoring a manifest."""
 
     def __init__(self, pod: manifests.Pod, timing: dict[str, Any]) -> None:
         super().__init__(daemon=True)
@@ -113,18 +112,18 @@ class Worker(threading.Thread):
         self._wake.set()
 
     def leave(self) -> None:
-        """End this thread alone: its containers go on, and nobody looks after them."""
+        """End this thread but leave the pod's containers running, unmanaged."""
         log(f"I1129 kubelet.go] Failed to delete pod {self.pod.name}: skipping delete because sources aren't ready yet")
         self._left = True
         self.end()
 
     def fail(self, container: Container) -> None:
-        """A probe has given this container up."""
+        """Mark a container as having failed its liveness probe."""
         self._failed.add(container.id)
         self._wake.set()
 
     def run(self) -> None:
-        """Look once a second, as the real one does."""
+        """Sync the pod once a second, as the kubelet does."""
         while not self.unwanted.is_set():
             try:
                 self._sync()
@@ -137,7 +136,7 @@ class Worker(threading.Thread):
         mine = containers_of(self.pod.uid)
         for one in sorted(mine, key=lambda one: one.labels[_CONTAINER] == POD):
             if one.running:
-                self._end(one, "the pod is not asked for any more")
+                self._end(one, "the pod's manifest was removed")
         log(f"I1129 kubelet.go] pod {self.pod.name} ({self.pod.uid}) is gone")
 
     def _end(self, container: Container, why: str) -> None:
@@ -167,7 +166,7 @@ class Worker(threading.Thread):
             else:
                 self._start(program, last)
             for old in [one for one in mine if one.labels[_CONTAINER] == program.name and not one.running][1:]:
-                containers.remove(old)  # the newest of those that have ended is kept
+                containers.remove(old)  # keep only the newest exited container
         for old in [one for one in mine if one.labels[_CONTAINER] == POD and not one.running][1:]:
             containers.remove(old)
 
@@ -235,20 +234,20 @@ class Worker(threading.Thread):
         while container.running and not self.unwanted.is_set():
             began = time.monotonic()
             if time.time() - container.created >= delay:
-                said = probed(container, probe)
-                if said is None:
+                output = run_probe(container, probe)
+                if output is None:
                     failures = 0
                 elif container.running:
                     failures += 1
-                    log(f"I1129 prober.go] Liveness probe for {container.name} failed (failure): {said[-300:]}")
+                    log(f"I1129 prober.go] Liveness probe for {container.name} failed (failure): {output[-300:]}")
                     if failures >= probe.failures:
                         self.fail(container)
                         return
             self.unwanted.wait(max(0.0, period - (time.monotonic() - began)))
 
 
-def probed(container: Container, probe: manifests.Probe) -> str | None:
-    """None where it succeeds, else what was said."""
+def run_probe(container: Container, probe: manifests.Probe) -> str | None:
+    """Run a probe. Return None if it succeeds, and otherwise its output or error."""
     if probe.url:
         context = ssl.create_default_context()
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -263,12 +262,12 @@ def probed(container: Container, probe: manifests.Probe) -> str | None:
         )
     except (ContainerError, OSError) as error:
         return str(error)
-    said = process.communicate()[0].decode(errors="replace")
-    return None if process.returncode == 0 else said or f"exit code {process.returncode}"
+    output = process.communicate()[0].decode(errors="replace")
+    return None if process.returncode == 0 else output or f"exit code {process.returncode}"
 
 
 def containers_of(uid: str) -> list[Container]:
-    """Of one pod, the newest first."""
+    """Return the containers of one pod, newest first."""
     return [one for one in containers.all_containers() if one.labels.get(_UID) == uid]
 
 
@@ -285,18 +284,18 @@ class Folder:
             self._library.inotify_add_watch(self._descriptor, os.fsencode(FOLDER), _CHANGES)
 
     def wait(self, seconds: float) -> None:
-        """Until something changes, at most so long."""
-        if self._descriptor < 0:  # none left for us: the rescan alone
+        """Wait until the directory changes, for at most `seconds`."""
+        if self._descriptor < 0:  # no inotify instance was available; rely on the rescan
             time.sleep(seconds)
             return
         if select.select([self._descriptor], [], [], seconds)[0]:
             os.read(self._descriptor, 65536)
         else:
-            self._watch()  # the folder may have been made anew
+            self._watch()  # the directory may have been recreated
 
 
 def main() -> int:
-    """Serve for ever."""
+    """Serve forever."""
     timing = times()
     workers: dict[str, Worker] = {}
     folder = Folder()
@@ -312,7 +311,7 @@ def main() -> int:
                 if not worker.is_alive():
                     del workers[uid]
             for uid, pod in pods.items():
-                # One that is being ended ends first, although it is asked for again.
+                # A pod that is being stopped finishes stopping first, even if its manifest is back.
                 if uid not in workers:
                     workers[uid] = Worker(pod, timing)
                     workers[uid].start()
@@ -322,17 +321,19 @@ def main() -> int:
                     end_unwanted(uid, timing, workers)
             forget(pods.keys() | workers.keys())
         ending = any(worker.unwanted.is_set() for worker in workers.values())
-        seldom = timing["rescan"] if ready.is_set() else min(2, timing["rescan"])  # until it may end what is left over
-        folder.wait(0.5 if ending or not containers.SOCKET.exists() else seldom)
+        interval = (
+            timing["rescan"] if ready.is_set() else min(2, timing["rescan"])
+        )  # poll until leftovers may be stopped
+        folder.wait(0.5 if ending or not containers.SOCKET.exists() else interval)
 
 
 def wanted(workers: dict[str, Worker]) -> list[manifests.Pod]:
-    """The pods that are asked for."""
+    """Return the pods that should be running."""
     return [worker.pod for worker in list(workers.values()) if not worker.unwanted.is_set()]
 
 
 def end_unwanted(uid: str, timing: dict[str, Any], workers: dict[str, Worker]) -> None:
-    """Stop what is left of a pod that nobody asks for: it was removed while this service was stopped."""
+    """Stop the containers of a pod whose manifest was removed while this service was stopped."""
     labels = containers_of(uid)[0].labels
     worker = Worker(manifests.Pod(uid, labels[_NAME], labels[_NAMESPACE], {}), timing)
     worker.end()
@@ -341,7 +342,7 @@ def end_unwanted(uid: str, timing: dict[str, Any], workers: dict[str, Worker]) -
 
 
 def forget(known: set[str]) -> None:
-    """Remove what is left of pods that are gone, a minute after their end."""
+    """Remove the containers of deleted pods, a minute after they exit."""
     for one in containers.all_containers():
         ended = one.ended
         if one.labels.get(_UID, "") and one.labels[_UID] not in known and ended and time.time() - ended[1] > 60:

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Stand-in for `oc`, as far as the masters' steps and the chapter need it: ConfigMaps, pods, and `get --raw`.
+"""A fake `oc`, covering what the master steps and the OpenShift 3.11 guide need: ConfigMaps, pods and `get --raw`.
 
     oc [--config=FILE] [--server=URL] [--request-timeout=15s] create -f -
     oc … get configmap NAME -n NS -o jsonpath={.data.KEY}
@@ -9,9 +9,9 @@
     oc … get pods -n NS [-l LABEL=VALUE] [--no-headers] [-o wide|name|json|jsonpath={.items[*].metadata.name}]
     oc … exec -n NS POD [-c CONTAINER] [--] COMMAND…
 
-As the real one: errors on stderr in its words, exit 1; the kubeconfig's certificate is needed (without --config,
-$KUBECONFIG or ~/.kube/config), and the server's is checked against its CA; `exec` ends as the command does, and needs the
-API, a quorum of etcd, and the pod's node service.
+Like the real program, it prints errors on stderr in oc's wording and exits with 1. It needs the client certificate
+from the kubeconfig (--config, $KUBECONFIG or ~/.kube/config), and verifies the server against its CA. `exec` returns the
+command's exit code, and needs the API server, etcd quorum and the pod's node service.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from urllib.parse import urlencode, urlsplit
 
 
 class RefusedError(Exception):
-    """What is printed on stderr, and the exit code."""
+    """An error message for stderr, with an exit code."""
 
     def __init__(self, text: str, code: int = 1) -> None:
         super().__init__(text)
@@ -41,20 +41,20 @@ class RefusedError(Exception):
 
 
 def kubeconfig_of(options: dict[str, str]) -> Path:
-    """Where the kubeconfig lies."""
+    """Return the path of the kubeconfig."""
     named = options.get("config") or os.environ.get("KUBECONFIG")
     return Path(named) if named else Path.home() / ".kube/config"
 
 
 def context_of(kubeconfig: Path) -> tuple[ssl.SSLContext, str]:
-    """TLS with the certificates in a kubeconfig, and its server."""
-    import yaml  # only on the hosts' side of the lab
+    """Return a TLS context with a kubeconfig's certificates, and its server URL."""
+    import yaml  # needed only on the lab's hosts
 
     try:
-        said = yaml.safe_load(kubeconfig.read_text(encoding="utf-8"))
+        content = yaml.safe_load(kubeconfig.read_text(encoding="utf-8"))
     except FileNotFoundError:
         raise RefusedError(f"error: stat {kubeconfig}: no such file or directory") from None
-    cluster, user = said["clusters"][0]["cluster"], said["users"][0]["user"]
+    cluster, user = content["clusters"][0]["cluster"], content["users"][0]["user"]
     context = ssl.create_default_context(cadata=_pem(cluster["certificate-authority-data"]))
     with tempfile.NamedTemporaryFile("w") as both:
         both.write(_pem(user["client-certificate-data"]) + _pem(user["client-key-data"]))
@@ -68,24 +68,24 @@ def _pem(data: str) -> str:
 
 
 class Server:
-    """The API server that the command line names."""
+    """A client for the API server given on the command line."""
 
     def __init__(self, url: str, context: ssl.SSLContext, seconds: float | None) -> None:
         self._place, self._context, self._seconds = urlsplit(url), context, seconds
 
-    def ask(self, method: str, path: str, body: str = "") -> str:
-        """The answer's body. Raises RefusedError in oc's words."""
+    def request(self, method: str, path: str, body: str = "") -> str:
+        """Return the response body. Raises RefusedError with oc's wording."""
         return "".join(self.stream(method, path, body))
 
     def stream(self, method: str, path: str, body: str = "") -> Iterator[str]:
-        """The answer's body as it comes: that of a watch is without end. Raises RefusedError in oc's words."""
+        """Yield the response body as it arrives, which a watch needs. Raises RefusedError with oc's wording."""
         host, port = self._place.hostname or "", self._place.port or 443
         connection = http.client.HTTPSConnection(host, port, timeout=self._seconds, context=self._context)
         try:
             connection.request(method, path, body or None, {"Content-Type": "application/json"})
             answer = connection.getresponse()
             if answer.status >= 400:
-                raise RefusedError(_words(answer.read().decode()))
+                raise RefusedError(_format_error(answer.read().decode()))
             while line := answer.readline():
                 yield line.decode()
         except ConnectionRefusedError:
@@ -104,7 +104,7 @@ class Server:
             connection.close()
 
 
-def _words(text: str) -> str:
+def _format_error(text: str) -> str:
     try:
         status = json.loads(text)
     except ValueError:
@@ -119,7 +119,7 @@ VALUES |= {"--raw", "--config", "--server", "--request-timeout"}
 
 
 def options_of(words: list[str]) -> tuple[dict[str, str], list[str]]:
-    """Options by name, and what is no option."""
+    """Parse a command line into options by name and the remaining arguments."""
     options: dict[str, str] = {}
     rest: list[str] = []
     queue = list(words)
@@ -131,7 +131,7 @@ def options_of(words: list[str]) -> tuple[dict[str, str], list[str]]:
         elif word == "--":
             return options, rest + queue
         elif rest[:1] == ["exec"] and len(rest) > 1:
-            return options, [*rest, word, *queue]  # the command's own
+            return options, [*rest, word, *queue]  # the rest belongs to the command
         elif word == "--no-headers":
             options["no-headers"] = "true"
         elif match := re.fullmatch(r"--([a-z-]+)=(.*)", word, re.DOTALL):
@@ -142,7 +142,7 @@ def options_of(words: list[str]) -> tuple[dict[str, str], list[str]]:
 
 
 def run(words: list[str], stdin: str) -> str:
-    """What is printed on stdout. Raises RefusedError."""
+    """Run a command and return its stdout. Raises RefusedError."""
     options, rest = options_of(words)
     seconds = float(options["request-timeout"].rstrip("s")) if "request-timeout" in options else None
     context, default = context_of(kubeconfig_of(options))
@@ -156,7 +156,7 @@ def run(words: list[str], stdin: str) -> str:
     if rest == ["create"] and options.get("filename") == "-":
         body: dict[str, Any] = json.loads(stdin)
         metadata = body["metadata"]
-        server.ask("POST", f"/api/v1/namespaces/{metadata['namespace']}/configmaps", json.dumps(body))
+        server.request("POST", f"/api/v1/namespaces/{metadata['namespace']}/configmaps", json.dumps(body))
         return f"configmap/{metadata['name']} created\n"
     if rest[:1] == ["exec"] and len(rest) > 2:
         return execute(server, options, rest[1], rest[2:])
@@ -165,22 +165,22 @@ def run(words: list[str], stdin: str) -> str:
     if len(rest) == 3 and rest[1] == "configmap" and rest[0] in ("get", "delete"):
         path = f"/api/v1/namespaces/{options.get('namespace', 'default')}/configmaps/{rest[2]}"
         if rest[0] == "delete":
-            server.ask("DELETE", path)
+            server.request("DELETE", path)
             return f'configmap "{rest[2]}" deleted\n'
-        found = json.loads(server.ask("GET", path))
+        found = json.loads(server.request("GET", path))
         wanted = re.fullmatch(r"jsonpath=\{\.data\.([a-z]+)\}", options.get("output", ""))
         return str(found["data"].get(wanted[1], "")) if wanted else json.dumps(found) + "\n"
-    raise RefusedError(f"error: this stand-in for oc does not know: {' '.join(rest)}")
+    raise RefusedError(f"error: this fake oc does not support: {' '.join(rest)}")
 
 
 def login(options: dict[str, str], urls: list[str], context: ssl.SSLContext, default: str) -> str:
-    """As the administrator whose certificate the kubeconfig holds."""
+    """Log in as the administrator whose certificate is in the kubeconfig."""
     url = urls[0] if urls else options.get("server", default)
     if options.get("username", "system:admin") != "system:admin":
-        raise RefusedError("error: this stand-in for oc knows no passwords")
+        raise RefusedError("error: this fake oc does not support passwords")
     place = urlsplit(url)
     try:
-        said = Server(url, context, 30).ask("GET", "/apis/user.openshift.io/v1/users/~")
+        content = Server(url, context, 30).request("GET", "/apis/user.openshift.io/v1/users/~")
     except RefusedError as refused:
         if "was refused" in str(refused):
             raise RefusedError(
@@ -188,18 +188,18 @@ def login(options: dict[str, str], urls: list[str], context: ssl.SSLContext, def
                 "provided the correct host and port and that the server is currently running."
             ) from None
         raise
-    name = json.loads(said)["metadata"]["name"]
+    name = json.loads(content)["metadata"]["name"]
     return f'Logged into "{url}" as "{name}" using existing credentials.\n'
 
 
 def get_pods(server: Server, options: dict[str, str], names: list[str]) -> str:
-    """A table, names, or JSON."""
+    """Return pods as a table, as names or as JSON."""
     base = f"/api/v1/namespaces/{options.get('namespace', 'default')}/pods"
     if names:
-        found = json.loads(server.ask("GET", f"{base}/{names[0]}"))
+        found = json.loads(server.request("GET", f"{base}/{names[0]}"))
         pods = [found]
     else:
-        found = json.loads(server.ask("GET", base))
+        found = json.loads(server.request("GET", base))
         label, _, wanted = options.get("selector", "").partition("=")
         pods = [one for one in found["items"] if not label or one["metadata"]["labels"].get(label) == wanted]
         found["items"] = pods
@@ -210,7 +210,7 @@ def get_pods(server: Server, options: dict[str, str], names: list[str]) -> str:
         return "".join(f"pod/{one['metadata']['name']}\n" for one in pods)
     if form.startswith("jsonpath="):
         if form.removeprefix("jsonpath=").strip("'\"") != "{.items[*].metadata.name}" or names:
-            raise RefusedError(f"error: this stand-in for oc does not know {form}")
+            raise RefusedError(f"error: this fake oc does not support {form}")
         return " ".join(one["metadata"]["name"] for one in pods)
     if form not in ("", "wide"):
         raise RefusedError(f'error: output format "{form}" not recognized')
@@ -246,25 +246,25 @@ def _epoch(text: str) -> float:
 
 
 def execute(server: Server, options: dict[str, str], pod: str, command: list[str]) -> str:
-    """Run a command in a pod. Raises RefusedError with its exit code where that is not 0."""
+    """Run a command in a pod. Raises RefusedError with the command's exit code if that is not 0."""
     query = urlencode([("container", options.get("container", "")), *(("command", word) for word in command)])
     path = f"/api/v1/namespaces/{options.get('namespace', 'default')}/pods/{pod}/exec?{query}"
     try:
-        said = json.loads(server.ask("POST", path))
+        content = json.loads(server.request("POST", path))
     except RefusedError as refused:
         missing = re.search(r"container not found \(.*\)", str(refused))
         raise RefusedError(f"error: unable to upgrade connection: {missing[0]}") if missing else refused from None
-    sys.stdout.buffer.write(base64.b64decode(said["stdout"]))
+    sys.stdout.buffer.write(base64.b64decode(content["stdout"]))
     sys.stdout.flush()
-    sys.stderr.buffer.write(base64.b64decode(said["stderr"]))
+    sys.stderr.buffer.write(base64.b64decode(content["stderr"]))
     sys.stderr.flush()
-    if said["code"] != 0:
-        raise RefusedError(f"command terminated with exit code {said['code']}", said["code"])
+    if content["code"] != 0:
+        raise RefusedError(f"command terminated with exit code {content['code']}", content["code"])
     return ""
 
 
 def main() -> int:
-    """Exit 0, or 1 with the reason on stderr."""
+    """Run the command line and return the exit code. Errors go to stderr."""
     try:
         sys.stdout.write(run(sys.argv[1:], sys.stdin.read() if "create" in sys.argv[1:] else ""))
     except RefusedError as refused:

@@ -1,12 +1,12 @@
-"""Part of the stand-in for the master API: the watch cache of one resource, which lists and watches are answered from.
+"""The fake API server's watch cache for one resource, from which lists and watches are served.
 
-As the real one (kubernetes 1.11, storage/cacher.go and watch_cache.go):
-- one list fills it, one watch of etcd keeps it, and goes on from the last revision seen, whatever etcd's is by then: where
-  etcd's revision went back, nothing comes, to no watch of a client either, until etcd is past that revision again;
-- a watch from resourceVersion=0, or from none, begins with an ADDED for each object that is held; one from another revision
-  with what came since, as far as the last 100 events go, else with an ERROR, 410 `too old resource version`; one from a
-  revision that is still to come waits for it;
-- once the list is made anew every watch ends.
+It reproduces this behaviour of Kubernetes 1.11 (storage/cacher.go and watch_cache.go):
+- one list fills it, and one etcd watch updates it. That watch resumes from the last revision seen. If etcd's revision
+  went back, neither the cache nor its clients get events until etcd passes that revision again;
+- a watch from resourceVersion=0, or without one, starts with an ADDED event for each cached object;
+- a watch from another revision starts with the events since then if they are among the last 100, and otherwise with an
+  ERROR, 410 `too old resource version`. A watch from a future revision waits for it;
+- a relist ends every watch.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ sys.path.insert(0, str(Path(__file__).parent))
 from etcd_gateway import Etcd, EtcdError, decode  # type: ignore[import-not-found]
 
 CAPACITY = 100
-"""Events that are kept: --default-watch-cache-size."""
+"""The number of events kept, like --default-watch-cache-size."""
 
 
 @dataclass(frozen=True)
 class Event:
-    """What happened to one key; of a DELETED the object is the one that was there."""
+    """A change to one key. For DELETED, `value` is the last value it had."""
 
     type: str
     key: str
@@ -38,15 +38,15 @@ class Event:
 
 
 class ExpiredError(Exception):
-    """A watch from a revision of which the events are gone."""
+    """A watch starts at a revision whose events are no longer cached."""
 
 
 class Cache:
-    """What is below a prefix: key → (value, revision), and the latest events."""
+    """The objects under a prefix, as key → (value, revision), and the latest events."""
 
     def __init__(self, etcd: Etcd, prefix: str) -> None:
         self._etcd, self._prefix = etcd, prefix
-        self._news = threading.Condition()
+        self._changed = threading.Condition()
         self._events: deque[Event] = deque(maxlen=CAPACITY)
         self._complete = 0  # every event after this revision is kept
         self._lists = 0
@@ -55,7 +55,7 @@ class Cache:
         self.filled = False
 
     def keep(self) -> None:
-        """List once, then watch for ever; list again only where etcd says that the revision was compacted."""
+        """List once, then watch forever. Relist only if etcd reports that the revision was compacted."""
         while True:
             try:
                 if not self.filled:
@@ -67,20 +67,20 @@ class Cache:
             time.sleep(0.5)
 
     def _fill(self, found: list[dict[str, Any]], revision: int) -> None:
-        with self._news:
+        with self._changed:
             self.objects = {decode(kv["key"]): entry(kv) for kv in found}
             self.revision = self._complete = revision
             self._events.clear()
             self._lists += 1
             self.filled = True
-            self._news.notify_all()
+            self._changed.notify_all()
 
     def take(self, events: list[dict[str, Any]]) -> None:
-        """What etcd says that happened."""
-        with self._news:
+        """Apply events from etcd."""
+        with self._changed:
             for event in events:
                 self._take(event)
-            self._news.notify_all()
+            self._changed.notify_all()
 
     def _take(self, event: dict[str, Any]) -> None:
         kv = event["kv"]
@@ -99,27 +99,27 @@ class Cache:
         self._events.append(Event(kind, key, value, revision))
 
     def watch(self, after: int, seconds: float) -> Iterator[Event]:
-        """What a client's watch sees after a revision, until its time is over. Raises ExpiredError."""
+        """Yield the events after a revision for a client's watch, for up to `seconds`. Raises ExpiredError."""
         end = time.monotonic() + seconds
-        with self._news:
-            self._news.wait_for(lambda: self.filled, seconds)
+        with self._changed:
+            self._changed.wait_for(lambda: self.filled, seconds)
             first = [Event("ADDED", key, *self.objects[key]) for key in sorted(self.objects)] if after == 0 else []
             if 0 < after < self._complete:
                 raise ExpiredError(f"too old resource version: {after} ({self._complete})")
             seen, lists = after or self.revision, self._lists
         yield from first
         while time.monotonic() < end:
-            with self._news:
+            with self._changed:
                 if self._lists != lists:
                     return
                 new = [event for event in self._events if event.revision > seen]
                 if not new:
-                    self._news.wait(max(0.0, end - time.monotonic()))
+                    self._changed.wait(max(0.0, end - time.monotonic()))
             for event in new:
                 yield event
                 seen = event.revision
 
 
 def entry(kv: dict[str, Any]) -> tuple[str, int]:
-    """Value and revision of a key, as etcd's gateway says them."""
+    """Return the value and revision of a key in a gateway response."""
     return decode(kv.get("value", "")), int(kv["mod_revision"])

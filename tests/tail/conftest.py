@@ -1,4 +1,4 @@
-"""Real etcd of several versions on loopback. Needs root: each scratch etcd gets a network namespace of its own."""
+"""Fixtures for tests against real etcd versions on loopback. They need root, for the sandbox etcd's network namespace."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _missing = pytest.StashKey[list[str]]()
 
 @pytest.fixture(scope="session")
 def etcds(pytestconfig: pytest.Config) -> list[Etcd]:
-    """One etcd of each Debian release that can be had; what cannot is told at the end.
+    """Return the etcd of each available Debian release. Unavailable ones are listed at the end of the run.
 
-    REQUORUM_ETCD names a folder with an etcd and an etcdctl of your own: that one alone.
+    If REQUORUM_ETCD names a directory with etcd and etcdctl, only that version is used.
     """
     if os.geteuid() != 0:
-        pytest.skip("needs root: a scratch etcd gets a network namespace of its own, and the owner of the data")
+        pytest.skip("needs root: the sandbox etcd runs in its own network namespace, as the owner of the data")
     if OWN_ETCD:
         return [Etcd(Path(OWN_ETCD))]
     found, missing = [], []
@@ -41,13 +41,13 @@ def etcds(pytestconfig: pytest.Config) -> list[Etcd]:
 
 @pytest.fixture(scope="session")
 def seed() -> str:
-    """What is drawn by chance is drawn from this."""
+    """The seed for all random choices."""
     return SEED
 
 
 @pytest.fixture(scope="session")
 def results(seed: str) -> Iterator[Results]:
-    """The tables of a whole run, written where REQUORUM_TAIL_RESULTS says."""
+    """Collect the result tables of a full run, and write them to the file named by REQUORUM_TAIL_RESULTS."""
     found = Results(seed)
     yield found
     out = os.environ.get("REQUORUM_TAIL_RESULTS")

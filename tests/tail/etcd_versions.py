@@ -1,4 +1,4 @@
-"""The etcd of three Debian releases, 3.3 to 3.5: fetched by apt into a cache of this user, checked by Debian's keys."""
+"""Download etcd 3.3 to 3.5 from three Debian releases into the user's cache. apt verifies them with Debian's keys."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 
 
 class EtcdUnavailableError(Exception):
-    """This etcd cannot be had here, and why."""
+    """This etcd version is not available on this machine. The message says why."""
 
 
 def cache() -> Path:
@@ -24,7 +24,7 @@ def cache() -> Path:
 
 
 def get(suite: str) -> Etcd:
-    """The etcd of a Debian release, fetched once. Raises EtcdUnavailableError."""
+    """Return the etcd of a Debian release, downloading it on first use. Raises EtcdUnavailableError."""
     folder = cache() / suite
     if not (folder / "etcd").exists():
         _fetch(suite, folder)

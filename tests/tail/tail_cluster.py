@@ -1,4 +1,4 @@
-"""A cluster of real etcd processes on loopback, to make logs with."""
+"""Run a cluster of real etcd processes on loopback, to generate WALs."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from pathlib import Path
 from typing import Any
 
 BUSY = (OSError, http.client.HTTPException, ValueError)
-"""What a request to a member that is killed, or has no leader, ends with."""
+"""The exceptions raised by a request to a member that was killed or has no leader."""
 
 
-def until(what: str, holds: Callable[[], bool], seconds: float = 90) -> None:
+def until(what: str, condition: Callable[[], bool], seconds: float = 90) -> None:
     end = time.monotonic() + seconds
-    while not holds():
+    while not condition():
         if time.monotonic() > end:
             raise TimeoutError(f"waited {seconds} s for {what}")
         time.sleep(0.02)
@@ -38,14 +38,14 @@ def free_port() -> int:
 
 @dataclass(frozen=True)
 class Etcd:
-    """One version of etcd: a folder with its `etcd` and `etcdctl`."""
+    """One etcd version: a directory with its `etcd` and `etcdctl`."""
 
     folder: Path
 
     @cached_property
     def version(self) -> str:
-        said = subprocess.run([self.folder / "etcd", "--version"], capture_output=True, text=True, check=True).stdout
-        return said.split()[2]
+        output = subprocess.run([self.folder / "etcd", "--version"], capture_output=True, text=True, check=True).stdout
+        return output.split()[2]
 
     @property
     def path(self) -> str:
@@ -65,19 +65,19 @@ class Etcd:
 
     @property
     def keeps_few_entries(self) -> bool:
-        """There is a flag for how much of the log stays behind a snapshot."""
+        """Whether a flag sets how many log entries are retained after a snapshot."""
         return self.version.startswith("3.5.")
 
 
 class Client:
-    """A connection to one member's JSON gateway. Not for use by several threads."""
+    """A connection to one member's JSON gateway. Not thread-safe."""
 
     def __init__(self, etcd: Etcd, port: int, timeout: float = 3) -> None:
         self._api = etcd.api
         self._connection = http.client.HTTPConnection("127.0.0.1", port, timeout=timeout)
 
     def call(self, path: str, **body: Any) -> dict[str, Any]:
-        """Raises one of BUSY where it is not acknowledged."""
+        """Send a request. Raises one of BUSY if it is not acknowledged."""
         try:
             self._connection.request("POST", f"{self._api}/{path}", json.dumps(body))
             answer = self._connection.getresponse()
@@ -97,7 +97,7 @@ def b64(data: bytes) -> str:
 
 @dataclass
 class Member:
-    """One member, or what is left of it."""
+    """One member, running or not."""
 
     etcd: Etcd
     folder: Path
@@ -132,7 +132,7 @@ class Member:
             self.process = subprocess.Popen(words, stdout=log, stderr=log, env=environment)
 
     def serves(self) -> bool:
-        """It answers a linearizable read."""
+        """Return whether it serves a linearizable read."""
         try:
             self.client(1).call("kv/range", key=b64(b"none"))
         except BUSY:
@@ -140,14 +140,14 @@ class Member:
         return True
 
     def hash_at(self, revision: int) -> int:
-        """Of what it holds there; where etcd tells none, of its keys."""
+        """Return the hash of its store at a revision. For etcd 3.2, which has none, return a checksum of its keys."""
         if self.etcd.supports_hash:
             return int(self.client().call("maintenance/hash", revision=str(revision))["hash"])
         held = self.client(30).call("kv/range", key=b64(b"\0"), range_end=b64(b"\0"), revision=str(revision))
         return zlib.crc32(json.dumps(held.get("kvs", [])).encode())
 
     def copy_database(self, to: Path) -> None:
-        """As it is at one instant. Etcd stands still meanwhile: it commits every 100 ms, sooner than a large one is read."""
+        """Copy the database while etcd is paused. It commits every 100 ms, faster than a large database can be read."""
         assert self.process
         self.process.send_signal(signal.SIGSTOP)
         try:
@@ -164,7 +164,7 @@ class Member:
 
 @dataclass
 class Cluster:
-    """Some members in one folder; `with` kills them at the end, and removes the folder."""
+    """Members that share a directory. As a context manager, it starts them, then kills them and removes the directory."""
 
     etcd: Etcd
     folder: Path
@@ -182,7 +182,7 @@ class Cluster:
                 member.start(self.members, *self.extra)
             until("the cluster", lambda: all(member.serves() for member in self.members))
         except BaseException:
-            for log in sorted(self.folder.glob("*.log")):  # they go with the folder
+            for log in sorted(self.folder.glob("*.log")):  # print them before the directory is removed
                 print(f"{log.name} ends with:\n{log.read_text(errors='replace')[-3000:]}")
             self.__exit__()
             raise
@@ -193,7 +193,7 @@ class Cluster:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def kill(self) -> None:
-        """Every member, as nearly at once as this can be done."""
+        """Kill all members as nearly simultaneously as possible."""
         for member in self.members:
             if member.process and member.process.poll() is None:
                 member.process.send_signal(signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""This machine as the host of a member that does not run: Requorum's own code keeps the tail of its log."""
+"""Treat this machine as the host of a stopped member, and commit its uncommitted WAL entries with Requorum's code."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ from requorum.remote import RemoteError
 from tests.tail.tail_cluster import Etcd
 from tests.unit.builders import conf, facts
 
-PREDICTED, NOTHING, REFUSED, UNLIKE = "as predicted", "nothing to keep", "refused", "UNLIKE"
+PREDICTED, NOTHING, REFUSED, UNLIKE = "as predicted", "nothing to keep", "refused", "MISMATCH"
 
 
 @dataclass(frozen=True)
-class Said:
+class CommandResult:
     exit: int
     stdout: str
     stderr: str
 
 
 class LocalHost:
-    """As much of a Remote as keeping a tail needs; its scripts see no other process of this machine.
+    """The part of Remote that committing a WAL needs. Its scripts cannot see this machine's other processes.
 
-    `around` is put before the command of each script.
+    `around` is a command prefix for each script.
     """
 
     name = "etcd-0.example.com"
@@ -41,13 +41,13 @@ class LocalHost:
     def __init__(self, etcd: Etcd, around: tuple[str, ...] = ()) -> None:
         self._path, self._around = etcd.path, around
 
-    def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
-        alone = ("unshare", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
-        no_unit = "systemctl() { :; }\n"  # of this machine's own etcd, if it has one
-        words = [*self._around, *alone, "bash", "-c", no_unit + script]
+    def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> CommandResult:
+        isolated = ("unshare", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
+        no_unit = "systemctl() { :; }\n"  # hide this machine's own etcd unit, if it has one
+        words = [*self._around, *isolated, "bash", "-c", no_unit + script]
         environment = {"PATH": self._path, "LC_ALL": "C"}
         done = subprocess.run(words, capture_output=True, text=True, timeout=seconds, check=False, env=environment)
-        return Said(done.returncode, done.stdout, done.stderr)
+        return CommandResult(done.returncode, done.stdout, done.stderr)
 
     def fetch(self, script: str, to: Path, *, seconds: float) -> str:
         with to.open("wb") as stream:
@@ -60,7 +60,7 @@ class LocalHost:
 
 @dataclass(frozen=True)
 class Outcome:
-    """What became of one image: `kept` entries above the commit index, or why Requorum refuses it."""
+    """The result for one disk image: the number of entries `kept` above the commit index, or why that failed."""
 
     kept: int
     prediction: Prediction | None
@@ -92,7 +92,7 @@ def read(host: LocalHost, one: HostFacts) -> DataDir:
 
 
 def kept(etcd: Etcd, data: Path, around: tuple[str, ...] = ()) -> Outcome:
-    """Keep the tail of an image as the runbook's step 41 does: read, predict, prove on a copy, append."""
+    """Commit an image's uncommitted WAL entries as the runbook does: read, predict, verify on a copy, append."""
     host, one = LocalHost(etcd, around), facts_of(data)
     one = replace(one, machine=replace(one.machine, etcd_version=etcd.version))
     found = read(host, one)

@@ -1,4 +1,4 @@
-"""Logs of real etcd: clusters under seeded load, killed; of each member its data, and an earlier copy of its database."""
+"""Generate real WALs by killing clusters under a seeded load. Keep each member's data and an earlier database copy."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LOADS = ("plain", "mixed", "members", "several segments", "received snapshot")
 
 
 @dataclass(frozen=True)
-class Made:
+class KilledMember:
     """The data of a killed member, and an earlier copy of its database."""
 
     load: str
@@ -22,11 +22,11 @@ class Made:
     earlier: Path
 
 
-def logs(etcd: Etcd, load: str, seed: str, folder: Path) -> list[Made]:
-    """Run a cluster under load and kill it: the data of its members."""
-    chance = random.Random(f"{seed}-{load}-{etcd.version}")
+def logs(etcd: Etcd, load: str, seed: str, folder: Path) -> list[KilledMember]:
+    """Run a cluster under load, kill it, and return the data of its members."""
+    rng = random.Random(f"{seed}-{load}-{etcd.version}")
     count = 1 if load == "several segments" else 3
-    extra = ["--snapshot-count", str(chance.choice((40, 200, 10_000)))]
+    extra = ["--snapshot-count", str(rng.choice((40, 200, 10_000)))]
     if load == "received snapshot":
         extra = ["--snapshot-count", "100"]
         if etcd.keeps_few_entries:
@@ -34,50 +34,50 @@ def logs(etcd: Etcd, load: str, seed: str, folder: Path) -> list[Made]:
     made = []
     with Cluster.of(etcd, folder / "cluster", count, *extra) as cluster:
         with Load(cluster, seed, 6, plain=load == "plain") as writing:
-            writing.run(chance.uniform(0.2, 0.8))
+            writing.run(rng.uniform(0.2, 0.8))
             if load == "several segments":
-                _many_bytes(cluster.members[0], chance)
+                _many_bytes(cluster.members[0], rng)
             elif load == "members":
-                _change_members(cluster, chance)
+                _change_members(cluster, rng)
             elif load == "received snapshot":
                 _fall_behind(cluster, writing, entries=300 if etcd.keeps_few_entries else 5300)
             earlier = []
             for member in cluster.members:
                 earlier.append(folder / f"{member.name}.db")
                 member.copy_database(earlier[-1])
-            writing.run(chance.uniform(0.1, 0.6))
+            writing.run(rng.uniform(0.1, 0.6))
             cluster.kill()
         for member, database in zip(cluster.members, earlier, strict=True):
             kept_data = folder / member.name
             shutil.copytree(member.data, kept_data)
-            made.append(Made(load, kept_data, database))
+            made.append(KilledMember(load, kept_data, database))
     return made
 
 
-def _many_bytes(member: Member, chance: random.Random) -> None:
+def _many_bytes(member: Member, rng: random.Random) -> None:
     client = member.client(30)
-    for number in range(chance.randrange(66, 70)):
-        client.call("kv/put", key=b64(b"/large/%d" % (number % 4)), value=b64(chance.randbytes(1_000_000)))
+    for number in range(rng.randrange(66, 70)):
+        client.call("kv/put", key=b64(b"/large/%d" % (number % 4)), value=b64(rng.randbytes(1_000_000)))
 
 
-def _change_members(cluster: Cluster, chance: random.Random) -> None:
-    """Members are added that never start, updated and removed, while others write."""
+def _change_members(cluster: Cluster, rng: random.Random) -> None:
+    """Update members, and add and remove learners that never start, while other clients write."""
     client = cluster.members[0].client()
-    for number in range(chance.randrange(2, 6)):
+    for number in range(rng.randrange(2, 6)):
         url = f"http://127.0.0.1:{1000 + number}"
         try:
             if cluster.etcd.has_learners:
                 added = client.call("cluster/member/add", peerURLs=[url], isLearner=True)["member"]["ID"]
                 client.call("cluster/member/remove", ID=added)
             own = client.call("cluster/member/list")["members"]
-            one = chance.choice([m for m in own if m.get("name")])
+            one = rng.choice([m for m in own if m.get("name")])
             client.call("cluster/member/update", ID=one["ID"], peerURLs=[*one["peerURLs"][:1], url])
         except BUSY:
             continue
 
 
 def _fall_behind(cluster: Cluster, writing: Load, *, entries: int) -> None:
-    """One member is away until the log that it needs is gone, and is sent a snapshot."""
+    """Keep one member down until the entries it needs are compacted, so that it receives a snapshot."""
     away = cluster.members[-1]
     away.kill()
     before = writing.calls

@@ -1,7 +1,7 @@
-"""What a log holds, read without Requorum: were the oracle its own reader, one that ends too early would promise less.
+"""An independent WAL reader, used as the test oracle. Requorum's own reader would hide its bugs if it stopped early.
 
-It knows as much of etcd's formats (wal/encoder.go, wal/decoder.go; raft.proto) as loads of plain puts need: a log from its
-first entry on, of puts to keys that a pattern tells.
+It implements only as much of etcd's formats (wal/encoder.go, wal/decoder.go, raft.proto) as a load of plain puts needs:
+a WAL that starts at its first entry, with keys that match a pattern.
 """
 
 from __future__ import annotations
@@ -24,25 +24,25 @@ for _byte in range(256):
 
 
 def begins_with_first_entry(folder: Path) -> bool:
-    """Nothing of a `member/wal` was purged: whatever the member ever logged is there."""
+    """Return whether no segment of a `member/wal` directory was purged."""
     return (folder / FIRST).exists()
 
 
 def keys_in_log(folder: Path, keys: bytes = PLAIN) -> set[str]:
-    """The keys, of those that look so, that the valid records of a `member/wal` put, without what a later one took back."""
-    # Key and value of a PutRequest, each behind its length; a key may end where its length says so only.
+    """Return the keys matching `keys` that valid records in a `member/wal` put, excluding overwritten entries."""
+    # A PutRequest has a length-prefixed key and value. Accept a match only if the key has the stated length.
     put = re.compile(rb"\x0a(.)(" + keys + rb")\x12", re.DOTALL)
     return {key.decode() for text in _entries(folder) for size, key in put.findall(text) if size[0] == len(key)}
 
 
 def v2_keys_in_log(folder: Path, keys: bytes) -> set[str]:
-    """The same for writes through the v2 API, whose paths etcd stores below `/1`."""
+    """Like `keys_in_log`, for writes through the v2 API, whose paths etcd stores below `/1`."""
     put = re.compile(rb"\x12\x03PUT\x1a./1(" + keys + rb")", re.DOTALL)
     return {key.decode() for text in _entries(folder) for key in put.findall(text)}
 
 
 def _entries(folder: Path) -> list[bytes]:
-    """The data of each valid entry that no later one has replaced."""
+    """Return the data of each valid entry that no later entry has overwritten."""
     assert begins_with_first_entry(folder), "the log does not begin with its first entry"
     segments = sorted(folder.glob("*.wal"))
     found: dict[int, bytes] = {}
@@ -56,14 +56,14 @@ def _entries(folder: Path) -> list[bytes]:
             if kind == ENTRY:
                 entry = _fields(data)
                 index, text = int(entry[3]), bytes(entry.get(4, b""))
-                for taken_back in [one for one in found if one > index]:
-                    del found[taken_back]
+                for overwritten in [one for one in found if one > index]:
+                    del found[overwritten]
                 found[index] = text
     return list(found.values())
 
 
 def _records(log: bytes) -> Iterator[tuple[int, int, bytes]]:
-    """Type, checksum and data of each record, up to the first that is not whole."""
+    """Yield the type, checksum and data of each record, up to the first incomplete one."""
     at = 0
     while at + 8 <= len(log) and (frame := struct.unpack_from("<Q", log, at)[0]):
         size, padding = frame & (1 << 56) - 1, frame >> 56 & 7 if frame >> 63 else 0
@@ -75,7 +75,7 @@ def _records(log: bytes) -> Iterator[tuple[int, int, bytes]]:
 
 
 def _fields(message: bytes) -> dict[int, int | bytes]:
-    """The fields of a protobuf message of numbers and bytes."""
+    """Parse a protobuf message that has only varint and length-delimited fields."""
     found: dict[int, int | bytes] = {}
     at = 0
     while at < len(message):

@@ -1,4 +1,4 @@
-"""The tables of a whole run, as a page."""
+"""Render the results of a full run as a Markdown page."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from tests.tail.tail_trials import Loss, Trial
 
 PROJECT = Path(__file__).parents[2]
 CODE = ("requorum", "tests")
-"""What a result depends on, beside etcd."""
+"""The directories that a result depends on, in addition to etcd."""
 
 
 class Results:
-    """What a run with a seed found; a table for each test that ran whole."""
+    """The results of one seeded run: a table for each test that completed."""
 
     def __init__(self, seed: str) -> None:
         self._seed = seed
-        self._code = _code()  # as the run begins; it takes an hour
+        self._code = _code()  # read at the start, since a run takes an hour
         self._versions: set[str] = set()
         self.tables: dict[str, str] = {}
 
     def page(self) -> str:
-        head = "# What the tail's tests found\n\nWritten by `tox -e tail`; docs/testing.md says what is tested and why."
+        head = "# Results of the WAL tests\n\nWritten by `tox -e tail`; docs/testing.md says what is tested and why."
         day = f"{datetime.now(timezone.utc):%Y-%m-%d}"
         versions = ", ".join(sorted(self._versions))
         of = f"{day}, commit {self._code}; etcd {versions}; seed {self._seed}."
@@ -44,14 +44,14 @@ class Results:
         head = [
             "etcd",
             "image",
-            "held as predicted",
+            "as predicted",
             "nothing to keep",
             "refused",
-            "unlike",
-            "of the refused: etcd starts",
+            "mismatch",
+            "refused, but etcd starts",
         ]
         self.tables["images"] = (
-            f"## {len(found)} images\nOf logs with these loads: {', '.join(f'{n} × {load}' for load, n in loads.items())}.\n"
+            f"## {len(found)} images\nLoads: {', '.join(f'{n} × {load}' for load, n in loads.items())}.\n"
             f"Entries kept: {sum(one.outcome.kept for one in found)}.\n\n" + _table(head, rows)
         )
 
@@ -74,16 +74,16 @@ class Results:
             "lost by Requorum",
         ]
         self.tables["losses"] = (
-            f"## {len(found)} abrupt losses under load\nLost is an acknowledged write that the survivor's valid log holds.\n\n"
+            f"## {len(found)} abrupt losses under load\nOnly acknowledged writes in the survivor's valid WAL count as lost.\n\n"
             + _table(head, rows)
         )
 
 
 def _code() -> str:
-    """The commit that is checked out, and whether its code was edited since; `none` where there is no git."""
+    """Return the checked-out commit and whether the code has local edits, or `none` without git."""
     try:
         edited = _git("status", "--porcelain", "--", *CODE)
-        return _git("rev-parse", "--short", "HEAD") + (", with edits that are in none" if edited else "")
+        return _git("rev-parse", "--short", "HEAD") + (", with uncommitted edits" if edited else "")
     except (OSError, subprocess.CalledProcessError):
         return "none"
 

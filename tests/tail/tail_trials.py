@@ -1,4 +1,4 @@
-"""Images of real logs, damaged as a power loss does it, held against etcd; and losses under load, with and without us."""
+"""Trials: check damaged images of real WALs against etcd, and compare write loss with and without Requorum."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.tail.tail_logs import logs
 from tests.tail.tail_oracle import keys_in_log
 
 POWER_LOSS = ("as killed", "cut after the last synced entry")
-"""What is left of a log whose records were all synced when etcd says so."""
+"""The images that a power loss can leave if every sync that etcd reported really happened."""
 QUICK = ("--force-new-cluster", "--heartbeat-interval", "20", "--election-timeout", "200")
 
 
@@ -31,7 +31,7 @@ class EtcdExitedError(Exception):
 
 @dataclass(frozen=True)
 class Trial:
-    """One image and what became of it; `seconds` is for reading, proving and writing. `etcd_starts`: only of a refusal."""
+    """One image and its outcome. `seconds` covers reading, verifying and writing. `etcd_starts` is set only for a refusal."""
 
     version: str
     load: str
@@ -46,28 +46,28 @@ class Trial:
 
 
 def trials(
-    etcds: list[Etcd], seed: str, loads: tuple[str, ...], count: int, folder: Path, *, a_log: int
+    etcds: list[Etcd], seed: str, loads: tuple[str, ...], count: int, folder: Path, *, per_cluster: int
 ) -> Iterator[Trial]:
-    """Keep the tail of `count` images, at most `a_log` of one cluster's logs, all versions and loads in turn.
+    """Run trials on `count` images, at most `per_cluster` per cluster, cycling through all versions and loads.
 
-    Of logs of several segments, which take longest to read, fewer.
+    WALs with several segments are slow to read, so they get fewer trials.
     """
     done = 0
     for round_ in range(10**6):
         for etcd in etcds:
             load = loads[round_ % len(loads)]
             place = folder / f"{round_}-{etcd.version}"
-            chance = random.Random(f"{seed}-{round_}-{etcd.version}")
+            rng = random.Random(f"{seed}-{round_}-{etcd.version}")
             made = logs(etcd, load, f"{seed}-{round_}", place)
             drawn = [(one, kind, earlier) for one in made for kind in KINDS for earlier in (False, True)]
-            most = a_log // 3 if load == "several segments" else a_log
-            for one, kind, earlier in chance.sample(drawn, min(most, len(drawn), count - done)):
+            most = per_cluster // 3 if load == "several segments" else per_cluster
+            for one, kind, earlier in rng.sample(drawn, min(most, len(drawn), count - done)):
                 at = place / "image"
-                image(one.data, at, kind, chance, one.earlier if earlier else None)
+                image(one.data, at, kind, rng, one.earlier if earlier else None)
                 began = time.monotonic()
                 outcome = kept(etcd, at)
                 seconds = time.monotonic() - began
-                name = kind + (", database of an earlier time" if earlier else "")
+                name = kind + (", older database" if earlier else "")
                 starts = outcome.word == REFUSED and _starts(etcd, at)
                 yield Trial(etcd.version, load, name, outcome, seconds, starts)
                 shutil.rmtree(at)
@@ -79,9 +79,9 @@ def trials(
 
 @dataclass(frozen=True)
 class Loss:
-    """One abrupt loss under load: of the acknowledged writes in the survivor's log, how many a forced start lost.
+    """One power loss under load: how many acknowledged writes in the survivor's WAL were lost by a forced start.
 
-    `elsewhere` were acknowledged and are not in the survivor's log: only lost members held them.
+    `stock` is for etcd alone, `ours` with Requorum. `elsewhere` counts acknowledged writes that only lost members had.
     """
 
     version: str
@@ -102,17 +102,17 @@ class Loss:
 
 
 def lose(etcd: Etcd, seed: str, folder: Path, *, join: bool) -> Loss:
-    """Eight clients write to three members, all lose power, one comes back: forced as it is, and with its tail kept.
+    """Kill three members under load from eight clients. Force one back, both as it is and after committing its WAL.
 
-    What its log holds is read by the oracle, and not by Requorum.
+    The expected keys come from the oracle, not from Requorum.
     """
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     with Cluster.of(etcd, folder / "cluster", 3) as cluster:
         with Load(cluster, seed, 8, plain=True) as writing:
-            writing.run(chance.uniform(0.3, 1.2))
+            writing.run(rng.uniform(0.3, 1.2))
             cluster.kill()
-        survivor, kind = chance.choice(cluster.members), chance.choice(POWER_LOSS)
-        stock = image(survivor.data, folder / "stock", kind, chance)
+        survivor, kind = rng.choice(cluster.members), rng.choice(POWER_LOSS)
+        stock = image(survivor.data, folder / "stock", kind, rng)
         ours = Path(shutil.copytree(stock, folder / "ours"))
         promised = writing.acknowledged & keys_in_log(ours / "member/wal")
         outcome = kept(etcd, ours)
@@ -126,7 +126,7 @@ def lose(etcd: Etcd, seed: str, folder: Path, *, join: bool) -> Loss:
             if any(keys[key.encode()].version != 1 for key in promised & _names(keys)):
                 wrong = wrong or "an entry was applied twice"
             if join and not wrong:
-                wrong = _joiner_unlike(member, folder)
+                wrong = _compare_joiner(member, folder)
         elsewhere = len(writing.acknowledged) - len(promised)
     found = Loss(
         etcd.version, kind, len(writing.acknowledged), elsewhere, outcome.kept, lost_by_stock,
@@ -138,17 +138,17 @@ def lose(etcd: Etcd, seed: str, folder: Path, *, join: bool) -> Loss:
 
 @contextmanager
 def forced(etcd: Etcd, data: Path, like: Member | None = None) -> Iterator[Member]:
-    """etcd, forced on this data, once it answers; under the name and URLs of the member that it was, if that is told.
+    """Start etcd with --force-new-cluster on this data and yield it once it is healthy.
 
-    Raises EtcdExitedError where it does not start.
+    It uses the name and URLs of `like`, if given. Raises EtcdExitedError if it does not start.
     """
     member = Member(etcd, data.parent, data.name)
     if like is not None:
         member = replace(like, folder=data.parent, directory=data.name, process=None)
     member.start([member], *QUICK)
     try:
-        until("a forced etcd", lambda: _ended(member) or member.serves())
-        if _ended(member):
+        until("a forced etcd", lambda: _has_exited(member) or member.serves())
+        if _has_exited(member):
             raise EtcdExitedError
         yield member
     finally:
@@ -156,17 +156,17 @@ def forced(etcd: Etcd, data: Path, like: Member | None = None) -> Iterator[Membe
 
 
 def held(member: Member) -> tuple[int, dict[bytes, Key]]:
-    """Its revision, and every key."""
+    """Return the member's revision and all its keys."""
     every = {"key": b64(b"\0"), "range_end": b64(b"\0"), "keys_only": True}
     return read_answer(json.dumps(member.client(30).call("kv/range", **every)))
 
 
-def _ended(member: Member) -> bool:
+def _has_exited(member: Member) -> bool:
     return member.process is not None and member.process.poll() is not None
 
 
 def _starts(etcd: Etcd, data: Path) -> bool:
-    """Whether etcd, forced, starts on what Requorum refuses. It changes the data."""
+    """Return whether a forced etcd starts on data that Requorum refuses. This modifies the data."""
     try:
         with forced(etcd, data):
             return True
@@ -178,8 +178,8 @@ def _names(keys: Iterable[bytes]) -> set[str]:
     return {key.decode(errors="replace") for key in keys}
 
 
-def _joiner_unlike(member: Member, folder: Path) -> str:
-    """In what a new member, taken in beside a forced one, differs from it; empty where it does not."""
+def _compare_joiner(member: Member, folder: Path) -> str:
+    """Add a new member to a forced one and describe how their hashes differ. Return an empty string if they match."""
     joiner = Member(member.etcd, folder, "joiner")
     member.client(30).call("cluster/member/add", peerURLs=[joiner.peer])
     joiner.start([member, joiner], state="existing")

@@ -1,4 +1,4 @@
-"""The hashes by which members are compared; of etcd 3.2, which tells none, one that is made of its keys."""
+"""Hashes for comparing members, including the checksum of keys that is used for etcd 3.2, which has no hashkv."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from requorum.facts.api import Hash, hash_command, parse_hash
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 
 KEYS = 1500
-"""More than are read at once."""
+"""More keys than fit in one page."""
 AWKWARD = ("a line\n", "'quoted' $HOME `x` \\", '{"key":"eA==","more":true', "é\t")
 
 
@@ -25,13 +25,13 @@ def hash_of(member: Member, revision: int, *, of_keys: bool = True) -> subproces
 
 
 def put(member: Member, pairs: dict[str, str]) -> int:
-    """In transactions, since one at a time takes its time; returns the revision."""
+    """Put keys in transactions, which is faster than one at a time, and return the revision."""
     client, left = member.client(30), [{"key": b64(k.encode()), "value": b64(v.encode())} for k, v in pairs.items()]
     revision = 0
     while left:
         now, left = left[:100], left[100:]
-        said = client.call("kv/txn", success=[{"request_put": one} for one in now])
-        revision = int(said["header"]["revision"])
+        result = client.call("kv/txn", success=[{"request_put": one} for one in now])
+        revision = int(result["header"]["revision"])
     return revision
 
 
@@ -50,7 +50,7 @@ def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path) -
             assert hash_of(one, 1).returncode == 0, "an empty store has a hash, too"
             first = put(one, {f"k/{n:05}": f"value {n}" for n in range(KEYS)} | dict.fromkeys(AWKWARD, "x"))
             before = equal_hash(cluster.members, first)
-            # The last key of a full page, and one behind it; the same revision gives the same hash ever after.
+            # Change the last key of a full page, then one after it. The hash at an old revision must not change.
             for name in ("k/00997", f"k/{KEYS - 1:05}"):
                 later = put(one, {name: "another value"})
                 assert equal_hash(cluster.members, later) not in (before, equal_hash(cluster.members, later - 1))
@@ -61,19 +61,19 @@ def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path) -
             assert "future revision" in unknown.stderr
 
 
-def test_a_key_that_no_command_line_can_hold_is_told(etcds: list[Etcd], tmp_path: Path) -> None:
-    """Only where a page ends with it: there the next one would begin elsewhere."""
+def test_a_key_with_a_nul_byte_is_reported(etcds: list[Etcd], tmp_path: Path) -> None:
+    """This happens only if a page ends with such a key, because the next page would start at the wrong key."""
     with Cluster.of(etcds[0], tmp_path / "cluster", 1) as cluster:
         one = cluster.members[0]
         names = [*(f"k/{n:05}" for n in range(999)), "k/00999\0", "k/01000"]
         revision = put(one, dict.fromkeys(names, "x"))
-        said = hash_of(one, revision)
-        assert (said.returncode, said.stdout) == (1, "")
-        assert f"the key {base64.b64encode(names[999].encode()).decode()} (base64) cannot be asked for" in said.stderr
+        result = hash_of(one, revision)
+        assert (result.returncode, result.stdout) == (1, "")
+        assert f"the key {base64.b64encode(names[999].encode()).decode()} (base64) cannot be requested" in result.stderr
 
 
-def test_a_quiet_cluster_whose_present_revision_is_compacted_has_a_hash(etcds: list[Etcd], tmp_path: Path) -> None:
-    """etcd's own compaction goes so far where nobody has written for its hour."""
+def test_an_idle_cluster_compacted_at_its_current_revision_has_a_hash(etcds: list[Etcd], tmp_path: Path) -> None:
+    """etcd's automatic compaction reaches the current revision after an hour without writes."""
     for etcd in etcds:
         with Cluster.of(etcd, tmp_path / etcd.version, 2) as cluster:
             one = cluster.members[0]

@@ -1,4 +1,4 @@
-"""Logs and images of every kind: what a real etcd holds after the start is what was predicted, key by key."""
+"""For every kind of load and damage, a real etcd starts with exactly the predicted keys."""
 
 from __future__ import annotations
 
@@ -17,10 +17,12 @@ RARE = ("members", "received snapshot")
 IMAGES = int(os.environ.get("REQUORUM_TAIL_IMAGES", "500"))
 
 
-def run(etcds: list[Etcd], seed: str, loads: tuple[str, ...], count: int, folder: Path, a_log: int) -> list[Trial]:
-    """Each is told as it is made; none may differ from what was predicted."""
+def run(
+    etcds: list[Etcd], seed: str, loads: tuple[str, ...], count: int, folder: Path, per_cluster: int
+) -> list[Trial]:
+    """Run and print the trials. None may differ from its prediction."""
     found = []
-    for one in trials(etcds, seed, loads, count, folder, a_log=a_log):
+    for one in trials(etcds, seed, loads, count, folder, per_cluster=per_cluster):
         print(one.description[:300], flush=True)
         found.append(one)
     unlike = [one.description for one in found if one.outcome.word == UNLIKE]
@@ -39,7 +41,7 @@ def test_a_sample_of_images(etcds: list[Etcd], seed: str, tmp_path: Path) -> Non
 
 @pytest.mark.full
 def test_a_few_images_of_rare_loads(etcds: list[Etcd], seed: str, tmp_path: Path) -> None:
-    """Too few for a share, but no load is there in vain."""
+    """There are too few images to assert a ratio, but each load must yield at least one verified prediction."""
     found = run(etcds, seed, RARE, 4 * len(etcds), tmp_path, 3)
     assert {one.load for one in predicted(found)} == set(RARE)
 

@@ -1,4 +1,4 @@
-"""The scratch etcd reaches nobody: a forced etcd adds its old peers before it drops them, and would talk to them."""
+"""The sandbox etcd has no network access. A forced etcd adds its old peers before removing them, and would contact them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.tail.tail_load import Load
 from tests.tail.tail_trials import forced
 
 UP = """
-for file in /proc/sys/net/ipv6/conf/*/disable_ipv6; do echo 1 > $file; done  # it sends by itself
+for file in /proc/sys/net/ipv6/conf/*/disable_ipv6; do echo 1 > $file; done  # IPv6 sends packets by itself
 ip link set lo up && ip link add out0 type veth peer name out1 && echo 1 > /proc/sys/net/ipv6/conf/out0/disable_ipv6 &&
 echo 1 > /proc/sys/net/ipv6/conf/out1/disable_ipv6 && ip address add 192.0.2.1/24 dev out0 && ip link set out1 up &&
 ip link set out0 up && ip route add default dev out0 && echo ready && exec sleep infinity
@@ -27,7 +27,7 @@ NOTHING = {"lo": 0, "out0": 0, "out1": 0}
 
 @contextmanager
 def network() -> Iterator[tuple[str, ...]]:
-    """A network of its own, with a loopback and a way out; gives the words that enter it."""
+    """Create a network namespace with loopback and a default route. Yield the command prefix that enters it."""
     with subprocess.Popen(["unshare", "--net", "bash", "-c", UP], stdout=subprocess.PIPE, text=True) as holder:
         try:
             assert holder.stdout is not None
@@ -38,31 +38,31 @@ def network() -> Iterator[tuple[str, ...]]:
 
 
 def sent(around: tuple[str, ...]) -> dict[str, int]:
-    """Packets that each interface has sent."""
-    said = subprocess.run([*around, "cat", "/proc/net/dev"], capture_output=True, text=True, check=True).stdout
-    lines = [line.partition(":") for line in said.splitlines()[2:]]
+    """Return the number of packets that each interface has sent."""
+    output = subprocess.run([*around, "cat", "/proc/net/dev"], capture_output=True, text=True, check=True).stdout
+    lines = [line.partition(":") for line in output.splitlines()[2:]]
     return {name.strip(): int(numbers.split()[9]) for name, _, numbers in lines}
 
 
 @contextmanager
 def listening(members: list[Member]) -> Iterator[list[int]]:
-    """Somebody listens where these members did; the list grows with each connection."""
-    met: list[int] = []
+    """Listen on these members' peer ports. Yield a list that grows with each connection."""
+    connections: list[int] = []
     with_sockets = [socket.create_server(("127.0.0.1", member.peer_port)) for member in members]
 
-    def meet(one: socket.socket, port: int) -> None:
+    def accept_all(one: socket.socket, port: int) -> None:
         while True:
             try:
                 one.accept()[0].close()
             except OSError:
                 return
-            met.append(port)
+            connections.append(port)
 
-    threads = [threading.Thread(target=meet, args=(s, s.getsockname()[1])) for s in with_sockets]
+    threads = [threading.Thread(target=accept_all, args=(s, s.getsockname()[1])) for s in with_sockets]
     for thread in threads:
         thread.start()
     try:
-        yield met
+        yield connections
     finally:
         for one in with_sockets:
             one.shutdown(socket.SHUT_RDWR)
@@ -87,6 +87,6 @@ def test_no_packet_leaves_the_namespace(etcds: list[Etcd], seed: str, tmp_path: 
                 assert outcome.word == PREDICTED, outcome.description
                 assert sent(around) == NOTHING
                 subprocess.run([*around, "bash", "-c", "echo > /dev/udp/127.0.0.1/9"], check=True)
-                assert sent(around)["lo"] > 0, "the counters count"
-            with listening(cluster.members[1:]) as met, forced(etcd, same, cluster.members[0]):
-                until("what the namespace is for: a forced etcd calls its old peers", lambda: bool(met), 20)
+                assert sent(around)["lo"] > 0, "the packet counters must work"
+            with listening(cluster.members[1:]) as connections, forced(etcd, same, cluster.members[0]):
+                until("a forced etcd outside the sandbox to contact its old peers", lambda: bool(connections), 20)

@@ -1,4 +1,4 @@
-"""Abrupt losses under load; the oracle is the survivor's own log: what it holds of the acknowledged writes stays."""
+"""After a power loss under load, every acknowledged write in the survivor's WAL is preserved."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ def run(etcds: list[Etcd], seed: str, count: int, folder: Path) -> list[Loss]:
     return found
 
 
-def test_some_losses(etcds: list[Etcd], seed: str, tmp_path: Path) -> None:
+def test_a_sample_of_power_losses(etcds: list[Etcd], seed: str, tmp_path: Path) -> None:
     run(etcds, seed, len(etcds), tmp_path)
 
 
 @pytest.mark.full
-def test_stock_loses_acknowledged_writes_and_requorum_none(
+def test_etcd_alone_loses_acknowledged_writes_and_requorum_does_not(
     etcds: list[Etcd], seed: str, tmp_path: Path, results: Results
 ) -> None:
     found = run(etcds, f"{seed}-whole", LOSSES, tmp_path)
     results.losses(found)
-    assert any(one.stock for one in found), "stock lost nothing: the images are no power losses"
+    assert any(one.stock for one in found), "etcd alone lost nothing, so the images do not model a power loss"

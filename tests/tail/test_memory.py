@@ -1,6 +1,6 @@
-"""A log is read without being held: under a limit of anonymous memory, and with its peak measured.
+"""A WAL is read without loading it into memory. The tests limit anonymous memory and measure its peak.
 
-One of a gigabyte with large entries, and one with as many small ones as the time allows.
+They use a gigabyte of large entries, and as many small entries as time allows.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from tests.unit.etcd.wal_writer import Writer, field, number
 
 MIB = 1 << 20
 LIMIT = 160 * MIB
-"""Of anonymous memory, the interpreter's own and that of its libraries among it."""
+"""The limit on anonymous memory, including that of the interpreter and its libraries."""
 
 CHILD = """
 import resource, sys, threading, time
@@ -52,7 +52,7 @@ print(f"{time.monotonic() - began:.1f} s, {peak >> 10} MiB of anonymous memory a
 
 
 def write_log(folder: Path, segments: int) -> int:
-    """Segments of 64 MiB with entries of 1 MiB, chained; returns the last index."""
+    """Write chained 64 MiB segments with 1 MiB entries, and return the last index."""
     folder.mkdir(parents=True)
     crc, index = 0, 0
     for segment in range(segments):
@@ -81,7 +81,7 @@ def write_log(folder: Path, segments: int) -> int:
 
 
 def read_in_child(folder: Path, last: int, tail: int) -> str:
-    """What the child says of time and memory; it has read the log up to its last entry, so many of them as a tail."""
+    """Read the WAL in a child process, check its `last` index and `tail` length, and return its time and memory use."""
     here = Path(__file__).parent
     words = [sys.executable, "-c", CHILD, str(folder), str(LIMIT)]
     environment = {**os.environ, "PYTHONPATH": str(here.parents[1])}
@@ -104,7 +104,7 @@ def test_a_gigabyte(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("mib", [4, pytest.param(48, marks=pytest.mark.full)])
 def test_small_entries(tmp_path: Path, mib: int) -> None:
-    """Of some hundred bytes; the database is behind all of them, so that the place of each is kept."""
+    """Entries of a few hundred bytes. The database has applied none of them, so the position of each is kept."""
     folder = tmp_path / "member/wal"
     folder.mkdir(parents=True)
     last = log_made.write_log(folder, segments=2, size=mib * MIB, value=40, commits=True)

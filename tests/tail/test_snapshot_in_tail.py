@@ -1,4 +1,4 @@
-"""A snapshot whose record lies in the tail counts for etcd once the tail is committed: the database has to hold it."""
+"""etcd uses a snapshot recorded among uncommitted WAL entries once they are committed, so the database must include it."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from tests.tail.tail_host import PREDICTED, kept
 from tests.tail.tail_images import commit_below
 
 ENTRIES = 30
-"""After so many etcd makes a snapshot."""
+"""etcd takes a snapshot after this many entries."""
 
 
 def with_snapshot_in_tail(etcd: Etcd, data: Path, earlier: Path) -> int:
-    """Make such a member's data, and a copy of its database from before the snapshot. Returns the snapshot's index."""
+    """Create such a member's data and a copy of its database from before the snapshot. Return the snapshot's index."""
     with Cluster.of(etcd, data.with_name("cluster"), 1, "--snapshot-count", str(ENTRIES)) as cluster:
         [member] = cluster.members
         client = member.client()
         for number in range(ENTRIES + 10):
             client.call("kv/put", key=b64(b"%d" % number), value=b64(b"v"))
             if number == 0:
-                client.call("maintenance/defragment")  # it commits the database
+                client.call("maintenance/defragment")  # this commits the database
                 member.copy_database(earlier)
         until("a snapshot", lambda: "saved snapshot" in (member.folder / f"{member.name}.log").read_text())
         client.call("kv/put", key=b64(b"last"), value=b64(b"v"))
@@ -33,7 +33,9 @@ def with_snapshot_in_tail(etcd: Etcd, data: Path, earlier: Path) -> int:
     return index
 
 
-def test_it_is_kept_with_its_own_database_and_refused_with_an_older_one(etcds: list[Etcd], tmp_path: Path) -> None:
+def test_the_wal_is_committed_with_its_own_database_and_refused_with_an_older_one(
+    etcds: list[Etcd], tmp_path: Path
+) -> None:
     for etcd in etcds:
         own, older, earlier = (tmp_path / etcd.version / name for name in ("own", "older", "earlier.db"))
         index = with_snapshot_in_tail(etcd, own, earlier)
@@ -41,4 +43,4 @@ def test_it_is_kept_with_its_own_database_and_refused_with_an_older_one(etcds: l
         shutil.copyfile(earlier, older / "member/snap/db")
         with_own, with_older = kept(etcd, own), kept(etcd, older)
         assert with_own.word == PREDICTED, with_own.description
-        assert f"its tail holds the snapshot {index}" in with_older.refused, with_older.description
+        assert f"include snapshot {index}" in with_older.refused, with_older.description

@@ -1,4 +1,4 @@
-"""The stand-ins for docker and the node service, as far as they need no host."""
+"""The parts of the fake docker and node service that can be tested without a host."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ from lab.standins import containers, docker, docker_show, manifests, node_servic
 HOSTS = hosts_of(Spec(topology="static-pod"), 3)
 
 
-def test_both_shapes_of_the_manifest_say_the_same() -> None:
-    said = yaml.safe_load(pods.etcd_manifest(HOSTS[1]))
-    assert said == yaml.safe_load(pods.etcd_manifest(HOSTS[0]).replace(HOSTS[0].address, HOSTS[1].address))
-    container = said["spec"]["containers"][0]
+def test_both_manifest_layouts_are_equivalent() -> None:
+    parsed = yaml.safe_load(pods.etcd_manifest(HOSTS[1]))
+    assert parsed == yaml.safe_load(pods.etcd_manifest(HOSTS[0]).replace(HOSTS[0].address, HOSTS[1].address))
+    container = parsed["spec"]["containers"][0]
     assert container["args"] == ["#!/bin/sh\nset -o allexport\nsource /etc/etcd/etcd.conf\nexec etcd\n"]
-    # What the chapter does to find the address.
+    # The OpenShift 3.11 guide extracts the address this way.
     lines = [line for line in pods.etcd_manifest(HOSTS[1]).splitlines() if "https" in line]
     assert [line.split("/")[2] for line in lines] == [f"{HOSTS[1].address}:2379"]
 
 
-def test_a_folder_is_read_as_the_kubelet_reads_it(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_directory_is_read_as_the_kubelet_reads_it(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     text = pods.etcd_manifest(HOSTS[0])
     (tmp_path / "etcd.yaml").write_text(text)
     (tmp_path / ".hidden.yaml").write_text(text)
@@ -45,13 +45,13 @@ def test_a_folder_is_read_as_the_kubelet_reads_it(tmp_path: Path, capfd: pytest.
     (tmp_path / "poor").write_text("kind: Pod\napiVersion: v1\nmetadata: {}\n")
     found = manifests.read_folder(tmp_path)
     assert [re.sub(r"^(master-etcd|other)-.*", r"\1", pod.name) for pod in found] == ["master-etcd", "other"]
-    said = capfd.readouterr().err
-    assert said.count("Can't process manifest file") == 3
-    assert said.count("duplicate pod name") == 1
+    stderr = capfd.readouterr().err
+    assert stderr.count("Can't process manifest file") == 3
+    assert stderr.count("duplicate pod name") == 1
     assert manifests.read_folder(tmp_path / "absent") == []
 
 
-def test_a_pod_is_another_one_when_it_says_something_else(tmp_path: Path) -> None:
+def test_the_pod_uid_changes_with_content_but_not_comments(tmp_path: Path) -> None:
     path = tmp_path / "etcd.yaml"
     path.write_text(pods.etcd_manifest(HOSTS[0]))
     first = manifests.read(path)
@@ -67,13 +67,13 @@ def test_a_pod_is_another_one_when_it_says_something_else(tmp_path: Path) -> Non
     assert program.probe.command[-1] == "cluster-health"
 
 
-def test_back_off_doubles_up_to_its_most(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_back_off_doubles_up_to_its_maximum(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 1000.0
     monkeypatch.setattr("time.time", lambda: now)
     backoff = node_service.Backoff(10, 300)
     waits = []
     for _ in range(8):
-        left = backoff.left(now)  # it ends at once
+        left = backoff.left(now)  # the container exits at once
         waits.append(left)
         now += left
         backoff.started()
@@ -82,13 +82,13 @@ def test_back_off_doubles_up_to_its_most(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 class NoInotify:
-    """A kernel that has no instance left for us; it is asked for nothing else."""
+    """A libc with no inotify instances left."""
 
     def inotify_init1(self, flags: int) -> int:
         return -1
 
 
-def test_without_inotify_the_folder_is_read_again_after_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_inotify_the_directory_is_rescanned(monkeypatch: pytest.MonkeyPatch) -> None:
     waited: list[float] = []
     monkeypatch.setattr(ctypes, "CDLL", lambda *_, **__: NoInotify())
     monkeypatch.setattr(time, "sleep", waited.append)
@@ -97,27 +97,27 @@ def test_without_inotify_the_folder_is_read_again_after_a_while(monkeypatch: pyt
 
 
 class StopLoopError(Exception):
-    """The node service has waited as often as the test has something to say."""
+    """Raised to break out of the node service's main loop."""
 
 
-class AtOnce:
-    """A thread that has ended by the time it is started."""
+class SynchronousThread:
+    """A fake thread that runs its target synchronously."""
 
     def __init__(self, target: Callable[..., None], args: tuple[object, ...], daemon: bool) -> None:
         self.start = lambda: target(*args)
 
 
-class Recorded:
+class FakeWorker:
     """A worker that runs nothing."""
 
-    known: ClassVar[list[Recorded]] = []
+    known: ClassVar[list[FakeWorker]] = []
 
     def __init__(self, pod: manifests.Pod, timing: dict[str, object]) -> None:
         self.pod, self.unwanted, self.left = pod, Event(), False
         self.known.append(self)
 
     def start(self) -> None:
-        """It would run the pod."""
+        """Do nothing; a real worker would run the pod."""
 
     def end(self) -> None:
         self.unwanted.set()
@@ -130,29 +130,29 @@ class Recorded:
         return True
 
 
-@pytest.mark.parametrize("heard", [True, False], ids=["an API answers", "no API since its start"])
-def test_a_move_that_no_event_told_is_noticed_when_the_folder_is_read_again(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, heard: bool
+@pytest.mark.parametrize("api_responds", [True, False], ids=["API server responds", "no API server since startup"])
+def test_a_rescan_notices_a_move_without_an_event(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, api_responds: bool
 ) -> None:
-    """As when an event is lost, or was before the service watched: at the latest after 20 s.
+    """If an event is lost or precedes the watch, the rescan notices the move within 20 s.
 
-    Without an API its containers are left alone.
+    Without an API server, the pod's containers are left running.
     """
     manifest, waited = tmp_path / "etcd.yaml", list[float]()
     manifest.write_text(pods.etcd_manifest(HOSTS[0]))
-    monkeypatch.setattr(Recorded, "known", [])
+    monkeypatch.setattr(FakeWorker, "known", [])
     monkeypatch.setattr(node_service, "FOLDER", tmp_path)
-    monkeypatch.setattr(node_service, "Worker", Recorded)
+    monkeypatch.setattr(node_service, "Worker", FakeWorker)
     monkeypatch.setattr(node_service.containers, "SOCKET", tmp_path)
     monkeypatch.setattr(node_service.containers, "STATE", tmp_path / "none")
     monkeypatch.setattr(node_service.node_exec, "serve", lambda: None)
 
     def keep(wanted: object, ready: Event) -> None:
-        if heard:
+        if api_responds:
             ready.set()
 
     monkeypatch.setattr(node_service.node_mirror, "keep", keep)
-    monkeypatch.setattr(threading, "Thread", AtOnce)
+    monkeypatch.setattr(threading, "Thread", SynchronousThread)
 
     def wait(self: object, seconds: float) -> None:
         waited.append(seconds)
@@ -164,9 +164,9 @@ def test_a_move_that_no_event_told_is_noticed_when_the_folder_is_read_again(
     monkeypatch.setattr(ctypes, "CDLL", lambda *_, **__: NoInotify())
     with pytest.raises(StopLoopError):
         node_service.main()
-    assert [(one.unwanted.is_set(), one.left) for one in Recorded.known] == [(True, not heard)]
-    # What is being ended is looked after more often, and so is the folder until an API has answered.
-    assert waited == [20 if heard else 2, 0.5]
+    assert [(one.unwanted.is_set(), one.left) for one in FakeWorker.known] == [(True, not api_responds)]
+    # The service polls more often while a pod is stopping, and until an API server has responded.
+    assert waited == [20 if api_responds else 2, 0.5]
 
 
 def test_an_env_file_is_read_as_docker_reads_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -187,7 +187,7 @@ def test_an_env_file_is_read_as_docker_reads_it(tmp_path: Path, monkeypatch: pyt
     assert caught.value.code == 125
 
 
-def test_options_as_docker_takes_them() -> None:
+def test_options_are_parsed_as_docker_does() -> None:
     flags, values = "a,all q,quiet", "f,filter n,last t,time"
     given, rest = docker_show.options_of(
         ["-aq", "--filter", "x=1", "-fy=2", "--filter=z", "-n3", "name"], flags, values
@@ -201,7 +201,7 @@ def test_options_as_docker_takes_them() -> None:
             docker_show.options_of(words, flags, values)
 
 
-def test_what_a_container_is_found_by_and_shown_as(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_container_filters_and_templates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(containers, "STATE", tmp_path)
     one = containers.Container("ab" * 32, "etcd_container", "etcd", ["etcd", "a b"], {}, 0.0, {"x/y": "1"})
     one.place.mkdir()
@@ -221,7 +221,7 @@ def test_what_a_container_is_found_by_and_shown_as(tmp_path: Path, monkeypatch: 
         docker_show._matches(one, "nonsense=1")
 
 
-def test_a_log_with_the_times_of_its_lines(
+def test_logs_with_timestamps(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfdbinary: pytest.CaptureFixture[bytes]
 ) -> None:
     monkeypatch.setattr(docker_show.containers, "STATE", tmp_path)
@@ -253,7 +253,7 @@ def test_topologies_in_containers() -> None:
     assert "masters" not in yaml.safe_load(inventory.text(state.Record(Spec(topology="container"), 3, "/")))
 
 
-def test_a_lab_of_another_version_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lab_from_another_version_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REQUORUM_LAB_STATE", str(tmp_path))
     record = state.Record(Spec(), 7, "/")
     record.save()
@@ -265,7 +265,7 @@ def test_a_lab_of_another_version_is_named(tmp_path: Path, monkeypatch: pytest.M
 
 
 def test_a_move_is_noticed_at_once(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """By inotify; the rescan comes after seconds, as the kubelet's does."""
+    """inotify reports the move, well before the next rescan."""
     (tmp_path / "pods").mkdir()
     (tmp_path / "etcd.yaml").touch()
     monkeypatch.setattr(node_service, "FOLDER", str(tmp_path / "pods"))

@@ -1,4 +1,4 @@
-"""The texts of a lab with Flannel, and what its stand-in makes of a command line."""
+"""The files of a lab with Flannel, and the fake flanneld's flag parsing."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ def flanneld() -> ModuleType:
     return module
 
 
-def test_etcd_serves_the_v2_api_to_flannel_alone() -> None:
+def test_the_v2_api_is_enabled_only_with_flannel() -> None:
     for spec, line in ((Spec(flannel=True), "\nETCD_ENABLE_V2=true\n"), (Spec(), "\n#ETCD_ENABLE_V2=true\n")):
         hosts = hosts_of(spec, 7)
         assert line in etcd_files.conf(spec, hosts, hosts[0])
 
 
-def test_hosts_without_stand_ins_have_no_python() -> None:
+def test_hosts_without_fakes_have_no_python() -> None:
     assert "python3" not in rootfs.packages("external")
     assert rootfs.packages("external", flannel=True) == rootfs.packages("colocated")
 
 
-def test_one_host_after_the_other_has_another_shape() -> None:
+def test_successive_hosts_get_different_config_formats() -> None:
     hosts = hosts_of(Spec(flannel=True), 7)
     quoted, bare, old = (flannel.conf(hosts, host) for host in hosts)
     assert '\nFLANNEL_ETCD_ENDPOINTS="https://etcd-0.example.com:2379,https://etcd-1' in quoted
@@ -43,11 +43,11 @@ def test_one_host_after_the_other_has_another_shape() -> None:
     assert not old.endswith("\n")
 
 
-def test_flags_as_go_reads_them(flanneld: ModuleType) -> None:
-    said = flanneld.options_from(["--etcd-endpoints=https://a:2379", "-etcd-prefix", "/net", "-iface=10.0.0.1"])
-    assert (said["etcd-endpoints"], said["etcd-prefix"]) == ("https://a:2379", "/net")
-    assert said["subnet-file"] == "/run/flannel/subnet.env"
-    assert flanneld.address_of(said["iface"]) == "10.0.0.1"
+def test_flags_are_parsed_as_go_does(flanneld: ModuleType) -> None:
+    options = flanneld.options_from(["--etcd-endpoints=https://a:2379", "-etcd-prefix", "/net", "-iface=10.0.0.1"])
+    assert (options["etcd-endpoints"], options["etcd-prefix"]) == ("https://a:2379", "/net")
+    assert options["subnet-file"] == "/run/flannel/subnet.env"
+    assert flanneld.address_of(options["iface"]) == "10.0.0.1"
     assert flanneld.address_of("lo") == "127.0.0.1"
     for words in (["--nonsense"], ["word"]):
         with pytest.raises(ValueError, match="flag provided but not defined"):

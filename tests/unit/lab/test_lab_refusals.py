@@ -1,4 +1,4 @@
-"""What the lab refuses, in a sentence, and what it leaves behind then: nothing."""
+"""When the lab refuses a command, it gives a one-sentence reason and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import pytest
 from lab import Lab, LabError, Spec, cli, inotify, machine, requirements, rootfs, saved, state
 from lab.spec import Host
 
-ROOT_ONLY = "lab: The lab must be run as root: it boots hosts, mounts file systems and makes a bridge."
+ROOT_ONLY = "lab: The lab must be run as root: it boots hosts, mounts file systems and creates a bridge."
 
 
 @pytest.mark.parametrize("words", [["rehearse"], ["status"], ["check"], ["up"], ["install"]], ids=" ".join)
-def test_without_root_one_sentence_is_said(
+def test_without_root_only_the_reason_is_printed(
     words: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Nothing of root's is touched before: the lock of this machine cannot be opened, either."""
+    """The check comes before any access to root's files, including the machine-wide lock."""
 
     def locked(*arguments: object, **options: object) -> None:
         raise PermissionError(13, "Permission denied", str(state.MACHINE_LOCK))
@@ -30,7 +30,7 @@ def test_without_root_one_sentence_is_said(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_what_only_root_may_read_is_said_so(
+def test_a_permission_error_without_root_is_explained(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def load(name: str) -> None:
@@ -45,7 +45,7 @@ def test_what_only_root_may_read_is_said_so(
         cli.main(["heal"])
 
 
-def test_a_lab_that_is_refused_for_want_of_room_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lab_refused_for_lack_of_resources_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*arguments: object) -> None:
         raise LabError("no room")
 
@@ -62,15 +62,15 @@ def test_a_lab_that_is_refused_for_want_of_room_leaves_nothing(tmp_path: Path, m
     assert list((tmp_path / "labs").iterdir()) == []
 
 
-def test_a_host_that_goes_off_while_it_is_asked_is_told_as_off(
+def test_status_reports_a_host_that_powers_off_meanwhile_as_off(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Another host of the lab is asked all the same, and so is every other lab."""
+    """The other hosts of that lab, and all other labs, are still reported."""
     monkeypatch.setenv("REQUORUM_LAB_STATE", str(tmp_path))
     monkeypatch.setattr(requirements, "forbidden", lambda: None)
     for number, name in enumerate(("alpha", "beta")):
         state.Record(Spec(name=name), number, "/").save()
-    on = [True]  # alpha's first host is on at the first look only
+    on = [True]  # alpha's first host is on only for the first query
 
     def is_on(record: state.Record, host: Host) -> bool:
         return on.pop() if on else (record.spec.name, host.short) != ("alpha", "etcd-0")
@@ -88,9 +88,9 @@ def test_a_host_that_goes_off_while_it_is_asked_is_told_as_off(
     shown = capsys.readouterr().out.splitlines()
     assert [line.split("  ")[-1] for line in shown if line.startswith("  etcd-0")] == [
         "without power",
-        "on; etcd.service active/running; answers linearizable reads",
+        "on; etcd.service active/running; serves linearizable reads",
     ]
-    assert len([line for line in shown if "answers linearizable reads" in line]) == 5
+    assert len([line for line in shown if "serves linearizable reads" in line]) == 5
 
 
 @pytest.mark.parametrize(
@@ -98,11 +98,11 @@ def test_a_host_that_goes_off_while_it_is_asked_is_told_as_off(
     ["/etc/etcd", "/etc/etcd/", "/usr/lib", "/proc/etcd", "/run/etcd", "/tmp/etcd", "/sys/x", "/dev/shm", "/boot/etcd",
      "/var/lib", "/var/log/etcd", "/var/run/etcd", "/var/lib/dpkg", "/var/lib/requorum/etcd", "/backup/etcd", "/./etc/x"],
 )  # fmt: skip
-def test_a_place_of_others_is_none_for_data(path: str) -> None:
-    with pytest.raises(LabError, match="data_dir .*: (no place for data|an absolute path)"):
+def test_a_reserved_data_directory_is_rejected(path: str) -> None:
+    with pytest.raises(LabError, match="data_dir .*: (reserved for other uses|must be an absolute path)"):
         Spec(data_dir=path).validate()
 
 
 @pytest.mark.parametrize("path", ["/var/lib/etcd", "/var/lib/etcd/", "/var/lib/etcd/data", "/srv/etcd", "/data/etcd"])
-def test_a_place_for_data(path: str) -> None:
+def test_an_ordinary_data_directory_is_accepted(path: str) -> None:
     Spec(data_dir=path).validate()

@@ -1,4 +1,4 @@
-"""What the lab writes, without hosts."""
+"""The lab's generated files and messages, tested without hosts."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_hosts_follow_from_the_spec() -> None:
     assert hosts_of(Spec(etcd_names="other"), 7)[1].etcd_name == "m1"
 
 
-def test_every_wrong_field_is_named_at_once() -> None:
+def test_all_invalid_fields_are_reported_together() -> None:
     wrong = Spec(name="A b", members=2, user="bob", ssh_port=2379, data_dir="/", topology="pods", release="sid")
     with pytest.raises(LabError) as caught:
         wrong.validate()
@@ -50,12 +50,12 @@ def test_every_wrong_field_is_named_at_once() -> None:
 
 
 @pytest.mark.parametrize("path", ["var/lib/etcd", "/var", "/var/../etc", "/var/lib/e tcd", ""])
-def test_data_directories_that_would_be_dangerous(path: str) -> None:
+def test_dangerous_data_directories_are_rejected(path: str) -> None:
     with pytest.raises(LabError, match="data_dir"):
         Spec(data_dir=path).validate()
 
 
-def test_etcd_conf_has_the_installers_shape() -> None:
+def test_etcd_conf_has_the_installers_layout() -> None:
     spec = Spec()
     hosts = hosts_of(spec, 3)
     text = etcd_files.conf(spec, hosts, hosts[1])
@@ -75,7 +75,7 @@ def test_quoted_values() -> None:
     assert all(line.endswith('"') and '="' in line for line in lines if line.startswith("ETCD_"))
 
 
-def test_shapes_of_exec_start() -> None:
+def test_forms_of_exec_start() -> None:
     assert 'ExecStart=/bin/bash -c "GOMAXPROCS=$(nproc) exec /usr/bin/etcd"\n' in etcd_files.unit(Spec())
     assert "ExecStart=/usr/bin/etcd\n" in etcd_files.unit(Spec(exec_start="plain"))
     rhel = Spec(exec_start="rhel", release="bullseye")
@@ -88,12 +88,12 @@ def test_shapes_of_exec_start() -> None:
 
 
 @pytest.mark.parametrize("release", ["bookworm", "trixie"])
-def test_flags_beside_their_variables_are_for_etcd_before_3_4(release: str) -> None:
+def test_flags_that_repeat_variables_require_etcd_before_3_4(release: str) -> None:
     with pytest.raises(LabError, match=f"etcd of {release} refuses flags that repeat variables"):
         Spec(exec_start="rhel", release=release).validate()
 
 
-def test_masters_are_hosts_of_etcd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_colocated_masters_are_the_etcd_hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REQUORUM_LAB_STATE", str(tmp_path))
     record = state.Record(spec=Spec(topology="colocated"), network=9, root="/nowhere")
     written = yaml.safe_load(inventory.text(record))
@@ -102,39 +102,39 @@ def test_masters_are_hosts_of_etcd(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert "masters" not in yaml.safe_load(inventory.text(state.Record(Spec(), 9, "/nowhere")))
 
 
-def test_only_masters_have_a_python(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The runbook may not need one; a host of etcd alone keeps its root file system."""
+def test_only_masters_have_python(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The runbook must work without Python on the hosts, so etcd-only hosts get a root file system without it."""
     monkeypatch.setenv("REQUORUM_LAB_STATE", str(tmp_path))
     assert "python3" not in rootfs.packages("external")
     assert "python3" in rootfs.packages("colocated")
     assert rootfs.path_of("bookworm") != rootfs.path_of("bookworm", "colocated")
 
 
-def test_master_config_has_the_installers_shapes() -> None:
+def test_master_config_has_the_installers_layouts() -> None:
     lab = Record(Spec(topology="colocated"), 3, "/")
     template, yedit = (masters.config(lab, host) for host in lab.hosts[:2])
     assert "  urls:\n    - https://master-0.example.com:2379\n" in template
     assert "  urls:\n  - https://master-1.example.com:2379\n  - https://master-0.example.com:2379\n" in yedit
-    for said in map(yaml.safe_load, (template, yedit)):
-        info = said["etcdClientInfo"]
+    for parsed in map(yaml.safe_load, (template, yedit)):
+        info = parsed["etcdClientInfo"]
         assert (info["ca"], info["certFile"]) == ("master.etcd-ca.crt", "master.etcd-client.crt")
-        assert said["servingInfo"]["bindAddress"] == "0.0.0.0:8443"
+        assert parsed["servingInfo"]["bindAddress"] == "0.0.0.0:8443"
 
 
-def test_masters_apart_name_the_members_each_in_an_order_of_its_own() -> None:
+def test_separate_masters_list_the_members_in_different_orders() -> None:
     lab = Record(Spec(masters=2, nodes=1, flannel=True), 3, "/")
     assert [host.short for host in lab.machines] == ["etcd-0", "etcd-1", "etcd-2", "master-0", "master-1", "node-0"]
     assert [host.short for host in lab.masters] == ["master-0", "master-1"]
     assert lab.with_flannel == lab.beside
     assert len({host.address for host in lab.machines}) == 6
-    said = [yaml.safe_load(masters.config(lab, host)) for host in lab.masters]
-    urls = [[url.split("/")[2].split(".")[0] for url in one["etcdClientInfo"]["urls"]] for one in said]
+    parsed = [yaml.safe_load(masters.config(lab, host)) for host in lab.masters]
+    urls = [[url.split("/")[2].split(".")[0] for url in one["etcdClientInfo"]["urls"]] for one in parsed]
     assert urls == [["etcd-0", "etcd-1", "etcd-2"], ["etcd-1", "etcd-2", "etcd-0"]]
     assert "masters:\n  hosts:\n    master-0.example.com: {address: 10.213.3.13}\n" in inventory.text(lab)
     assert "nodes:\n  hosts:\n    node-0.example.com: {address: 10.213.3.15}\n" in inventory.text(lab)
-    with pytest.raises(LabError, match="beside the cluster are of topology 'external'"):
+    with pytest.raises(LabError, match="client-only hosts require topology 'external'"):
         Spec(topology="colocated", masters=1).validate()
-    with pytest.raises(LabError, match="they have Flannel alone"):
+    with pytest.raises(LabError, match="nodes run only Flannel"):
         Spec(nodes=1).validate()
 
 
@@ -186,7 +186,7 @@ def test_a_record_survives_writing_and_reading(tmp_path: Path, monkeypatch: pyte
     assert state.all_names() == ["other"]
 
 
-def test_what_was_never_recorded_is_forgotten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lab_directory_without_a_record_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("REQUORUM_LAB_STATE", str(tmp_path))
     state.directory_of("early").mkdir(parents=True)
     assert state.forget_unmade("early")
@@ -195,7 +195,7 @@ def test_what_was_never_recorded_is_forgotten(tmp_path: Path, monkeypatch: pytes
 
 
 @pytest.mark.parametrize("words", [["ssh", "etcd-0"], ["down"], ["restore", "x"], ["break", "--hosts=a", "--how=dead"]])
-def test_an_unknown_lab_is_said_plainly(
+def test_an_unknown_lab_is_reported(
     words: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("REQUORUM_LAB_STATE", str(tmp_path))
@@ -203,17 +203,17 @@ def test_an_unknown_lab_is_said_plainly(
     assert "there is no lab 'lab' (labs here: none); run: python -m lab up" in capsys.readouterr().err
 
 
-def test_one_sentence_says_what_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_requirements_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(requirements.os, "geteuid", lambda: 1000)
     assert requirements.missing() == (
-        "The lab must be run as root: it boots hosts, mounts file systems and makes a bridge."
+        "The lab must be run as root: it boots hosts, mounts file systems and creates a bridge."
     )
     monkeypatch.setattr(requirements, "impossible", lambda: None)
     monkeypatch.setattr(requirements.shutil, "which", lambda program: None if program == "mmdebstrap" else "/bin/it")
     monkeypatch.setattr(requirements, "KEYRING", Path("/"))
     assert requirements.missing() == "Not installed here: mmdebstrap; run: python -m lab install"
     monkeypatch.setattr(requirements.shutil, "which", lambda program: None if program in ("ip", "apt-get") else "/it")
-    sentence = "Not installed here: iproute2; there is no apt-get here that could install it"
+    sentence = "Not installed here: iproute2; apt-get is not available, so install it manually"
     assert requirements.missing() == sentence
     with pytest.raises(LabError, match=sentence):
         requirements.install()
@@ -237,10 +237,10 @@ def test_where_no_lab_can_run_nothing_is_installed(
 
 
 @pytest.mark.parametrize(("allowed", "hosts", "enough"), [(12, 2, True), (11, 2, False), (0, 1, False), (0, 0, True)])
-def test_hosts_are_refused_where_the_kernel_has_no_room_for_them(
+def test_hosts_are_refused_without_enough_inotify_instances(
     tmp_path: Path, allowed: int, hosts: int, enough: bool
 ) -> None:
-    """In a user namespace with a limit of its own: its count begins at nothing, and nobody else is in it."""
+    """A new user namespace has its own limit and starts with no instances in use."""
     script = (
         "import pathlib, sys; from lab import LabError, inotify, state\n"
         "state.MACHINE_LOCK = pathlib.Path(sys.argv[2])\n"
@@ -257,9 +257,9 @@ def test_hosts_are_refused_where_the_kernel_has_no_room_for_them(
     if enough:
         assert done.stdout == ""
         return
-    room = f"no room for {hosts} more host{'s' if hosts > 1 else ''}: they need {hosts * 6} inotify instances"
+    room = f"no room for {hosts} more host{'s' if hosts > 1 else ''}: {hosts * 6} inotify instances are needed"
     assert done.stdout.startswith(room)
-    assert f"{allowed} are free" in done.stdout
+    assert f"only {allowed} of the " in done.stdout
     assert "sysctl -w fs.inotify.max_user_instances=" in done.stdout
 
 
@@ -272,12 +272,12 @@ def test_lost_writes_are_found(tmp_path: Path) -> None:
     writes = writer.read(path)
     assert writes == [kept, unknown, lost]
     held = {b"/a": KeyValue(b"1", 5, 5, 1)}
-    assert writer.missing(writes, held) == ["/c: acknowledged at revision 7 by 192.0.2.1, not there"]
+    assert writer.missing(writes, held) == ["/c: acknowledged at revision 7 by 192.0.2.1, but missing"]
     held[b"/c"] = KeyValue(b"other", 7, 7, 1)
     assert len(writer.missing(writes, held)) == 1
 
 
-def test_changes_are_told_in_words() -> None:
+def test_fingerprint_changes_are_described() -> None:
     before = {"etcd-0": {"boot": "a", "/etc/x": "f 644"}, "etcd-1": {"power": "off"}}
     after = {"etcd-0": {"boot": "a", "/etc/y": "f 600"}, "etcd-1": {"power": "off"}}
     assert checksums.changes(before, before) == []
