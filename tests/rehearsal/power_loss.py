@@ -94,7 +94,7 @@ def index_of_last_entry_with(data: Path, text: bytes) -> int:
 
 def assert_tail_kept(done: Done) -> None:
     """The survivor's log had entries above its commit index, so that step 41 has tried them on a copy."""
-    found = re.search(r"candidate \S+: last entry (\d+) of term \d+, commit index (\d+)", done.output)
+    found = re.search(r"Candidate \S+: last entry (\d+) of term \d+, commit index (\d+)", done.flat)
     assert found, done.output
     assert int(found[1]) > int(found[2]), found[0]
 

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from lab import Lab, disks, saved, wait
 from lab.writer import Write
+from requorum.plugin.layout import flatten
 from tests.rehearsal.runbook_runs import (
     PROJECT,
     Done,
@@ -146,7 +147,7 @@ def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callabl
         assert noted.exists(), f"the script of the change did not begin:\n{first.stdout}"
         came = noted.read_text(encoding="utf-8")
     if how in FULL:
-        _assert_told_of_full_disk(lab, first, point.host if how == "disk-full" else "the machine that runs this")
+        _assert_told_of_full_disk(lab, first, point.host if how == "disk-full" else "the control node")
     again = run(lab, reports=folder / "elsewhere" if how == "elsewhere" else reports)
     _assert_ended(first, again)
     assert_whole(lab, writes)
@@ -168,8 +169,8 @@ def _assert_told_of_full_disk(lab: Lab, first: subprocess.CompletedProcess[str],
     """What did not need the room went well; whatever stopped the run says which disk, what was changed, what to do."""
     if first.returncode == 0:
         return
-    for words in (f"on {where} is full", "changed:", "make room"):
-        assert words in first.stdout, f"expected {words!r} in:\n{first.stdout}"
+    for words in (f"on {where} is full", "changed:", "First free disk space on"):
+        assert words in flatten(first.stdout), f"expected {words!r} in:\n{first.stdout}"
 
 
 @contextmanager
