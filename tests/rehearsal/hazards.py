@@ -1,6 +1,6 @@
-"""What the hazard tests share: runs that must leave every host as it was, and what is done to hosts for them.
+"""Shared by the hazard rehearsals: assertions on the outcome of a run, and ways to damage hosts.
 
-Each test of `test_hazards_*.py` is a row of `docs/hazards.md`.
+Each test in `test_hazards_*.py` covers a row of docs/design/hazards.md.
 """
 
 from __future__ import annotations
@@ -23,23 +23,28 @@ from lab.writer import Write
 from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, left_behind, run, state, written
 
 LOST = ["etcd-1", "etcd-2"]
-"""The hosts that a hazard of three members takes away; etcd-0 is left."""
-
+"""The hosts that are lost in a three-member cluster. etcd-0 survives."""
 
 ASIDE = "mv --backup=numbered -T /var/lib/etcd/member /var/lib/etcd/openshift-backup-member"
-"""How the advice moves a member's data out of the way."""
+"""The command that the advice gives for moving a member's data aside."""
 
 LATER = 100
-"""So many keys were written after etcd-4 had been stopped."""
+"""The number of keys that `stale_runs` writes after it has stopped etcd-4."""
 
-CHANGED_NOTHING = "nothing was changed"
+CHANGED_NOTHING = "Nothing was changed."
 
 FAILED_STEP = re.compile(
-    r"^\w+ does not hold on .+\n  expected: .+\n(?:.*\n)*?  found: .+\n(?:.*\n)*?  changed: .+\n  next: .*(?:\n {12}.+)*",
+    r"^The \w+ failed on .+\n  expected: .+\n(?:.*\n)*?  found: .+\n(?:.*\n)*?"
+    r"  changed: .+\n(?: {12}.+\n)*  next: .*(?:\n {12}.+)*",
     re.MULTILINE,
 )
-BEFORE_ANY_STEP = re.compile(r"^refused   .+: expected .+; found (?:.*\n)*?next {6}.+", re.MULTILINE)
-"""How a refusal is told, from its first word to what to do next: by a step, or by the survey."""
+"""The failure block of a step, from its heading to the end of its advice."""
+
+BEFORE_ANY_STEP = re.compile(
+    r"^reason    The survey of .+\n(?:.*\n)*? +Expected: (?:.*\n)*? +Found: (?:.*\n)*?next {6}.+(?:\n {10}.+)*",
+    re.MULTILINE,
+)
+"""The reason and the advice in the last block, when the survey itself failed."""
 
 
 def refused(
@@ -51,10 +56,13 @@ def refused(
     by_itself: Sequence[str] = (),
     of_all: bool = False,
 ) -> Done:
-    """The runbook says no, in these words, and changes nothing: no file, process or member is another afterwards.
+    """Run the runbook and assert that it refuses and changes no file, process or member.
 
-    Not compared is what the test says changes `by_itself`: how its names begin in lab/checksums.py. `of_all`: what is found
-    is so of every host, and none is named. `verdict` is empty where the survey itself is refused.
+    Args:
+        verdict: empty if the survey itself fails.
+        says: phrases that the output must contain.
+        by_itself: prefixes of the entries (see lab/checksums.py) that change on their own and are not compared.
+        of_all: the problem concerns every host, so the refusal need not name one.
     """
     before = lab.checksums()
     done = run(lab, inventory=inventory)
@@ -67,16 +75,17 @@ def refused(
 
 
 def assert_says_where_and_what_next(lab: Lab, done: Done, *, of_all: bool = False) -> None:
-    """Each reason has what was expected and what was found, a host (unless it is so `of_all`), and what to do next."""
-    told = FAILED_STEP.findall(done.output) or BEFORE_ANY_STEP.findall(done.output)
-    assert told, done.output
-    for reason in told:
-        assert re.search(r"^ *next:? +\S", reason, re.MULTILINE), f"nothing to do is said:\n{reason}"
+    """Assert that each failure shows what was expected and found, a host (unless `of_all`), and what to do next."""
+    reasons = FAILED_STEP.findall(done.output) or BEFORE_ANY_STEP.findall(done.output)
+    assert reasons, done.output
+    for reason in reasons:
+        # The pointer to the troubleshooting page does not count as advice.
+        assert re.search(r"^ *next:? +(?!Look up )\S", reason, re.MULTILINE), f"no advice is given:\n{reason}"
         assert of_all or any(host.name in reason for host in lab.machines), f"no host is named:\n{reason}"
 
 
 def may_go_on(lab: Lab, says: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
-    """The quorum is lost, said in these words; the runbook's preconditions hold, and looking changes nothing."""
+    """Assert that `--preconditions` reports lost quorum, passes, prints the phrases in `says` and changes nothing."""
     before = lab.checksums()
     done = run(lab, "--preconditions", inventory=inventory)
     assert checksums.changes(before, lab.checksums()) == []
@@ -85,9 +94,9 @@ def may_go_on(lab: Lab, says: Iterable[str] = (), *, inventory: Path | None = No
 
 
 def recovers(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventory: Path | None = None) -> Done:
-    """The quorum is lost, said in these words; every host is a member in the end, and no acknowledged write is missing."""
+    """Assert that a run recovers from lost quorum and prints `says`, with every member back and no write lost."""
     done, members = run(lab, inventory=inventory), len(lab.hosts)
-    says = [*says, f"{members} of {members} members"]
+    says = [*says, f"{members} of {members} members are healthy"]
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert_whole(lab, writes)
     assert left_behind(lab) == []
@@ -95,7 +104,7 @@ def recovers(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventor
 
 
 def healthy(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> Done:
-    """There is nothing to do, said in these words, and nothing is changed."""
+    """Assert that a run finds the cluster healthy, prints the phrases in `says` and changes nothing."""
     before = lab.checksums()
     done = run(lab, inventory=inventory)
     assert checksums.changes(before, lab.checksums()) == []
@@ -104,12 +113,12 @@ def healthy(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> 
 
 
 def assert_never_forced(done: Done) -> None:
-    """The run recovered with the quorum: nothing was forced."""
+    """Assert that the run used the existing quorum and did not force a new cluster."""
     assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
 
 
 def holding(lab: Lab, name: str, then: Callable[[], None]) -> list[Write]:
-    """200 keys are written, all acknowledged; then `then` makes the state called `name`. Returns the writes."""
+    """Write 200 acknowledged keys, call `then`, and save the result as the state `name`. Return the writes."""
 
     def make() -> list[Write]:
         writes = written(lab)
@@ -120,12 +129,12 @@ def holding(lab: Lab, name: str, then: Callable[[], None]) -> list[Write]:
 
 
 def whole(lab: Lab) -> list[Write]:
-    """A healthy cluster with 200 keys."""
+    """Bring up a healthy cluster with 200 keys, and return the writes."""
     return holding(lab, "whole", lambda: None)
 
 
 def edited(lab: Lab, to: Path, *changes: tuple[str, str]) -> Path:
-    """The lab's inventory with each first text replaced by the second, written to `to`."""
+    """Write a copy of the lab's inventory to `to` with each (old, new) replacement applied, and return that path."""
     text = lab.inventory_path.read_text(encoding="utf-8")
     for old, new in changes:
         assert old in text, text
@@ -135,27 +144,27 @@ def edited(lab: Lab, to: Path, *changes: tuple[str, str]) -> Path:
 
 
 def naming_survivor(lab: Lab, to: Path, survivor: str, more: str = "") -> Path:
-    """The lab's inventory with this host for its survivor, and further lines, written to `to`."""
+    """Write a copy of the lab's inventory that sets the survivor and adds the lines in `more`. Return its path."""
     return edited(lab, to, ("  survivor: auto\n", f"  survivor: {lab.host(survivor).name}\n{more}"))
 
 
 def line_of(lab: Lab, host: str) -> str:
-    """The host's line in the lab's inventory."""
+    """Return the host's line in the lab's inventory."""
     where = lab.host(host)
     return f"{where.name}: {{address: {where.address}}}"
 
 
 def stop(lab: Lab, hosts: Sequence[str | Host]) -> None:
-    """Stop etcd, on all of these at once, and let systemd forget how often it failed.
+    """Stop etcd on these hosts in parallel, and reset systemd's failure count.
 
-    One that led, and whose peers have lost power, does not end by itself (docs/adr/0010-etcd-is-helped-to-stop.md).
+    A leader whose peers have lost power does not exit on SIGTERM, so it is killed after a timeout.
     """
     script = "timeout 20 systemctl stop etcd || systemctl kill -s KILL etcd; systemctl stop etcd"
     in_parallel(lambda host: lab.run(host, f"{script}; systemctl reset-failed etcd || true"), hosts)
 
 
 def start(lab: Lab, hosts: Sequence[str | Host]) -> None:
-    """Start etcd, on all of these at once, and do not wait for it."""
+    """Start etcd on these hosts in parallel, without waiting for it."""
     in_parallel(lambda host: lab.run(host, "systemctl reset-failed etcd; systemctl start --no-block etcd"), hosts)
 
 
@@ -167,7 +176,7 @@ def empty(lab: Lab, hosts: Sequence[str | Host]) -> None:
 
 
 def found_a_cluster(lab: Lab, hosts: Sequence[str | Host]) -> None:
-    """Emptied hosts found a cluster under the old IDs: etcd is stopped on all others, then started on these."""
+    """Stop etcd everywhere, then empty these hosts and let them bootstrap a new cluster with the old IDs."""
     stop(lab, lab.hosts)
     empty(lab, hosts)
     start(lab, hosts)
@@ -175,9 +184,9 @@ def found_a_cluster(lab: Lab, hosts: Sequence[str | Host]) -> None:
 
 
 def stale_runs(lab: Lab) -> list[Write]:
-    """Of five members etcd-0 holds the most and is stopped, etcd-4 is behind and runs; the others are emptied.
+    """Leave etcd-0 stopped with the newest data, etcd-4 running with older data, and the other three emptied.
 
-    Returns every write, the LATER ones last.
+    Return every write. The last `LATER` of them are the ones that etcd-4 lacks.
     """
 
     def make() -> list[Write]:
@@ -194,13 +203,13 @@ def stale_runs(lab: Lab) -> list[Write]:
 
 
 def write_conf(lab: Lab, host: str | Host, variable: str, value: str) -> None:
-    """Set one variable of a host's etcd.conf, which must be there."""
+    """Change a variable that is already set in a host's etcd.conf."""
     path = "/etc/etcd/etcd.conf"
     lab.run(host, f"grep -q '^{variable}=' {path} && sed -i 's|^{variable}=.*|{variable}={value}|' {path}")
 
 
 def wait_state(lab: Lab, host: str, wanted: str, within: float = 30) -> None:
-    """Wait until systemd says of etcd that it is in a state (ActiveState)."""
+    """Wait until the ActiveState of etcd's unit is `wanted`."""
     show = "systemctl show --property=ActiveState --value etcd"
     wait.until(lambda: lab.run(host, show).stdout.strip() == wanted, f"etcd on {host} is {wanted}", within)
 
@@ -213,24 +222,27 @@ def put(lab: Lab, host: str, path: str, text: str, *, owner: str = "root:root", 
 
 
 def put_other_etcd(lab: Lab, hosts: Iterable[str], version: str = "3.5.16") -> None:
-    """Another etcd comes first in the path of each host, with an etcdctl, as of a package: a stand-in that never starts."""
-    says = f'#!/bin/sh\n[ "$1" = --version ] && exec echo "etcd Version: {version}"\necho panic: another etcd >&2; exit 1\n'
+    """Put a fake etcd of another version first in each host's PATH, with an etcdctl, as a package would.
+
+    The fake reports its version and fails to start.
+    """
+    script = f'#!/bin/sh\n[ "$1" = --version ] && exec echo "etcd Version: {version}"\necho panic: another etcd >&2; exit 1\n'
     ctl = "for at in /usr/bin/etcdctl /var/lib/openshift-images/etcd/usr/bin/etcdctl; do [ ! -x $at ] || break; done"
     for host in hosts:
-        put(lab, host, "/usr/local/bin/etcd", says, mode="0755")
+        put(lab, host, "/usr/local/bin/etcd", script, mode="0755")
         lab.run(host, f"{ctl}; ln -sf $at /usr/local/bin/etcdctl")
         assert lab.run(host, "type -P etcd").stdout == "/usr/local/bin/etcd\n"
 
 
 def take_port(lab: Lab, host: str, port: int) -> None:
-    """Another process than etcd listens on a port of a host, though connections of etcd linger there (TIME_WAIT)."""
+    """Make another process listen on a port, even if etcd's old connections are still in TIME_WAIT there."""
     listen = f"push @kept, IO::Socket::INET->new(Listen => 5, LocalPort => {port}, ReuseAddr => 1); sleep"
     lab.run(host, f"systemd-run --unit=other perl -MIO::Socket::INET -e '{listen}'")
     wait.until(lambda: machine.listens(lab.record, lab.host(host), port), "the other process listens", 10)
 
 
 def firewall(lab: Lab, host: str, verdict: str = "drop", *, port: int = 2380, both_ways: bool = False) -> None:
-    """On the host's own side of its cable, for whoever comes to a port; or, both ways, for all that peers say."""
+    """Block incoming traffic to a port in the host's network namespace. With `both_ways`, block all peer traffic."""
     rules = f"iifname != lo tcp dport {port} {verdict}"
     chains = [f"chain in {{ type filter hook input priority 0; {rules}; }}"]
     if both_ways:
@@ -243,7 +255,7 @@ def firewall(lab: Lab, host: str, verdict: str = "drop", *, port: int = 2380, bo
 
 
 def partition(lab: Lab, hosts: Iterable[str], others: Iterable[str]) -> None:
-    """Nothing from the `others`, which need not have power yet, arrives on these hosts."""
+    """Drop all packets from `others` on these hosts. The others may still be powered off."""
     addresses = ", ".join(lab.host(one).address for one in others)
     for host in hosts:
         _filter(lab, host, [f"chain in {{ type filter hook input priority 0; ip saddr {{ {addresses} }} drop; }}"])
@@ -264,32 +276,37 @@ def certified(
     names: str | None = None,
     ca: Path | None = None,
 ) -> None:
-    """A host's certificates of these kinds (or `ca`) made anew, for the keys that are there.
+    """Reissue a host's certificates for their existing keys.
 
-    Another time; one DNS name in place of the host's address; signed by another CA (its folder).
+    Args:
+        kinds: any of "server", "peer" and "ca".
+        begins: the start of the validity period, relative to now.
+        ends: its end, relative to now.
+        names: a DNS name to use instead of the host's address.
+        ca: the directory of another CA to sign with.
     """
-    signer_at = ca or lab.secrets / "ca"
-    signer = x509.load_pem_x509_certificate((signer_at / "ca.crt").read_bytes())
-    key = load_pem_private_key((signer_at / "ca.key").read_bytes(), None)
+    signer_dir = ca or lab.secrets / "ca"
+    signer = x509.load_pem_x509_certificate((signer_dir / "ca.crt").read_bytes())
+    key = load_pem_private_key((signer_dir / "ca.key").read_bytes(), None)
     address = x509.IPAddress(ip_address(lab.host(host).address))
     now = datetime.now(timezone.utc)
     for kind in kinds:
-        folder = signer_at if kind == "ca" else lab.secrets / lab.host(host).short
+        folder = signer_dir if kind == "ca" else lab.secrets / lab.host(host).short
         old = x509.load_pem_x509_certificate((folder / f"{kind}.crt").read_bytes())
-        made = x509.CertificateBuilder(signer.subject, old.subject, old.public_key(), x509.random_serial_number())
-        made = made.not_valid_before(now + begins).not_valid_after(now + ends)
+        builder = x509.CertificateBuilder(signer.subject, old.subject, old.public_key(), x509.random_serial_number())
+        builder = builder.not_valid_before(now + begins).not_valid_after(now + ends)
         if kind == "ca":
             for one in old.extensions:
-                made = made.add_extension(one.value, one.critical)
+                builder = builder.add_extension(one.value, one.critical)
         else:
             alternative = [address] if names is None else [x509.DNSName(names)]
-            made = made.add_extension(x509.SubjectAlternativeName(alternative), critical=False)
-        text = made.sign(key, SHA256()).public_bytes(Encoding.PEM).decode()  # type: ignore[arg-type]
+            builder = builder.add_extension(x509.SubjectAlternativeName(alternative), critical=False)
+        text = builder.sign(key, SHA256()).public_bytes(Encoding.PEM).decode()  # type: ignore[arg-type]
         put(lab, host, f"/etc/etcd/{kind}.crt", text, owner="etcd:etcd", mode="0600")
 
 
 def change_a_value(lab: Lab, host: str) -> None:
-    """One value is another on this host's disk, and it lives again: what bbolt does not notice, and hashkv does."""
+    """Alter a value in this host's database and restart etcd. bbolt does not notice the change, but hashkv does."""
     stop(lab, [host])
     lab.run(host, f"sed -i 's/value 7 /value 8 /g' {lab.record.spec.data_dir}/member/snap/db")
     start(lab, [host])
@@ -297,29 +314,32 @@ def change_a_value(lab: Lab, host: str) -> None:
 
 
 def refused_for_other_data(lab: Lab, host: str) -> None:
-    """Step 14 says no: this host's member, which answers, does not hold what the others do."""
-    refused(lab, "healthy", ["FAILED   14", f"{host}.example.com has hash", "find out which members hold your data"])
+    """Assert that step 14 refuses because this host's healthy member has different data from the others."""
+    refused(lab, "healthy", ["FAILED   14", f"{host}.example.com has hash", "Find out which members contain your data"])
 
 
 def remove_member(lab: Lab, host: str) -> None:
-    """Remove a host's member from the cluster; another one, which is asked for it, has to live."""
+    """Remove a host's member from the cluster, through the first other host, which must be running."""
     where = lab.host(host)
-    speaker = next(other for other in lab.hosts if other != where)
-    listed = lab.etcdctl(speaker, "member list").stdout.splitlines()
+    peer = next(other for other in lab.hosts if other != where)
+    listed = lab.etcdctl(peer, "member list").stdout.splitlines()
     (own,) = (line.partition(",")[0] for line in listed if where.peer_url in line)
-    # For some seconds after a start etcd refuses: "unhealthy cluster".
-    removed = lambda: lab.etcdctl(speaker, "member", "remove", own, check=False).returncode == 0  # noqa: E731
+    # For a few seconds after a start, etcd refuses with "unhealthy cluster".
+    removed = lambda: lab.etcdctl(peer, "member", "remove", own, check=False).returncode == 0  # noqa: E731
     wait.until(removed, f"{where.name} is removed", 30)
 
 
 def leave(lab: Lab, host: str) -> None:
-    """Stop the member, and remove it by hand: a quorum answers, and its data is on its host."""
+    """Stop a member and remove it by hand. The cluster keeps its quorum, and the host keeps its data."""
     lab.run(host, "systemctl stop etcd")
     remove_member(lab, host)
 
 
 def force_by_hand(lab: Lab) -> None:
-    """The chapter's steps on etcd-0: forced, then started plainly. Nothing on the host says so afterwards."""
+    """Force a new cluster on etcd-0 as the OpenShift 3.11 guide does, then restart it without the flag.
+
+    This leaves no recovery marker or other trace in the configuration.
+    """
     drop_in = "/etc/systemd/system/etcd.service.d/temp.conf"
     put(lab, "etcd-0", drop_in, "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n")
     lab.run("etcd-0", "systemctl daemon-reload && systemctl restart etcd")
@@ -328,7 +348,7 @@ def force_by_hand(lab: Lab) -> None:
 
 
 def force_without_election(lab: Lab, start: str) -> None:
-    """Have `start` start etcd on etcd-0, where it is forced; it has written the removal of its peers, and does not elect yet."""
+    """Run `start`, a forced start on etcd-0. Return once etcd has logged its peers' removal, before it elects itself."""
     slow = "sed -i 's/^ETCD_ELECTION_TIMEOUT=.*/ETCD_ELECTION_TIMEOUT={}/' /etc/etcd/etcd.conf"
     lab.run("etcd-0", f"{slow.format(40000)}; systemctl daemon-reload; {start}")
     begun = "journalctl -b -u etcd | grep -qi 'forcing restart'"
@@ -337,7 +357,7 @@ def force_without_election(lab: Lab, start: str) -> None:
 
 
 def tree(lab: Lab, host: str, *folders: str) -> str:
-    """Every file in these folders with its checksum, owner and mode; an attic of a recovery that was undone apart."""
+    """Return the checksum, owner and mode of every file in these directories, except what a rollback saved."""
     paths = " ".join(folders)
     return lab.run(
         host,

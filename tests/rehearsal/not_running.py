@@ -1,4 +1,4 @@
-"""What keeps a member that has its data from running, as the tests of `test_hazards_loss.py` bring it about."""
+"""Ways to keep a member that has its data from running, for `test_hazards_loss.py`."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ def _disabled(lab: Lab) -> None:
     lab.run("etcd-1", "systemctl disable --now etcd")
 
 
-def _foreign(lab: Lab) -> None:
+def _owned_by_root(lab: Lab) -> None:
     stop(lab, ["etcd-1"])
     lab.run("etcd-1", f"chown -R root:root {lab.record.spec.data_dir}/member; systemctl start etcd || true")
 
 
-def _closed(lab: Lab) -> None:
+def _no_permissions(lab: Lab) -> None:
     stop(lab, ["etcd-1"])
     lab.run("etcd-1", f"chmod 0000 {lab.record.spec.data_dir}; systemctl start etcd || true")
 
@@ -36,7 +36,7 @@ def _full_disk(lab: Lab) -> None:
     )
 
     def has_failed() -> bool:
-        """A write makes it grow; one may come too early, while the two have no leader yet."""
+        """Write a large value so that the data grows. Early writes may fail while there is no leader yet."""
         lab.etcdctl("etcd-0", "put big $(head -c 100000 /dev/zero | tr '\\0' x)", check=False)
         return lab.run("etcd-1", "systemctl is-failed etcd", check=False).returncode == 0
 
@@ -44,7 +44,7 @@ def _full_disk(lab: Lab) -> None:
 
 
 def _expired_server(lab: Lab) -> None:
-    for host in lab.hosts:  # etcd reads it anew for each connection
+    for host in lab.hosts:  # etcd rereads the certificate for each connection
         certified(lab, host.short, ["server"], ends=PAST)
 
 
@@ -83,19 +83,19 @@ def _no_binary(lab: Lab) -> None:
 
 HOST = "etcd-1.example.com"
 CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
-    "disabled": (_disabled, [f"{HOST}: systemctl enable etcd && systemctl start etcd (it is disabled"]),
-    "foreign-data": (_foreign, [f"{HOST}: /var/lib/etcd/member is not etcd's to read and write"]),
-    "closed-data": (_closed, [f"{HOST}: /var/lib/etcd is not etcd's to read and write"]),
-    "full-disk": (_full_disk, [f"{HOST}: the file system of /var/lib/etcd has 0 bytes free: make room"]),
-    "expired-server-certificate": (_expired_server, [f"{HOST}: /etc/etcd/server.crt is valid from"]),
-    "expired-peer-certificate": (_expired_peer, [f"{HOST}: /etc/etcd/peer.crt is valid from"]),
-    "expired-ca": (_expired_ca, [f"{HOST}: the CA in /etc/etcd/ca.crt expired on"]),
-    "clock-an-hour-behind": (_an_hour_behind, [f"{HOST}: /etc/etcd/peer.crt is valid from"]),
-    "port-taken": (_port_taken, [f"{HOST}: another process listens on port 2380"]),
+    "disabled": (_disabled, [f"{HOST}: The unit is disabled", "Run: systemctl enable etcd && systemctl start etcd"]),
+    "foreign-data": (_owned_by_root, [f"{HOST}: /var/lib/etcd/member is not owned, readable and writable by etcd"]),
+    "closed-data": (_no_permissions, [f"{HOST}: /var/lib/etcd is not owned, readable and writable by etcd"]),
+    "full-disk": (_full_disk, [f"{HOST}: The file system of /var/lib/etcd has 0 bytes free", "Free space there"]),
+    "expired-server-certificate": (_expired_server, [f"{HOST}: /etc/etcd/server.crt expired on"]),
+    "expired-peer-certificate": (_expired_peer, [f"{HOST}: /etc/etcd/peer.crt expired on"]),
+    "expired-ca": (_expired_ca, [f"{HOST}: The CA in /etc/etcd/ca.crt expired on"]),
+    "clock-an-hour-behind": (_an_hour_behind, [f"{HOST}: /etc/etcd/peer.crt is not valid before"]),
+    "port-taken": (_port_taken, [f"{HOST}: Another process listens on port 2380"]),
     "wrong-peer-url": (
         _wrong_peer_url,
-        [f"{HOST}: /etc/etcd/etcd.conf advertises https://10.9.9.9:2380", "correct ETCD_INITIAL_"],
+        [f"{HOST}: /etc/etcd/etcd.conf advertises https://10.9.9.9:2380", "Correct ETCD_INITIAL_ADVERTISE_PEER_URLS"],
     ),
-    "no-binary": (_no_binary, [f"{HOST}: etcd is not installed, or does not run"]),
+    "no-binary": (_no_binary, [f"{HOST}: etcd is not installed, or `etcd --version` fails"]),
 }
-"""Why etcd-1 does not run although it has its data; etcd-2 is stopped. Name → how, and the words that name the cause."""
+"""For each cause: how to produce it on etcd-1 while etcd-2 is stopped, and the phrases that must report it."""
