@@ -49,13 +49,13 @@ def test_they_agree_after_a_recovery_and_the_checks_name_each_that_does_not(
     both.ansible.write_text(f"[masters]\n{names}\n[etcd]\n{kept}", encoding="utf-8")
     checked = run(lab, "checks/", inventory=both.ours)
     assert_told(checked, exit=1, outcome="failed", verdict="unfinished", says=[
-        "FAILED   30", f"{third.name} is a member, and not in [etcd]",
-        f"FAILED   31  {first.name}", f"{first.name}: etcdClientInfo.urls does not name the member on {second.name}",
+        "FAILED   30", f"{third.name} is a member but is not in [etcd]",
+        f"FAILED   31  {first.name}", f"{first.name}: etcdClientInfo.urls does not list the member on {second.name}",
         f"ok       31  {second.name}",
-        f"FAILED   31  {third.name}", f"etcdClientInfo.urls names https://{first.name}:2397, but that member serves at",
-        f"FLANNEL_ETCD names https://{first.address}:2397, but that member serves at",
-        f"FAILED   32  {third.name}", f"{third.name}: FLANNEL_ETCD does not name the member on {third.name}",
+        f"FAILED   31  {third.name}", f"etcdClientInfo.urls lists https://{first.name}:2397, but that member serves at",
+        f"FLANNEL_ETCD lists https://{first.address}:2397, but that member serves at",
+        f"FAILED   32  {third.name}", f"{third.name}: FLANNEL_ETCD does not list the member on {third.name}",
         f"ok       32  {first.name}",
-        f"FAILED   33  {second.name}", "names old (https://192.0.2.9:2380), which is no member",
+        f"FAILED   33  {second.name}", "lists old (https://192.0.2.9:2380), which is not a member",
         f"ok       33  {third.name}",
     ])  # fmt: skip

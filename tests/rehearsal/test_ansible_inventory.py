@@ -118,18 +118,18 @@ def test_two_are_lost_and_back_empty(lab3: Lab, tmp_path: Path) -> None:
     stopped(lab3, "kill-group", killed, output=tmp_path / "killed.log", inventory=both.ours)
     both.assert_survivor_alone()
     undone = run(lab3, "--abort", inventory=both.ours)
-    back = f"{both.ansible}: [etcd] is put back."
+    back = f"The group [etcd] in {both.ansible} will be restored."
     assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[back])
     both.assert_as_it_was()
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 
-    planned = run(lab3, "--plan", inventory=both.ours)
+    planned = run(lab3, "--plan", "-v", inventory=both.ours)
     assert_told(planned, exit=0, outcome="plan", verdict="lost", says=[f"+{SURVIVOR}   openshift_master=no"])
     both.assert_as_it_was()
     done = run(lab3, inventory=both.ours)
-    first = f"etcd-0.example.com, the first host of [etcd], leaves it until it is a member again; {SURVIVOR}"
+    first = f"etcd-0.example.com, the first host of [etcd], is removed until it is a member again. {SURVIVOR}"
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", first])
-    assert f"etcd-0.example.com, etcd-1.example.com leave [etcd] in {both.ansible}" in done.output
+    assert f"etcd-0.example.com, etcd-1.example.com will be removed from [etcd] in {both.ansible}" in done.flat
     both.assert_as_it_was()
     assert (done.journal.parent / "backup/ansible-inventory").read_bytes() == INI
     assert b"hush" not in done.journal.read_bytes()
@@ -164,7 +164,7 @@ def test_other_topologies(labs: Callable[..., Lab], tmp_path: Path, topology: st
     writes = broken(lab, [host.short for host in lab.hosts[:2]], "destroyed")
     done = run(lab, inventory=both.ours)
     gone = ", ".join(host.name for host in lab.hosts[:2])
-    left = f"{gone} leave [etcd] in {both.ansible}"
+    left = f"{gone} will be removed from [etcd] in {both.ansible}"
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", left])
     both.assert_as_it_was()
     assert_whole(lab, writes)
@@ -259,7 +259,7 @@ def test_the_first_host_is_lost_and_the_last_one_has_a_copy_of_the_ca(lab3: Lab,
         file.write(f"ansible_inventory: {both.ansible}\n")
     lab3.break_hosts(["etcd-0"], "dead")
     done = run(lab3, inventory=both.ours)
-    said = "etcd-2.example.com, then the first, holds the CA's key, too"
+    said = "etcd-2.example.com becomes the first. It also has the CA's key."
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=[said])
     after = Ansible(both.ansible)
     assert after.direct["etcd"] == ["etcd-2.example.com", "etcd-1.example.com"]
@@ -268,7 +268,7 @@ def test_the_first_host_is_lost_and_the_last_one_has_a_copy_of_the_ca(lab3: Lab,
         both.before.variables["etcd-2.example.com"],
     )
     checked = run(lab3, "checks/", inventory=both.ours)
-    assert "first host of [etcd]" not in checked.output, checked.output
+    assert "first host of [etcd]" not in checked.flat, checked.output
     lab3.boot("etcd-0", wipe=True)
     assert_told(run(lab3, inventory=both.ours), exit=0, outcome="recovered", verdict="unfinished")
     both.assert_as_it_was()
@@ -285,9 +285,9 @@ def test_an_edit_that_is_owed_is_found_later(lab3: Lab, tmp_path: Path) -> None:
     both.assert_survivor_alone()
     checked = run(lab3, "checks/", inventory=both.ours)
     assert checked.exit == 1
-    assert "etcd-0.example.com is a member, and not in [etcd]: a recovery took it out" in checked.output
+    assert "etcd-0.example.com is a member but is not in [etcd]. A recovery removed it." in checked.flat
     done = run(lab3, inventory=both.ours)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["is to be put back into [etcd]"])
+    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["has yet to be restored to [etcd]"])
     both.assert_as_it_was()
     assert left_behind(lab3) == []
 
@@ -308,6 +308,6 @@ def test_refused_before_anything_is_changed(lab3: Lab, tmp_path: Path, name: str
     broken(lab3, LOST, "destroyed")
     before = lab3.checksums()
     done = run(lab3, inventory=both.ours)
-    assert_told(done, exit=6, outcome="refused", verdict="lost", says=[says, "nothing was changed"])
+    assert_told(done, exit=6, outcome="refused", verdict="lost", says=[says, "Nothing was changed."])
     assert checksums.changes(before, lab3.checksums()) == []
     assert both.ansible.read_bytes() == content

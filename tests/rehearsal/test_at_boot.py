@@ -26,13 +26,16 @@ def test_a_survivor_that_no_boot_starts_is_enabled(labs: Labs, topology: str, un
     lab.run(survivor, f"systemctl disable {unit}")
     checked = run(lab, "checks/")
     assert checked.exit == 1, checked.output
-    assert "test_starts_at_boot" in checked.output
+    assert f"FAILED   17  {survivor.name}: etcd starts at boot" in checked.output, checked.output
     writes = written(lab)
     lab.break_hosts([host.short for host in lost], "destroyed")
     planned = run(lab, "--plan")
     assert planned.exit == 0, planned.output
     assert f"systemctl enable {unit}" in planned.report.read_text(encoding="utf-8")
-    says = ["3 of 3 members", *(["oc needs the API, and that a quorum"] if topology == "static-pod" else [])]
+    says = [
+        "3 of 3 members",
+        *(["`oc exec` cannot save a snapshot without quorum"] if topology == "static-pod" else []),
+    ]
     assert_told(run(lab), exit=0, outcome="recovered", verdict="lost", says=says)
     assert_whole(lab, writes)
     assert left_behind(lab) == []
@@ -45,8 +48,8 @@ def test_what_may_start_at_boot_is_told_and_fails_nothing(labs: Labs) -> None:
     lab.run("etcd-0", "systemctl disable etcd && systemctl enable --runtime etcd")
     checked = run(lab, "checks/")
     assert checked.exit == 0, checked.output
-    said = "systemctl is-enabled etcd says enabled-runtime"
-    assert said in checked.output
+    said = "`systemctl is-enabled etcd` reports enabled-runtime"
+    assert said in checked.flat
     writes = written(lab)
     lab.break_hosts(["etcd-1", "etcd-2"], "destroyed")
     assert_told(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", said])

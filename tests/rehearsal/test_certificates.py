@@ -33,7 +33,7 @@ NEW, OTHER = "etcd-2", "etcd-1"
 CA_HOST = "etcd-0"
 KINDS = ("server", "peer")
 STEP = f"test_issue_certificates[{NEW}.example.com]"
-MAKING = "its certificates (server, peer) are made in step 39, and signed on etcd-0.example.com"
+MAKING = f"New certificates (server, peer) will be signed on {CA_HOST}.example.com for CN={NEW}.example.com"
 FOLDER = "/var/lib/requorum/certificates"
 
 full = pytest.mark.full
@@ -129,7 +129,7 @@ def test_a_new_host_gets_certificates(lab3: Lab) -> None:
     writes = replaced(lab3)
     done = run(lab3)
     recovered(lab3, done, writes)
-    assert MAKING in done.output
+    assert MAKING in done.flat
     assert_no_key_anywhere(lab3, done)
 
 
@@ -162,7 +162,7 @@ def test_the_plan_shows_what_would_be_made(lab3: Lab) -> None:
     for mode in ("--plan", "--preconditions"):
         done = run(lab3, mode)
         assert done.exit == 0, done.output
-        assert MAKING in done.output
+        assert MAKING in done.flat
     plan = run(lab3, "--plan").report.read_text(encoding="utf-8")
     for words in ("openssl req -new", "openssl ca -name etcd_ca", "-extensions etcd_v3_ca_peer", "/etc/etcd/peer.key"):
         assert words in plan
@@ -217,7 +217,7 @@ def test_an_abort_takes_them_away_again(lab3: Lab) -> None:
     first = sabotaged(lab3, {"point": "test_stop_survivor[etcd-0.example.com] change 1", "how": "after"})
     assert first.returncode == -9, first.stdout
     done = run(lab3, "--abort")
-    assert_told(done, exit=0, outcome="aborted", verdict="lost", says=["undone: every host is as it was found"])
+    assert_told(done, exit=0, outcome="aborted", verdict="lost", says=["Every host is back in its original state."])
     changed = not_undone(before, lab3.checksums(), ran_on=True)
     assert [line for line in changed if "/etc/etcd/ca/" not in line] == []
     assert lab3.run(NEW, "ls /etc/etcd").stdout.split() == ["etcd.conf"]
@@ -245,24 +245,28 @@ def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
     before = lab.checksums()
     done = run(lab, inventory=inventory)
     assert checksums.changes(before, lab.checksums()) == []
-    assert_told(done, exit=6, outcome="refused", verdict="lost", says=[*says, "nothing was changed"])
+    assert_told(done, exit=6, outcome="refused", verdict="lost", says=[*says, "Nothing was changed."])
 
 
 @full
 @pytest.mark.parametrize(
     ("broken", "says"),
     [
-        ("chmod 0644 /etc/etcd/peer.key", "is a private key that everybody on the host may read: chmod o="),
-        ("chown root: /etc/etcd/peer.key", "/etc/etcd/peer.key (ETCD_PEER_KEY_FILE) is not there or not readable"),
-        ("rm /etc/etcd/peer.key", "/etc/etcd/peer.key (ETCD_PEER_KEY_FILE) is not there or not readable"),
+        (
+            "chmod 0644 /etc/etcd/peer.key",
+            ["can read the private key /etc/etcd/peer.key", "chmod o= /etc/etcd/peer.key"],
+        ),
+        ("chown root: /etc/etcd/peer.key", ["[certificate-unreadable]", "/etc/etcd/peer.key (ETCD_PEER_KEY_FILE)"]),
+        ("rm /etc/etcd/peer.key", ["[certificate-unreadable]", "/etc/etcd/peer.key (ETCD_PEER_KEY_FILE)"]),
     ],
+    ids=["world-readable", "wrong-owner", "missing"],
 )
-def test_what_is_there_and_wrong_is_refused(lab3: Lab, broken: str, says: str) -> None:
+def test_what_is_there_and_wrong_is_refused(lab3: Lab, broken: str, says: list[str]) -> None:
     replaced(lab3)
     lab3.power_off(NEW)
     lab3.boot(NEW, new=True)
     lab3.run(NEW, broken)
-    assert_refused(lab3, says)
+    assert_refused(lab3, *says)
 
 
 @full
@@ -273,9 +277,11 @@ def test_the_host_of_the_ca_is_lost(lab3: Lab, tmp_path: Path) -> None:
     lab3.destroy_data(NEW)
     lab3.boot(NEW)
     inventory = declared_lost(lab3, [CA_HOST], tmp_path / "inventory.yaml")
-    said = "no reached host holds the CA's key, /etc/etcd/ca/ca.key; it may lie on etcd-0.example.com, silent"
+    said = (
+        "No reachable host has the CA's key, /etc/etcd/ca/ca.key. It may be on an unreachable host: etcd-0.example.com"
+    )
     done = run(lab3, inventory=inventory)
-    says = [said, "would silently make a new CA", "2 of 3 members"]
+    says = [said, "would silently create a new CA", "2 of 3 members"]
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert_whole(lab3, writes, [OTHER, NEW])
 
@@ -288,8 +294,8 @@ def test_a_new_host_and_no_ca(lab3: Lab, tmp_path: Path) -> None:
     lab3.boot(CA_HOST, new=True, certificates=False)
     lab3.destroy_data(NEW)
     lab3.boot(NEW)
-    needs = "it needs certificates (server, peer), and no reached host holds the CA's key"
-    assert_refused(lab3, needs, "Bring its host back", "`rejoin:`")
+    needs = "It needs new certificates (server, peer). No reachable host has the CA's key"
+    assert_refused(lab3, "[ca-unavailable]", needs, "Bring the CA's host back", "`rejoin:`")
     inventory = edited(lab3, tmp_path / "inventory.yaml", ("  hosts:\n", f"  rejoin: [{NEW}.example.com]\n  hosts:\n"))
     done = run(lab3, inventory=inventory)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members"])

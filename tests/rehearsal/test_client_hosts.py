@@ -87,7 +87,7 @@ def test_two_of_three_hosts_of_etcd_lose_power_and_data(apart: Lab) -> None:
 
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert "where no reached master is known" not in done.output
+    assert "no reached master has that address" not in done.flat
     assert_whole(lab, writes)
     assert_at_rest(lab, done, before)
     assert_masters_serve(lab, list(lab.record.masters), kept, "after")
@@ -99,7 +99,9 @@ def test_two_of_three_hosts_of_etcd_lose_power_and_data(apart: Lab) -> None:
 
     calm = lab.checksums()
     again = run(lab)
-    assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=["nothing to do, nothing was changed"])
+    assert_told(
+        again, exit=0, outcome="healthy", verdict="healthy", says=["There is nothing to do. Nothing was changed."]
+    )
     checked = run(lab, "checks/")
     assert checked.exit == 0, checked.output
     # A controller that leads says so in etcd.
@@ -160,8 +162,8 @@ def test_a_master_and_the_node_are_silent_and_come_back_later(apart: Lab, tmp_pa
     count = "1" if etcd == "dead" else "3"
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[
         f"{count} of 3 members",
-        f"the master {away[0].name} is silent: its master-config.yaml is edited when the host is back, by this command",
-        f"the node {away[1].name} is silent",
+        *(f"The client-only host {host.name} is unreachable" for host in away),
+        "Rerun this command when the host is back, to update its etcd endpoints.",
         "master-1, node-0 are back",
     ])  # fmt: skip
     assert_masters_serve(lab, [there], kept, "alone")
@@ -175,7 +177,8 @@ def test_a_master_and_the_node_are_silent_and_come_back_later(apart: Lab, tmp_pa
     assert len(named(lab, away[0])) == 3
     back = run(lab, inventory=inventory)
     assert_told(back, exit=0, outcome="recovered", verdict="unfinished", says=[f"{count} of 3 members"])
-    assert "is silent" not in back.output
+    for host in away:
+        assert f"{host.name} is unreachable" not in back.flat
     now = in_parallel(lambda host: lab.run(host, STARTED + API_STARTED).stdout, away)
     for old, new in zip(processes, now, strict=True):
         assert not ({*old.split()} - {"0"}) & {*new.split()}, "each flanneld and the API were restarted"
@@ -261,7 +264,7 @@ def test_a_configuration_that_cannot_be_read_is_refused(
     before = lab.checksums()
     done = run(lab)
     assert done.exit == 6, done.output
-    assert says in done.output
+    assert says in done.flat
     assert host.name in done.output
     assert "Traceback" not in done.output
     assert checksums.changes(before, lab.checksums()) == []

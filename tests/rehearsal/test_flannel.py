@@ -10,6 +10,7 @@ import pytest
 from lab import Lab, checksums, flannel, masters
 from lab.parallel import in_parallel
 from lab.spec import ON_MASTERS, Host
+from requorum.plugin.layout import flatten
 from tests.rehearsal.hazards import refused
 from tests.rehearsal.runbook_runs import (
     assert_told,
@@ -189,7 +190,7 @@ def test_docker_waits_for_flanneld_on_a_survivor_that_has_rebooted(labs: Labs, t
     lab.power_off(*lab.hosts)
     lab.boot(survivor)
     typed = "systemctl disable flanneld && systemctl start docker"
-    refused(lab, "lost", ["FAILED   17", "docker waits for flanneld", typed], inventory=inventory)
+    refused(lab, "lost", ["FAILED   17", "[flannel-docker-deadlock]", typed], inventory=inventory)
     lab.run(survivor, typed)
     done = run(lab, inventory=inventory)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
@@ -232,10 +233,12 @@ def test_a_killed_run_forgets_no_flanneld(flannel3: Lab, point: str, how: str) -
     started = in_parallel(lambda host: lab.run(host, STARTED).stdout, lab.hosts)
     killed = sabotaged(lab, {"point": point.format(survivor=lab.hosts[0].name), "how": how})
     assert killed.returncode == -9, killed.stdout
-    assert "flanneld does not run here" not in killed.stdout  # it waits for etcd, or fails and is started again
+    assert "on this host, and will not be started" not in flatten(
+        killed.stdout
+    )  # it waits for etcd, or fails and is started again
     done = run(lab)
     assert done.exit == 0, done.output
-    assert "does not answer by the v2 API now" in killed.stdout + done.output, done.output
+    assert "is not responding to v2 requests" in flatten(killed.stdout + done.output), done.output
     assert_whole(lab, writes)
     assert confs(lab) == before
     assert left_behind(lab) == []
@@ -252,7 +255,7 @@ def test_a_killed_run_forgets_no_flanneld(flannel3: Lab, point: str, how: str) -
         pytest.param(
             "FLANNEL_ETCD_ENDPOINTS=https://vip.example.com:2379",
             "lost",
-            f"{flannel.CONF}, line 2: it names https://vip.example.com:2379, which is no host of the inventory",
+            f"{flannel.CONF}, line 2, lists https://vip.example.com:2379, which is not a host of the inventory",
             marks=pytest.mark.full,
         ),
     ],
@@ -277,7 +280,7 @@ def test_the_v2_data_is_gone(flannel3: Lab) -> None:
     lab.break_hosts(lost, "destroyed")
     done = run(lab)
     assert done.exit == 1, done.output
-    why = "etcd here has no network of Flannel below /openshift.com/network"
+    why = f"etcd on {survivor.name} has no Flannel network under /openshift.com/network"
     says = ["FAILED   71", why, "flanneld was not restarted"]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     lab.wait_healthy(within=15)
@@ -299,7 +302,7 @@ def test_an_endpoint_that_is_missing_is_found(flannel3: Lab) -> None:
     lab.run(host, f"sed -i 's!,{lab.hosts[2].client_url}!!' {flannel.CONF}")
     checked = run(lab, "checks/")
     assert checked.exit == 1, checked.output
-    assert f"{host.name}: FLANNEL_ETCD does not name the member on {host.name}" in checked.output
+    assert f"{host.name}: FLANNEL_ETCD does not list the member on {host.name}" in checked.flat
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert confs(lab) == before

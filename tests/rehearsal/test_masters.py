@@ -106,12 +106,12 @@ def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
         assert words in planned.report.read_text(encoding="utf-8")
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[
-        "3 of 3 members", "restart the node service on every node",
-        f"Nuage (ConfigMap kube-system/nuage-master-config) does not name the member on {lab.hosts[2].name}",
-        "an API server at 10.99.0.1, where no reached master",
+        "3 of 3 members", "Restart the node service on every node",
+        f"Nuage (ConfigMap kube-system/nuage-master-config). It does not list the member on {lab.hosts[2].name}",
+        "An API server at 10.99.0.1 has a lease in etcd, but no reached master has that address",
     ])  # fmt: skip
     assert "Calico" not in done.output
-    assert f"an API server at {lab.hosts[0].address}" not in done.output
+    assert f"An API server at {lab.hosts[0].address}" not in done.flat
     assert_whole(lab, writes)
     assert left_behind(lab) == []
     assert configs(lab) == before
@@ -152,7 +152,8 @@ def test_an_api_with_a_certificate_of_another_name_is_refused(colocated: Lab) ->
     before = lab.checksums()
     done = run(lab)
     assert_told(done, exit=6, outcome="refused", verdict="lost", says=[
-        f"names other.example.com, and none of {lab.hosts[0].name}, {lab.hosts[0].address}", "nothing was changed",
+        f"[master-certificate-names] {lab.hosts[0].name}", "is for other.example.com",
+        f"none of this host's names ({lab.hosts[0].name}, {lab.hosts[0].address}", "Nothing was changed.",
     ])  # fmt: skip
     assert checksums.changes(before, lab.checksums()) == []
 
@@ -183,7 +184,7 @@ def test_two_masters_stay_dead_and_come_back_later(colocated: Lab, tmp_path: Pat
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
     writes = broken(lab, lost, "dead")
     alone = run(lab, inventory=inventory)
-    told = [f"the master {lab.host(one).name} is silent" for one in lost]
+    told = [f"The master {lab.host(one).name} is unreachable" for one in lost]
     assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members", *told])
     assert named(lab, survivor) == [f"https://{survivor.name}:2379"]
     assert_masters_serve(lab, [survivor], kept, "alone")
@@ -289,7 +290,7 @@ def test_a_stale_watch_cache_is_found_by_a_watch(colocated: Lab) -> None:
     done = run(lab)
     assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[
         f"as ADDED in a watch through the API of {lab.hosts[0].name}, within 5 s; found no event",
-        "its watch cache is stale", f"systemctl restart {masters.API} there",
+        "the watch cache is stale", f"Run on that master: systemctl restart {masters.API}",
     ])  # fmt: skip
     assert f"FAILED   66  {lab.hosts[0].name}" in done.output
     for host in lab.hosts:
@@ -343,7 +344,7 @@ def test_a_configuration_that_cannot_be_read_is_refused(colocated: Lab) -> None:
     before = lab.checksums()
     done = run(lab)
     assert done.exit == 6, done.output
-    assert f"{masters.CONFIG}, line 3: expected YAML" in done.output
+    assert f"{masters.CONFIG}, line 3: expected YAML" in done.flat
     assert lab.hosts[0].name in done.output
     assert "Traceback" not in done.output
     assert checksums.changes(before, lab.checksums()) == []

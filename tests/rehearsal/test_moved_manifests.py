@@ -40,7 +40,7 @@ def test_every_manifest_was_moved_out_by_hand_before(labs: Labs) -> None:
         assert looked.exit == 0, looked.output
         assert "is not known yet" in looked.report.read_text(encoding="utf-8")
     first = run(lab)
-    says = [", which the survey could not know", "run the same command again"]
+    says = ["[version-found-late]", "Run the same command again to make a new plan."]
     assert_told(first, exit=1, outcome="failed", verdict="lost", says=says)
     done = run(lab)
     assert_recovered(lab, done, writes, before)
@@ -60,7 +60,7 @@ def test_a_manifest_in_a_place_of_its_own_beside_the_unit_of_a_package(labs: Lab
     put(lab, survivor, "/usr/lib/systemd/system/etcd.service", unit)
     lab.run(survivor, "systemctl daemon-reload")
     done = run(lab)
-    says = ["somebody has moved it elsewhere", "do not unmask or start etcd.service: that is another etcd"]
+    says = ["[manifest-missing]", "It was moved elsewhere", "Do not unmask or start etcd.service."]
     assert_told(done, exit=6, outcome="refused", verdict="unproven", says=says)
     lab.run(survivor, f"mkdir -p $(dirname {ASIDE}) && mv /root/etcd.yaml {ASIDE}")
     lab.run(survivor, "rm /usr/lib/systemd/system/etcd.service; systemctl mask etcd")
@@ -109,8 +109,9 @@ def test_a_playbook_writes_a_manifest_over_a_fence(labs: Labs) -> None:
     for arguments in ((), ("--abort",)):
         done = run(lab, *arguments)
         assert done.exit == 6, done.output
-        assert f"two manifests of etcd: {parked}, where a recovery has put it, and {MANIFEST}" in done.output
-        assert f"{lab.host(lost[0]).name}: a playbook has probably written {MANIFEST}" in done.output
+        assert f"{lab.host(lost[0]).name}: There are two etcd manifests." in done.flat, done.output
+        assert f"A recovery moved one to {parked}, and the node service runs {MANIFEST}." in done.flat
+        assert f"A playbook has probably recreated {MANIFEST}" in done.flat
         assert files(lab) == found
     lab.run(lost[0], f"mv {MANIFEST} /root/")
     forget_containers(lab, lost)
