@@ -32,7 +32,8 @@ STOPPED = "test_stop_survivor[etcd-0.example.com] change 1"
 BEFORE_THE_FORCE = "test_force_new_cluster[etcd-0.example.com] change 7"
 FORCED = "test_force_new_cluster[etcd-0.example.com] change 8"
 FORCE_TAKEN_AWAY = "test_restart_without_force[etcd-0.example.com] change 7"
-UNDONE = ("undone: every host is as it was found", "the backups stay on the hosts: /backup/etcd-*-")
+UNDONE = ("Every host is back in its original state.", "The backups stay on the hosts: /backup/etcd-*-")
+FINISH = "Finish the recovery: run the same command without --abort."
 
 full = pytest.mark.full
 
@@ -56,7 +57,8 @@ def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
     before = lab.checksums()
     done = run(lab, "--abort", inventory=inventory)
     verdict = str(done.summary["verdict"])
-    assert_told(done, exit=6, outcome="refused", verdict=verdict, says=[*says, "stopped; nothing was changed"])
+    phrases = [*says, "It is not safe to continue. Nothing was changed."]
+    assert_told(done, exit=6, outcome="refused", verdict=verdict, says=phrases)
     assert checksums.changes(before, lab.checksums()) == []
 
 
@@ -77,7 +79,9 @@ def test_undone(lab3: Lab, tmp_path: Path, point: str, elsewhere: bool) -> None:
     reports = tmp_path / "elsewhere" if elsewhere else None
     assert_undone(run(lab3, "--abort", reports=reports), before, lab3)
     again = run(lab3, "--abort", reports=reports)
-    assert_told(again, exit=0, outcome="aborted", verdict="lost", says=["nothing to undo, nothing was changed"])
+    assert_told(
+        again, exit=0, outcome="aborted", verdict="lost", says=["There is nothing to roll back. Nothing was changed."]
+    )
 
 
 @full
@@ -109,15 +113,15 @@ def test_an_abort_that_is_killed_is_carried_on(lab3: Lab) -> None:
 @pytest.mark.parametrize(
     ("point", "says"),
     [
-        pytest.param(FORCED, "etcd on etcd-0.example.com forces a new cluster at this moment", id="forced"),
-        pytest.param(FORCE_TAKEN_AWAY, "the point of no return has passed: the member list", marks=full, id="settled"),
+        pytest.param(FORCED, "etcd-0.example.com: etcd is running with --force-new-cluster.", id="forced"),
+        pytest.param(FORCE_TAKEN_AWAY, "The point of no return has passed. The member list", marks=full, id="settled"),
     ],
 )
 def test_refused_after_the_force(lab3: Lab, point: str, says: str) -> None:
     """Nothing is changed; the recovery can be finished, as the kill matrix shows."""
     lost(lab3)
     killed(lab3, point)
-    assert_refused(lab3, says, "finish the recovery: the same command without --abort")
+    assert_refused(lab3, "[abort-too-late]", says, FINISH)
 
 
 @full
@@ -156,7 +160,7 @@ def test_with_a_quorum_a_removal_is_the_point_of_no_return(lab3: Lab) -> None:
     lab3.lead("etcd-0")
     killed(lab3, "test_remove_failed[etcd-0.example.com] change 1")
     gone = lab3.host("etcd-2").peer_url
-    assert_refused(lab3, "the point of no return has passed", "no longer in it: ", gone, "finish the recovery")
+    assert_refused(lab3, "[abort-too-late] The point of no return has passed.", "Removed: ", gone, FINISH)
     assert run(lab3).exit == 0
     assert_whole(lab3, writes)
 
@@ -166,7 +170,7 @@ def test_what_somebody_else_edited_is_not_overwritten(lab3: Lab) -> None:
     lost(lab3)
     killed(lab3, STOPPED)
     lab3.run("etcd-0", "echo '# mine' >> /etc/etcd/etcd.conf")
-    assert_refused(lab3, "/etc/etcd/etcd.conf", "somebody else has edited it (backup: /backup/", "abort again")
+    assert_refused(lab3, "[abort-file-edited]", "/etc/etcd/etcd.conf contains edits", "diff /backup/", "abort again")
 
 
 @full
@@ -178,13 +182,18 @@ def test_the_survivor_has_lost_its_mark(lab3: Lab) -> None:
     before = lab3.checksums()
     for mode in (["--abort"], []):
         done = run(lab3, *mode)
-        says = [f"{mark}, which a recovery has written, is empty or damaged", f"rm {mark} there", "nothing was changed"]
+        says = [f"{mark} is empty or damaged", f"rm {mark}", "Nothing was changed."]
         assert_told(done, exit=6, outcome="refused", verdict="", says=says)
     assert checksums.changes(before, lab3.checksums()) == []
     lab3.run("etcd-0", f"rm {mark}")
-    assert_refused(lab3, "etcd-0.example.com is the survivor", "bears no mark", "etcd-2.example.com must not start")
+    assert_refused(
+        lab3,
+        "[abort-survivor-marker-lost] etcd-0.example.com: This is the survivor",
+        f"{mark} is gone",
+        "etcd-2.example.com must not start",
+    )
     killed(lab3, BEFORE_THE_FORCE)
-    assert_refused(lab3, "does not say what was found there", "finish the recovery: the same command without --abort")
+    assert_refused(lab3, "[abort-baseline-unknown]", FINISH)
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
@@ -222,10 +231,10 @@ def test_a_silent_host_may_be_fenced(lab3: Lab, tmp_path: Path) -> None:
     before = lab3.checksums()
     killed(lab3, STOPPED)
     lab3.power_off("etcd-2")
-    assert_refused(lab3, "etcd-2.example.com is silent", "`lost: true`")
+    assert_refused(lab3, "[abort-host-unreachable] etcd-2.example.com", "`lost: true`")
     inventory = declared_lost(lab3, ["etcd-2"], tmp_path / "inventory.yaml")
     done = run(lab3, "--abort", inventory=inventory)
-    assert_told(done, exit=0, outcome="aborted", verdict="lost", says=[*UNDONE, "Left as it is: etcd-2.example.com"])
+    assert_told(done, exit=0, outcome="aborted", verdict="lost", says=[*UNDONE, "Unchanged: etcd-2.example.com"])
     lab3.boot("etcd-2")
     done = run(lab3, "--abort")
     assert_told(done, exit=0, outcome="aborted", verdict="lost", says=UNDONE)
@@ -241,5 +250,6 @@ def test_a_fenced_host_is_taken_out_of_the_inventory(lab3: Lab, tmp_path: Path) 
     killed(lab3, "test_fence[etcd-2.example.com] change 3")
     inventory = edited(lab3, tmp_path / "inventory.yaml", (line_of(lab3, "etcd-2"), ""))
     url = lab3.host("etcd-2").peer_url
-    assert_refused(lab3, url, "may be fenced by this recovery", f"put the host of {url} back", inventory=inventory)
+    says = ["[abort-member-not-in-inventory]", "may have fenced it", f"Add the host of {url} to etcd.hosts"]
+    assert_refused(lab3, *says, inventory=inventory)
     assert_undone(run(lab3, "--abort"), before, lab3)

@@ -62,7 +62,7 @@ def test_another_survivor_is_chosen_then(labs: Labs, tmp_path: Path, topology: s
 
     point = f"test_force_new_cluster[{lab.host(better).name}] read 1"
     done = met(lab, point, start_the_first, tmp_path / "meet", inventory=inventory)
-    says = [f"the survivor is {lab.host(better).name}", "2 of 5 members"]
+    says = [f"The survivor is {lab.host(better).name}", "2 of 5 members"]
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert_whole(lab, writes, [first, better])
 
@@ -104,9 +104,9 @@ def test_forced_by_hand_in_vain_then_recovered_then_its_old_peers_boot(
         wait_state(lab, host, "inactive")
     first = run(lab, inventory=inventory)
     says = [
-        "it holds revision ",
-        "the way back was taken: etcd-1.example.com is no member any more",
-        "docs/recover.md, section 5",
+        "[learner-not-ready] etcd-1.example.com: The learner is at revision ",
+        "Rolled back: etcd-0.example.com accepts writes. etcd-1.example.com is no longer a member.",
+        "docs/incident-guide.md",
     ]
     assert_told(first, exit=1, outcome="failed", verdict="unfinished", says=says)
     assert sorted(TOLD_APART.findall(first.output)) == [f"{host}.example.com" for host in LOST], first.output

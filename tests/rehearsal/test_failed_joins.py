@@ -30,7 +30,7 @@ from tests.rehearsal.sabotage import sabotaged
 SURVIVOR = "etcd-0"
 THIRD = "etcd-2"
 LOST = [JOINER, THIRD]
-TAKEN = "the way back was taken: "
+TAKEN = "Rolled back: "
 JOIN = f"test_join[{JOINER}.example.com]"
 START = f"{JOIN} change 6"
 """The start, with the same number of changes before it whether the host is added as a learner or as a voter (etcd 3.3)."""
@@ -43,8 +43,8 @@ def lost(lab: Lab) -> list[Write]:
 
 def assert_taken_back(lab: Lab, done: Done, writes: list[Write], cause: Cause) -> None:
     """Step 51 failed; the cluster takes writes without the joiner, which is fenced and has kept its data."""
-    out = f"{JOINER}.example.com is no member any more, and is fenced; its data is kept"
-    says = [TAKEN, out, f"{SURVIVOR}.example.com takes writes", *cause.says]
+    out = f"{JOINER}.example.com is no longer a member. It is fenced. Its data is kept."
+    says = [TAKEN, out, f"{SURVIVOR}.example.com accepts writes", *cause.says]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert_alone(lab, writes)
     assert_fenced(lab, JOINER, data=cause.data)
@@ -121,7 +121,7 @@ def test_the_quorum_is_lost_again_days_later(lab3: Lab, tmp_path: Path) -> None:
     writes = lost(lab3)
     away = lambda: lab3.run(THIRD, "mv /usr/bin/etcd /usr/bin/etcd.good")  # noqa: E731
     first = met(lab3, f"test_join[{THIRD}.example.com] change 1", away, tmp_path / "meet")
-    assert TAKEN in first.output, first.output
+    assert TAKEN in first.flat, first.output
     mend_third = "mv /usr/bin/etcd.good /usr/bin/etcd"
     lab3.run(THIRD, mend_third)
     writes += written(lab3, 100, [SURVIVOR, JOINER])
@@ -154,7 +154,7 @@ def test_its_host_goes_down_during_the_start(lab3: Lab, tmp_path: Path) -> None:
     """It is removed all the same; it is fenced when it is reached again."""
     writes = lost(lab3)
     done = met(lab3, START, lambda: lab3.power_off(JOINER), tmp_path / "meet")
-    says = [TAKEN, f"{JOINER}.example.com is no member any more", "could not be fenced"]
+    says = [TAKEN, f"{JOINER}.example.com is no longer a member", "could not be fenced"]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert_alone(lab3, writes)
     lab3.boot(JOINER)
@@ -200,10 +200,13 @@ def test_an_abort_gives_back_what_was_there_before_a_join_that_failed(lab3: Lab,
         done = met(lab3, f"{JOIN} change {promotion}", voter_dies(lab3, "etcd"), tmp_path / str(promotion))
         voter_mended(lab3, "etcd")
         lab3.run(JOINER, f"ls {data}/member/snap/db")
-        assert f"{JOINER}.example.com is no member any more" in done.output, done.output
+        assert f"{JOINER}.example.com is no longer a member" in done.flat, done.output
     lab3.run(JOINER, f"ls -d {data}/openshift-backup-requorum-*/2/member")
     undone = run(lab3, "--abort")
-    says = ["its data is moved back, and what a join has left there into openshift-backup", "as it was found"]
+    says = [
+        "Move the data back. Keep the data from the unfinished join in openshift-backup",
+        "back in its original state",
+    ]
     assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=says)
     assert tree(lab3, JOINER, data) == before
     assert len(lab3.run(JOINER, f"ls -d {data}/openshift-backup-requorum-*-after/*/member").stdout.split()) == 2
@@ -247,7 +250,11 @@ def test_the_first_voter_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Pat
         voter_dies(lab3, how)()
 
     done = met(lab3, f"test_join[{THIRD}.example.com] change 1", die, tmp_path / "meet")
-    says = [TAKEN, f"{SURVIVOR}.example.com was forced once more and takes writes", f"{JOINER}.example.com was dropped"]
+    says = [
+        TAKEN,
+        f"{SURVIVOR}.example.com was forced once more and accepts writes",
+        f"{JOINER}.example.com is no longer a member",
+    ]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert forces(done) == 2, "the recovery's own, and the way back"
     assert_alone(lab3, writes)
@@ -278,7 +285,7 @@ def test_the_survivor_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, 
         exit=1,
         outcome="failed",
         verdict="lost",
-        says=["THE WAY BACK DID NOT COME TO ITS END", "run the same command"],
+        says=["THE ROLLBACK DID NOT FINISH.", "then rerun", "run the same command"],
     )
     voter_mended(lab3, how, SURVIVOR)
     if how == "host":
@@ -296,10 +303,10 @@ def test_it_happens_once(lab3: Lab, tmp_path: Path) -> None:
     """The second time, the run stops and says which member to start."""
     writes = lost(lab3)
     point = f"test_join[{THIRD}.example.com] change 1"
-    assert TAKEN in met(lab3, point, voter_dies(lab3, "etcd"), tmp_path / "one").output
+    assert TAKEN in met(lab3, point, voter_dies(lab3, "etcd"), tmp_path / "one").flat
     voter_mended(lab3, "etcd")
     again = met(lab3, point, voter_dies(lab3, "etcd"), tmp_path / "two")
-    says = ["THE WAY BACK DID NOT COME TO ITS END", "the record that this was done once in this recovery"]
+    says = ["THE ROLLBACK DID NOT FINISH.", "this recovery has already forced it a second time"]
     assert_told(again, exit=1, outcome="failed", verdict="unfinished", says=says)
     assert forces(again) == 0
     refused = run(lab3)
@@ -347,8 +354,8 @@ def test_a_way_back_that_was_left_behind(lab3: Lab, tmp_path: Path) -> None:
         lab3.run(host, "systemctl stop ssh.socket ssh")
     lab3.run(SURVIVOR, "systemctl kill -s KILL etcd")
     start(lab3, [SURVIVOR])
-    done = refused(lab3, "unproven", ["could still be a quorum of 2"])
-    assert "took the way back" not in done.output
+    done = refused(lab3, "unproven", ["could still form a quorum", "A quorum needs 2."])
+    assert "had begun to roll back the join" not in done.flat
     for host in LOST:
         lab3.run(host, "systemctl start ssh")
     mend_firewall(lab3, SURVIVOR)

@@ -71,7 +71,7 @@ def test_the_same_command_carries_on(lab3: Lab, tmp_path: Path, how: str, worker
     assert "Traceback" not in first.output, first.output
     if how in ("ctrl-c", "sigterm", "hang-up"):
         assert first.exit == 2, first.output
-        assert "interrupted: run the same command again" in first.output, first.output
+        assert "INTERRUPTED Run the same command again." in first.flat, first.output
     else:
         assert first.exit == -9, first.output
     assert again.exit == 0, again.output
@@ -112,7 +112,7 @@ def test_killed_before_the_data_is_held_against_the_backup(lab3: Lab, point: str
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     asked = [e.record for e in entries(again) if isinstance(e.record, CommandRan) and e.record.step == PROOF_OF_DATA]
     assert any("--keys-only --rev=" in one.command for one in asked) is not gone, asked
-    assert (NOT_MADE in again.output) is gone, again.output
+    assert (NOT_MADE in again.flat) is gone, again.output
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
 
@@ -164,9 +164,9 @@ def test_a_run_that_was_killed_has_marked_hosts_that_founded_a_cluster_since(lab
     lab3.wait_healthy([lab3.host(host) for host in LOST])
     written(lab3, 100, LOST)
     stop(lab3, LOST)
-    says = ["two clusters under the same IDs", "hold different entries under the number", "do not start etcd on both"]
+    says = ["[reused-cluster-ids]", "have committed different entries at index", "Do not start etcd on both."]
     done = refused(lab3, "unproven", says)
-    assert "systemctl start etcd" not in done.output
+    assert "systemctl start etcd" not in done.flat
 
 
 @pytest.mark.full
@@ -186,12 +186,13 @@ def test_the_survivor_is_emptied_after_a_host_has_joined(lab3: Lab) -> None:
     start(lab3, ["etcd-0"])
     lab3.wait_healthy(["etcd-0"])
     says = [
-        "nothing was ever written to etcd-0.example.com: emptied, etcd founds a cluster by itself",
-        "keep the data of etcd-1.example.com: it holds more than the members that answer",
-        f"stop etcd there; then on etcd-0.example.com: {ASIDE}, and keep it",
+        "[foreign-cluster]",
+        "Nothing was ever written to etcd-0.example.com. An emptied etcd bootstraps by itself.",
+        "Keep the data of etcd-1.example.com. It has more than the running cluster.",
+        f"stop etcd there. On etcd-0.example.com, move the data aside and keep it: {ASIDE}",
     ]
     done = refused(lab3, "unproven", says)
-    assert "on etcd-1.example.com: mv" not in done.output
+    assert "etcd-1.example.com, move the data aside" not in done.flat
     stop(lab3, ["etcd-0"])
     lab3.run("etcd-0", ASIDE)
     again = run(lab3)
@@ -219,9 +220,9 @@ def test_a_marked_survivor_has_met_an_emptied_host_since(lab3: Lab, tmp_path: Pa
     lab3.wait_healthy([lab3.host(host) for host in ("etcd-0", "etcd-2")])
     lab3.boot("etcd-1")
     says = [
-        "a quorum answers, and it knows less than a member that does not answer",
-        "etcd-1.example.com holds revision ",  # what its database holds of the 301: it lost power
-        "do not start etcd on etcd-1.example.com",
+        "[reused-cluster-ids] The running cluster is behind a member that does not respond.",
+        "etcd-1.example.com is at revision ",  # what its database holds of the 301: it lost power
+        "Do not start etcd on etcd-1.example.com",
     ]
     refused(lab3, "unproven", says, inventory=inventory)
 
@@ -234,7 +235,9 @@ def test_a_fence_is_left_on_a_member_that_answers(lab3: Lab, read: bool) -> None
     lab3.run("etcd-2", f"{'systemctl daemon-reload; ' if read else ''}systemctl is-active etcd")
     done = run(lab3)
     assert done.exit == 0, done.output
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["etcd-2.example.com is fenced"])
+    assert_told(
+        done, exit=0, outcome="recovered", verdict="unfinished", says=["etcd-2.example.com: It is still fenced."]
+    )
     assert left_behind(lab3) == []
 
 
@@ -246,7 +249,7 @@ def test_a_mark_of_another_cluster(lab3: Lab, tmp_path: Path) -> None:
     assert killed.returncode == -9, killed.stdout
     name = lab3.record.spec.name
     inventory = edited(lab3, tmp_path / "i.yaml", (f"cluster: {name}\n", "cluster: other\n"))
-    says = [f"is of the cluster {name}, and the inventory of other", f"use the inventory of {name}"]
+    says = [f"belongs to cluster {name}, but the inventory describes other", f"Use the inventory of {name}"]
     refused(lab3, "unproven", says, inventory=inventory)
 
 
@@ -269,15 +272,15 @@ def test_a_run_was_to_force_another_survivor(labs: Callable[..., Lab], tmp_path:
 
     fresh = naming_survivor(lab5, tmp_path / "fresh.yaml", "etcd-0")
     if forced:
-        says = ["the inventory names etcd-0.example.com as the survivor", "no member of the cluster that answers"]
-        says += ["if the cluster that answers is yours, write `survivor: auto`"]
+        says = ["[survivor-not-member]", "`survivor: etcd-0.example.com`, but that host is not a member"]
+        says += ["If the running cluster is yours, set `survivor: auto`."]
         refused(lab5, "unproven", says, inventory=fresh)
         done, writes, verdict = run(lab5, inventory=stale), writes[:-LATER], "unfinished"
-        lost = f"{LATER} with another value"
+        lost = f"{LATER} with different values"
         assert_told(done, exit=0, outcome="recovered", verdict=verdict, says=[lost, "5 of 5 members"])
     else:
         done = run(lab5, inventory=fresh)
-        says = ["the survivor is etcd-0.example.com", "5 of 5 members"]
+        says = ["The survivor is etcd-0.example.com", "5 of 5 members"]
         assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
         assert done.summary["survivor"] == "etcd-0.example.com"
     assert_whole(lab5, writes)

@@ -12,11 +12,16 @@ from tests.rehearsal.test_stale_members import LOST, SURVIVOR, with_a_tail_of_it
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("keep", "becomes", "held"), [("true", "is kept", 12), ("false", "is discarded", 0)])
+@pytest.mark.parametrize(("keep", "becomes", "held"), [("true", "are kept", 12), ("false", "are discarded", 0)])
 def test_writes_that_only_the_tail_holds(lab3: Lab, tmp_path: Path, keep: str, becomes: str, held: int) -> None:
     writes, _ = with_a_tail_of_its_own(lab3, tmp_path)
     lab3.wait_peers_listen([SURVIVOR])
     lab3.boot(*LOST, wipe=True)
     inventory = edited(lab3, tmp_path / "tail.yaml", ("\netcd:\n", f"\netcd:\n  keep_tail: {keep}\n"))
-    recovers(lab3, writes, [f"the tail of {SURVIVOR}.example.com {becomes}", "alone/"], inventory=inventory)
+    recovers(
+        lab3,
+        writes,
+        [f"The uncommitted WAL entries of {SURVIVOR}.example.com {becomes}", "alone/"],
+        inventory=inventory,
+    )
     assert sum(key.startswith(b"alone/") for key in writer.read_all(lab3, SURVIVOR)) == held

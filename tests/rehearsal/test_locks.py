@@ -19,6 +19,7 @@ from lab.parallel import in_parallel
 from requorum.audit.journal import Journal
 from requorum.audit.records import StepBegan
 from requorum.plugin.confirm import FRESH_SECONDS
+from requorum.plugin.layout import flatten
 from tests.rehearsal.hazards import LOST, edited, start, stop, whole
 from tests.rehearsal.killed_runs import started
 from tests.rehearsal.runbook_runs import (
@@ -36,7 +37,8 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.sabotage import lost
 
 LOCK = "/run/lock/requorum.lock"
-OTHERS = ["another run is under way on etcd-0.example.com, etcd-1.example.com, etcd-2.example.com: run ", "since 20"]
+ALL_HOSTS = "etcd-0.example.com, etcd-1.example.com, etcd-2.example.com"
+OTHERS = [f"Another run is in progress on {ALL_HOSTS}: run ", "since 20"]
 
 
 @contextmanager
@@ -63,8 +65,8 @@ def _until(condition: Callable[[], object], process: Popen[bytes], output: Path)
 def assert_refused(done: Done, says: list[str]) -> None:
     assert (done.exit, done.summary["class"]) == (6, "refused"), done.output
     assert "Traceback" not in done.output, done.output
-    for words in [*says, "result    nothing was changed"]:
-        assert words in done.output, done.output
+    for words in [*says, "REFUSED Nothing was changed."]:
+        assert words in done.flat, done.output
 
 
 @pytest.mark.full
@@ -88,10 +90,10 @@ def test_another_run_is_under_way(lab3: Lab, tmp_path: Path) -> None:
             os.killpg(first.pid, signal.SIGCONT)
         assert (second.exit, second.summary["class"]) == (6, "refused"), second.output
         (folder,) = folders(lab3) - before - {second.folder}
-        words = f"another run is under way: run {folder.name} by {getpass.getuser()}@"
-        assert words in second.output, second.output
-        assert f"process {first.pid}" in second.output, second.output
-        assert "nothing was changed" in second.output
+        words = f"Another run is in progress: run {folder.name} by {getpass.getuser()}@"
+        assert words in second.flat, second.output
+        assert f"process {first.pid}" in second.flat, second.output
+        assert "Nothing was changed." in second.flat
         assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
 
 
@@ -106,7 +108,7 @@ def test_a_second_operator_is_refused_by_name(lab3: Lab, tmp_path: Path) -> None
         for look, exit in (("--plan", 0), ("checks/", 1)):  # the cluster is not well
             seen = run(lab3, look, reports=tmp_path / "looking")
             assert seen.exit == exit, seen.output
-            assert f"locked   etcd-0.example.com, etcd-1.example.com, etcd-2.example.com: run {name}" in seen.output
+            assert f"locked {ALL_HOSTS}: run {name}" in seen.flat, seen.output
         assert list((tmp_path / "looking").rglob(".lock")) == []
         assert checksums.changes(at_rest, lab3.checksums()) == []
         os.killpg(first.pid, signal.SIGCONT)
@@ -123,14 +125,14 @@ def test_a_stale_lock_is_broken_by_name(lab3: Lab, tmp_path: Path) -> None:
         wrong = run(lab3, "--break-lock", "20200101T000000Z", reports=tmp_path / "elsewhere")
         assert_refused(wrong, [f"run {name} by "])
         done = run(lab3, "--break-lock", name, reports=tmp_path / "elsewhere")
-        assert_told(
-            done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", "Broken:    the lock of run"]
-        )
+        says = ["3 of 3 members", f"Unlock: {ALL_HOSTS}. The lock of run {name} by "]
+        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
         at_rest = lab3.checksums()
         os.killpg(first.pid, signal.SIGCONT)
         assert first.wait(120) == 1, (tmp_path / "first").read_text(encoding="utf-8")
         said = (tmp_path / "first").read_text(encoding="utf-8")
-        assert f"expected this run's own lock on the host; found run {done.summary['run']} by " in said, said
+        lock_lost = f"expected this run to hold the host lock; found run {done.summary['run']} by "
+        assert lock_lost in flatten(said), said
         assert checksums.changes(at_rest, lab3.checksums()) == []
     assert_whole(lab3, writes)
 
@@ -173,7 +175,7 @@ def test_a_run_whose_connections_dropped_goes_on_beside_one_that_asks(lab3: Lab,
         with asking(lab3, tmp_path) as typed:
             os.killpg(first.pid, signal.SIGCONT)
             assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
-            assert_refused(typed(), ["has changed since it was surveyed", f"it is of run {name} by "])
+            assert_refused(typed(), ["has changed since the survey", f"It belongs to run {name} by "])
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
 
@@ -191,8 +193,8 @@ def test_members_come_back_while_the_operator_is_asked(lab3: Lab, tmp_path: Path
         lab3.wait_healthy()
         at_rest = lab3.checksums()
         time.sleep(FRESH_SECONDS)
-        says = ["what was agreed to is no longer what there is; found now: Cluster ", ": healthy."]
-        assert_refused(typed(), [*says, "run the same command again: it looks anew, and asks again"])
+        says = ["The cluster has changed since you confirmed. The verdict is now healthy."]
+        assert_refused(typed(), [*says, "Run the same command again. It will survey the hosts and ask again."])
     assert checksums.changes(at_rest, lab3.checksums()) == []
     assert_whole(lab3, writes)
 

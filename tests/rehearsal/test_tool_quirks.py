@@ -54,7 +54,7 @@ def test_data_restored_with_a_revision_bump(labs: Labs) -> None:
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_tail_kept(done)
-    assert "not fully compared" not in done.output
+    assert "not fully compared" not in done.flat
     assert_whole(lab, writes)
 
 
@@ -72,7 +72,7 @@ def test_a_store_compacted_at_a_deletion(lab3: Lab) -> None:
     lab3.break_hosts(LOST, "destroyed")
     done = run(lab3)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert "not fully compared" not in done.output
+    assert "not fully compared" not in done.flat
     assert_whole(lab3, writes)
 
 

@@ -56,7 +56,8 @@ def recover_under_load(lab: Lab, pattern: Pattern, drawn: random.Random, tmp_pat
         held = {host.name: oracle(lab, host, tmp_path) for host in remaining}
         lost = pattern.lost if pattern.how == "dead" else ()
         done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "inventory.yaml"))
-        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["what only lost members held is unknown"])
+        says = ["Any write that reached only the lost members is lost. How many there were is unknown."]
+        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
         load.wait_for(30)
     survivor = str(done.summary["survivor"])
     its = held[survivor]
@@ -75,7 +76,7 @@ def recover_under_load(lab: Lab, pattern: Pattern, drawn: random.Random, tmp_pat
         f"{done.seconds:.0f} s"
     )
     assert after, "the recovered cluster takes writes"
-    assert "is the v2 backup" not in done.output, "the backup by etcdctl is usable"
+    assert "is the v2 backup" not in done.flat, "the backup by etcdctl is usable"
     v2_writes = {one.key: one.value for one in [*promised, *after] if one.key.startswith(V2)}
     assert any(one.key.startswith(V2) for one in promised), "the survivor's WAL has v2 writes"
     for host in wanted:
