@@ -12,6 +12,7 @@ from requorum.audit.journal import Entry
 from requorum.audit.records import StepEnded
 from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.runbook_runs import Done, assert_told, broken, chance, folders, run
+from tests.rehearsal.test_stale_members import advised_start
 
 LOOKS = (("--preconditions",), ("--plan",), ("checks/",), ("--collect-only", "-q"))
 """The ways to look, each with its arguments."""
@@ -86,7 +87,7 @@ def assert_looked(done: Done, verdict: str, look: tuple[str, ...]) -> None:
     assert done.exit == (0 if well else refused), done.output
     assert done.summary["verdict"] == verdict
     assert done.summary["changes_made"] == 0
-    assert "nothing was changed" in done.output, done.output
+    assert "Nothing was changed." in done.flat, done.output
     assert done.report.is_file()
 
 
@@ -107,7 +108,7 @@ def test_a_healthy_cluster_is_left_alone(lab3: Lab) -> None:
     before = lab3.checksums()
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    said = ["3 of 3 members; nothing to do, nothing was changed"]
+    said = ["3 of 3 members are healthy. There is nothing to do. Nothing was changed."]
     assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=said)
     assert done.summary["changes_made"] == 0
 
@@ -117,8 +118,8 @@ def test_silent_hosts_that_nobody_gave_up_prove_nothing(lab3: Lab) -> None:
     before = lab3.checksums()
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    write = [f"write under etcd.hosts in the inventory: `{lab3.host(one).name}: {{…, lost: true}}`" for one in lost]
-    says = [*write, "possibly alive", "nothing was changed"]
+    write = [f"set `lost: true` for {lab3.host(one).name} in the inventory" for one in lost]
+    says = [*write, "[host-not-declared-lost]", "The member may be running.", "Nothing was changed."]
     assert_told(done, exit=6, outcome="refused", verdict="unproven", says=says)
 
 
@@ -128,8 +129,10 @@ def test_members_that_could_be_started_are_named(lab3: Lab, how: str, start: str
     before, runs = lab3.checksums(), folders(lab3)
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    says = [f"{lab3.host(one).name}: {start}" for one in lost_hosts(lab3)]
-    assert_told(done, exit=6, outcome="refused", verdict="restartable", says=[*says, "nothing was changed"])
+    says = ["[members-stopped]", "Nothing was changed."]
+    assert_told(done, exit=6, outcome="refused", verdict="restartable", says=says)
+    for one in lost_hosts(lab3):
+        assert advised_start(done, one).startswith(start), done.output
     assert len(folders(lab3) - runs) == 1
     assert "chown" not in done.output, "a masked unit does not say whose the data is"
     for one in lost_hosts(lab3):  # what it said helps

@@ -165,12 +165,12 @@ def test_one_of_three_is_silent_and_back_later(labs: Labs, tmp_path: Path, role:
     with clients.load:
         clients.lose(gone, "dead")
         pids = processes(lab, clients.left)
-        said = f"2 of 3 members; run the same command when {gone[0]} is back"
+        said = f"2 of 3 members are healthy. Run the same command when {gone[0]} is back."
         clients.run(verdict="degraded", inventory=inventory, says=[said])
         lab.boot(*gone, wipe=back == "empty")
         if back == "with its data":
             wait_state(lab, gone[0], "inactive")
-        told = ["holds old data", "note     47", "no key differs"] if back == "with its data" else []
+        told = ["It has stale data", "note     47", "No key differs"] if back == "with its data" else []
         clients.run(verdict="unfinished", inventory=inventory, says=["3 of 3 members", *told])
     assert_untouched(lab, pids)
     clients.assert_all_there()
@@ -258,7 +258,7 @@ def test_a_stopped_member_that_was_given_up(labs: Labs, tmp_path: Path) -> None:
     with clients.load:
         lab.break_hosts(gone, "stopped")
         clients.load.wait_for(20)
-        says = ["has its data", "systemctl start etcd"]
+        says = ["[member-stopped]", "has its data", "systemctl start etcd"]
         refused(lab, "degraded", says, inventory=inventory, by_itself=["etcd revision"])  # clients write
         start(lab, gone)
         lab.wait_healthy()
@@ -319,7 +319,9 @@ def test_an_abort_returns_the_probes_that_were_taken_out(labs: Labs, tmp_path: P
     first = stopped(lab, "kill-group", Point("test_remove_member_probe", 2).reached, output=tmp_path / "first")
     assert "test_remove_member_probe" in first.journal.read_text(encoding="utf-8")
     done = run(lab, "--abort")
-    assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["as it was found"])
+    assert_told(
+        done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["back in its original state"]
+    )
     assert "test_restore_running_probe" in done.journal.read_text(encoding="utf-8")
     lab.wait_healthy(left)
     assert [one for one in not_undone(before, lab.checksums()) if "/etc/" in one and not one.startswith(gone)] == []
@@ -341,7 +343,7 @@ def test_oc_exec_fails_and_the_host_saves_the_snapshot(labs: Labs) -> None:
     assert_whole(lab, writes)
     assert left_behind(lab) == []
     (saver,) = [host for host in lab.hosts if lab.run(host, "ls /backup/*/saved-on-the-host.txt", check=False).stdout]
-    words = f"oc exec in the pod master-etcd-{saver.name} saved nothing ({UNAUTHORIZED}): etcdctl is run on the host instead"
+    words = f"oc exec in the pod master-etcd-{saver.name} saved nothing ({UNAUTHORIZED}), so etcdctl was run on the host instead"
     assert html.unescape(done.report.read_text(encoding="utf-8")).count(words) >= 2  # before and after
     told = lab.run(saver, "cat /backup/*/saved-on-the-host.txt").stdout.splitlines()
     assert told == [words, words]

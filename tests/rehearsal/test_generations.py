@@ -116,7 +116,9 @@ def test_data_of_the_v2_api_alone(labs: Labs) -> None:
 
 def assert_forced_again(lab: Lab, done: Done, writes: list[Write], *says: str) -> None:
     """The run has dropped the voter that does not answer, and ends with a cluster of one that takes writes."""
-    forced = f"{SURVIVOR}.example.com was forced once more and takes writes; {JOINER}.example.com was dropped"
+    forced = (
+        f"{SURVIVOR}.example.com was forced once more and accepts writes. {JOINER}.example.com is no longer a member"
+    )
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=[TAKEN, forced, *says])
     assert forces(done) == 2, "the recovery's own, and the way back"
     assert_alone(lab, writes)
@@ -145,7 +147,9 @@ def test_a_voter_that_does_not_start_beside_one_that_was_forced_by_hand(labs: La
     force_by_hand(lab)
     spoil(lab)
     done = run(lab)
-    forced = f"{SURVIVOR}.example.com was forced once more and takes writes; {JOINER}.example.com was dropped"
+    forced = (
+        f"{SURVIVOR}.example.com was forced once more and accepts writes. {JOINER}.example.com is no longer a member"
+    )
     assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[TAKEN, forced])
     assert forces(done) == 1, "the way back"
     assert_alone(lab, writes)
@@ -159,9 +163,9 @@ def test_a_voter_that_does_not_start_twice(labs: Labs) -> None:
     lab = labs(release="bullseye")
     writes = lost(lab)
     spoil(lab)
-    assert TAKEN in run(lab).output
+    assert TAKEN in run(lab).flat
     again = run(lab)
-    says = ["THE WAY BACK DID NOT COME TO ITS END", "the record that this was done once in this recovery"]
+    says = ["THE ROLLBACK DID NOT FINISH.", "this recovery has already forced it a second time"]
     assert_told(again, exit=1, outcome="failed", verdict="unfinished", says=says)
     mend(lab)
     done = run(lab)

@@ -16,6 +16,7 @@ from tests.rehearsal.meetings import mend_firewall, met
 from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
 from tests.rehearsal.test_stale_members import (
     LOST,
+    RESTORED,
     SURVIVOR,
     assert_fenced_last,
     assert_taken_in,
@@ -26,6 +27,8 @@ from tests.rehearsal.test_stale_members import (
 Labs = Callable[..., Lab]
 
 IN_CI = (3, "before the plain restart")
+THIRTY_OLD_KEYS = "keys differ: 30 only on"
+"""How step 47 reports the writes of the old quorum."""
 
 
 @pytest.mark.full
@@ -48,10 +51,11 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
         return signed.reached(found)
 
     stopped(lab3, "kill-group", reached, output=tmp_path / "first", inventory=inventory)
-    stays = [f"{host}.example.com stays fenced: its member was removed" for host in LOST]
-    stays.append(f"{SURVIVOR}.example.com was forced by recovery ")
+    reason = "because its member was removed or is not meant to rejoin. Do not start etcd there."
+    stays = [f"{host}.example.com stays fenced, {reason}" for host in LOST]
+    stays.append(f"forced a new cluster on {SURVIVOR}.example.com. That is not rolled back")
     undone = run(lab3, "--abort", inventory=inventory)
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=["undone: ", *stays])
+    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED, *stays])
     for host in LOST:
         assert not lab3.run(host, "pidof etcd", check=False).stdout
         assert "AssertPathExists" in lab3.run(host, "systemctl cat etcd").stdout
@@ -59,7 +63,7 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
         assert not lab3.run(SURVIVOR, "pidof etcd", check=False).stdout
         lab3.run(SURVIVOR, "systemctl start etcd")
     assert_whole(lab3, writes, [SURVIVOR])
-    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "30 of them only here")
+    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)
 
 
 def old_quorum_writes(lab: Lab, hosts: list[str]) -> None:
@@ -79,7 +83,7 @@ def write_apart(lab: Lab, hosts: list[str]) -> None:
 def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: str) -> None:
     """A run fences the old peers before anything else, and stops at the firewall that keeps them from joining."""
     done = run(lab, inventory=inventory)
-    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "open port 2380 between the hosts"])
+    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "[peer-port-blocked]"])
     assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_stale_member"}
     for host in old:
         assert not lab.run(host, "pidof etcd", check=False).stdout
@@ -108,7 +112,7 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
         point = f"test_restart_without_force[{SURVIVOR}.example.com] change 1"
         act = lambda: old_quorum_writes(lab, lost)  # noqa: E731
         done = met(lab, point, act, tmp_path / "meet", inventory=inventory)
-        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["are back: run the same command again"])
+        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["are back. Run the same command again."])
         assert_fenced_last(lab, done, lost)
 
     mend_firewall(lab, SURVIVOR)
@@ -116,7 +120,7 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
         planned = run(lab, "--plan", inventory=inventory)
         assert_told(planned, exit=0, outcome="plan", verdict="unfinished", says=["Fence the removed member"])
     done = run(lab, inventory=inventory)
-    assert_taken_in(lab, done, writes, lost, "30 of them only here", "nothing is merged")
+    assert_taken_in(lab, done, writes, lost, THIRTY_OLD_KEYS, "Nothing is merged")
     kept = lab.run(lost[0], "find /var/lib/etcd/openshift-backup-requorum-*/1/member/snap/db").stdout
     assert kept.strip(), "the old data is kept"
     listed = json.loads(lab.etcdctl(SURVIVOR, "get --prefix old/ --keys-only -w json").stdout)
@@ -124,7 +128,7 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("members", "told"), [(3, "no key differs"), (5, "30 of them only here")])
+@pytest.mark.parametrize(("members", "told"), [(3, "No key differs"), (5, THIRTY_OLD_KEYS)])
 def test_out_of_reach_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, told: str) -> None:
     """Stage 5: they reach neither the survivor nor the joiner. Three of five are a quorum; one of three waits for one."""
     lab, lost = lab_and_lost(labs, members)
@@ -140,7 +144,7 @@ def test_out_of_reach_while_another_host_joins(labs: Labs, tmp_path: Path, membe
             write_apart(lab, old)
 
     done = met(lab, f"test_join[{joiner}.example.com] change 3", back, tmp_path / "meet", inventory=inventory)
-    says = [f"2 of {members} members", "back: run the same command again"]
+    says = [f"2 of {members} members", "back. Run the same command again."]
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert_fenced_last(lab, done, old)
     for host in (SURVIVOR, joiner):

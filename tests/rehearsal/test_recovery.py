@@ -156,7 +156,7 @@ def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path, back: str)
     inventory = declared_lost(lab3, lost, tmp_path / "inventory.yaml")
     writes = broken(lab3, lost, "dead")
     alone = run(lab3, inventory=inventory)
-    sentence = f"1 of 3 members; run the same command when {', '.join(lost)} are back"
+    sentence = f"1 of 3 members are healthy. Run the same command when {', '.join(lost)} are back."
     assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
     assert alone.summary["missing"] == [lab3.host(one).name for one in lost]
     assert_whole(lab3, writes, [survivor])
@@ -197,7 +197,7 @@ def test_run_again_on_the_recovered_cluster(lab3: Lab) -> None:
     before = lab3.checksums()
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    said = ["3 of 3 members; nothing to do, nothing was changed"]
+    said = ["3 of 3 members are healthy. There is nothing to do. Nothing was changed."]
     assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=said)
     assert done.summary["changes_made"] == 0
     assert_whole(lab3, writes)
@@ -213,8 +213,8 @@ def test_a_list_in_etcd_conf_that_differs_from_the_member_list(lab3: Lab) -> Non
     )
     checked = run(lab3, "checks/")
     assert_told(checked, exit=1, outcome="failed", verdict="healthy", says=[
-        f"FAILED   33  {first.name}", "names old (https://192.0.2.9:2380), which is no member",
-        f"does not name the member {first.name}", f"ok       33  {last.name}",
+        f"FAILED   33  {first.name}", "lists old (https://192.0.2.9:2380), which is not a member",
+        f"does not list the member {first.name}", f"ok       33  {last.name}",
     ])  # fmt: skip
     assert run(lab3).summary["verdict"] == "healthy"
 
@@ -229,7 +229,7 @@ def test_an_etcd_conf_that_cannot_be_read_is_refused(lab3: Lab) -> None:
     before = lab3.checksums()
     done = run(lab3)
     assert done.exit == 6, done.output
-    assert "/etc/etcd/etcd.conf, line 2: expected NAME=VALUE or a comment, found 'nonsense'" in done.output
+    assert "/etc/etcd/etcd.conf, line 2: expected NAME=VALUE or a comment, found 'nonsense'" in done.flat
     assert survivor.name in done.output
     assert "Traceback" not in done.output
     assert checksums.changes(before, lab3.checksums()) == []

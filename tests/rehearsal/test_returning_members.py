@@ -12,7 +12,7 @@ from lab import Lab, writer
 from tests.rehearsal.killed_runs import Point, frozen
 from tests.rehearsal.meetings import meeting, mend_firewall, met
 from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, for_saboteur, run
-from tests.rehearsal.test_old_quorum import assert_fences_and_stops, old_quorum_writes
+from tests.rehearsal.test_old_quorum import THIRTY_OLD_KEYS, assert_fences_and_stops, old_quorum_writes
 from tests.rehearsal.test_runtimes import RUNTIMES, given
 from tests.rehearsal.test_stale_members import LOST, SURVIVOR, assert_taken_in, boot_in_vain, given_up
 from tests.rehearsal.test_static_pods import set_times
@@ -28,7 +28,8 @@ CHANGES = 6
 
 def assert_not_fenced(done: Done, hosts: list[str]) -> None:
     """The run names them, and nobody else; and does not end well."""
-    assert f"back with old data, and NOT FENCED: {', '.join(hosts)}; run the same command again at once" in done.output
+    warning = f"Back with old data and NOT FENCED: {', '.join(hosts)}. Run the same command again at once."
+    assert warning in done.flat, done.output
     assert done.exit == done.summary["exit"] == 1, done.output
 
 
@@ -43,7 +44,7 @@ def test_killed_while_it_fences_an_old_quorum(lab3: Lab, tmp_path: Path, change:
     if change < CHANGES:
         assert_fences_and_stops(lab3, inventory, LOST)
     mend_firewall(lab3, SURVIVOR)
-    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "30 of them only here")
+    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)
 
 
 def test_one_that_comes_later_still(lab3: Lab, tmp_path: Path) -> None:
@@ -53,9 +54,9 @@ def test_one_that_comes_later_still(lab3: Lab, tmp_path: Path) -> None:
     with meeting(f"{FENCE} 1", lambda: boot_in_vain(lab3, [late]), tmp_path / "meet") as beside:
         back = lambda: boot_in_vain(lab3, [early])  # noqa: E731
         done = frozen(lab3, AFTER_THE_FORCE, back, output=tmp_path / "first", inventory=inventory, beside=beside)
-    assert f"{early}.example.com is back, and fenced" in done.output
+    assert f"{early}.example.com came back and is now fenced" in done.flat
     assert_not_fenced(done, [late])
-    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "no key differs")
+    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "No key differs")
 
 
 def test_a_run_that_stops_before_it(lab3: Lab, tmp_path: Path) -> None:
@@ -69,7 +70,7 @@ def test_a_run_that_stops_before_it(lab3: Lab, tmp_path: Path) -> None:
     done = met(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
     lab3.run(SURVIVOR, "umount /backup")
     assert_not_fenced(done, LOST)
-    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "no key differs")
+    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "No key differs")
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)
@@ -82,14 +83,14 @@ def test_a_container_or_a_pod(labs: Callable[..., Lab], tmp_path: Path, runtime:
     writes, inventory = given_up(lab, tmp_path, lost)
     back = lambda: old_quorum_writes(lab, lost)  # noqa: E731
     done = met(lab, SNAPSHOT.format(survivor), back, tmp_path / "meet", inventory=inventory)
-    says = [f"{host}.example.com is back, and fenced" for host in lost]
+    says = [f"{host}.example.com came back and is now fenced" for host in lost]
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert [host for host in lost if lab.run(host, "pidof etcd", check=False).stdout] == []
     assert_whole(lab, writes, [survivor])
     mend_firewall(lab, survivor)
     again = run(lab, inventory=inventory)
-    assert_taken_in(lab, again, writes, lost, "nothing is merged")
-    counted = re.findall(r"(\d+) of them only here", again.output)
+    assert_taken_in(lab, again, writes, lost, "Nothing is merged")
+    counted = re.findall(r"keys differ: (\d+) only on", again.flat)
     assert min(map(int, counted)) >= 30, "the test's writes, and those of the masters beside the old quorum"
     assert not [key for key in writer.read_all(lab, survivor) if key.startswith(b"old/")]
 
@@ -111,8 +112,8 @@ def test_an_old_quorum_that_ssh_does_not_reach(lab3: Lab, tmp_path: Path, how: s
         for host in LOST:
             lab3.run(host, SHUT[how])
 
-    says = [LIVES, *(f"{host}.example.com: {lab3.host(host).peer_url} listens" for host in LOST), "the host's power"]
-    says += [f"{host}.example.com cannot be read: " for host in LOST]
+    says = [LIVES, *(f"{host}.example.com: {lab3.host(host).peer_url} accepts connections" for host in LOST)]
+    says += ["power the host off", *(f"{host}.example.com cannot be inspected: " for host in LOST)]
     done = met(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert_told(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="healthy", says=says)
@@ -131,7 +132,10 @@ def test_an_old_quorum_at_other_addresses_than_the_inventorys(lab3: Lab, tmp_pat
         network, _, number = address.rpartition(".")
         text = text.replace(address, f"{network}.{int(number) + 100}")
     inventory.write_text(text, encoding="utf-8")
-    says = [LIVES, *(f"where a removed member was: {lab3.host(host).peer_url} listens" for host in LOST)]
+    says = [
+        LIVES,
+        *(f"Former address of a removed member: {lab3.host(host).peer_url} accepts connections" for host in LOST),
+    ]
     assert_told(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="healthy", says=says)
 
 
@@ -145,10 +149,10 @@ def test_one_that_cannot_be_read_does_not_spare_the_other(lab3: Lab, tmp_path: P
         lab3.run(odd, "mv /etc/etcd/etcd.conf /root/")
 
     done = met(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
-    says = [f"{sound}.example.com is back, and fenced", LIVES, f"{lab3.host(odd).peer_url} listens"]
+    says = [f"{sound}.example.com came back and is now fenced", LIVES, f"{lab3.host(odd).peer_url} accepts connections"]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert not lab3.healthy(odd)
     lab3.run(odd, "mv /root/etcd.conf /etc/etcd/")
     assert_fences_and_stops(lab3, inventory, LOST)
     mend_firewall(lab3, SURVIVOR)
-    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "30 of them only here")
+    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)

@@ -114,7 +114,7 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str
     changed = {line for host, lines in files(lab).items() for line in set(lines) ^ set(before[host])}
     assert {line.split()[0] for line in changed} <= {"/etc/etcd/etcd.conf"}
     if lab.record.spec.topology == "static-pod":
-        assert (done.summary["verdict"] == "lost") == (NO_OC in done.output)
+        assert (done.summary["verdict"] == "lost") == (NO_OC in done.flat)
         assert_saved_by_oc(lab, done)
     if lab.record.spec.topology in ON_MASTERS:
         assert_masters_serve(lab, list(lab.hosts), [], "after")
@@ -181,7 +181,7 @@ def test_silent_and_back_later(labs: Labs, tmp_path: Path, topology: str, releas
     writes = broken(lab, lost, "dead")
     with cell(lab, "later") as counted:
         alone = counted(run(lab, inventory=inventory))
-        sentence = f"1 of 3 members; run the same command when {', '.join(lost)} are back"
+        sentence = f"1 of 3 members are healthy. Run the same command when {', '.join(lost)} are back."
         assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
         assert_whole(lab, writes, [survivor_of(lab)])
         writes += written(lab, 20, [survivor_of(lab)])
@@ -234,7 +234,7 @@ def test_undone_before_the_force(labs: Labs, runtime: str) -> None:
     assert "ETCD_FORCE_NEW_CLUSTER=true\n" in lab.run(survivor, "cat /etc/etcd/etcd.conf").stdout
     done = run(lab, "--abort")
     verdict = str(done.summary["verdict"])
-    assert_told(done, exit=0, outcome="aborted", verdict=verdict, says=["undone: every host is as it was found"])
+    assert_told(done, exit=0, outcome="aborted", verdict=verdict, says=["Every host is back in its original state."])
     for host, lines in files(lab).items():
         emptied_pod = runtime == "static-pod" and host != survivor.short
         assert set(lines) == (put_aside(set(before[host])) if emptied_pod else set(before[host])), host
@@ -261,7 +261,7 @@ def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> Non
     assert [lab.run(host, "pidof etcd", check=False).stdout for host in lost_hosts(lab)] == ["", ""]
     pid = lab.run(survivor, "pidof etcd").stdout
     done = run(lab, "--abort")
-    says = ["undone: every host is as it was found"]
+    says = ["Every host is back in its original state."]
     assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
     assert pid not in lab.run(survivor, "pidof etcd", check=False).stdout, "it runs by a manifest without its probe"
     for host, lines in files(lab).items():
@@ -332,7 +332,7 @@ def test_another_runtime_is_declared(labs: Labs, tmp_path: Path, runtime: str) -
     broken(lab, lost_hosts(lab), "destroyed")
     before = files(lab)
     done = run(lab, inventory=inventory)
-    says = ["expected etcd as the inventory declares it (etcd.runtime: service)", f"found a {runtime}"]
+    says = ["[runtime-mismatch]", f"sets etcd.runtime to service, but etcd runs as a {runtime}"]
     assert_told(done, exit=6, outcome="refused", verdict="unproven", says=says)
     assert files(lab) == before
 
@@ -365,16 +365,16 @@ def test_the_masters_have_rebooted_since_the_loss(labs: Labs) -> None:
     ("topology", "spoils", "says"),
     [
         ("static-pod", f"printf 'spec:\\n  containers: [\\n' > {MANIFEST}", f"{MANIFEST}, line 3: expected YAML"),
-        ("static-pod", BRACES, f"{MANIFEST}, line 1: expected livenessProbe on lines of its own"),
+        ("static-pod", BRACES, f"{MANIFEST}, line 1: livenessProbe must be in block style"),
         (
             "static-pod",
             "sed -i 's/^ETCD_DATA_DIR=.*/&   # ssd/' /etc/etcd/etcd.conf",
-            "etcd.conf, line 3: expected what a shell reads",
+            "etcd.conf, line 3: a shell may read",
         ),
         (
             "container",
             """sed -i 's/^ETCD_DATA_DIR=\\(.*\\)/ETCD_DATA_DIR="\\1"/' /etc/etcd/etcd.conf""",
-            "etcd.conf, line 3: expected a bare value",
+            "etcd.conf, line 3, has quotes or spaces around its value",
         ),
     ],
     ids=["no YAML", "braces", "etcd.conf of a pod", "etcd.conf of a container"],
@@ -386,6 +386,6 @@ def test_a_file_that_cannot_be_worked_with_is_refused(labs: Labs, topology: str,
     before = files(lab)
     done = run(lab)
     assert done.exit == 6, done.output
-    assert says in done.output
+    assert says in done.flat, done.output
     assert "Traceback" not in done.output
     assert files(lab) == before

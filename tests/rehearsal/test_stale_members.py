@@ -36,8 +36,12 @@ FORCE = f"test_force_new_cluster[{SURVIVOR}.example.com]"
 FORCE_IS_SET = f"{FORCE} change 7"
 """After it the force is on etcd's start path; the start comes next."""
 FORCED_START = f"{FORCE} change 8"
-DO_NOT_FORCE = "and do not force by hand; `--abort` undoes what was done until here"
-TOLD_APART = re.compile(r"note     47  (\S+): it is at revision \d+, the survivor at \d+: ")
+DO_NOT_FORCE = "Do not force a new cluster manually. To undo the changes so far, rerun with `--abort`."
+TOLD_APART = re.compile(
+    r"note 47 (\S+): The removed member is at revision \d+, the survivor at \d+\.".replace(" ", r"\s+")
+)
+"""Matches the note of step 47, however it is wrapped, and captures the host."""
+RESTORED = "Every host is back in its original state."
 
 
 def lab_and_lost(labs: Labs, members: int) -> tuple[Lab, list[str]]:
@@ -66,11 +70,20 @@ def assert_refuses_to_force(done: Done, *says: str) -> None:
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
 
 
+def advised_start(done: Done, host: str) -> str:
+    """Return the command line that the run advises for starting etcd on a host."""
+    subject = ""
+    for line in done.output.splitlines():
+        if named := re.match(r" *(?:next:? +)?(\S+)\.example\.com: ", line):
+            subject = named[1]
+        elif subject == host and line.endswith("systemctl start etcd"):
+            return line.strip()
+    raise AssertionError(f"no command starts etcd on {host}:\n{done.output}")
+
+
 def start_as_told(lab: Lab, done: Done) -> None:
     """Type on the survivor the command that the run has told, which may put its log back first; do not wait for etcd."""
-    told = f"{SURVIVOR}.example.com: "
-    line = next(line for line in done.output.splitlines() if told in line and "systemctl start etcd" in line)
-    command = line.partition(told)[2].partition(" (")[0]
+    command = advised_start(done, SURVIVOR)
     lab.run(SURVIVOR, command.replace("systemctl start", "systemctl start --no-block"))
 
 
@@ -103,7 +116,7 @@ def test_between_an_interrupted_run_and_the_next(
     again = run(lab3, inventory=inventory)
     if again.exit == 6:
         if again.summary["verdict"] == "restartable":
-            says = ["never force", "systemctl start etcd"]
+            says = ["[members-stopped]", "Do not force a new cluster.", "systemctl start etcd"]
             assert_told(again, exit=6, outcome="refused", verdict="restartable", says=says)
             start_as_told(lab3, again)
         else:  # enough of them run to elect, and did so while it looked
@@ -165,8 +178,8 @@ def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     writes, inventory = given_up(lab3, tmp_path)
     back = LOST[0]
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(back), tmp_path / "meet", inventory=inventory)
-    seen = f"{back}.example.com is reached by SSH"
-    assert_refuses_to_force(done, "no unreachable host has come back", seen, "the verdict is now: restartable")
+    seen = f"{back}.example.com is reachable over SSH"
+    assert_refuses_to_force(done, "no unreachable host has come back", seen, "The verdict is now: restartable")
     start_as_told(lab3, done)
     lab3.wait_healthy([SURVIVOR, back])
     assert len(lab3.etcdctl(SURVIVOR, "member list").stdout.splitlines()) == 3, "the old cluster answers"
@@ -178,7 +191,7 @@ def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> Non
     """They make a quorum without the survivor, which is stopped, and whose log may be that of a cluster of one already."""
     writes, inventory = given_up(lab3, tmp_path)
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST), tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no unreachable host has come back", f"{LOST[0]}.example.com is reached by SSH")
+    assert_refuses_to_force(done, "no unreachable host has come back", f"{LOST[0]}.example.com is reachable over SSH")
     lab3.wait_healthy(LOST)
     again = run(lab3, inventory=inventory)
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
@@ -197,7 +210,7 @@ def test_right_before_the_force_where_ssh_does_not_reach_it(lab3: Lab, tmp_path:
 
     done = met(lab3, f"{FORCE} read 1", boot_without_ssh, tmp_path / "meet", inventory=inventory)
     url = lab3.host("etcd-1").peer_url
-    assert_refuses_to_force(done, f"{url} listens, as seen from here", f"{url} listens, as seen from {SURVIVOR}")
+    assert_refuses_to_force(done, *(f"{url} accepts connections from {one}" for one in ("the control node", SURVIVOR)))
 
 
 @pytest.mark.full
@@ -206,7 +219,7 @@ def test_two_of_five_right_before_the_force(labs: Labs, tmp_path: Path) -> None:
     _, inventory = given_up(lab, tmp_path, lost)
     back = lambda: lab.boot("etcd-3", "etcd-4")  # noqa: E731
     done = met(lab, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "etcd-3.example.com is reached by SSH", "the verdict is now: restartable")
+    assert_refuses_to_force(done, "etcd-3.example.com is reachable over SSH", "The verdict is now: restartable")
 
 
 @pytest.mark.full
@@ -223,7 +236,7 @@ def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_pat
     assert_refuses_to_force(done, "FAILED   30", "quorum has not returned since the survey")
     lab.wait_healthy(["etcd-0", "etcd-1", "etcd-2"])
     lab.boot("etcd-3", "etcd-4")
-    assert_told(run(lab, "--abort"), exit=0, outcome="aborted", verdict="unfinished", says=["undone: "])
+    assert_told(run(lab, "--abort"), exit=0, outcome="aborted", verdict="unfinished", says=[RESTORED])
     assert_not_forced(lab, writes, lost)
 
 
@@ -262,7 +275,7 @@ def test_it_meets_its_old_peers_with_the_log_as_it_was(lab3: Lab, tmp_path: Path
         writes.extend(written(lab3, later, LOST) if later else ())
 
     done = met(lab3, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no unreachable host has come back", "the verdict is now: unfinished")
+    assert_refuses_to_force(done, "no unreachable host has come back", "The verdict is now: unfinished")
     assert is_down(lab3)
     again = run(lab3, inventory=inventory)
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
@@ -276,13 +289,13 @@ def test_it_is_undone_once_it_runs_as_the_run_has_said(lab3: Lab, tmp_path: Path
     """What is typed puts the log back already: `--abort` has nothing left to do about it, and does the rest."""
     writes, inventory = with_a_tail_of_its_own(lab3, tmp_path)
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST[:1]), tmp_path / "meet", inventory=inventory)
-    assert_refuses_to_force(done, "no unreachable host has come back", "the verdict is now: restartable")
+    assert_refuses_to_force(done, "no unreachable host has come back", "The verdict is now: restartable")
     assert is_down(lab3)
-    assert f"{SURVIVOR}.example.com: cp -a " in done.output
+    assert advised_start(done, SURVIVOR).startswith("cp -a ")
     start_as_told(lab3, done)
     lab3.wait_healthy([SURVIVOR, *LOST[:1]])
     undone = run(lab3, "--abort", inventory=inventory)
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=["undone: "])
+    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
     assert [writer.missing(writes, writer.read_all(lab3, host)) for host in (SURVIVOR, *LOST[:1])] == [[], []]
     assert not lab3.run(SURVIVOR, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
 
@@ -299,7 +312,7 @@ def test_no_reboot_starts_it(lab3: Lab, tmp_path: Path, point: str) -> None:
     lab3.boot(*LOST)
     lab3.wait_healthy(LOST)
     undone = run(lab3, "--abort", inventory=inventory)
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=["undone: "])
+    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
     assert_not_forced(lab3, writes)
 
 
@@ -322,7 +335,7 @@ def test_a_forced_start_that_did_not_elect_meets_a_member_with_more(lab3: Lab, t
     lab3.boot(SURVIVOR, LOST[0])
     assert is_down(lab3)
     done = run(lab3, inventory=inventory)
-    says = ["without the removals of a forced start that did not elect", "the survivor is etcd-1.example.com"]
+    says = ["(ignoring an interrupted forced start)", "The survivor is etcd-1.example.com"]
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[*says, "2 of 3 members"])
     assert_whole(lab3, writes, [SURVIVOR, LOST[0]])
 
@@ -340,7 +353,7 @@ def boot_in_vain(lab: Lab, old: list[str]) -> None:
 def assert_fenced_last(lab: Lab, done: Done, old: list[str]) -> None:
     """The run during which they came back has fenced them."""
     for host in old:
-        assert f"{host}.example.com is back, and fenced" in done.output
+        assert f"{host}.example.com came back and is now fenced" in done.flat
         assert not lab.run(host, "systemctl start etcd; pidof etcd", check=False).stdout
 
 
@@ -362,11 +375,11 @@ def test_while_the_run_goes_on(labs: Labs, tmp_path: Path, members: int, at: str
     writes, inventory = given_up(lab, tmp_path, lost)
     point = f"{at}[{SURVIVOR}.example.com] change 1"
     done = met(lab, point, lambda: boot_in_vain(lab, lost), tmp_path / "meet", inventory=inventory)
-    said = f"1 of {members} members; {', '.join(lost)} are back: run the same command again"
+    said = f"1 of {members} members are healthy. {', '.join(lost)} are back. Run the same command again."
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[said])
     assert_fenced_last(lab, done, lost)
     assert_whole(lab, writes, [SURVIVOR])
-    assert_taken_in(lab, run(lab, inventory=inventory), writes, lost, "no key differs")
+    assert_taken_in(lab, run(lab, inventory=inventory), writes, lost, "No key differs")
 
 
 @pytest.mark.full
@@ -379,11 +392,11 @@ def test_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, back
     lab.boot(joiner, wipe=True)
     point = f"test_join[{joiner}.example.com] change 3"
     done = met(lab, point, lambda: boot_in_vain(lab, old), tmp_path / "meet", inventory=inventory)
-    said = f"2 of {members} members; {back} back: run the same command again"
+    said = f"2 of {members} members are healthy. {back} back. Run the same command again."
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[said])
     assert_fenced_last(lab, done, old)
     assert_whole(lab, writes, [SURVIVOR, joiner])
-    assert_taken_in(lab, run(lab, inventory=inventory), writes, old, "no key differs")
+    assert_taken_in(lab, run(lab, inventory=inventory), writes, old, "No key differs")
 
 
 def test_old_peers_that_are_fenced_while_the_survivor_is_silent(lab3: Lab, tmp_path: Path) -> None:
@@ -393,17 +406,21 @@ def test_old_peers_that_are_fenced_while_the_survivor_is_silent(lab3: Lab, tmp_p
     writes += written(lab3, 20, [SURVIVOR])
     boot_in_vain(lab3, LOST)
     killed(lab3, f"test_write_marker[{SURVIVOR}.example.com] change 1", inventory)
-    stays = [f"{host}.example.com stays fenced: it bears no mark" for host in LOST]
+    reason = "because its member was removed or is not meant to rejoin. It has no recovery marker."
+    stays = [f"{host}.example.com stays fenced, {reason}" for host in LOST]
     aborted = run(lab3, "--abort", inventory=inventory)
-    assert_told(aborted, exit=0, outcome="aborted", verdict="unfinished", says=["nothing to undo", *stays])
+    assert_told(
+        aborted, exit=0, outcome="aborted", verdict="unfinished", says=["There is nothing to roll back.", *stays]
+    )
 
     lab3.run(SURVIVOR, "systemctl stop ssh.socket ssh")
     says = [
-        f"a recovery has fenced {', '.join(f'{host}.example.com' for host in LOST)}, and left no mark",
-        f"{lab3.host(SURVIVOR).peer_url} listens",
-        f"mend SSH on {SURVIVOR}.example.com",
+        f"A recovery has fenced {', '.join(f'{host}.example.com' for host in LOST)} and left no marker",
+        f"{lab3.host(SURVIVOR).peer_url} accepts connections",
+        f"[forced-data-unavailable] {SURVIVOR}.example.com: ",
+        "Fix SSH on the host",
     ]
     done = refused(lab3, "unproven", says, inventory=inventory)
-    assert "systemctl start etcd" not in done.output
+    assert "systemctl start etcd" not in done.flat
     lab3.run(SURVIVOR, "systemctl start ssh")
-    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "no key differs")
+    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "No key differs")

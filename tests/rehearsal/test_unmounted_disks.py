@@ -58,7 +58,7 @@ def test_a_fenced_host_gets_its_disk_back_right_before_the_force(labs: Labs, tmp
     inventory = declared_lost(lab, [silent], tmp_path / "inventory.yaml")
     point = f"test_force_new_cluster[{lab.host(survivor).name}] read 1"
     done = met(lab, point, lambda: lab.run(unmounted, MOUNT), tmp_path / "meet", inventory=inventory)
-    says = [f"{lab.host(unmounted).name} has data again", "the verdict is now: restartable", DO_NOT_FORCE]
+    says = [f"{lab.host(unmounted).name} has data again", "The verdict is now: restartable", DO_NOT_FORCE]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
     undone = run(lab, "--abort", inventory=inventory)

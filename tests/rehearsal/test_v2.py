@@ -154,7 +154,7 @@ def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
     put_before_etcdctl(lab, wrapper + 'exit "${PIPESTATUS[0]}"\n')
     done = run(lab)
     assert_recovered(lab, done, writes)
-    assert "has no `backup` of the v2 API" in done.output
+    assert "has no `backup` command" in done.flat
     assert "backup.keys" not in lab.run(SURVIVOR, "ls /backup/etcd-v2-*").stdout
 
 
@@ -164,7 +164,7 @@ def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
     [
         (
             'truncate -s 100 "$to"/member/wal/*.wal',
-            ["`etcdctl backup` is wrong; do not restore", "/app: it is not there"],
+            ["`etcdctl backup` is wrong; do not restore", "/app: missing"],
         ),
         ('sed -i s/value/VALUE/g "$to"/member/wal/*.wal', ["`etcdctl backup` was discarded", "crc mismatch"]),
         ("echo 'panic: a quirk' >&2; exit 2", ["`etcdctl backup` was discarded", "panic: a quirk"]),
@@ -187,7 +187,7 @@ for word; do case $word in --backup-dir=*) to=${{word#*=}};; esac; done
     done = run(lab)
     assert_recovered(lab, done, writes)
     for words in (*says, "The copy of the data directory is the v2 backup"):
-        assert words in done.output, done.output
+        assert words in done.flat, done.output
 
 
 @pytest.mark.full
@@ -205,9 +205,9 @@ def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> N
 """,
     )
     done = run(lab)
-    says = ["FAILED   28", "what was copied: /app/many/01", "mv -T /backup/etcd-v2-"]
+    says = ["FAILED   28", "[v2-backup-differs]", "what the member serves: /app/many/01", "mv -T /backup/etcd-v2-"]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
-    assert "the point of no return: the old cluster ends here" not in done.output
+    assert "Point of no return: the old cluster ends here" not in done.flat
     [advised] = {line.strip() for line in done.output.splitlines() if line.strip().startswith("mv -T ")}
     lab.run(SURVIVOR, f"rm /usr/local/bin/etcdctl; {advised}")
     assert_recovered(lab, run(lab), writes)
@@ -235,7 +235,7 @@ def test_a_deletion_in_the_tail_after_a_long_history(labs: Labs) -> None:
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert "/deleted" in lab.run(SURVIVOR, "cat /backup/etcd-v2-*/copy.keys").stdout
-    assert "not there any more" not in done.output
+    assert "no longer in etcd" not in done.flat
     assert served(lab, SURVIVOR) == {}
     assert_whole(lab, writes)
 
@@ -258,11 +258,11 @@ def test_killed_before_its_keys_are_held_against_the_copy(labs: Labs) -> None:
     killed = sabotaged(lab, {"point": f"test_compare_with_backup[{SURVIVOR}.example.com] read 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
     lab.run(SURVIVOR, 'sed -i \'s/"value":"value 1"/"value":"another"/\' /backup/etcd-v2-*/copy.keys')
-    says = ["FAILED   45", "no v2 key differs", "/app/many/01: ", "move that copy away"]
+    says = ["FAILED   45", "no v2 key differs", "/app/many/01: ", "move that backup away"]
     assert_told(run(lab), exit=1, outcome="failed", verdict="unfinished", says=says)
     lab.run(SURVIVOR, "mv /backup/etcd-v2-* /root/")
     done = run(lab)
-    says = ["3 of 3 members", "holds no copy of its v2 keys from before the force"]
+    says = ["3 of 3 members", "contains no copy of its v2 keys from before the forced start"]
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=says)
     assert_whole(lab, writes)
     assert_served(lab, {})
@@ -329,7 +329,7 @@ def test_where_the_v2_api_is_off(labs: Labs) -> None:
     assert_told(done, exit=0, outcome="healthy", verdict="healthy")
     assert checksums.changes(before, lab.checksums()) == []
     page = done.report.read_text(encoding="utf-8")
-    assert "off: switched off, or etcd 3.4 or later without ETCD_ENABLE_V2" in page
+    assert "disabled (from etcd 3.4 on, it needs ETCD_ENABLE_V2)" in page
     assert "is healthy: successfully committed proposal" in page, "endpoint health"
 
 

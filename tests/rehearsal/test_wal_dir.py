@@ -59,7 +59,7 @@ def test_an_abort_moves_the_log_back_to_its_own_directory(lab3: Lab) -> None:
     assert killed.returncode == -9, killed.stdout
     assert ".wal" in lab3.run(gone, "ls /var/lib/etcd/openshift-backup-requorum-*/log/1").stdout
     done = run(lab3, "--abort")
-    says = [f"{gone}.example.com: its data is moved back", "as it was found"]
+    says = [f"{gone}.example.com: Move the data back.", "Every host is back in its original state."]
     assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
     assert tree(lab3, gone, "/var/lib/etcd", HOME) == before
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
@@ -75,8 +75,12 @@ def test_a_disk_for_the_log_within_the_data(lab3: Lab) -> None:
         "etcd-1",
         f"systemctl stop etcd; mkdir -p {log} && mount -t tmpfs tmpfs {log} && chown -R etcd: {lab3.record.spec.data_dir}/member",
     )
-    says = ["etcd-1.example.com", "Check that the host can join", f"a file system is mounted at {log}, within the data"]
-    cure = re.search(r"`(cp -aT [^`]+)`", refused(lab3, "lost", says).output)
+    says = [
+        "etcd-1.example.com",
+        "Check that the host can join",
+        f"A file system is mounted at {log}, inside etcd's data",
+    ]
+    cure = re.search(r"^ +(cp -aT .+)$", refused(lab3, "lost", says).output, re.MULTILINE)
     assert cure
     lab3.run("etcd-1", cure[1])
     recovers(lab3, writes, [])
