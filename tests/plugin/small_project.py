@@ -133,7 +133,7 @@ class Touch(Change):
         if self.fault == "failed":
             raise ChangeFailedError("exit 1: touch: read-only file system")
         if self.fault == "unknown":
-            raise ConnectionLostError(self.host, expected="an result", found="none", advice="look")
+            raise ConnectionLostError(self.host, expected="a reply", found="none", advice="look")
         if self.fault == "interrupt":
             raise KeyboardInterrupt
         (HERE / "made" / f"{self.number} {self.host}").touch()
@@ -192,7 +192,7 @@ def test_joiners(etcd):
     run_phases(40, etcd.name)
 
 
-@step(90, "Look whether it can be undone", on="bastion", when=ABORT)
+@step(90, "Check that it can be undone", on="bastion", when=ABORT)
 def test_can_be_undone(cluster):
     plan = cluster.run.rollback_plan
     with precondition("it can be undone"):

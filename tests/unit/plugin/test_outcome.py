@@ -48,9 +48,7 @@ STEP = "test_step[etcd-0.example.com]"
 def run(folder: Path, verdict: Verdict, *survey: HostFacts) -> Run:
     (folder / "journal.jsonl").touch()
     found = Diagnosis(verdict, (), survivor=name(0), members=(name(0),))
-    return Run(
-        "recovery", inventory(), folder, "run", "op@current", os.getpid(), (), {f.name: f for f in survey}, found
-    )
+    return Run("recovery", inventory(), folder, "run", "op@here", os.getpid(), (), {f.name: f for f in survey}, found)
 
 
 @pytest.mark.parametrize(
@@ -122,9 +120,9 @@ def test_the_answer_says_what_missing_members_are_waiting_for(
 )
 def test_an_empty_cluster_is_healthy_but_gets_a_warning(tmp_path: Path, mode: Mode, result: str, expected: str) -> None:
     current = replace(run(tmp_path, Verdict.HEALTHY), mode=mode)
-    whole = replace(current.diagnosis, members=current.inventory.host_names)  # type: ignore[type-var]
-    assert flatten(outcome(current, whole, stopped=False).answer) == expected
-    empty = replace(current, diagnosis=replace(whole, never_written=True))  # type: ignore[type-var]
+    complete = replace(current.diagnosis, members=current.inventory.host_names)  # type: ignore[type-var]
+    assert flatten(outcome(current, complete, stopped=False).answer) == expected
+    empty = replace(current, diagnosis=replace(complete, never_written=True))  # type: ignore[type-var]
     ended = outcome(empty, empty.diagnosis, stopped=False)
     assert (ended.result, ended.exit) == (result, 0)
     assert flatten(ended.answer) == f"{expected} {NEVER_WRITTEN_WARNING}"
@@ -271,8 +269,8 @@ def test_an_unreachable_master_is_awaited_even_at_full_membership(tmp_path: Path
     """It still lists the old members, so the report must not say that everything is done."""
     master = "master-0.example.com"
     current = replace(run(tmp_path, Verdict.HEALTHY), beside={master: UnreachableHost(master, "no answer", "look")})
-    whole = replace(current.diagnosis, members=current.inventory.host_names)  # type: ignore[type-var]
-    ended = outcome(current, whole, stopped=False)
+    complete = replace(current.diagnosis, members=current.inventory.host_names)  # type: ignore[type-var]
+    ended = outcome(current, complete, stopped=False)
     assert ended.awaits.startswith("Run the same command when master-0")
     assert ended.awaits in ended.answer
 
