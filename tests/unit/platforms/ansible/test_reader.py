@@ -151,5 +151,5 @@ def test_a_copy_is_verified(hosts: Path, local: tuple[LocalRunner, list[CommandE
 
 
 def test_a_script_that_does_not_end_is_killed(local: tuple[LocalRunner, list[CommandEnded]]) -> None:
-    with pytest.raises(ConnectionLostError, match="it was killed"):
+    with pytest.raises(ConnectionLostError, match="was killed"):
         local[0].run("sleep 100", seconds=0.2)
