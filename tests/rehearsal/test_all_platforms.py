@@ -1,4 +1,4 @@
-"""Every place that names the members at once: the member list, master-config.yaml, etcd.conf, Ansible's [etcd], Flannel."""
+"""Test all lists of members together: etcd's own, master-config.yaml, etcd.conf, Ansible's [etcd] and Flannel's."""
 
 from __future__ import annotations
 
@@ -9,45 +9,43 @@ import pytest
 
 from lab import Lab, flannel, masters
 from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, left_behind, run
-from tests.rehearsal.test_ansible_inventory import Both
-from tests.rehearsal.test_flannel import assert_flannel_serves, confs, lost_hosts, notes
-from tests.rehearsal.test_masters import assert_masters_serve, configs
+from tests.rehearsal.test_ansible_inventory import Inventories
+from tests.rehearsal.test_flannel import assert_flannel_serves, flannel_checksums, lost_hosts, state_files
+from tests.rehearsal.test_masters import assert_masters_serve, config_checksums
 
-STRANGER = "old=https://192.0.2.9:2380"
+UNKNOWN_MEMBER = "old=https://192.0.2.9:2380"
 
 
 @pytest.mark.system("masters, Flannel and Ansible at once")
-def test_they_agree_after_a_recovery_and_the_checks_name_each_that_does_not(
-    labs: Callable[..., Lab], tmp_path: Path
-) -> None:
+def test_lists_agree_after_recovery_and_checks_report_each_mismatch(labs: Callable[..., Lab], tmp_path: Path) -> None:
     lab = labs(topology="colocated", flannel=True)
     masters.wait_ready(lab)
     flannel.wait_ready(lab)
     first, second, third = lab.hosts
     names = "".join(f"{host.name}\n" for host in lab.hosts)
-    both = Both(lab, tmp_path, "hosts", f"[masters]\n{names}\n[etcd]\n{names}".encode())
-    before, leases = (configs(lab), confs(lab)), flannel.leases(lab, first)
+    inventories = Inventories(lab, tmp_path, "hosts", f"[masters]\n{names}\n[etcd]\n{names}".encode())
+    before, leases = (config_checksums(lab), flannel_checksums(lab)), flannel.leases(lab, first)
     writes = broken(lab, lost_hosts(lab), "destroyed")
-    done = run(lab, inventory=both.ours)
+    done = run(lab, inventory=inventories.requorum)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_whole(lab, writes)
     assert left_behind(lab) == []
-    assert (configs(lab), confs(lab)) == before
-    assert notes(lab) == ["", "", ""]
-    both.assert_as_it_was()
+    assert (config_checksums(lab), flannel_checksums(lab)) == before
+    assert state_files(lab) == ["", "", ""]
+    inventories.assert_unchanged()
     assert_masters_serve(lab, list(lab.hosts), [], "after")
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
-    assert_told(run(lab, "checks/", inventory=both.ours), exit=0, outcome="checks", verdict="healthy")
+    assert_told(run(lab, "checks/", inventory=inventories.requorum), exit=0, outcome="checks", verdict="healthy")
 
-    # Each place but the member list is made wrong, on a host of its own; one run names them all.
+    # Break every list except etcd's own, on different hosts. A single run of the checks must report them all.
     masters.edit_config(lab, first, f"c['etcdClientInfo']['urls'].remove('https://{second.name}:2379')")
-    lab.run(second, f"sed -i '/^ETCD_INITIAL_CLUSTER=/s|$|,{STRANGER}|' /etc/etcd/etcd.conf")
+    lab.run(second, f"sed -i '/^ETCD_INITIAL_CLUSTER=/s|$|,{UNKNOWN_MEMBER}|' /etc/etcd/etcd.conf")
     lab.run(third, f"sed -i 's!,{third.client_url}!!' {flannel.CONF}")
     lab.run(third, f"sed -i 's!{first.name}:2379!{first.name}:2397!' {masters.CONFIG}")
     lab.run(third, f"sed -i 's!{first.address}:2379!{first.address}:2397!' {flannel.CONF}")
-    kept = "".join(f"{host.name}\n" for host in (first, second))
-    both.ansible.write_text(f"[masters]\n{names}\n[etcd]\n{kept}", encoding="utf-8")
-    checked = run(lab, "checks/", inventory=both.ours)
+    incomplete = "".join(f"{host.name}\n" for host in (first, second))
+    inventories.ansible.write_text(f"[masters]\n{names}\n[etcd]\n{incomplete}", encoding="utf-8")
+    checked = run(lab, "checks/", inventory=inventories.requorum)
     assert_told(checked, exit=1, outcome="failed", verdict="unfinished", says=[
         "FAILED   30", f"{third.name} is a member but is not in [etcd]",
         f"FAILED   31  {first.name}", f"{first.name}: etcdClientInfo.urls does not list the member on {second.name}",

@@ -1,4 +1,4 @@
-"""The group [etcd] of an Ansible inventory follows the member list, and is in the end what it was, byte for byte."""
+"""The Ansible group [etcd] follows the member list. In the end, the file is identical to the original."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.rehearsal.runbook_runs import (
 
 LOST = ["etcd-0", "etcd-1"]
 SURVIVOR = "etcd-2.example.com"
-GONE = {"etcd-0.example.com", "etcd-1.example.com"}
+LOST_NAMES = {"etcd-0.example.com", "etcd-1.example.com"}
 
 INI = b"""# our cluster\x20\x20
 [OSEv3:children]
@@ -39,7 +39,7 @@ ansible_user=root
 master-[0:1].example.com ansible_ssh_pass=hush
 
 [etcd]\t# the first has the CA
-\xe9 is no UTF-8, and in a comment
+\xe9 is invalid UTF-8 in a comment
 etcd-[0:2].example.com   openshift_master=no \r
 ; the end""".replace(b"\xe9", b"# \xe9")
 
@@ -77,60 +77,60 @@ all:
 """
 
 
-class Both:
-    """Our inventory of a lab, and the Ansible inventory that it names."""
+class Inventories:
+    """Requorum's inventory of a lab, and the Ansible inventory that it refers to."""
 
     def __init__(self, lab: Lab, folder: Path, name: str, content: bytes, *, lost: bool = False) -> None:
         self.ansible, self.content = folder / name, content
         self.ansible.write_bytes(content)
         self.ansible.chmod(0o640)
         self.before = Ansible(self.ansible)
-        self.ours = folder / "ours.yaml"
+        self.requorum = folder / "ours.yaml"
         if lost:
-            declared_lost(lab, LOST, self.ours)
+            declared_lost(lab, LOST, self.requorum)
         else:
-            self.ours.write_text(lab.inventory_path.read_text(encoding="utf-8"), encoding="utf-8")
-        with self.ours.open("a", encoding="utf-8") as file:
+            self.requorum.write_text(lab.inventory_path.read_text(encoding="utf-8"), encoding="utf-8")
+        with self.requorum.open("a", encoding="utf-8") as file:
             file.write(f"ansible_inventory: {self.ansible}\n")
-        self.note = reports_of(lab) / lab.record.spec.name / "ansible-inventory.json"
+        self.record = reports_of(lab) / lab.record.spec.name / "ansible-inventory.json"
 
-    def assert_as_it_was(self) -> None:
+    def assert_unchanged(self) -> None:
         assert self.ansible.read_bytes() == self.content
         assert oct(self.ansible.stat().st_mode & 0o777) == "0o640"
         assert os.listdir(self.ansible.parent).count(self.ansible.name) == 1
         assert not [one for one in self.ansible.parent.iterdir() if "requorum" in one.name]
-        assert not self.note.exists()
+        assert not self.record.exists()
 
     def assert_survivor_alone(self) -> None:
         after = Ansible(self.ansible)
         assert after.direct["etcd"] == [SURVIVOR]
-        assert_left(self.before, after, GONE)
+        assert_left(self.before, after, LOST_NAMES)
 
 
 @pytest.mark.system("Ansible inventory, INI")
 @pytest.mark.full
-def test_two_are_lost_and_back_empty(lab3: Lab, tmp_path: Path) -> None:
-    """INI. A run that is killed after it edited the group is undone; then the whole recovery."""
-    both = Both(lab3, tmp_path, "hosts", INI)
+def test_two_hosts_lose_their_data(lab3: Lab, tmp_path: Path) -> None:
+    """With an INI file: kill a run after it has edited the group, abort it, then run the full recovery."""
+    inventories = Inventories(lab3, tmp_path, "hosts", INI)
     writes = broken(lab3, LOST, "destroyed")
     before = lab3.checksums()
     killed = Point("test_stop_survivor").reached
-    stopped(lab3, "kill-group", killed, output=tmp_path / "killed.log", inventory=both.ours)
-    both.assert_survivor_alone()
-    undone = run(lab3, "--abort", inventory=both.ours)
-    back = f"The group [etcd] in {both.ansible} will be restored."
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[back])
-    both.assert_as_it_was()
+    stopped(lab3, "kill-group", killed, output=tmp_path / "killed.log", inventory=inventories.requorum)
+    inventories.assert_survivor_alone()
+    aborted = run(lab3, "--abort", inventory=inventories.requorum)
+    restored = f"The group [etcd] in {inventories.ansible} will be restored."
+    assert_told(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]), says=[restored])
+    inventories.assert_unchanged()
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 
-    planned = run(lab3, "--plan", "-v", inventory=both.ours)
+    planned = run(lab3, "--plan", "-v", inventory=inventories.requorum)
     assert_told(planned, exit=0, outcome="plan", verdict="lost", says=[f"+{SURVIVOR}   openshift_master=no"])
-    both.assert_as_it_was()
-    done = run(lab3, inventory=both.ours)
+    inventories.assert_unchanged()
+    done = run(lab3, inventory=inventories.requorum)
     first = f"etcd-0.example.com, the first host of [etcd], is removed until it is a member again. {SURVIVOR}"
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", first])
-    assert f"etcd-0.example.com, etcd-1.example.com will be removed from [etcd] in {both.ansible}" in done.flat
-    both.assert_as_it_was()
+    assert f"etcd-0.example.com, etcd-1.example.com will be removed from [etcd] in {inventories.ansible}" in done.flat
+    inventories.assert_unchanged()
     assert (done.journal.parent / "backup/ansible-inventory").read_bytes() == INI
     assert b"hush" not in done.journal.read_bytes()
     assert_whole(lab3, writes)
@@ -155,18 +155,18 @@ def test_two_are_lost_and_back_empty(lab3: Lab, tmp_path: Path) -> None:
     ],
 )
 def test_other_topologies(labs: Callable[..., Lab], tmp_path: Path, topology: str, name: str, content: str) -> None:
-    """The masters are in two groups: they leave [etcd], and stay in [masters]."""
+    """The masters are in two groups. They leave [etcd] and stay in [masters]."""
     lab = labs(topology=topology)
     if topology in ON_MASTERS:
         masters.wait_ready(lab)
     names = lab.hosts[0].name.replace("-0", "-[0:2]")
-    both = Both(lab, tmp_path, name, content.format(names=names).encode())
+    inventories = Inventories(lab, tmp_path, name, content.format(names=names).encode())
     writes = broken(lab, [host.short for host in lab.hosts[:2]], "destroyed")
-    done = run(lab, inventory=both.ours)
+    done = run(lab, inventory=inventories.requorum)
     gone = ", ".join(host.name for host in lab.hosts[:2])
-    left = f"{gone} will be removed from [etcd] in {both.ansible}"
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", left])
-    both.assert_as_it_was()
+    removal = f"{gone} will be removed from [etcd] in {inventories.ansible}"
+    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", removal])
+    inventories.assert_unchanged()
     assert_whole(lab, writes)
     assert left_behind(lab) == []
 
@@ -183,112 +183,120 @@ def test_other_topologies(labs: Callable[..., Lab], tmp_path: Path, topology: st
     ],
     ids=lambda point: f"{point.step}-{point.change}",
 )
-def test_killed_and_run_again(lab3: Lab, tmp_path: Path, point: Point) -> None:
-    both = Both(lab3, tmp_path, "hosts", INI)
+def test_killed_run_resumes(lab3: Lab, tmp_path: Path, point: Point) -> None:
+    inventories = Inventories(lab3, tmp_path, "hosts", INI)
     writes = broken(lab3, LOST, "destroyed")
-    stopped(lab3, "kill-group", point.reached, output=tmp_path / "killed.log", inventory=both.ours)
-    assert run(lab3, inventory=both.ours).exit == 0
-    both.assert_as_it_was()
+    stopped(lab3, "kill-group", point.reached, output=tmp_path / "killed.log", inventory=inventories.requorum)
+    assert run(lab3, inventory=inventories.requorum).exit == 0
+    inventories.assert_unchanged()
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
 
 
 @pytest.mark.system("Ansible inventory, YAML")
 @pytest.mark.full
-def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path) -> None:
-    """YAML. The group holds the survivor alone for as long as nobody else is a member."""
-    both = Both(lab3, tmp_path, "hosts.yml", YAML, lost=True)
+def test_two_hosts_are_declared_lost_and_return_later(lab3: Lab, tmp_path: Path) -> None:
+    """With a YAML file: the group lists only the survivor for as long as it is the only member."""
+    inventories = Inventories(lab3, tmp_path, "hosts.yml", YAML, lost=True)
     writes = broken(lab3, LOST, "dead")
-    assert_told(run(lab3, inventory=both.ours), exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
-    both.assert_survivor_alone()
-    alone = both.ansible.read_bytes()
+    assert_told(
+        run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"]
+    )
+    inventories.assert_survivor_alone()
+    alone = inventories.ansible.read_bytes()
 
-    again = run(lab3, inventory=both.ours)
+    again = run(lab3, inventory=inventories.requorum)
     assert_told(again, exit=0, outcome="healthy", verdict="healthy")
-    assert both.ansible.read_bytes() == alone
-    checked = run(lab3, "checks/", inventory=both.ours)
+    assert inventories.ansible.read_bytes() == alone
+    checked = run(lab3, "checks/", inventory=inventories.requorum)
     assert "[etcd]" not in checked.output, checked.output
 
     lab3.boot(*LOST, wipe=True)
-    done = run(lab3, inventory=both.ours)
+    done = run(lab3, inventory=inventories.requorum)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    both.assert_as_it_was()
+    inventories.assert_unchanged()
     assert_whole(lab3, writes)
-    assert run(lab3, "checks/", inventory=both.ours).exit == 0
+    assert run(lab3, "checks/", inventory=inventories.requorum).exit == 0
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("change", [1, 2])
-def test_an_abort_that_is_killed_at_the_group_is_carried_on(lab3: Lab, tmp_path: Path, change: int) -> None:
-    both = Both(lab3, tmp_path, "hosts", INI)
+def test_abort_killed_while_restoring_the_group_resumes(lab3: Lab, tmp_path: Path, change: int) -> None:
+    inventories = Inventories(lab3, tmp_path, "hosts", INI)
     broken(lab3, LOST, "destroyed")
     before = lab3.checksums()
-    stopped(lab3, "kill-group", Point("test_stop_survivor").reached, output=tmp_path / "run.log", inventory=both.ours)
-    at = Point("test_restore_group", change).reached
-    stopped(lab3, "kill-group", at, "--abort", output=tmp_path / "abort.log", inventory=both.ours)
-    undone = run(lab3, "--abort", inventory=both.ours)
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]))
-    both.assert_as_it_was()
+    stopped(
+        lab3,
+        "kill-group",
+        Point("test_stop_survivor").reached,
+        output=tmp_path / "run.log",
+        inventory=inventories.requorum,
+    )
+    point = Point("test_restore_group", change).reached
+    stopped(lab3, "kill-group", point, "--abort", output=tmp_path / "abort.log", inventory=inventories.requorum)
+    aborted = run(lab3, "--abort", inventory=inventories.requorum)
+    assert_told(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    inventories.assert_unchanged()
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 
 
 @pytest.mark.full
-def test_degraded(lab3: Lab, tmp_path: Path) -> None:
-    """With a quorum: the member that is removed leaves the group, and nobody else."""
-    both = Both(lab3, tmp_path, "hosts.yml", YAML)
-    declared_lost(lab3, ["etcd-1"], both.ours)
-    with both.ours.open("a", encoding="utf-8") as file:
-        file.write(f"ansible_inventory: {both.ansible}\n")
+def test_degraded_cluster(lab3: Lab, tmp_path: Path) -> None:
+    """With quorum, only the removed member leaves the group."""
+    inventories = Inventories(lab3, tmp_path, "hosts.yml", YAML)
+    declared_lost(lab3, ["etcd-1"], inventories.requorum)
+    with inventories.requorum.open("a", encoding="utf-8") as file:
+        file.write(f"ansible_inventory: {inventories.ansible}\n")
     writes = broken(lab3, ["etcd-1"], "dead")
-    assert_told(run(lab3, inventory=both.ours), exit=0, outcome="recovered", verdict="degraded")
-    assert_left(both.before, Ansible(both.ansible), {"etcd-1.example.com"})
+    assert_told(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="degraded")
+    assert_left(inventories.before, Ansible(inventories.ansible), {"etcd-1.example.com"})
     lab3.boot("etcd-1", wipe=True)
-    assert_told(run(lab3, inventory=both.ours), exit=0, outcome="recovered", verdict="unfinished")
-    both.assert_as_it_was()
+    assert_told(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="unfinished")
+    inventories.assert_unchanged()
     assert_whole(lab3, writes)
 
 
 @pytest.mark.full
-def test_the_first_host_is_lost_and_the_last_one_has_a_copy_of_the_ca(lab3: Lab, tmp_path: Path) -> None:
-    """It is put first, as openshift-ansible expects the CA there, and goes back to its place with the first one's return."""
+def test_host_with_a_ca_copy_replaces_the_lost_first_host(lab3: Lab, tmp_path: Path) -> None:
+    """It is moved to the top, where openshift-ansible expects the CA. It moves back when the first host returns."""
     copied = lab3.run("etcd-0", "tar -C /etc/etcd -c ca | base64 -w0").stdout
     lab3.run("etcd-2", "base64 -d | tar -C /etc/etcd -x", stdin=copied)
-    both = Both(lab3, tmp_path, "hosts", INI)
-    declared_lost(lab3, ["etcd-0"], both.ours)
-    with both.ours.open("a", encoding="utf-8") as file:
-        file.write(f"ansible_inventory: {both.ansible}\n")
+    inventories = Inventories(lab3, tmp_path, "hosts", INI)
+    declared_lost(lab3, ["etcd-0"], inventories.requorum)
+    with inventories.requorum.open("a", encoding="utf-8") as file:
+        file.write(f"ansible_inventory: {inventories.ansible}\n")
     lab3.break_hosts(["etcd-0"], "dead")
-    done = run(lab3, inventory=both.ours)
-    said = "etcd-2.example.com becomes the first. It also has the CA's key."
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=[said])
-    after = Ansible(both.ansible)
+    done = run(lab3, inventory=inventories.requorum)
+    note = "etcd-2.example.com becomes the first. It also has the CA's key."
+    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=[note])
+    after = Ansible(inventories.ansible)
     assert after.direct["etcd"] == ["etcd-2.example.com", "etcd-1.example.com"]
     assert (after.direct["masters"], after.variables["etcd-2.example.com"]) == (
-        both.before.direct["masters"],
-        both.before.variables["etcd-2.example.com"],
+        inventories.before.direct["masters"],
+        inventories.before.variables["etcd-2.example.com"],
     )
-    checked = run(lab3, "checks/", inventory=both.ours)
+    checked = run(lab3, "checks/", inventory=inventories.requorum)
     assert "first host of [etcd]" not in checked.flat, checked.output
     lab3.boot("etcd-0", wipe=True)
-    assert_told(run(lab3, inventory=both.ours), exit=0, outcome="recovered", verdict="unfinished")
-    both.assert_as_it_was()
+    assert_told(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="unfinished")
+    inventories.assert_unchanged()
 
 
 @pytest.mark.full
-def test_an_edit_that_is_owed_is_found_later(lab3: Lab, tmp_path: Path) -> None:
-    """Another machine took the hosts in again; this one still has a group without them."""
-    both = Both(lab3, tmp_path, "hosts", INI, lost=True)
+def test_pending_group_edit_is_found_later(lab3: Lab, tmp_path: Path) -> None:
+    """The hosts rejoined through another control node. The group on this control node still lacks them."""
+    inventories = Inventories(lab3, tmp_path, "hosts", INI, lost=True)
     broken(lab3, LOST, "dead")
-    assert run(lab3, inventory=both.ours).exit == 0
+    assert run(lab3, inventory=inventories.requorum).exit == 0
     lab3.boot(*LOST, wipe=True)
     assert run(lab3, reports=tmp_path / "elsewhere").exit == 0
-    both.assert_survivor_alone()
-    checked = run(lab3, "checks/", inventory=both.ours)
+    inventories.assert_survivor_alone()
+    checked = run(lab3, "checks/", inventory=inventories.requorum)
     assert checked.exit == 1
     assert "etcd-0.example.com is a member but is not in [etcd]. A recovery removed it." in checked.flat
-    done = run(lab3, inventory=both.ours)
+    done = run(lab3, inventory=inventories.requorum)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["has yet to be restored to [etcd]"])
-    both.assert_as_it_was()
+    inventories.assert_unchanged()
     assert left_behind(lab3) == []
 
 
@@ -301,13 +309,13 @@ def test_an_edit_that_is_owed_is_found_later(lab3: Lab, tmp_path: Path) -> None:
     ],
     ids=["ini", "yaml", "other-names"],
 )
-def test_refused_before_anything_is_changed(lab3: Lab, tmp_path: Path, name: str, content: bytes, says: str) -> None:
+def test_bad_ansible_inventory_is_refused(lab3: Lab, tmp_path: Path, name: str, content: bytes, says: str) -> None:
     good = INI if name == "hosts" else YAML
-    both = Both(lab3, tmp_path, name, good)
-    both.ansible.write_bytes(content)
+    inventories = Inventories(lab3, tmp_path, name, good)
+    inventories.ansible.write_bytes(content)
     broken(lab3, LOST, "destroyed")
     before = lab3.checksums()
-    done = run(lab3, inventory=both.ours)
+    done = run(lab3, inventory=inventories.requorum)
     assert_told(done, exit=6, outcome="refused", verdict="lost", says=[says, "Nothing was changed."])
     assert checksums.changes(before, lab3.checksums()) == []
-    assert both.ansible.read_bytes() == content
+    assert inventories.ansible.read_bytes() == content

@@ -1,4 +1,4 @@
-"""Etcd that runs and is not enabled, of a survivor: it is enabled at the end, or what is not known is told; no step fails."""
+"""A survivor's etcd is running but may not start at boot. The recovery enables it or warns, and no step fails."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ Labs = Callable[..., Lab]
     [("external", "etcd.service"), ("static-pod", pods.UNIT)],
 )
 @pytest.mark.full
-def test_a_survivor_that_no_boot_starts_is_enabled(labs: Labs, topology: str, unit: str) -> None:
-    """Started by hand, or by a cluster manager: the plan and the operator's question show it, and step 61 does it."""
+def test_disabled_survivor_is_enabled(labs: Labs, topology: str, unit: str) -> None:
+    """etcd was started by hand or by a cluster manager. The plan shows that it will be enabled, and step 61 enables it."""
     lab = labs(topology=topology)
     if topology == "static-pod":
         masters.wait_ready(lab)
@@ -42,15 +42,15 @@ def test_a_survivor_that_no_boot_starts_is_enabled(labs: Labs, topology: str, un
 
 
 @pytest.mark.full
-def test_what_may_start_at_boot_is_told_and_fails_nothing(labs: Labs) -> None:
-    """`enabled-runtime`, as `static` and `linked`: another unit may start it; who recovers must not fail at step 61 for it."""
+def test_unclear_boot_state_is_only_a_warning(labs: Labs) -> None:
+    """Another unit may start one that is `enabled-runtime`, `static` or `linked`, so step 61 must not fail for it."""
     lab = labs()
     lab.run("etcd-0", "systemctl disable etcd && systemctl enable --runtime etcd")
     checked = run(lab, "checks/")
     assert checked.exit == 0, checked.output
-    said = "`systemctl is-enabled etcd` reports enabled-runtime"
-    assert said in checked.flat
+    warning = "`systemctl is-enabled etcd` reports enabled-runtime"
+    assert warning in checked.flat
     writes = written(lab)
     lab.break_hosts(["etcd-1", "etcd-2"], "destroyed")
-    assert_told(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", said])
+    assert_told(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", warning])
     assert_whole(lab, writes)

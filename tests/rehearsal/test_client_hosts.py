@@ -1,4 +1,4 @@
-"""Masters and a node beside the cluster: etcd on hosts of its own, and its clients elsewhere."""
+"""etcd runs on dedicated hosts. Its clients, two masters and a node, are on client-only hosts."""
 
 from __future__ import annotations
 
@@ -23,17 +23,18 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.test_flannel import STARTED, endpoints
-from tests.rehearsal.test_masters import NOTES, assert_masters_serve, create, named
+from tests.rehearsal.test_flannel import FLANNEL_START_TIME, endpoints
+from tests.rehearsal.test_masters import LIST_STATE_FILES, assert_masters_serve, configured_urls, create_config_map
 
 Labs = Callable[..., Lab]
-API_STARTED = f"; systemctl show {masters.API} -p ExecMainStartTimestampMonotonic --value"
-EDITED = f"sha256sum {masters.CONFIG} {flannel.CONF} 2>/dev/null; stat -c '%U %a' {masters.CONFIG} {flannel.CONF} 2>/dev/null"
+API_START_TIME = f"; systemctl show {masters.API} -p ExecMainStartTimestampMonotonic --value"
+CONFIGS = f"{masters.CONFIG} {flannel.CONF}"
+CONFIG_CHECKSUMS = f"sha256sum {CONFIGS} 2>/dev/null; stat -c '%U %a' {CONFIGS} 2>/dev/null"
 
 
 @pytest.fixture
-def apart(labs: Labs) -> Lab:
-    """Three members on hosts of their own; two masters and a node beside them, a flanneld on each of those."""
+def external(labs: Labs) -> Lab:
+    """Return a lab with three etcd hosts and three client-only hosts: two masters and a node, each with flanneld."""
     lab = labs(masters=2, nodes=1, flannel=True)
     masters.wait_ready(lab)
     flannel.wait_ready(lab)
@@ -45,176 +46,176 @@ def lost_hosts(lab: Lab) -> list[str]:
     return sorted(chance("lost apart", len(short)).sample(short, 2))
 
 
-def the_survivor(lab: Lab) -> Host:
+def survivor_of(lab: Lab) -> Host:
     return next(host for host in lab.hosts if host.short not in lost_hosts(lab))
 
 
-def beside(lab: Lab, command: str) -> list[str]:
-    """What each host beside the cluster that has power answers."""
+def on_client_hosts(lab: Lab, command: str) -> list[str]:
+    """Run a command on each client-only host that is powered on, and return the outputs."""
     return in_parallel(lambda host: lab.run(host, command, check=False).stdout,
                        [host for host in lab.record.beside if lab.is_on(host)])  # fmt: skip
 
 
-def assert_at_rest(lab: Lab, done: Done, before: list[str]) -> None:
-    """Every file is what it was, byte for byte, and nothing is noted down anywhere."""
-    assert beside(lab, EDITED) == before, done.output
-    assert beside(lab, NOTES) == [""] * len(lab.record.beside)
+def assert_restored(lab: Lab, done: Done, before: list[str]) -> None:
+    """Assert that the client configurations are identical to the originals, and that no host has state files left."""
+    assert on_client_hosts(lab, CONFIG_CHECKSUMS) == before, done.output
+    assert on_client_hosts(lab, LIST_STATE_FILES) == [""] * len(lab.record.beside)
     assert left_behind(lab) == []
-    assert in_parallel(lambda host: lab.run(host, NOTES).stdout, lab.hosts) == [""] * len(lab.hosts)
+    assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == [""] * len(lab.hosts)
 
 
 @pytest.mark.full
-def test_two_of_three_hosts_of_etcd_lose_power_and_data(apart: Lab) -> None:
-    """No API is restarted but in the recovery, and each is proven by a write; a second run changes nothing."""
-    lab, before, kept = apart, beside(apart, EDITED), ["before"]
-    create(lab, lab.record.masters[0], "before")
-    leases, started = flannel.leases(lab, lab.hosts[0]), beside(lab, STARTED)
+def test_two_of_three_etcd_hosts_lose_power_and_data(external: Lab) -> None:
+    """Only the recovery restarts the API servers, and it verifies each with a write. A second run changes nothing."""
+    lab, before, expected = external, on_client_hosts(external, CONFIG_CHECKSUMS), ["before"]
+    create_config_map(lab, lab.record.masters[0], "before")
+    leases, started = flannel.leases(lab, lab.hosts[0]), on_client_hosts(lab, FLANNEL_START_TIME)
     assert sorted(leases.values()) == sorted(host.address for host in lab.record.beside)
     writes = written(lab)
-    lab.break_hosts(lost_hosts(lab), "destroyed")  # not `broken`: the ConfigMap would go into its state
+    lab.break_hosts(lost_hosts(lab), "destroyed")  # not `broken`: the ConfigMap would end up in its saved state
     planned = run(lab, "--plan")
     assert planned.exit == 0, planned.output
     page = planned.report.read_text(encoding="utf-8")
-    for words in (
+    for text in (
         "-FLANNEL_ETCD",
         f"systemctl restart {masters.API}",
         "systemctl restart flanneld.service",
         "master-1.example.com",
     ):
-        assert words in page
-    looked = run(lab, "--preconditions")
-    assert looked.exit == 0, looked.output
+        assert text in page
+    preconditions = run(lab, "--preconditions")
+    assert preconditions.exit == 0, preconditions.output
 
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert "no reached master has that address" not in done.flat
     assert_whole(lab, writes)
-    assert_at_rest(lab, done, before)
-    assert_masters_serve(lab, list(lab.record.masters), kept, "after")
+    assert_restored(lab, done, before)
+    assert_masters_serve(lab, list(lab.record.masters), expected, "after")
     flannel.wait_ready(lab, within=15)
     assert flannel.leases(lab, lab.hosts[0]) == leases
-    assert not set(started) & set(beside(lab, STARTED)), "each flanneld was restarted"
-    for words in ("flannel-leases.json", "not-a-real-password"):
-        assert (words in done.journal.read_text(encoding="utf-8")) == (words == "flannel-leases.json")
+    assert not set(started) & set(on_client_hosts(lab, FLANNEL_START_TIME)), "every flanneld must have been restarted"
+    for text in ("flannel-leases.json", "not-a-real-password"):
+        assert (text in done.journal.read_text(encoding="utf-8")) == (text == "flannel-leases.json")
 
-    calm = lab.checksums()
+    recovered_state = lab.checksums()
     again = run(lab)
     assert_told(
         again, exit=0, outcome="healthy", verdict="healthy", says=["There is nothing to do. Nothing was changed."]
     )
     checked = run(lab, "checks/")
     assert checked.exit == 0, checked.output
-    # A controller that leads says so in etcd.
-    assert [line for line in checksums.changes(calm, lab.checksums()) if "etcd revision" not in line] == []
+    # The leading controller renews its lock in etcd, which advances the revision.
+    assert [line for line in checksums.changes(recovered_state, lab.checksums()) if "etcd revision" not in line] == []
 
 
 @pytest.mark.full
-def test_two_hosts_of_etcd_stay_dead_and_come_back_later(apart: Lab, tmp_path: Path) -> None:
-    """Declared lost: the masters and flanneld know of one member; later all is as it was."""
-    lab, lost, survivor = apart, lost_hosts(apart), the_survivor(apart)
-    before, kept = beside(lab, EDITED), ["before"]
-    create(lab, lab.record.masters[0], "before")
+def test_two_etcd_hosts_are_declared_lost_and_return_later(external: Lab, tmp_path: Path) -> None:
+    """The masters and flanneld list one member. When the others return, the original configurations are restored."""
+    lab, lost, survivor = external, lost_hosts(external), survivor_of(external)
+    before, expected = on_client_hosts(lab, CONFIG_CHECKSUMS), ["before"]
+    create_config_map(lab, lab.record.masters[0], "before")
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
     writes = written(lab)
     lab.break_hosts(lost, "dead")
     alone = run(lab, inventory=inventory)
     assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     for host in lab.record.masters:
-        assert named(lab, host) == [f"https://{survivor.name}:2379"]
+        assert configured_urls(lab, host) == [f"https://{survivor.name}:2379"]
     for host in lab.record.beside:
         assert "," not in endpoints(lab, host)
-    assert_masters_serve(lab, list(lab.record.masters), kept, "alone")
+    assert_masters_serve(lab, list(lab.record.masters), expected, "alone")
     writes += written(lab, 20, [survivor.short])
 
-    again = run(lab, inventory=inventory)  # while they are still away
+    again = run(lab, inventory=inventory)  # the lost hosts are still down
     assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
 
     lab.boot(*lost, wipe=True)
     done = run(lab, "-n", "3", inventory=inventory, reports=tmp_path / "another machine")
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_whole(lab, writes)
-    assert_at_rest(lab, done, before)
-    assert_masters_serve(lab, list(lab.record.masters), kept, "back")
+    assert_restored(lab, done, before)
+    assert_masters_serve(lab, list(lab.record.masters), expected, "back")
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("etcd", ["back", "dead"])
-def test_a_master_and_the_node_are_silent_and_come_back_later(apart: Lab, tmp_path: Path, etcd: str) -> None:
-    """They hold nothing up. Back, they are taken along by the same command: also where every file is right by itself.
+def test_unreachable_client_hosts_are_updated_when_they_return(external: Lab, tmp_path: Path, etcd: str) -> None:
+    """They do not block the recovery. A later run restarts their clients, even if their files need no edit.
 
-    A master that only SSH does not reach has run all the while, and may list what the survivor never had. Beside members that
-    stay dead they lose power.
+    With `back`, only SSH is down: the master keeps running and may cache objects that the survivor never had. With `dead`,
+    the client-only hosts lose power along with the lost members.
     """
-    lab, lost, survivor = apart, lost_hosts(apart), the_survivor(apart)
-    away, there = [lab.host("master-1"), lab.host("node-0")], lab.host("master-0")
-    before, kept = beside(lab, EDITED), ["before"]
-    create(lab, there, "before")
+    lab, lost, survivor = external, lost_hosts(external), survivor_of(external)
+    unreachable, reachable = [lab.host("master-1"), lab.host("node-0")], lab.host("master-0")
+    before, expected = on_client_hosts(lab, CONFIG_CHECKSUMS), ["before"]
+    create_config_map(lab, reachable, "before")
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml") if etcd == "dead" else lab.inventory_path
     writes = written(lab)
     lab.break_hosts(lost, "dead" if etcd == "dead" else "destroyed")
-    processes = in_parallel(lambda host: lab.run(host, STARTED + API_STARTED).stdout, away)
+    processes = in_parallel(lambda host: lab.run(host, FLANNEL_START_TIME + API_START_TIME).stdout, unreachable)
     if etcd == "dead":
-        lab.power_off(*away)
+        lab.power_off(*unreachable)
     else:
         no_ssh = "systemctl stop ssh.socket ssh; systemctl mask --runtime ssh"
-        in_parallel(lambda host: lab.run(host, no_ssh, check=False), away)
+        in_parallel(lambda host: lab.run(host, no_ssh, check=False), unreachable)
     done = run(lab, inventory=inventory)
     count = "1" if etcd == "dead" else "3"
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[
         f"{count} of 3 members",
-        *(f"The client-only host {host.name} is unreachable" for host in away),
+        *(f"The client-only host {host.name} is unreachable" for host in unreachable),
         "Rerun this command when the host is back, to update its etcd endpoints.",
         "master-1, node-0 are back",
     ])  # fmt: skip
-    assert_masters_serve(lab, [there], kept, "alone")
+    assert_masters_serve(lab, [reachable], expected, "alone")
     waiting = run(lab, inventory=inventory)
     assert_told(waiting, exit=0, outcome="healthy", verdict="healthy", says=[f"{count} of 3 members", "are back"])
 
     if etcd == "dead":
-        lab.boot(*away)
+        lab.boot(*unreachable)
     else:
-        in_parallel(lambda host: lab.run(host, "systemctl unmask --runtime ssh && systemctl start ssh"), away)
-    assert len(named(lab, away[0])) == 3
+        in_parallel(lambda host: lab.run(host, "systemctl unmask --runtime ssh && systemctl start ssh"), unreachable)
+    assert len(configured_urls(lab, unreachable[0])) == 3
     back = run(lab, inventory=inventory)
     assert_told(back, exit=0, outcome="recovered", verdict="unfinished", says=[f"{count} of 3 members"])
-    for host in away:
+    for host in unreachable:
         assert f"{host.name} is unreachable" not in back.flat
-    now = in_parallel(lambda host: lab.run(host, STARTED + API_STARTED).stdout, away)
+    now = in_parallel(lambda host: lab.run(host, FLANNEL_START_TIME + API_START_TIME).stdout, unreachable)
     for old, new in zip(processes, now, strict=True):
-        assert not ({*old.split()} - {"0"}) & {*new.split()}, "each flanneld and the API were restarted"
+        assert not ({*old.split()} - {"0"}) & {*new.split()}, "flanneld and the API server must have been restarted"
     journal = back.journal.read_text(encoding="utf-8")
     assert f"systemctl restart {masters.API}" in journal
     assert "systemctl restart flanneld" in journal
     if etcd == "dead":
-        assert named(lab, away[0]) == [f"https://{survivor.name}:2379"]
-        assert_masters_serve(lab, list(lab.record.masters), kept, "seen")
+        assert configured_urls(lab, unreachable[0]) == [f"https://{survivor.name}:2379"]
+        assert_masters_serve(lab, list(lab.record.masters), expected, "seen")
         lab.boot(*lost, wipe=True)
         back = run(lab, inventory=inventory)
         assert_told(back, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_whole(lab, writes)
-    assert_at_rest(lab, back, before)
-    assert_masters_serve(lab, list(lab.record.masters), kept, "back")
+    assert_restored(lab, back, before)
+    assert_masters_serve(lab, list(lab.record.masters), expected, "back")
 
 
 @pytest.mark.full
-def test_a_recovery_is_undone_before_the_force(apart: Lab) -> None:
-    lab, lost = apart, lost_hosts(apart)
+def test_abort_before_the_forced_start_restores_client_hosts(external: Lab) -> None:
+    lab, lost = external, lost_hosts(external)
     broken(lab, lost, "destroyed", reboot_survivor=True)
     before = lab.checksums()
-    killed = sabotaged(lab, {"point": f"test_stop_survivor[{the_survivor(lab).name}] change 1", "how": "after"})
+    killed = sabotaged(lab, {"point": f"test_stop_survivor[{survivor_of(lab).name}] change 1", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     edited = checksums.changes(before, lab.checksums())
     for host in lab.record.masters:
         assert [line for line in edited if line.startswith(f"{host.name}: {masters.CONFIG}")]
     for host in lab.record.beside:
         assert [line for line in edited if line.startswith(f"{host.name}: {flannel.CONF}")]
-    # Cut off behind the edit of a master beside the cluster, which bears no mark.
+    # Kill the abort after it has edited a client-only master. Such a host has no recovery marker.
     killed = sabotaged(
         lab, {"point": "test_restore_client_host[master-1.example.com] change 1", "how": "after"}, "--abort"
     )
     assert killed.returncode == -9, killed.stdout
     done = assert_undone(lab, before)
-    assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "it was never restarted"
+    assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "flanneld needs no restart"
 
 
 @pytest.mark.full
@@ -228,9 +229,9 @@ def test_a_recovery_is_undone_before_the_force(apart: Lab) -> None:
     ],
 )
 @pytest.mark.parametrize("how", ["before", "after"])
-def test_a_killed_run_forgets_no_host_beside_the_cluster(apart: Lab, tmp_path: Path, point: str, how: str) -> None:
-    """Typed again, on another operator's machine, too: it restarts what has to be restarted, and puts all together again."""
-    lab, before = apart, beside(apart, EDITED)
+def test_resumed_run_finishes_every_client_host(external: Lab, tmp_path: Path, point: str, how: str) -> None:
+    """The rerun performs every pending restart and restores every configuration, even from another control node."""
+    lab, before = external, on_client_hosts(external, CONFIG_CHECKSUMS)
     leases = flannel.leases(lab, lab.hosts[0])
     writes = broken(lab, lost_hosts(lab), "destroyed")
     killed = sabotaged(lab, {"point": point, "how": how})
@@ -238,12 +239,12 @@ def test_a_killed_run_forgets_no_host_beside_the_cluster(apart: Lab, tmp_path: P
     done = run(lab, reports=tmp_path / "another machine" if how == "after" else None)
     assert done.exit == 0, done.output
     assert_whole(lab, writes)
-    assert_at_rest(lab, done, before)
+    assert_restored(lab, done, before)
     masters.wait_ready(lab, within=15)
     flannel.wait_ready(lab, within=15)
     assert flannel.leases(lab, lab.hosts[0]) == leases
     for host in lab.record.masters:
-        create(lab, host, f"after-{host.short}")
+        create_config_map(lab, host, f"after-{host.short}")
 
 
 @pytest.mark.full
@@ -255,10 +256,8 @@ def test_a_killed_run_forgets_no_host_beside_the_cluster(apart: Lab, tmp_path: P
     ],
     ids=["master-config.yaml", "flanneld"],
 )  # fmt: skip
-def test_a_configuration_that_cannot_be_read_is_refused(
-    apart: Lab, short: str, path: str, text: str, says: str
-) -> None:
-    lab, host = apart, apart.host(short)
+def test_malformed_client_config_is_refused(external: Lab, short: str, path: str, text: str, says: str) -> None:
+    lab, host = external, external.host(short)
     broken(lab, lost_hosts(lab), "destroyed")
     lab.run(host, f"cat > {path}", stdin=text)
     before = lab.checksums()

@@ -1,4 +1,4 @@
-"""Flannel on every host: its endpoints follow the members, its leases outlive the recovery, and it is restarted."""
+"""Flannel runs on every host. A recovery updates its endpoints, preserves its leases and restarts it."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from tests.rehearsal.runbook_runs import (
 from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
-NOTES = "ls /var/lib/requorum 2>/dev/null || true"
-STARTED = f"systemctl show {flannel.UNIT} -p ExecMainStartTimestampMonotonic --value"
-DOCKER_STARTED = "systemctl show docker.service -p ExecMainStartTimestampMonotonic --value"
+LIST_STATE_FILES = "ls /var/lib/requorum 2>/dev/null || true"
+FLANNEL_START_TIME = f"systemctl show {flannel.UNIT} -p ExecMainStartTimestampMonotonic --value"
+DOCKER_START_TIME = "systemctl show docker.service -p ExecMainStartTimestampMonotonic --value"
 
 
 @pytest.fixture
 def flannel3(labs: Labs) -> Lab:
-    """Three members on hosts of their own, a flanneld on each."""
+    """Return a lab with three dedicated etcd hosts, each with flanneld."""
     lab = labs(flannel=True)
     flannel.wait_ready(lab)
     return lab
@@ -44,154 +44,156 @@ def lost_hosts(lab: Lab) -> list[str]:
     return sorted(chance("lost with Flannel", len(short)).sample(short, 2))
 
 
-def confs(lab: Lab) -> dict[str, str]:
-    """Each host's flanneld file as a checksum, with owner and mode."""
-    shown = f"sha256sum {flannel.CONF}; stat -c '%U %a' {flannel.CONF}"
-    return {host.short: lab.run(host, shown).stdout for host in lab.hosts if lab.is_on(host)}
+def flannel_checksums(lab: Lab) -> dict[str, str]:
+    """Return the checksum, owner and mode of each running host's flanneld configuration."""
+    script = f"sha256sum {flannel.CONF}; stat -c '%U %a' {flannel.CONF}"
+    return {host.short: lab.run(host, script).stdout for host in lab.hosts if lab.is_on(host)}
 
 
 def endpoints(lab: Lab, host: Host) -> str:
-    """The variable that names members, as it stands in the file."""
+    """Return the line of the configuration that lists the etcd endpoints."""
     return lab.run(host, f"grep -E '^FLANNEL_ETCD(_ENDPOINTS)?=' {flannel.CONF}").stdout.strip()
 
 
-def running_with(lab: Lab, host: Host) -> str:
-    """The endpoints that the living flanneld was started with."""
+def running_endpoints(lab: Lab, host: Host) -> str:
+    """Return the endpoints argument of the running flanneld."""
     script = f"tr '\\0' '\\n' < /proc/$(systemctl show {flannel.UNIT} -p MainPID --value)/cmdline | grep endpoints"
     return lab.run(host, script).stdout.strip()
 
 
-def notes(lab: Lab) -> list[str]:
-    return in_parallel(lambda host: lab.run(host, NOTES).stdout, lab.hosts)
+def state_files(lab: Lab) -> list[str]:
+    return in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts)
 
 
-def assert_flannel_serves(lab: Lab, hosts: Iterable[Host], before: dict[str, str], named: Iterable[Host]) -> None:
-    """flanneld is ready, and runs with the endpoints of these members; every lease is there, the host's own too."""
-    hosts, named = list(hosts), list(named)
+def assert_flannel_serves(lab: Lab, hosts: Iterable[Host], before: dict[str, str], members: Iterable[Host]) -> None:
+    """Assert that flanneld is ready and uses the endpoints of `members`, and that every lease exists, including its own."""
+    hosts, members = list(hosts), list(members)
     flannel.wait_ready(lab, hosts, within=15)
     for host in hosts:
         assert flannel.leases(lab, host) == before
-        words = running_with(lab, host)
-        urls = words.partition("=")[2].split(",")
-        assert len(urls) == len(named), words
-        assert all(any(one.name in url or one.address in url for url in urls) for one in named), words
-        shown = lab.run(host, "sed -n 's/^FLANNEL_SUBNET=//p' /run/flannel/subnet.env").stdout
-        lease = shown.replace(".1/24\n", ".0-24")
+        argument = running_endpoints(lab, host)
+        urls = argument.partition("=")[2].split(",")
+        assert len(urls) == len(members), argument
+        assert all(any(one.name in url or one.address in url for url in urls) for one in members), argument
+        subnet = lab.run(host, "sed -n 's/^FLANNEL_SUBNET=//p' /run/flannel/subnet.env").stdout
+        lease = subnet.replace(".1/24\n", ".0-24")
         assert before[lease] == host.address
 
 
 @pytest.mark.system("Flannel")
 @pytest.mark.full
 def test_two_of_three_lose_power_and_data(flannel3: Lab) -> None:
-    """Three shapes of the file: it is in the end what it was, byte for byte, and no lease is lost."""
-    lab, before = flannel3, confs(flannel3)
+    """Each host's file has a different format. All end up identical to the originals, and no lease is lost."""
+    lab, before = flannel3, flannel_checksums(flannel3)
     leases = flannel.leases(lab, lab.hosts[0])
     assert sorted(leases.values()) == sorted(host.address for host in lab.hosts)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     planned = run(lab, "--plan")
     assert planned.exit == 0, planned.output
-    for words in ("-FLANNEL_ETCD", "systemctl restart flanneld.service"):
-        assert words in planned.report.read_text(encoding="utf-8")
+    for text in ("-FLANNEL_ETCD", "systemctl restart flanneld.service"):
+        assert text in planned.report.read_text(encoding="utf-8")
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_whole(lab, writes)
     assert left_behind(lab) == []
-    assert confs(lab) == before
-    assert notes(lab) == ["", "", ""]
+    assert flannel_checksums(lab) == before
+    assert state_files(lab) == ["", "", ""]
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
     checked = run(lab, "checks/")
     assert checked.exit == 0, checked.output
 
 
-UNUSED = 'FLANNEL_ETCD_ENDPOINTS="http://127.0.0.1:2379"\nFLANNEL_ETCD_PREFIX="/atomic.io/network"\n'
+PACKAGE_DEFAULTS = 'FLANNEL_ETCD_ENDPOINTS="http://127.0.0.1:2379"\nFLANNEL_ETCD_PREFIX="/atomic.io/network"\n'
 
 
 @pytest.mark.full
-def test_a_package_that_nobody_uses_is_left_as_it_is(labs: Labs) -> None:
-    """Installed, never started: the cluster owes it nothing, checks are green, and a recovery does not touch it."""
+def test_unused_flannel_package_is_ignored(labs: Labs) -> None:
+    """Flannel is installed but was never started. Nothing is pending, the checks pass, and a recovery leaves it alone."""
     lab = labs()
     unit = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
     for host in lab.hosts:
-        files = f"mkdir -p /etc/sysconfig\nprintf %s '{UNUSED}' > {flannel.CONF}"
+        files = f"mkdir -p /etc/sysconfig\nprintf %s '{PACKAGE_DEFAULTS}' > {flannel.CONF}"
         lab.run(host, f"{files}\nprintf %s '{unit}' > /etc/systemd/system/{flannel.UNIT}\nsystemctl daemon-reload")
     checked = run(lab, "checks/")
     assert checked.exit == 0, checked.output
     assert_told(run(lab), exit=0, outcome="healthy", verdict="healthy")
-    before, writes = confs(lab), written(lab)  # not `broken`: other tests put that state back, without these files
+    before, writes = flannel_checksums(lab), written(lab)  # not `broken`: its saved state lacks these files
     lab.break_hosts(lost_hosts(lab), "destroyed")
     assert_told(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_whole(lab, writes)
-    assert confs(lab) == before
+    assert flannel_checksums(lab) == before
     assert run(lab, "checks/").exit == 0
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("topology", ["external", "container"])
-def test_two_hosts_stay_dead_and_come_back_later(labs: Labs, topology: str, tmp_path: Path) -> None:
-    """Declared lost: the survivor's flanneld knows of no other member; later all is as it was.
+def test_two_hosts_are_declared_lost_and_return_later(labs: Labs, topology: str, tmp_path: Path) -> None:
+    """The survivor's flanneld lists one member. When the others return, the original configuration is restored.
 
-    In a container the only member needs docker, docker needs flanneld, and flanneld needs the only member.
+    With etcd in a container, the dependencies are circular: the only member needs Docker, Docker needs flanneld, and
+    flanneld needs that member.
     """
     lab = labs(topology=topology, flannel=True)
     flannel.wait_ready(lab)
-    lost, before = lost_hosts(lab), confs(lab)
+    lost, before = lost_hosts(lab), flannel_checksums(lab)
     leases = flannel.leases(lab, lab.hosts[0])
     survivor = next(host for host in lab.hosts if host.short not in lost)
-    docker = lab.run(survivor, DOCKER_STARTED).stdout
+    docker = lab.run(survivor, DOCKER_START_TIME).stdout
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
     writes = broken(lab, lost, "dead")
     alone = run(lab, inventory=inventory)
     assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     assert_flannel_serves(lab, [survivor], leases, [survivor])
-    assert lab.run(survivor, DOCKER_STARTED).stdout == docker, "it serves the same subnet"
+    assert lab.run(survivor, DOCKER_START_TIME).stdout == docker, "the subnet is the same, so Docker needs no restart"
     writes += written(lab, 20, [survivor.short])
 
-    again = run(lab, inventory=inventory)  # while they are still away
+    again = run(lab, inventory=inventory)  # the lost hosts are still down
     assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
 
-    lab.run(survivor, f"sed -i '1i # ticket 4711' {flannel.CONF}")  # somebody else's
+    lab.run(survivor, f"sed -i '1i # ticket 4711' {flannel.CONF}")  # an edit made outside Requorum
     lab.boot(*lost, wipe=True)
     done = run(lab, "-n", "3", inventory=inventory)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_whole(lab, writes)
     assert lab.run(survivor, f"head -n 1 {flannel.CONF}").stdout == "# ticket 4711\n"
     lab.run(survivor, f"sed -i 1d {flannel.CONF}")
-    assert confs(lab) == before
-    assert notes(lab) == ["", "", ""]
+    assert flannel_checksums(lab) == before
+    assert state_files(lab) == ["", "", ""]
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
 
 
 @pytest.mark.full
-def test_docker_follows_another_subnet(labs: Labs, tmp_path: Path) -> None:
-    """The survivor's lease has ended: flanneld takes another one, and docker restarts, and with it the only member."""
+def test_docker_is_restarted_for_a_new_subnet(labs: Labs, tmp_path: Path) -> None:
+    """The survivor's lease has expired, so flanneld gets a new subnet. Docker restarts, and the only member with it."""
     lab = labs(topology="container", flannel=True)
     flannel.wait_ready(lab)
     lost = lost_hosts(lab)
     survivor = next(host for host in lab.hosts if host.short not in lost)
     flannel.v2(lab, survivor, "-X DELETE", f"{flannel.PREFIX}/subnets?recursive=true")
     lab.break_hosts(lost, "dead")
-    docker = lab.run(survivor, DOCKER_STARTED).stdout
+    docker = lab.run(survivor, DOCKER_START_TIME).stdout
     done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "inventory.yaml"))
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
-    assert lab.run(survivor, DOCKER_STARTED).stdout != docker
+    assert lab.run(survivor, DOCKER_START_TIME).stdout != docker
     assert_flannel_serves(lab, [survivor], flannel.leases(lab, survivor), [survivor])
     written(lab, 20, [survivor.short])
 
 
 @pytest.mark.full
-def test_docker_waits_for_flanneld_on_a_survivor_that_has_rebooted(labs: Labs, tmp_path: Path) -> None:
-    """And flanneld for etcd, and etcd for docker: what to type is said before anything is changed."""
+def test_docker_flanneld_deadlock_after_reboot_is_refused(labs: Labs, tmp_path: Path) -> None:
+    """Docker waits for flanneld, flanneld for etcd, and etcd for Docker. The run changes nothing and prints the remedy."""
     lab = labs(topology="container", flannel=True)
     flannel.wait_ready(lab)
     lost = lost_hosts(lab)
     survivor = next(host for host in lab.hosts if host.short not in lost)
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
-    lab.run(survivor, f"systemctl add-requires docker.service {flannel.UNIT} && sync")  # at boot, too, as the real one
+    # As in RHEL's package, Docker also requires flanneld at boot.
+    lab.run(survivor, f"systemctl add-requires docker.service {flannel.UNIT} && sync")
     lab.power_off(*lab.hosts)
     lab.boot(survivor)
-    typed = "systemctl disable flanneld && systemctl start docker"
-    refused(lab, "lost", ["FAILED   17", "[flannel-docker-deadlock]", typed], inventory=inventory)
-    lab.run(survivor, typed)
+    remedy = "systemctl disable flanneld && systemctl start docker"
+    refused(lab, "lost", ["FAILED   17", "[flannel-docker-deadlock]", remedy], inventory=inventory)
+    lab.run(survivor, remedy)
     done = run(lab, inventory=inventory)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     lab.run(survivor, "systemctl start flanneld && systemctl enable flanneld && systemctl restart docker")
@@ -200,7 +202,7 @@ def test_docker_waits_for_flanneld_on_a_survivor_that_has_rebooted(labs: Labs, t
 
 
 @pytest.mark.full
-def test_a_recovery_is_undone_before_the_force(flannel3: Lab) -> None:
+def test_abort_before_the_forced_start_restores_flannel(flannel3: Lab) -> None:
     lab, lost = flannel3, lost_hosts(flannel3)
     survivor = next(host for host in lab.hosts if host.short not in lost)
     broken(lab, lost, "destroyed", reboot_survivor=True)
@@ -209,7 +211,7 @@ def test_a_recovery_is_undone_before_the_force(flannel3: Lab) -> None:
     assert killed.returncode == -9, killed.stdout
     assert [line for line in checksums.changes(before, lab.checksums()) if flannel.CONF in line]
     done = assert_undone(lab, before)
-    assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "it was never restarted"
+    assert "systemctl restart flanneld" not in done.journal.read_text(encoding="utf-8"), "flanneld needs no restart"
 
 
 @pytest.mark.full
@@ -222,30 +224,29 @@ def test_a_recovery_is_undone_before_the_force(flannel3: Lab) -> None:
     ],
 )
 @pytest.mark.parametrize("how", ["before", "after"])
-def test_a_killed_run_forgets_no_flanneld(flannel3: Lab, point: str, how: str) -> None:
-    """Between the edit and the restart, and later: the same command restarts what has to be restarted.
+def test_resumed_run_restarts_every_flanneld(flannel3: Lab, point: str, how: str) -> None:
+    """The run is killed between the edit and the restart, or later. The rerun performs every pending restart.
 
-    The survivor was restarted, too, and tells nobody which leases there are.
+    The survivor was rebooted too, so it cannot report the leases.
     """
-    lab, before = flannel3, confs(flannel3)
+    lab, before = flannel3, flannel_checksums(flannel3)
     leases = flannel.leases(lab, lab.hosts[0])
     writes = broken(lab, ["etcd-1", "etcd-2"], "destroyed", reboot_survivor=True)
-    started = in_parallel(lambda host: lab.run(host, STARTED).stdout, lab.hosts)
+    started = in_parallel(lambda host: lab.run(host, FLANNEL_START_TIME).stdout, lab.hosts)
     killed = sabotaged(lab, {"point": point.format(survivor=lab.hosts[0].name), "how": how})
     assert killed.returncode == -9, killed.stdout
-    assert "on this host, and will not be started" not in flatten(
-        killed.stdout
-    )  # it waits for etcd, or fails and is started again
+    # A flanneld that waits for etcd, or that systemd keeps restarting, must not be taken for a stopped one.
+    assert "on this host, and will not be started" not in flatten(killed.stdout)
     done = run(lab)
     assert done.exit == 0, done.output
     assert "is not responding to v2 requests" in flatten(killed.stdout + done.output), done.output
     assert_whole(lab, writes)
-    assert confs(lab) == before
+    assert flannel_checksums(lab) == before
     assert left_behind(lab) == []
-    assert notes(lab) == ["", "", ""]
+    assert state_files(lab) == ["", "", ""]
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
-    now = in_parallel(lambda host: lab.run(host, STARTED).stdout, lab.hosts)
-    assert not set(started) & set(now), "each was restarted"
+    now = in_parallel(lambda host: lab.run(host, FLANNEL_START_TIME).stdout, lab.hosts)
+    assert not set(started) & set(now), "every flanneld must have been restarted"
 
 
 @pytest.mark.parametrize(
@@ -259,10 +260,10 @@ def test_a_killed_run_forgets_no_flanneld(flannel3: Lab, point: str, how: str) -
             marks=pytest.mark.full,
         ),
     ],
-    ids=["malformed", "stranger"],
+    ids=["malformed", "unknown-endpoint"],
 )
-def test_refused_before_anything_is_changed(flannel3: Lab, line: str, verdict: str, says: str) -> None:
-    """What cannot be read ends the survey, before there is a verdict; what can, and names nobody, is refused by step 17."""
+def test_bad_flannel_config_is_refused(flannel3: Lab, line: str, verdict: str, says: str) -> None:
+    """A malformed file fails the survey, before there is a verdict. An unknown endpoint is refused by step 17."""
     lab = flannel3
     broken(lab, lost_hosts(lab), "destroyed")
     lab.run(lab.hosts[0], f"cat > {flannel.CONF}", stdin=f"# mine\n{line}\n")
@@ -270,13 +271,13 @@ def test_refused_before_anything_is_changed(flannel3: Lab, line: str, verdict: s
 
 
 @pytest.mark.full
-def test_the_v2_data_is_gone(flannel3: Lab) -> None:
-    """etcd is recovered; flanneld is not restarted into nothing, and the run says why, and goes on later."""
-    lab, lost, before = flannel3, lost_hosts(flannel3), confs(flannel3)
+def test_flanneld_is_not_restarted_without_its_v2_data(flannel3: Lab) -> None:
+    """etcd recovers, and the run explains why flanneld was not restarted. A rerun finishes once the network exists."""
+    lab, lost, before = flannel3, lost_hosts(flannel3), flannel_checksums(flannel3)
     survivor = next(host for host in lab.hosts if host.short not in lost)
     flannel.v2(lab, lab.hosts[0], "-X DELETE", f"{flannel.PREFIX}?recursive=true")
     lab.run(survivor, "sync")
-    started = lab.run(survivor, STARTED).stdout
+    started = lab.run(survivor, FLANNEL_START_TIME).stdout
     lab.break_hosts(lost, "destroyed")
     done = run(lab)
     assert done.exit == 1, done.output
@@ -284,42 +285,42 @@ def test_the_v2_data_is_gone(flannel3: Lab) -> None:
     says = ["FAILED   71", why, "flanneld was not restarted"]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     lab.wait_healthy(within=15)
-    assert confs(lab) == before
-    assert lab.run(survivor, STARTED).stdout == started
+    assert flannel_checksums(lab) == before
+    assert lab.run(survivor, FLANNEL_START_TIME).stdout == started
 
     flannel.write_network(lab)
     again = run(lab)
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     flannel.wait_ready(lab)
     assert left_behind(lab) == []
-    assert lab.run(survivor, STARTED).stdout != started
+    assert lab.run(survivor, FLANNEL_START_TIME).stdout != started
 
 
 @pytest.mark.full
-def test_an_endpoint_that_is_missing_is_found(flannel3: Lab) -> None:
-    """A healthy cluster of which one flanneld knows only two members: said by the checks, and mended by the runbook."""
-    lab, host, before = flannel3, flannel3.hosts[2], confs(flannel3)
+def test_missing_endpoint_is_reported_and_added(flannel3: Lab) -> None:
+    """One flanneld lists only two members of a healthy cluster. The checks report it, and the runbook corrects it."""
+    lab, host, before = flannel3, flannel3.hosts[2], flannel_checksums(flannel3)
     lab.run(host, f"sed -i 's!,{lab.hosts[2].client_url}!!' {flannel.CONF}")
     checked = run(lab, "checks/")
     assert checked.exit == 1, checked.output
     assert f"{host.name}: FLANNEL_ETCD does not list the member on {host.name}" in checked.flat
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert confs(lab) == before
+    assert flannel_checksums(lab) == before
     assert left_behind(lab) == []
-    assert host.client_url in running_with(lab, host)
+    assert host.client_url in running_endpoints(lab, host)
 
 
 @pytest.mark.full
 def test_a_member_is_replaced_with_quorum(flannel3: Lab) -> None:
-    lab, before = flannel3, confs(flannel3)
+    lab, before = flannel3, flannel_checksums(flannel3)
     leases = flannel.leases(lab, lab.hosts[0])
     writes = broken(lab, ["etcd-1"], "destroyed")
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_whole(lab, writes)
-    assert confs(lab) == before
-    assert notes(lab) == ["", "", ""]
+    assert flannel_checksums(lab) == before
+    assert state_files(lab) == ["", "", ""]
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
 
 
@@ -331,12 +332,12 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
     if topology in ON_MASTERS:
         masters.wait_ready(lab)
     flannel.wait_ready(lab)
-    before, leases = confs(lab), flannel.leases(lab, lab.hosts[0])
+    before, leases = flannel_checksums(lab), flannel.leases(lab, lab.hosts[0])
     writes = broken(lab, lost_hosts(lab), "destroyed")
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_whole(lab, writes)
-    assert confs(lab) == before
+    assert flannel_checksums(lab) == before
     assert left_behind(lab) == []
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
 
@@ -344,13 +345,13 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
 @pytest.mark.system("Flannel")
 @pytest.mark.full
 @pytest.mark.parametrize("release", ["bullseye", "trixie"])
-def test_other_generations_of_etcd(labs: Labs, release: str) -> None:
+def test_other_etcd_releases(labs: Labs, release: str) -> None:
     lab = labs(release=release, flannel=True)
     flannel.wait_ready(lab)
-    before, leases = confs(lab), flannel.leases(lab, lab.hosts[0])
+    before, leases = flannel_checksums(lab), flannel.leases(lab, lab.hosts[0])
     writes = broken(lab, lost_hosts(lab), "destroyed")
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_whole(lab, writes)
-    assert confs(lab) == before
+    assert flannel_checksums(lab) == before
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)

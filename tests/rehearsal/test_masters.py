@@ -1,4 +1,4 @@
-"""Etcd on OpenShift masters: the recovery takes their configuration, their APIs and their controllers along."""
+"""Recover etcd on OpenShift masters, along with their configuration, API servers and controllers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 TICKET = "# ticket 4711: reviewed"
-NOTES = "ls /var/lib/requorum 2>/dev/null || true"
+LIST_STATE_FILES = "ls /var/lib/requorum 2>/dev/null || true"
 
 
 @pytest.fixture
@@ -41,69 +41,72 @@ def lost_hosts(lab: Lab) -> list[str]:
     return sorted(chance("lost masters", len(short)).sample(short, 2))
 
 
-def configs(lab: Lab) -> dict[str, str]:
+def config_checksums(lab: Lab) -> dict[str, str]:
     return {host.short: lab.run(host, f"sha256sum {masters.CONFIG}; stat -c '%U %a' {masters.CONFIG}").stdout
             for host in lab.hosts if lab.is_on(host)}  # fmt: skip
 
 
-def create(lab: Lab, host: Host, name: str) -> None:
-    """A ConfigMap through this master's own API; it must be acknowledged."""
+def create_config_map(lab: Lab, host: Host, name: str) -> None:
+    """Create a ConfigMap through this master's own API server. The write must be acknowledged."""
     metadata = {"name": name, "namespace": "default"}
     body = json.dumps({"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": {"by": host.short}})
     lab.run(host, masters.oc(host, "create -f -"), stdin=body)
 
 
-def listed(lab: Lab, host: Host) -> list[str]:
-    """The ConfigMaps of `default` as this API has them in its memory."""
+def cached_config_maps(lab: Lab, host: Host) -> list[str]:
+    """Return the ConfigMaps of the namespace `default` from this API server's watch cache."""
     path = "/api/v1/namespaces/default/configmaps?resourceVersion=0"
     items = json.loads(lab.run(host, masters.oc(host, f"get --raw '{path}'")).stdout)["items"]
     return sorted(item["metadata"]["name"] for item in items)
 
 
-def held(lab: Lab) -> list[str]:
-    """The same, as etcd itself has them: a member says so by a linearizable read."""
-    place, member = "/kubernetes.io/configmaps/default/", next(host for host in lab.hosts if lab.is_on(host))
-    keys = lab.etcdctl(member, f"get {place} --prefix --keys-only").stdout.split()
-    return sorted(key.removeprefix(place) for key in keys)
+def stored_config_maps(lab: Lab) -> list[str]:
+    """Return the ConfigMaps of the namespace `default` from etcd, with a linearizable read."""
+    prefix, member = "/kubernetes.io/configmaps/default/", next(host for host in lab.hosts if lab.is_on(host))
+    keys = lab.etcdctl(member, f"get {prefix} --prefix --keys-only").stdout.split()
+    return sorted(key.removeprefix(prefix) for key in keys)
 
 
-def named(lab: Lab, host: Host) -> list[str]:
+def configured_urls(lab: Lab, host: Host) -> list[str]:
     found = lab.run(host, f"sed -n '/^  urls:/,/^etcdStorage/p' {masters.CONFIG} | grep -o 'https://[^ ]*'").stdout
     return found.split()
 
 
-def assert_masters_serve(lab: Lab, hosts: list[Host], kept: list[str], tag: str) -> None:
-    """API and controllers are well; each API writes; what it lists is what was acknowledged, and what etcd holds."""
+def assert_masters_serve(lab: Lab, hosts: list[Host], expected: list[str], tag: str) -> None:
+    """Assert that each master is ready and can write, and that its cache and etcd have every acknowledged ConfigMap.
+
+    The ConfigMaps that this creates are appended to `expected`.
+    """
     masters.wait_ready(lab, hosts, within=15)
     new = [f"{tag}-{host.short}" for host in hosts]
     for host in hosts:
-        create(lab, host, f"{tag}-{host.short}")
-    kept += new
-    assert held(lab) == sorted(kept)
+        create_config_map(lab, host, f"{tag}-{host.short}")
+    expected += new
+    assert stored_config_maps(lab) == sorted(expected)
     for host in hosts:
-        assert listed(lab, host) == sorted(kept)
+        assert cached_config_maps(lab, host) == sorted(expected)
 
 
 @pytest.mark.full
 def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
-    """One of them has an explicit list of servers, too, which wins over etcdClientInfo."""
+    """One lost master also sets `etcd-servers`, which takes precedence over etcdClientInfo."""
     lab, explicit = colocated, colocated.host(lost_hosts(colocated)[0])
     servers = ",".join(f"https://{host.address}:2379" for host in lab.hosts)
     masters.edit_config(
         lab, explicit, f"c['kubernetesMasterConfig']['apiServerArguments']['etcd-servers'] = ['{servers}']"
     )
-    before, kept = configs(lab), ["before"]
-    create(lab, lab.hosts[0], "before")
-    stored(lab, "calico-config", lab.hosts)
-    stored(lab, "nuage-master-config", lab.hosts[:2])
+    before, expected = config_checksums(lab), ["before"]
+    create_config_map(lab, lab.hosts[0], "before")
+    store_addon_config(lab, "calico-config", lab.hosts)
+    store_addon_config(lab, "nuage-master-config", lab.hosts[:2])
     for address in (lab.hosts[0].address, "10.99.0.1"):
-        leased(lab, address)
+        add_master_lease(lab, address)
     writes = written(lab)
-    lab.break_hosts(lost_hosts(lab), "destroyed")  # not `broken`: the edit would go into every test that asks for that
+    lab.break_hosts(lost_hosts(lab), "destroyed")  # not `broken`: its saved state would carry the edit into other tests
     planned = run(lab, "--plan")
     assert planned.exit == 0, planned.output
-    for words in (f"-    - {servers}", f"systemctl restart {masters.API}", f"systemctl restart {masters.CONTROLLERS}"):
-        assert words in planned.report.read_text(encoding="utf-8")
+    for text in (f"-    - {servers}", f"systemctl restart {masters.API}", f"systemctl restart {masters.CONTROLLERS}"):
+        assert text in planned.report.read_text(encoding="utf-8")
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[
         "3 of 3 members", "Restart the node service on every node",
@@ -114,9 +117,9 @@ def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
     assert f"An API server at {lab.hosts[0].address}" not in done.flat
     assert_whole(lab, writes)
     assert left_behind(lab) == []
-    assert configs(lab) == before
-    assert_masters_serve(lab, list(lab.hosts), kept, "after")
-    assert in_parallel(lambda host: lab.run(host, NOTES).stdout, lab.hosts) == ["", "", ""]
+    assert config_checksums(lab) == before
+    assert_masters_serve(lab, list(lab.hosts), expected, "after")
+    assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]
     journal = done.journal.read_text(encoding="utf-8")
     assert "bindPassword" in journal
     assert "not-a-real-password" not in journal
@@ -126,8 +129,8 @@ def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
 
 
 @pytest.mark.full
-def test_masters_whose_kernel_has_a_name_without_its_domain(colocated: Lab) -> None:
-    """`hostname` says master-0, the certificate of its API master-0.example.com, as the installer's `hostname -f` does."""
+def test_masters_with_short_host_names_recover(colocated: Lab) -> None:
+    """`hostname` prints master-0, but the API certificate is for master-0.example.com: the installer uses `hostname -f`."""
     lab, lost = colocated, lost_hosts(colocated)
     for host in lab.hosts:
         lab.run(host, f"hostname {host.short} && echo {host.short} > /etc/hostname")
@@ -140,8 +143,8 @@ def test_masters_whose_kernel_has_a_name_without_its_domain(colocated: Lab) -> N
 
 
 @pytest.mark.full
-def test_an_api_with_a_certificate_of_another_name_is_refused(colocated: Lab) -> None:
-    """Nothing is changed: an API that oc does not trust would be found out after the force only."""
+def test_api_certificate_for_another_name_is_refused(colocated: Lab) -> None:
+    """Refuse before any change. Otherwise oc would first reject the certificate after the forced start."""
     lab, lost = colocated, lost_hosts(colocated)
     broken(lab, lost, "destroyed")
     lab.run(
@@ -158,15 +161,15 @@ def test_an_api_with_a_certificate_of_another_name_is_refused(colocated: Lab) ->
     assert checksums.changes(before, lab.checksums()) == []
 
 
-def leased(lab: Lab, address: str) -> None:
-    """An API server at this address has said that it lives."""
+def add_master_lease(lab: Lab, address: str) -> None:
+    """Store the lease that an API server at this address would keep in etcd."""
     client = lab.client(lab.hosts[0])
     client.put(f"/kubernetes.io/masterleases/{address}".encode(), b"k8s", client.grant(600))
     client.close()
 
 
-def stored(lab: Lab, name: str, hosts: Sequence[Host]) -> None:
-    """A ConfigMap that names members, as an API server stores it: protobuf, with bytes that are no text around the urls."""
+def store_addon_config(lab: Lab, name: str, hosts: Sequence[Host]) -> None:
+    """Store a ConfigMap that lists these members as an API server would: protobuf, with binary data around the URLs."""
     urls = ",".join(f"https://{host.name}:2379" for host in hosts)
     client = lab.client(lab.hosts[0])
     value = b"k8s\x00\n\x02v1\x12\tConfigMap\xff\x22" + urls.encode() + b"\x1a\x00\xfe"
@@ -175,38 +178,38 @@ def stored(lab: Lab, name: str, hosts: Sequence[Host]) -> None:
 
 
 @pytest.mark.full
-def test_two_masters_stay_dead_and_come_back_later(colocated: Lab, tmp_path: Path) -> None:
-    """Declared lost: the survivor's API writes, and knows of no other member; later all is as it was."""
+def test_two_masters_are_declared_lost_and_return_later(colocated: Lab, tmp_path: Path) -> None:
+    """The survivor's API server works with one endpoint. When the others return, the original configuration is restored."""
     lab, lost = colocated, lost_hosts(colocated)
-    before, kept = configs(lab), ["before"]
+    before, expected = config_checksums(lab), ["before"]
     survivor = next(host for host in lab.hosts if host.short not in lost)
-    create(lab, survivor, "before")
+    create_config_map(lab, survivor, "before")
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
     writes = broken(lab, lost, "dead")
     alone = run(lab, inventory=inventory)
-    told = [f"The master {lab.host(one).name} is unreachable" for one in lost]
-    assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members", *told])
-    assert named(lab, survivor) == [f"https://{survivor.name}:2379"]
-    assert_masters_serve(lab, [survivor], kept, "alone")
+    unreachable = [f"The master {lab.host(one).name} is unreachable" for one in lost]
+    assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members", *unreachable])
+    assert configured_urls(lab, survivor) == [f"https://{survivor.name}:2379"]
+    assert_masters_serve(lab, [survivor], expected, "alone")
     writes += written(lab, 20, [survivor.short])
 
-    again = run(lab, inventory=inventory)  # while they are still away
+    again = run(lab, inventory=inventory)  # the lost hosts are still down
     assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
 
-    lab.run(survivor, f"echo '{TICKET}' >> {masters.CONFIG}")  # somebody else's
+    lab.run(survivor, f"echo '{TICKET}' >> {masters.CONFIG}")  # an edit made outside Requorum
     lab.boot(*lost, wipe=True)
     done = run(lab, "-n", "3", inventory=inventory)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_whole(lab, writes)
     assert lab.run(survivor, f"tail -n 1 {masters.CONFIG}").stdout == f"{TICKET}\n"
     lab.run(survivor, f"sed -i '$d' {masters.CONFIG}")
-    assert configs(lab) == before
-    assert_masters_serve(lab, list(lab.hosts), kept, "back")
-    assert in_parallel(lambda host: lab.run(host, NOTES).stdout, lab.hosts) == ["", "", ""]
+    assert config_checksums(lab) == before
+    assert_masters_serve(lab, list(lab.hosts), expected, "back")
+    assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]
 
 
 @pytest.mark.full
-def test_a_recovery_is_undone_before_the_force(colocated: Lab) -> None:
+def test_abort_before_the_forced_start_restores_the_masters(colocated: Lab) -> None:
     lab, lost = colocated, lost_hosts(colocated)
     survivor = next(host.name for host in lab.hosts if host.short not in lost)
     broken(lab, lost, "destroyed", reboot_survivor=True)
@@ -214,10 +217,10 @@ def test_a_recovery_is_undone_before_the_force(colocated: Lab) -> None:
     killed = sabotaged(lab, {"point": f"test_stop_survivor[{survivor}] change 1", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     assert [line for line in checksums.changes(before, lab.checksums()) if "master-config.yaml" in line]
-    # Cut off between the notes of the two restarts: the next abort takes neither for one that was made.
+    # Kill the abort between the records of the two pending restarts. The next abort must not treat either as performed.
     killed = sabotaged(lab, {"point": f"test_restore_configuration[{survivor}] change 3", "how": "after"}, "--abort")
     assert killed.returncode == -9, killed.stdout
-    assert lab.run(survivor, NOTES).stdout.split() == [
+    assert lab.run(survivor, LIST_STATE_FILES).stdout.split() == [
         "master-config.yaml",
         "recovery.json",
         "restart-master-controllers",
@@ -237,56 +240,56 @@ def test_a_recovery_is_undone_before_the_force(colocated: Lab) -> None:
     ],
 )
 @pytest.mark.parametrize("how", ["before", "after"])
-def test_a_killed_run_forgets_no_master(colocated: Lab, point: str, how: str) -> None:
-    """Typed again, the same command restarts what has to be restarted, and puts every configuration together again."""
+def test_resumed_run_finishes_every_master(colocated: Lab, point: str, how: str) -> None:
+    """The rerun performs every pending restart and restores every master's configuration."""
     lab, lost = colocated, lost_hosts(colocated)
     writes = broken(lab, lost, "destroyed")
-    before = configs(lab)
+    before = config_checksums(lab)
     killed = sabotaged(lab, {"point": point.format(last=lab.hosts[-1].name), "how": how})
     assert killed.returncode == -9, killed.stdout
     done = run(lab)
     assert done.exit == 0, done.output
     assert_whole(lab, writes)
-    assert configs(lab) == before
+    assert config_checksums(lab) == before
     assert left_behind(lab) == []
-    assert in_parallel(lambda host: lab.run(host, NOTES).stdout, lab.hosts) == ["", "", ""]
+    assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]
     masters.wait_ready(lab, within=15)
     for host in lab.hosts:
-        create(lab, host, f"after-{host.short}")
+        create_config_map(lab, host, f"after-{host.short}")
 
 
-def rolled_back(lab: Lab) -> None:
-    """Etcd's revision goes back under the running APIs, by 200, and each object is again what it was."""
+def rewind_revision(lab: Lab) -> None:
+    """Set etcd's revision back by 200 while the API servers keep running. No object changes."""
 
-    def each(command: str) -> None:
+    def on_all_hosts(command: str) -> None:
         in_parallel(lambda one: lab.run(one, command), lab.hosts)
 
-    each(f"systemctl stop {masters.CONTROLLERS} etcd && cp -a /var/lib/etcd /var/lib/etcd-then")
-    each("systemctl start --no-block etcd")
+    on_all_hosts(f"systemctl stop {masters.CONTROLLERS} etcd && cp -a /var/lib/etcd /var/lib/etcd-then")
+    on_all_hosts("systemctl start --no-block etcd")
     lab.wait_healthy()
     client = lab.client(lab.hosts[0])
     for _ in range(200):
         client.put(b"/kubernetes.io/configmaps/default/passing", b'{"metadata": {"name": "passing"}}')
     client.close()
     lab.etcdctl(lab.hosts[0], "del /kubernetes.io/configmaps/default/passing")
-    each("systemctl stop etcd && rm -rf /var/lib/etcd && mv /var/lib/etcd-then /var/lib/etcd")
-    each(f"systemctl start --no-block etcd {masters.CONTROLLERS}")
+    on_all_hosts("systemctl stop etcd && rm -rf /var/lib/etcd && mv /var/lib/etcd-then /var/lib/etcd")
+    on_all_hosts(f"systemctl start --no-block etcd {masters.CONTROLLERS}")
     lab.wait_healthy()
     masters.wait_ready(lab)
 
 
 @pytest.mark.full
-def test_a_stale_watch_cache_is_found_by_a_watch(colocated: Lab) -> None:
-    """What each API lists is what etcd holds, and yet it tells nobody of what is written: only a watch shows that."""
-    lab, lost, kept = colocated, lost_hosts(colocated), ["before"]
-    create(lab, lab.hosts[0], "before")
+def test_stale_watch_cache_is_detected_by_a_watch(colocated: Lab) -> None:
+    """Each API server's list matches etcd, but it delivers no events for new writes. Only a watch reveals that."""
+    lab, lost, expected = colocated, lost_hosts(colocated), ["before"]
+    create_config_map(lab, lab.hosts[0], "before")
     writes = written(lab)
     lab.break_hosts(lost, "destroyed")
     point = f"test_restart_controllers_again[{lab.hosts[-1].name}] change 1"
     killed = sabotaged(lab, {"point": point, "how": "before"})
     assert killed.returncode == -9, killed.stdout
-    rolled_back(lab)
-    assert [listed(lab, host) for host in lab.hosts] == [kept] * 3
+    rewind_revision(lab)
+    assert [cached_config_maps(lab, host) for host in lab.hosts] == [expected] * 3
     done = run(lab)
     assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[
         f"as ADDED in a watch through the API of {lab.hosts[0].name}, within 5 s; found no event",
@@ -300,24 +303,26 @@ def test_a_stale_watch_cache_is_found_by_a_watch(colocated: Lab) -> None:
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_whole(lab, writes)
     assert left_behind(lab) == []
-    assert_masters_serve(lab, list(lab.hosts), kept, "after")
+    assert_masters_serve(lab, list(lab.hosts), expected, "after")
 
 
 @pytest.mark.full
 @pytest.mark.parametrize(
     ("unit", "first", "again"), [(masters.API, 48, 66), (masters.CONTROLLERS, 49, 67)], ids=["api", "controllers"]
 )
-def test_a_master_that_cannot_be_proven_does_not_keep_etcd_from_being_made_whole(
-    colocated: Lab, unit: str, first: int, again: int
-) -> None:
-    """Its API, or its controllers, do not start any more: told twice, owed until it is mended; no other master's are risked."""
-    lab, lost, broken_one = colocated, lost_hosts(colocated), colocated.hosts[0]
-    before, kept, drop_in = configs(lab), ["before"], f"/etc/systemd/system/{unit}.d/test.conf"
-    create(lab, broken_one, "before")
+def test_master_that_fails_to_restart_does_not_block_etcd(colocated: Lab, unit: str, first: int, again: int) -> None:
+    """One master's API server or controllers no longer start.
+
+    Both restart steps report it, and the restart stays pending until the fault is fixed. The component is not restarted on
+    the other masters.
+    """
+    lab, lost, faulty = colocated, lost_hosts(colocated), colocated.hosts[0]
+    before, expected, drop_in = config_checksums(lab), ["before"], f"/etc/systemd/system/{unit}.d/test.conf"
+    create_config_map(lab, faulty, "before")
     writes = written(lab)
     lab.break_hosts(lost, "destroyed")
     lab.run(
-        broken_one,
+        faulty,
         f"mkdir -p $(dirname {drop_in}) && printf '[Service]\\nExecStartPre=/bin/false\\n' > {drop_in} && "
         "systemctl daemon-reload",
     )
@@ -325,19 +330,21 @@ def test_a_master_that_cannot_be_proven_does_not_keep_etcd_from_being_made_whole
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=[f"systemctl restart {unit}"])
     assert [host for host in lab.hosts if f"FAILED   {first}  {host.name}" in done.output] == [*lab.hosts]
     assert f"ok       51  {lab.host(lost[0]).name}" in done.output
-    assert f"FAILED   {again}  {broken_one.name}" in done.output
+    assert f"FAILED   {again}  {faulty.name}" in done.output
     assert_whole(lab, writes)
-    assert f"restart-{unit.removeprefix('origin-').removesuffix('.service')}" in lab.run(broken_one, NOTES).stdout
+    assert (
+        f"restart-{unit.removeprefix('origin-').removesuffix('.service')}" in lab.run(faulty, LIST_STATE_FILES).stdout
+    )
 
-    lab.run(broken_one, f"rm {drop_in} && systemctl daemon-reload")
-    mended = run(lab)
-    assert_told(mended, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert configs(lab) == before
-    assert_masters_serve(lab, list(lab.hosts), kept, "after")
-    assert in_parallel(lambda host: lab.run(host, NOTES).stdout, lab.hosts) == ["", "", ""]
+    lab.run(faulty, f"rm {drop_in} && systemctl daemon-reload")
+    fixed = run(lab)
+    assert_told(fixed, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert config_checksums(lab) == before
+    assert_masters_serve(lab, list(lab.hosts), expected, "after")
+    assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]
 
 
-def test_a_configuration_that_cannot_be_read_is_refused(colocated: Lab) -> None:
+def test_malformed_master_config_is_refused(colocated: Lab) -> None:
     lab, lost = colocated, lost_hosts(colocated)
     broken(lab, lost, "destroyed")
     lab.run(lab.hosts[0], f"printf 'etcdClientInfo:\\n  urls: [\\n' > {masters.CONFIG}")

@@ -1,4 +1,4 @@
-"""Somebody has moved the manifests of static pods, by hand or by a playbook, before a recovery or in the middle of one."""
+"""An operator or a playbook has moved static pod manifests, before a recovery or during one."""
 
 from __future__ import annotations
 
@@ -27,18 +27,21 @@ full = pytest.mark.full
 
 
 @full
-def test_every_manifest_was_moved_out_by_hand_before(labs: Labs) -> None:
-    """No container tells of any image. By the survivor's is chosen what is done: taken out in step 20, it is chosen anew."""
+def test_all_manifests_were_moved_out_beforehand(labs: Labs) -> None:
+    """No container is left to show the etcd version, and the plan depends on the survivor's.
+
+    Step 20 extracts etcd from the image and stops the run. The rerun plans with the known version.
+    """
     lab = given(labs, "static-pod")
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
-    for host in (*lost_hosts(lab), survivor_of(lab)):  # without the survivor, emptied hosts would found a cluster
+    for host in (*lost_hosts(lab), survivor_of(lab)):  # without the survivor, emptied hosts would bootstrap a cluster
         lab.run(host, lab.runtime.stop, timeout=120)
     forget_containers(lab, [host.short for host in lab.hosts])
     for mode in ("--preconditions", "--plan"):
-        looked = run(lab, mode)
-        assert looked.exit == 0, looked.output
-        assert "is not known yet" in looked.report.read_text(encoding="utf-8")
+        dry_run = run(lab, mode)
+        assert dry_run.exit == 0, dry_run.output
+        assert "is not known yet" in dry_run.report.read_text(encoding="utf-8")
     first = run(lab)
     says = ["[version-found-late]", "Run the same command again to make a new plan."]
     assert_told(first, exit=1, outcome="failed", verdict="lost", says=says)
@@ -47,12 +50,12 @@ def test_every_manifest_was_moved_out_by_hand_before(labs: Labs) -> None:
 
 
 @full
-def test_a_manifest_in_a_place_of_its_own_beside_the_unit_of_a_package(labs: Labs) -> None:
-    """`etcd.service`, disabled and not masked, is another etcd: nobody starts it, and the run says how to find the manifest."""
+def test_missing_manifest_is_refused_despite_a_packaged_unit(labs: Labs) -> None:
+    """`etcd.service` is disabled but not masked. It would be a second etcd, so the run explains how to find the manifest."""
     lab = given(labs, "static-pod")
     before, survivor = files(lab), survivor_of(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
-    for host in lost_hosts(lab):  # without the survivor they would found a cluster
+    for host in lost_hosts(lab):  # without the survivor they would bootstrap a cluster
         lab.run(host, lab.runtime.stop, timeout=120)
     unit = "[Service]\nExecStart=/usr/bin/etcd\n[Install]\nWantedBy=multi-user.target\n"
     lab.run(survivor, lab.runtime.stop, timeout=120)
@@ -64,27 +67,27 @@ def test_a_manifest_in_a_place_of_its_own_beside_the_unit_of_a_package(labs: Lab
     assert_told(done, exit=6, outcome="refused", verdict="unproven", says=says)
     lab.run(survivor, f"mkdir -p $(dirname {ASIDE}) && mv /root/etcd.yaml {ASIDE}")
     lab.run(survivor, "rm /usr/lib/systemd/system/etcd.service; systemctl mask etcd")
-    first = run(lab)  # no container tells of the survivor's image: chosen anew once it was taken out
+    first = run(lab)  # may stop to plan again, because no container shows the survivor's etcd version
     done = first if first.exit == 0 else run(lab)
     assert_recovered(lab, done, writes, before)
 
 
 @full
 def test_api_and_controllers_were_moved_out_with_etcd(labs: Labs) -> None:
-    """OpenShift's documents have one move all manifests. Etcd comes first; the API does once somebody has done as told."""
+    """OpenShift's documentation says to move all manifests. etcd recovers first, the API server once they are back."""
     lab = given(labs, "static-pod")
     writes = broken(lab, lost_hosts(lab), "destroyed")
     moved = [f"/{pods.FOLDER}/{name}.yaml" for name in ("apiserver", "controller")]
     for host in lab.hosts:
         lab.run(host, f"mkdir -p /{pods.STOPPED}; mv {' '.join(moved)} /{pods.STOPPED}/")
     first = run(lab)
-    back = [f"mv {one.replace(pods.FOLDER, pods.STOPPED)} /{pods.FOLDER}/" for one in moved]
-    assert_told(first, exit=1, outcome="failed", verdict="lost", says=back)
+    move_back = [f"mv {one.replace(pods.FOLDER, pods.STOPPED)} /{pods.FOLDER}/" for one in moved]
+    assert_told(first, exit=1, outcome="failed", verdict="lost", says=move_back)
     assert_whole(lab, writes)
     for host in lab.hosts:
-        lab.run(host, f"{'; '.join(back)}; rmdir /{pods.STOPPED}")
+        lab.run(host, f"{'; '.join(move_back)}; rmdir /{pods.STOPPED}")
     masters.wait_ready(lab)
-    # On a busy machine the probes that have returned may kill, and the pods wait in back-off.
+    # On a busy machine, the restored liveness probes may kill the pods, which then wait in back-off.
     lab.wait_healthy(within=300)
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
@@ -94,8 +97,8 @@ def test_api_and_controllers_were_moved_out_with_etcd(labs: Labs) -> None:
 
 
 @full
-def test_a_playbook_writes_a_manifest_over_a_fence(labs: Labs) -> None:
-    """An unfinished recovery has moved it out: etcd runs there again. Nothing is changed until one of the two is away."""
+def test_manifest_recreated_on_a_fenced_host_is_refused(labs: Labs) -> None:
+    """A playbook recreates the manifest that a recovery moved out, so etcd runs again. Runs refuse until one is removed."""
     lab = given(labs, "static-pod")
     before, lost = files(lab), lost_hosts(lab)
     writes = broken(lab, lost, "destroyed")
