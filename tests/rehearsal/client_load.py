@@ -1,4 +1,4 @@
-"""Clients that write before, during and after a loss and its recovery, and keep every acknowledgement."""
+"""Clients that write before, during and after a loss of quorum and its recovery, and record every acknowledgement."""
 
 from __future__ import annotations
 
@@ -13,23 +13,24 @@ from lab.errors import LabError
 
 LEASED = "/leased/"
 V2 = "/v2-load/"
-"""The keys that are written through the v2 API; the others are written through v3."""
+"""The prefix of the keys that are written through the v2 API. All others use v3."""
 PAUSE = 0.04
-"""Seconds that a client waits between two writes: the hosts share the processors with the recovery."""
+"""Seconds between two writes of a client. The clients share the CPUs with the hosts and the recovery."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """One write of a key that was written by nobody else and never before; `revision` (v2: index) is None where it is unknown."""
+    """One write. Every key is written only once."""
 
     key: str
     value: str
     began: float
     revision: int | None
+    """The revision (for v2, the index), or None if the write was not acknowledged."""
 
 
 class Load:
-    """So many clients, each on all members in turn by chance, from `with` to its end.
+    """A context manager that runs writing clients. Each write goes to a random member.
 
     If the lab serves the v2 API, a quarter of the writes use it.
     """
@@ -59,11 +60,11 @@ class Load:
         return [one for each in self._sent for one in each.copy()]
 
     def acknowledged(self) -> int:
-        """How many writes so far are acknowledged."""
+        """Return the number of writes acknowledged so far."""
         return len([one for one in self.sent if one.revision is not None])
 
     def wait_for(self, more: int) -> None:
-        """Until so many more writes are acknowledged."""
+        """Wait until `more` further writes have been acknowledged."""
         wanted = self.acknowledged() + more
         wait.until(lambda: self.acknowledged() >= wanted, f"{more} more acknowledged writes", 60)
 
@@ -86,7 +87,7 @@ class Load:
 
 
 def _put(client: Client, key: str, value: str, leases: list[int] | None) -> int | None:
-    """The acknowledged revision; with a lease of some seconds, where there is a list of leases to take it from."""
+    """Write a key and return its revision, or None on an error. If `leases` is given, attach a short lease from it."""
     try:
         if key.startswith(V2):
             return client.set_v2(key, value)
@@ -97,5 +98,5 @@ def _put(client: Client, key: str, value: str, leases: list[int] | None) -> int 
         return client.put(key.encode(), value.encode(), leases[0])
     except LabError:
         if leases:
-            leases.pop(0)  # perhaps it has ended
+            leases.pop(0)  # it may have expired
         return None

@@ -1,10 +1,10 @@
-"""Labs for rehearsals.
+"""Lab fixtures for the rehearsals.
 
-`lab3` is a lab of three members as after `up`: healthy, root over SSH on port 22. It is built once for a whole test run
-and put back into its `whole` state before each test that uses it; states a test saves stay, so that another one can
-restore them. `labs(members=5, user="ops", …)` gives labs of other shapes in the same way. One lab has power at a time.
+`lab3` is a healthy lab of three members, with root over SSH on port 22. It is built once per session, and restored to its
+saved state `whole` before each test. States that a test saves are kept, so later tests can restore them.
+`labs(members=5, user="ops", ...)` provides other kinds of lab in the same way. Only one lab is powered on at a time.
 
-REQUORUM_ETCD names a folder with an etcd and an etcdctl of your own: all hosts have these then, and not Debian's.
+Set REQUORUM_ETCD to a directory with etcd and etcdctl to use those on all hosts instead of Debian's.
 """
 
 from __future__ import annotations
@@ -19,25 +19,24 @@ import pytest
 
 from lab import Lab, LabError, Spec, requirements, state
 
-pytest.register_assert_rewrite(
-    "tests.rehearsal.runbook_runs", "tests.rehearsal.hazards"
-)  # what differs is in the message
+# Make failed assertions in these helpers show the values that differ.
+pytest.register_assert_rewrite("tests.rehearsal.runbook_runs", "tests.rehearsal.hazards")
 
-from tests.rehearsal import systems_results  # noqa: E402 - it imports what is rewritten
+from tests.rehearsal import systems_results  # noqa: E402 - it imports a module that is registered above
 
 Labs = Callable[..., Lab]
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")
 _shape = pytest.StashKey[Spec]()
-"""Of the lab that a test was given last."""
+"""The specification of the last lab that a test requested."""
 
 
 LONGEST = ("test_kill_matrix.py", "test_recovery.py", "test_runtimes.py")
-"""They go first: a file's tests share a worker, and one that begins at the end would leave the others without work."""
+"""These files run first. A file's tests share one worker, so a long file that starts late leaves the others idle."""
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Before `-m` is looked at; a test that a row of docs/hazards.md links to is a `hazard`."""
+    """Mark the rehearsals before `-m` is applied. A test that docs/design/hazards.md links to is also a `hazard`."""
     here = Path(__file__).parent
     rows = (here.parents[1] / "docs/design/hazards.md").read_text(encoding="utf-8")
     for item in items:
@@ -50,21 +49,21 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _remove_leftovers() -> None:
-    """Labs of test runs that were killed: their names carry the process number."""
+    """Remove the labs of killed test sessions. A lab's name contains its session's process ID."""
     for name in state.all_names():
         found = re.fullmatch(r"test-(\d+)-\d+", name)
         if found and not Path(f"/proc/{found[1]}").exists():
             try:
                 Lab.attach(name).down()
-            except LabError as error:  # another test run, begun at the same moment, is taking it down
+            except LabError as error:  # another session that started at the same time is removing it
                 warnings.warn(f"the leftover lab {name} was left alone: {error}", stacklevel=1)
 
 
 @pytest.fixture(scope="session")
 def _built() -> Iterator[dict[Spec, Lab]]:
-    sentence = requirements.missing()
-    if sentence:
-        pytest.skip(sentence)
+    reason = requirements.missing()
+    if reason:
+        pytest.skip(reason)
     _remove_leftovers()
     built: dict[Spec, Lab] = {}
     yield built
@@ -76,9 +75,12 @@ def _built() -> Iterator[dict[Spec, Lab]]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """A test marked `system("…")` is a row of docs/systems.md; the cells there are marked without a name, and say more."""
+    """Record the result of a test marked `system("NAME")` as a row of reports/systems.md.
+
+    Tests with the marker but no name are the table's cells. They record their own results, in more detail.
+    """
     report = yield
-    row = next((words for mark in item.iter_markers("system") for words in mark.args), "")
+    row = next((name for mark in item.iter_markers("system") for name in mark.args), "")
     if row and _shape in item.stash and (report.failed or (report.when == "call" and report.passed)):
         systems_results.record(item.stash[_shape], row, call.excinfo.exconly() if call.excinfo else "")
     return report
@@ -86,16 +88,16 @@ def pytest_runtest_makereport(
 
 @pytest.fixture
 def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
-    """A function from the fields of a Spec (without `name`) to a lab of that shape in its whole state.
+    """Return a function that takes the fields of a Spec (except `name`) and returns such a lab, healthy.
 
-    `whole=False`: as the last test left it, for a test that begins by putting another state back.
+    With `whole=False` the lab stays as the last test left it. Use that if the test first restores another state.
     """
 
-    def give(*, whole: bool = True, **fields: object) -> Lab:
+    def get_lab(*, whole: bool = True, **fields: object) -> Lab:
         fields = {"etcd": OWN_ETCD, **fields}
         shape = Spec(**fields)  # type: ignore[arg-type]
         request.node.stash[_shape] = shape
-        # Only the lab of the present test has power: what the others would take (inotify instances, time) it can have.
+        # Power off the other labs, so that this one gets their inotify instances and CPU time.
         for other in (lab for built, lab in _built.items() if built != shape):
             other.power_off(*other.machines)
         if shape in _built:
@@ -106,10 +108,10 @@ def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
         _built[shape] = Lab.up(Spec(**{**fields, "name": name}))  # type: ignore[arg-type]
         return _built[shape]
 
-    return give
+    return get_lab
 
 
 @pytest.fixture
 def lab3(labs: Labs) -> Lab:
-    """Three members, healthy, as after `up`."""
+    """Return a healthy lab of three members."""
     return labs()

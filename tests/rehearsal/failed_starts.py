@@ -1,4 +1,4 @@
-"""What keeps a joiner's etcd from starting once it is added, as the tests of failed joins bring it about."""
+"""Faults that keep a joiner's etcd from starting after its member has been added."""
 
 from __future__ import annotations
 
@@ -22,27 +22,28 @@ echo 'etcd: cannot start' >&2; exit 1
 
 @dataclass(frozen=True)
 class Cause:
-    """Why the joiner's etcd does not start: `act` is done right before that, `mend` takes it away again.
-
-    `before`: what the host needs for it, before the run. `says`: what the run says of it. `data`: etcd came so far that it
-    has made its database.
-    """
+    """A reason why the joiner's etcd does not start."""
 
     act: Callable[[Lab], object]
+    """Injects the fault, right before the start."""
     mend: Callable[[Lab], object]
+    """Removes the fault."""
     before: Callable[[Lab], object] = lambda lab: None
+    """Prepares the host, before the run."""
     says: tuple[str, ...] = ()
+    """Phrases that the run's output must contain."""
     data: bool = False
+    """Whether etcd gets far enough to create its database."""
 
 
 def spoil(lab: Lab) -> None:
-    """The joiner's etcd says its version, and does not start."""
+    """Replace the joiner's etcd with a script that reports its version but does not start."""
     lab.run(JOINER, "systemctl stop etcd; cp -a /usr/bin/etcd /usr/bin/etcd.good; rm /usr/bin/etcd")
     put(lab, JOINER, "/usr/bin/etcd", BAD_BINARY, mode="0755")
 
 
 def mend(lab: Lab) -> None:
-    """Put the joiner's etcd back."""
+    """Restore the joiner's etcd binary."""
     lab.run(JOINER, "mv /usr/bin/etcd.good /usr/bin/etcd")
 
 
@@ -54,7 +55,7 @@ def _fill(lab: Lab) -> None:
     lab.run(JOINER, f"head -c 1G /dev/zero > {FILLED}; true")
 
 
-def _make_room(lab: Lab) -> None:
+def _free_space(lab: Lab) -> None:
     lab.run(JOINER, f"rm {FILLED}")
 
 
@@ -63,18 +64,18 @@ def _cut_off(lab: Lab) -> None:
 
 
 def _kill_starts(lab: Lab) -> None:
-    """A voter that systemd starts again and again answers between two kills: a quorum of two that comes and goes."""
+    """Kill etcd after every start. A voter responds between two kills, so a quorum of two comes and goes."""
     put(lab, JOINER, KILLER, "[Service]\nTimeoutStartSec=3\nExecStartPost=/bin/kill -9 $MAINPID\n")
     lab.run(JOINER, "systemctl daemon-reload")
 
 
-def _kill_no_more(lab: Lab) -> None:
+def _stop_killing(lab: Lab) -> None:
     lab.run(JOINER, f"rm {KILLER} && systemctl daemon-reload")
 
 
 CAUSES = {
     "bad binary": Cause(spoil, mend, says=("etcd: cannot start",)),
-    "no room on its disk": Cause(_fill, _make_room, _small_disk, says=("no space left on device",)),
+    "no room on its disk": Cause(_fill, _free_space, _small_disk, says=("no space left on device",)),
     "the network is cut": Cause(_cut_off, lambda lab: mend_firewall(lab, JOINER), data=True),
 }
-EACH_START_KILLED = Cause(_kill_starts, _kill_no_more, data=True)
+EACH_START_KILLED = Cause(_kill_starts, _stop_killing, data=True)

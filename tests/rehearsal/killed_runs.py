@@ -1,4 +1,4 @@
-"""Runs that are stopped in the middle of a change, and what must hold of their journals and reports."""
+"""Interrupt a run in the middle of a change, and check its journal and reports."""
 
 from __future__ import annotations
 
@@ -24,22 +24,21 @@ SIGNALS: dict[str, tuple[signal.Signals, bool]] = {
     "kill-controller": (signal.SIGKILL, False),
     "kill-group": (signal.SIGKILL, True),
 }
-"""How a run is stopped: the signal, and whether every process of it gets it (as from a terminal) or the controller alone."""
+"""The ways to stop a run: the signal, and whether it goes to the whole process group or only to the controller."""
 
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """A moment of a run: the change of this number (from 1) is about to be made in this step, on whichever host.
-
-    `shown`: of the changes that are shown with these words.
-    """
+    """The moment at which a step is about to apply a given change, on any host."""
 
     step: str
     change: int = 1
+    """The number of the change within the step, from 1."""
     shown: str = ""
+    """Count only the changes whose description contains this text."""
 
     def reached(self, entries: list[Entry]) -> bool:
-        """Whether the journal has come to it."""
+        """Return whether the journal has reached this point."""
         intended = [e.record for e in entries if isinstance(e.record, ChangeIntended)]
         counted = [one for one in intended if one.step.startswith(f"{self.step}[") and self.shown in one.shown]
         return len(counted) >= self.change
@@ -49,7 +48,7 @@ class Point:
 def started(
     lab: Lab, *arguments: str, output: Path, inventory: Path | None = None, beside: dict[str, str] | None = None
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """A run in a process group of its own, as a terminal starts it; its group is killed at the end."""
+    """Start a run in its own process group, as a terminal does. If it is still running on exit, kill the group."""
     with output.open("wb") as stream:
         process = subprocess.Popen(
             command(lab, *arguments, inventory=inventory),
@@ -59,7 +58,7 @@ def started(
             stdout=stream,
             stderr=subprocess.STDOUT,
             start_new_session=True,
-            # Tests that were started under nohup hand that on, and it would be kept.
+            # Under nohup, the run would otherwise inherit an ignored SIGHUP.
             preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL),
         )
     try:
@@ -73,25 +72,31 @@ def started(
 def stopped(
     lab: Lab, how: str, at: Callable[[list[Entry]], bool], *arguments: str, output: Path, inventory: Path | None = None
 ) -> Done:
-    """Start a run, stop it (one of SIGNALS) once `at` holds of its journal, and wait until its controller has ended."""
+    """Start a run, signal it once `at` is true of its journal, and wait for its controller to exit.
+
+    `how` is a key of SIGNALS.
+    """
     number, whole_group = SIGNALS[how]
     before, began = folders(lab), time.monotonic()
     with started(lab, *arguments, output=output, inventory=inventory) as process:
-        folder = _folder(lab, before, process)
+        folder = _wait_for_directory(lab, before, process)
         _wait_for(at, folder, process, output)
         (os.killpg if whole_group else os.kill)(process.pid, number)
         process.wait(120)
-        # Before `started` sweeps: workers of a killed controller may live on, and the next run has to cope with them.
+        # The workers of a killed controller may still be running. The next run has to cope with them.
         return Done(process.returncode, output.read_text(encoding="utf-8"), folder, time.monotonic() - began)
 
 
 def frozen(
     lab: Lab, at: Point, act: Callable[[], object], *, output: Path, inventory: Path, beside: dict[str, str]
 ) -> Done:
-    """A run with the saboteur in it, whose one point is needed later: it stands still, about `at`, while `act` is done."""
+    """Pause a run with SIGSTOP at about `at`, call `act`, and let the run finish.
+
+    The saboteur is loaded too. It supports only one point, which stays free for a later moment in the run.
+    """
     before, began = folders(lab), time.monotonic()
     with started(lab, "-p", "saboteur", output=output, inventory=inventory, beside=beside) as process:
-        folder = _folder(lab, before, process)
+        folder = _wait_for_directory(lab, before, process)
         _wait_for(at.reached, folder, process, output)
         process.send_signal(signal.SIGSTOP)
         act()
@@ -100,7 +105,7 @@ def frozen(
     return Done(process.returncode, output.read_text(encoding="utf-8"), folder, time.monotonic() - began)
 
 
-def _folder(lab: Lab, before: set[Path], process: subprocess.Popen[bytes]) -> Path:
+def _wait_for_directory(lab: Lab, before: set[Path], process: subprocess.Popen[bytes]) -> Path:
     wait.until(lambda: folders(lab) != before or process.poll() is not None, "the run has a journal", 60)
     (folder,) = folders(lab) - before
     return folder
@@ -111,31 +116,31 @@ def _wait_for(at: Callable[[list[Entry]], bool], folder: Path, process: subproce
     end = time.monotonic() + 120
     while not at(seen):
         assert process.poll() is None, f"the run ended before it could be stopped:\n{output.read_text()}"
-        assert time.monotonic() < end, f"the run did not come so far:\n{output.read_text()}"
+        assert time.monotonic() < end, f"the run did not reach the point in time:\n{output.read_text()}"
         time.sleep(0.005)
         seen += tail.new()
 
 
 def entries(done: Done) -> list[Entry]:
-    """The journal of a run; its chain is checked."""
+    """Return the entries of a run's journal, after verifying its hash chain."""
     return list(Journal(done.journal).entries())
 
 
 def changes(done: Done) -> list[ChangeEnded]:
-    """The changes that a run has made."""
+    """Return the changes that a run applied."""
     return [e.record for e in entries(done) if isinstance(e.record, ChangeEnded) and e.record.result == "done"]
 
 
 def assert_no_overlap(first: Done, second: Done) -> None:
-    """Nothing of the first run happened once the second had begun to change things."""
+    """Assert that the first run journaled nothing after the second one began its first change."""
     changes = [entry for entry in entries(second) if isinstance(entry.record, ChangeIntended)]
     assert changes, "the second run changed nothing"
     late = [entry for entry in entries(first) if entry.at >= changes[0].at]
-    assert late == [], f"the first run went on after {changes[0].at}: {late}"
+    assert late == [], f"the first run continued after {changes[0].at}: {late}"
 
 
 def statuses(done: Done) -> dict[str, str]:
-    """What allure-results/ says: step and host → status. The survey of each host is a result as well, and no step."""
+    """Return the status of each step in allure-results/, by step ID. The survey's results are left out."""
     found = {}
     for path in done.report.parent.glob("allure-results/*-result.json"):
         result = json.loads(path.read_text(encoding="utf-8"))
@@ -144,10 +149,10 @@ def statuses(done: Done) -> dict[str, str]:
 
 
 def assert_reported(done: Done) -> list[str]:
-    """The reports of a stopped run tell what its journal tells. Returns the steps that were interrupted.
+    """Assert that the reports of an interrupted run match its journal, and return the interrupted steps.
 
-    Each step that was planned is there; `passed` is what ended so, and nothing else; what began and did not end is
-    `broken`; the page says INTERRUPTED.
+    Every planned step is listed. Only steps that passed are `passed`, and steps that started but did not finish are
+    `broken`. The HTML report shows INTERRUPTED.
     """
     records = [entry.record for entry in entries(done)]
     planned = {step.step for record in records if isinstance(record, Planned) for step in record.steps}
@@ -155,11 +160,11 @@ def assert_reported(done: Done) -> list[str]:
     ended = {record.step: record.outcome for record in records if isinstance(record, StepEnded)}
     passed = {step for step, how in ended.items() if how == "passed"}
     interrupted = sorted(step for step in began if ended.get(step, "interrupted") == "interrupted")
-    told = statuses(done)
-    assert told.keys() == planned
-    assert {step for step, status in told.items() if status == "passed"} == passed
-    assert sorted(step for step, status in told.items() if status == "broken") == interrupted
-    assert {told[step] for step in planned - began} <= {"skipped"}
+    reported = statuses(done)
+    assert reported.keys() == planned
+    assert {step for step, status in reported.items() if status == "passed"} == passed
+    assert sorted(step for step, status in reported.items() if status == "broken") == interrupted
+    assert {reported[step] for step in planned - began} <= {"skipped"}
     assert done.summary["class"] == "interrupted"
     assert "INTERRUPTED" in done.report.read_text(encoding="utf-8")
     return interrupted

@@ -1,4 +1,4 @@
-"""Something happens to the hosts at one moment of a run: the run waits there for it, or is told of by its journal."""
+"""Act on the hosts at a chosen moment of a run. Either the run waits for the test, or the test follows the journal."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from tests.rehearsal.runbook_runs import Done, for_saboteur, run
 
 
 def met(lab: Lab, point: str, act: Callable[[], object], folder: Path, *, inventory: Path | None = None) -> Done:
-    """A run that waits right before the command called `point` (as in `points.txt`) while `act` is done."""
-    with meeting(point, act, folder) as beside:
-        ended = run(lab, "-p", "saboteur", inventory=inventory, beside=beside)
-        assert (folder / "reached").exists(), f"the run did not come to {point}:\n{ended.output}"
+    """Run the runbook, pausing it right before the command `point` (as in points.txt) to call `act`."""
+    with meeting(point, act, folder) as variables:
+        ended = run(lab, "-p", "saboteur", inventory=inventory, beside=variables)
+        assert (folder / "reached").exists(), f"the run did not reach {point}:\n{ended.output}"
     return ended
 
 
 @contextmanager
 def meeting(point: str, act: Callable[[], object], folder: Path) -> Iterator[dict[str, str]]:
-    """Do `act` once a run waits at `point`. Gives what the environment of that run has besides."""
+    """Call `act` once a run is waiting at `point`. Yield the extra environment variables for that run."""
     folder.mkdir(exist_ok=True)
 
     def meet() -> None:
-        wait.until((folder / "reached").exists, f"the run comes to {point}", within=120, every=0.02)
+        wait.until((folder / "reached").exists, f"the run reaches {point}", within=120, every=0.02)
         try:
             act()
         finally:
@@ -40,14 +40,17 @@ def meeting(point: str, act: Callable[[], object], folder: Path) -> Iterator[dic
 
 
 class Then:
-    """A change of a step on a host (its id) while which something is done; and a later one, when the run is stopped."""
+    """A condition for `stopped`: call `act` at change `first` of a step, and stop the run at change `second`.
+
+    `step` is a step ID, which includes the host.
+    """
 
     def __init__(self, step: str, first: int, act: Callable[[], object], second: int) -> None:
         self._step, self._first, self._act, self._second = step, first, act, second
         self._acted = False
 
     def reached(self, entries: list[Entry]) -> bool:
-        """Whether the journal has come to the later one."""
+        """Call `act` if it is due, and return whether the journal has reached the second change."""
         records = [entry.record for entry in entries]
         begun = sum(isinstance(record, ChangeIntended) and record.step == self._step for record in records)
         if not self._acted and begun >= self._first:
@@ -57,6 +60,6 @@ class Then:
 
 
 def mend_firewall(lab: Lab, host: str) -> None:
-    """Take away what `hazards.firewall` or `hazards.partition` has set up."""
+    """Remove the rules that `hazards.firewall` or `hazards.partition` added."""
     table = ["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", "delete table inet hazard"]
     shell.run(table)

@@ -1,4 +1,4 @@
-"""Abrupt losses as a power cut leaves them, and what the remaining members' own logs hold afterwards: the oracle."""
+"""Simulate power losses, and work out from the remaining members' own files what a recovery must preserve."""
 
 from __future__ import annotations
 
@@ -25,27 +25,27 @@ from tests.tail.tail_images import KINDS, Newest
 from tests.tail.tail_images import commit_below as commit_below
 from tests.tail.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
 
-HERE = Etcd(Path("/usr/bin"))
+LOCAL_ETCD = Etcd(Path("/usr/bin"))
 V2_KEYS = rb"/v2-load/\d+/\d{6}"
 KEYS = rb"/load/\d+/\d+"
-"""What the clients of a load write once each; leased keys apart, which end by themselves."""
+"""The keys that the load's clients write, once each. Leased keys are left out, because they expire."""
 
 
 @dataclass(frozen=True)
 class Pattern:
-    """Which hosts are lost, what becomes of them, and whether the others lose power too, and come back.
-
-    `lagging`: the others were frozen for a while before, so that the lost ones acknowledged writes without them.
-    """
+    """One way to lose quorum."""
 
     lost: tuple[str, ...]
     how: str
+    """What happens to the lost hosts: `dead` ones stay off, and `destroyed` ones boot without data."""
     all_lose_power: bool
+    """The other hosts lose power at the same moment, and boot again."""
     lagging: bool
+    """The other members are frozen for a while first, so the lost ones acknowledge writes without them."""
 
     @classmethod
     def drawn(cls, lab: Lab, chance: random.Random) -> Pattern:
-        """By chance: one more than the cluster can lose, or more."""
+        """Return a random pattern that loses a majority of the hosts, but not all."""
         short = [host.short for host in lab.hosts]
         count = chance.randrange(len(short) // 2 + 1, len(short))
         lost = tuple(sorted(chance.sample(short, count)))
@@ -58,7 +58,7 @@ class Pattern:
 
 
 def lose(lab: Lab, pattern: Pattern, load: Load) -> list[Host]:
-    """Make it so. What was not synced is lost on every host that comes back. Returns the hosts that remain."""
+    """Apply the pattern and return the remaining hosts. A host that reboots loses whatever it had not synced."""
     remaining = [host for host in lab.hosts if host.short not in pattern.lost]
     if pattern.lagging:
         in_parallel(lambda host: lab.run(host, "kill -STOP $(pidof etcd)"), remaining)
@@ -79,7 +79,7 @@ def lose(lab: Lab, pattern: Pattern, load: Load) -> list[Host]:
 
 
 def grow_tail(lab: Lab, host: str) -> None:
-    """The host loses power, and with it what follows the last entry in its log: that is its tail when it comes back."""
+    """Reboot a host so that it has uncommitted WAL entries: the power loss drops all records after its last entry."""
     lab.power_off(host)
     KINDS["cut after the last synced entry"](Newest(lab.data_directory(host)), random.Random(0))
     lab.boot(host)
@@ -93,7 +93,7 @@ def index_of_last_entry_with(data: Path, text: bytes) -> int:
 
 
 def assert_tail_kept(done: Done) -> None:
-    """The survivor's log had entries above its commit index, so that step 41 has tried them on a copy."""
+    """Assert that the survivor had WAL entries above its commit index, so that step 41 had to try them on a copy."""
     found = re.search(r"Candidate \S+: last entry (\d+) of term \d+, commit index (\d+)", done.flat)
     assert found, done.output
     assert int(found[1]) > int(found[2]), found[0]
@@ -101,37 +101,40 @@ def assert_tail_kept(done: Done) -> None:
 
 @dataclass(frozen=True)
 class Oracle:
-    """What one member's own valid log and database hold: keys, and every key as predicted at a revision."""
+    """What one member's valid WAL and database contain."""
 
     keys: set[str]
     prediction: Prediction
+    """The expected state of every key after the last WAL entry."""
     tail: int
+    """The number of uncommitted WAL entries."""
 
 
 def oracle(lab: Lab, host: Host, folder: Path) -> Oracle:
-    """From a copy of the member's data as it lies there; its etcd has no leader, so that nothing is added."""
+    """Read a copy of a member's data. The member must have no leader, so that nothing is appended meanwhile."""
     copy = folder / host.short
     found: list[Oracle] = []
 
-    def readable() -> bool:
+    def is_readable() -> bool:
         shutil.rmtree(copy, ignore_errors=True)
         shutil.copytree(lab.data_directory(host) / "member", copy / "member", ignore=shutil.ignore_patterns("*.tmp"))
-        one, where = facts_of(copy), LocalHost(HERE)
-        data = read(where, one)
+        facts, local = facts_of(copy), LocalHost(LOCAL_ETCD)
+        data = read(local, facts)
         if data.error:
             return False
-        proof = compute_expected_state(where, one, data, data.end_of_tail)  # type: ignore[arg-type]
-        found.append(Oracle(_keys_in(copy), proof.prediction, data.end_of_tail - (data.commit or 0)))
+        expected = compute_expected_state(local, facts, data, data.end_of_tail)  # type: ignore[arg-type]
+        found.append(Oracle(_keys_in(copy), expected.prediction, data.end_of_tail - (data.commit or 0)))
         return True
 
-    wait.until(readable, f"readable data of {host.name}", 30)
+    wait.until(is_readable, f"readable data of {host.name}", 30)
     return found[-1]
 
 
 def _keys_in(data: Path) -> set[str]:
-    """The keys that a member's valid log writes, or its database holds.
+    """Return the keys that a member's valid WAL writes or its database contains.
 
-    A reader that ended too early would promise less: a log that begins with its first entry is read by another one, too.
+    If Requorum's WAL reader stopped too early, the test would expect too little. So a WAL that starts at its first entry is
+    also read by an independent reader.
     """
     database, wal = (data / "member/snap/db").read_bytes(), data / "member/wal"
     found = set(keys_at(database, read_image(database).revision))
@@ -145,5 +148,5 @@ def _keys_in(data: Path) -> set[str]:
 
 
 def without_leader(lab: Lab, hosts: Sequence[Host]) -> None:
-    """Until no member that remains believes in a leader."""
+    """Wait until none of these members is healthy."""
     wait.until(lambda: not any(lab.healthy(host) for host in hosts), "no leader", 30)

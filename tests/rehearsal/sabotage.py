@@ -1,7 +1,7 @@
-"""The kill matrix: every command of a recovery as a point, what is done to the run there, and the round that proves it.
+"""The kill matrix: inject a fault at each command of a recovery, and verify that a rerun completes it.
 
-A round: the lab is broken afresh, a run is sabotaged at its point, and the same command is typed again. It ends as an
-undisturbed run does: the same survivor, every acknowledged write, nothing left behind.
+Each round breaks the lab, sabotages a run at one point, and repeats the command. The result must be that of an
+undisturbed run: the same survivor, every acknowledged write, and no leftovers.
 """
 
 from __future__ import annotations
@@ -34,22 +34,31 @@ from tests.rehearsal.runbook_runs import (
 
 LOST = ("etcd-1", "etcd-2")
 POINTS = Path(__file__).with_name("points.txt")
-"""The points of an undisturbed recovery that count: step, its host, what for, ordinal, and the host that is asked."""
+"""The points of an undisturbed recovery, one per line: step ID, `read` or `change`, ordinal, and target host."""
 
 KILLS = ("before", "after", "elsewhere")
-"""kill -9 of the run: a change's intent is on disk and nothing sent; it is made and its outcome not written down; the
-same, and it is another operator's machine, without the journal, that carries on."""
+"""The ways to kill the run with SIGKILL.
+
+- before: the change's intent is journaled, but nothing has been sent.
+- after: the change is applied, but its result is not journaled.
+- elsewhere: like `after`, but the rerun is on another control node, which lacks the journal.
+"""
 FAULTS = ("cut", "reboot", "etcd-killed")
-"""As soon as the script of a change runs on its host: the connection is cut before the answer is read; the host loses
-power and boots; every etcd on it is killed, where there is one. A short change may have ended by then: `one_round` says
-which it was."""
+"""The faults that are injected as soon as the script of a change is running on its host.
+
+- cut: the connection is closed before the result is read.
+- reboot: the host loses power and boots.
+- etcd-killed: every etcd process on the host is killed.
+
+A short change may have finished by then. `one_round` reports whether it had.
+"""
 FULL = ("disk-full", "reports-full")
-"""Right before a change no block is left on the disk of its host, or on that of the run's own folder."""
+"""The disks that are filled right before a change: that of its host, or that of the run's directory."""
 DISK_MIB = 1024
-_OWN_DISK_MIB = 64
+_REPORTS_DISK_MIB = 64
 
 FETCHING = ("test_back_up_configuration", "test_back_up_data", "test_fresh_snapshot")
-"""Steps whose last change brings something here."""
+"""The steps whose last change fetches a file to the control node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,39 +75,39 @@ class Point:
 
     @property
     def counts(self) -> bool:
-        """It is in the matrix: a change, or the first read of a step on a host; not the last look, after the end."""
+        """Whether the point is in the matrix: a change, or a step's first read on a host. The final survey is not."""
         return self.step != "end" and (self.kind == "change" or self.ordinal == 1)
 
 
 def recorded() -> list[Point]:
-    """The points as they are committed."""
+    """Return the points in points.txt."""
     return parse(POINTS.read_text(encoding="utf-8"))
 
 
 def parse(text: str) -> list[Point]:
-    """The points from what the saboteur writes."""
-    words = (line.split() for line in text.splitlines())
-    return [Point(step, kind, int(ordinal), host) for step, kind, ordinal, host in words]
+    """Parse the points that the saboteur records."""
+    rows = (line.split() for line in text.splitlines())
+    return [Point(step, kind, int(ordinal), host) for step, kind, ordinal, host in rows]
 
 
 def rounds() -> list[tuple[Point, str]]:
-    """Every change by every means, and a kill before the first read of each step on each host.
+    """Return all rounds: every fault at every change, and a kill before the first read of each step on each host.
 
-    The run's own folder is written to at every change in the same way: full at the first of each step, and at whatever
-    is fetched into it.
+    Every change writes to the run's directory in the same way. So that disk is filled only at the first change of each
+    step, and in the steps that fetch a file.
     """
     points = recorded()
     changes = [point for point in points if point.kind == "change"]
-    own = [point for point in changes if point.ordinal == 1 or point.step.startswith(FETCHING)]
+    local = [point for point in changes if point.ordinal == 1 or point.step.startswith(FETCHING)]
     return [
         *((point, how) for point in changes for how in (*KILLS, *FAULTS, "disk-full")),
-        *((point, "reports-full") for point in own),
+        *((point, "reports-full") for point in local),
         *((point, "before") for point in points if point.kind == "read"),
     ]
 
 
 def lost(lab: Lab) -> list[Write]:
-    """Two of three hosts lose power and their data, and boot; the survivor loses power too, and boots deaf."""
+    """Destroy the data of two hosts, reboot all three, and return the writes. The survivor then accepts no clients."""
     if broken_name(LOST, "destroyed", reboot_survivor=True) not in saved.names(lab):
         lab.restore("whole")
     return broken(lab, LOST, "destroyed", reboot_survivor=True)
@@ -112,7 +121,7 @@ def sabotaged(
     reports: Path | None = None,
     timeout: float = 300,
 ) -> subprocess.CompletedProcess[str]:
-    """A run with the saboteur in it, to its end."""
+    """Run the runbook with the saboteur plugin until it ends. `wanted` is the plugin's configuration."""
     return subprocess.run(
         command(lab, *arguments, "-p", "saboteur", inventory=inventory, reports=reports),
         cwd=PROJECT,
@@ -127,66 +136,72 @@ def sabotaged(
 
 
 def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callable[[Lab], list[Write]] = lost) -> str:
-    """Break, sabotage at the point, type the command again, and hold the end against an undisturbed one.
+    """Break the lab, sabotage a run at `point`, rerun, and assert that the result is that of an undisturbed run.
 
-    `broken_by` leaves etcd-0 as the one that is to survive, and returns the writes that it holds.
-    Returns when the fault came, and what there was; empty for what is not one of FAULTS.
+    Args:
+        broken_by: breaks the lab so that etcd-0 must be the survivor, and returns the writes that it has.
+
+    Returns:
+        For one of FAULTS, when it hit or that it found no etcd. Otherwise an empty string.
     """
     writes = broken_by(lab)
     reports = _small_disk(lab) if how == "reports-full" else None
-    with _meeting(lab, point, how, folder):
+    with _injecting(lab, point, how, folder):
         kind = {"elsewhere": "after"}.get(how, how if how in (*KILLS, "cut") else "meet")
         first = sabotaged(lab, {"point": str(point), "how": kind, "meet": str(folder)}, reports=reports)
     assert "Traceback" not in first.stdout, first.stdout
     assert (folder / "reached").exists(), f"the point was not reached:\n{first.stdout}"
     if how in KILLS:
         assert first.returncode == -9, f"the run was not killed:\n{first.stdout}"
-    came = ""
+    timing = ""
     if how in FAULTS:
-        noted = folder / how
-        assert noted.exists(), f"the script of the change did not begin:\n{first.stdout}"
-        came = noted.read_text(encoding="utf-8")
+        timing_file = folder / how
+        assert timing_file.exists(), f"the script of the change did not begin:\n{first.stdout}"
+        timing = timing_file.read_text(encoding="utf-8")
     if how in FULL:
-        _assert_told_of_full_disk(lab, first, point.host if how == "disk-full" else "the control node")
+        _assert_full_disk_reported(lab, first, point.host if how == "disk-full" else "the control node")
     again = run(lab, reports=folder / "elsewhere" if how == "elsewhere" else reports)
-    _assert_ended(first, again)
+    _assert_rerun_succeeded(first, again)
     assert_whole(lab, writes)
     assert left_behind(lab) == []
-    return came
+    return timing
 
 
-def _assert_ended(first: subprocess.CompletedProcess[str], again: Done) -> None:
-    said = f"it ended with {again.exit}; the sabotaged run said:\n{first.stdout}\nthe same command again said:\n{again.output}"
-    assert again.exit == 0, said
+def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done) -> None:
+    details = f"the rerun exited with {again.exit}; the sabotaged run:\n{first.stdout}\nthe rerun:\n{again.output}"
+    assert again.exit == 0, details
     verdict = str(again.summary["verdict"])
-    assert verdict in ("lost", "unfinished", "healthy", "degraded"), said
+    assert verdict in ("lost", "unfinished", "healthy", "degraded"), details
     assert_told(again, exit=0, outcome="healthy" if verdict == "healthy" else "recovered", verdict=verdict)
     if verdict != "healthy":
-        assert again.summary["survivor"] == "etcd-0.example.com", said
+        assert again.summary["survivor"] == "etcd-0.example.com", details
 
 
-def _assert_told_of_full_disk(lab: Lab, first: subprocess.CompletedProcess[str], where: str) -> None:
-    """What did not need the room went well; whatever stopped the run says which disk, what was changed, what to do."""
+def _assert_full_disk_reported(lab: Lab, first: subprocess.CompletedProcess[str], where: str) -> None:
+    """Assert that a failed run reports which disk is full, what it changed and what to do.
+
+    A run that did not need the space may succeed.
+    """
     if first.returncode == 0:
         return
-    for words in (f"on {where} is full", "changed:", "First free disk space on"):
-        assert words in flatten(first.stdout), f"expected {words!r} in:\n{first.stdout}"
+    for phrase in (f"on {where} is full", "changed:", "First free disk space on"):
+        assert phrase in flatten(first.stdout), f"expected {phrase!r} in:\n{first.stdout}"
 
 
 @contextmanager
-def _meeting(lab: Lab, point: Point, how: str, folder: Path) -> Iterator[None]:
-    """Do to the host what is to be done while the run waits at its point; room is made once the run has ended."""
-    own = _small_disk(lab) if how == "reports-full" else None
+def _injecting(lab: Lab, point: Point, how: str, folder: Path) -> Iterator[None]:
+    """Inject the fault while the run waits at its point. A filled disk is freed after the run has ended."""
+    reports_disk = _small_disk(lab) if how == "reports-full" else None
 
     def meet() -> None:
-        wait.until((folder / "reached").exists, f"the run comes to {point}", within=120, every=0.02)
+        wait.until((folder / "reached").exists, f"the run reaches {point}", within=120, every=0.02)
         if how == "disk-full":
             lab.fill_disk(point.host)
-        elif own is not None:
-            disks.fill(own)
+        elif reports_disk is not None:
+            disks.fill(reports_disk)
         (folder / "go").touch()
         if how in FAULTS:
-            _strike(lab, point, how, folder)
+            _inject_during_change(lab, point, how, folder)
 
     if how not in ("reboot", "etcd-killed", *FULL):
         yield
@@ -199,42 +214,42 @@ def _meeting(lab: Lab, point: Point, how: str, folder: Path) -> Iterator[None]:
     finally:
         if how == "disk-full":
             lab.make_room(point.host)
-        elif own is not None:
-            disks.make_room(own)
+        elif reports_disk is not None:
+            disks.make_room(reports_disk)
 
 
-def _strike(lab: Lab, point: Point, how: str, folder: Path) -> None:
-    """Once the script of the change runs: take the host's power, or kill its etcd; and write down when that came.
+def _inject_during_change(lab: Lab, point: Point, how: str, folder: Path) -> None:
+    """Power off the host or kill its etcd once the change's script is running, and record when that happened.
 
-    An etcd that the change itself starts is killed as soon as it is seen.
+    An etcd that the change itself starts is killed as soon as it appears.
     """
     wait.until((folder / "begun").exists, f"the script of {point} runs", within=60, every=0.001)
-    ended, struck, began = folder / "ended", False, time.time()
-    while not struck:
+    ended, hit, began = folder / "ended", False, time.time()
+    while not hit:
         last, began = ended.exists(), time.time()
         if how == "reboot":
             lab.power_off(point.host)
-        struck = how == "reboot" or lab.run(point.host, "pkill -9 -x etcd", check=False).returncode == 0
+        hit = how == "reboot" or lab.run(point.host, "pkill -9 -x etcd", check=False).returncode == 0
         if last:
             break
-    came = _when(ended, began, time.time()) if struck else "no etcd was there"
-    (folder / how).write_text(came, encoding="utf-8")
+    timing = _describe_timing(ended, began, time.time()) if hit else "no etcd was there"
+    (folder / how).write_text(timing, encoding="utf-8")
     if how == "reboot":
         lab.boot(point.host)
 
 
-def _when(ended: Path, began: float, struck: float) -> str:
-    """When a fault came, by the time at which the change's answer was here: a fault can itself end a change."""
-    at = ended.stat().st_mtime if ended.exists() else struck
+def _describe_timing(ended: Path, began: float, hit: float) -> str:
+    """Describe when a fault hit, relative to the arrival of the change's result. The fault itself may end the change."""
+    at = ended.stat().st_mtime if ended.exists() else hit
     if at < began:
         return "right after the change"
-    return "while the change ran" if at >= struck else "as the change ended"
+    return "while the change ran" if at >= hit else "as the change ended"
 
 
 def _small_disk(lab: Lab) -> Path:
-    """A folder for reports on a disk of its own, which holds none of earlier rounds; it goes with the lab."""
-    place = lab.record.directory / "small-reports"
-    if not place.is_mount():
-        disks.make(place, _OWN_DISK_MIB)
-    shutil.rmtree(place / lab.record.spec.name, ignore_errors=True)
-    return place
+    """Return a reports directory on a disk of its own, without reports of earlier rounds. It is removed with the lab."""
+    directory = lab.record.directory / "small-reports"
+    if not directory.is_mount():
+        disks.make(directory, _REPORTS_DISK_MIB)
+    shutil.rmtree(directory / lab.record.spec.name, ignore_errors=True)
+    return directory

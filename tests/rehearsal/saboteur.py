@@ -1,14 +1,21 @@
-"""A pytest plugin (`-p saboteur`) that ends its own run, or cuts a connection, at one exact point; or lists all points.
+"""A pytest plugin (`-p saboteur`) that kills its own run or cuts a connection at an exact point, or lists all points.
 
-A point is one command on a host, as (step, its host, what for, ordinal): the changes of a step, and its reads, are
-counted apart. It sits in the run's own process, between Requorum and the connection, so a point is hit exactly: a
-change's intent is on disk and the change not yet sent, or the change is made and its outcome not yet written down.
+A point is one command on a host: the step ID, `change` or `read`, and an ordinal. A step's changes and reads are counted
+separately. The plugin runs in the run's own process, between Requorum and the connection, so it hits a point exactly. For
+example, a change is journaled but not yet sent, or is applied but its result is not yet journaled.
 
-REQUORUM_SABOTAGE is JSON: {"record": FILE} or {"point": "…", "how": "before" | "after" | "cut" | "meet", "meet": FOLDER}.
-`cut` cuts the connection once the host has said that the script of the command runs, and before its answer is read.
-`meet` goes on once there is FOLDER/go: meanwhile the test does something to the host, or waits there for the script.
-What came of it lies in FOLDER: `reached`, the point; `begun`, the script runs on the host; `ended`, its answer is here;
-`cut`, whether the exit code had come when the connection was cut.
+REQUORUM_SABOTAGE is JSON: {"record": FILE} or {"point": POINT, "how": HOW, "meet": DIRECTORY}. HOW is one of:
+
+- before, after: kill the run before or after the command.
+- cut: close the connection once the host reports that the script is running, before the result is read.
+- meet: wait until DIRECTORY/go exists. The test can act on the host meanwhile, or prepare to act during the script.
+
+The plugin reports its progress by creating files in DIRECTORY:
+
+- reached: the run is at the point.
+- begun: the script is running on the host.
+- ended: its result has arrived.
+- cut: the connection was cut. The content says whether the exit code had already arrived.
 """
 
 from __future__ import annotations
@@ -33,8 +40,8 @@ from requorum.remote.channel import Marked, SessionLostError
 from requorum.remote.client import Remote
 
 MEET_SECONDS = 120.0
-RUNNING, MADE = "while the change ran", "right after the change, its answer unread"
-"""When a connection was cut."""
+RUNNING, FINISHED = "while the change ran", "right after the change, its result unread"
+"""The possible contents of the file `cut`."""
 
 _lock = threading.Lock()
 _seen: Counter[str] = Counter()
@@ -56,27 +63,27 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     wanted = json.loads(os.environ["REQUORUM_SABOTAGE"])
-    make, attempt, execute = Executor._execute, Remote._attempt, sending.execute
+    apply_change, attempt, execute = Executor._execute, Remote._attempt, sending.execute
 
-    def marked(self: Executor, change: Change) -> None:
-        with _marked():
-            make(self, change)
+    def flagged(self: Executor, change: Change) -> None:
+        with _flag_as_change():
+            apply_change(self, change)
 
     def sabotaged(self: Remote, call: Any, *sinks: Any) -> Any:
         return _sabotaged(wanted, self, lambda: attempt(self, call, *sinks))
 
-    def executed(channel: Any, *words: Any, stdout: Marked, **more: Any) -> int:
+    def executed(channel: Any, *arguments: Any, stdout: Marked, **options: Any) -> int:
         watch = getattr(_watched, "watch", None)
         sink = stdout if watch is None else _Watched(stdout, lambda: watch(channel))
-        return execute(channel, *words, stdout=sink, **more)
+        return execute(channel, *arguments, stdout=sink, **options)
 
-    Executor._execute = marked
+    Executor._execute = flagged
     Remote._attempt = sabotaged
     sending.execute = executed
 
 
 @contextmanager
-def _marked() -> Iterator[None]:
+def _flag_as_change() -> Iterator[None]:
     _changing.now = True
     try:
         yield
@@ -84,7 +91,7 @@ def _marked() -> Iterator[None]:
         _changing.now = False
 
 
-def _sabotaged(wanted: dict[str, str], remote: Remote, go_on: Callable[[], Any]) -> Any:
+def _sabotaged(wanted: dict[str, str], remote: Remote, proceed: Callable[[], Any]) -> Any:
     kind = "change" if getattr(_changing, "now", False) else "read"
     with _lock:
         _seen[f"{_step} {kind}"] += 1
@@ -93,35 +100,35 @@ def _sabotaged(wanted: dict[str, str], remote: Remote, go_on: Callable[[], Any])
         with open(wanted["record"], "a", encoding="utf-8") as stream:
             stream.write(f"{point} {remote.name}\n")
     if point != wanted.get("point"):
-        return go_on()
-    return _at_the_point(wanted["how"], Path(wanted["meet"]) if "meet" in wanted else None, go_on)
+        return proceed()
+    return _at_the_point(wanted["how"], Path(wanted["meet"]) if "meet" in wanted else None, proceed)
 
 
-def _at_the_point(how: str, folder: Path | None, go_on: Callable[[], Any]) -> Any:
-    _note(folder, "reached")
+def _at_the_point(how: str, folder: Path | None, proceed: Callable[[], Any]) -> Any:
+    _write_signal(folder, "reached")
     if how == "before":
         os.kill(os.getpid(), signal.SIGKILL)
     elif how == "meet":
         assert folder is not None
-        _meet(folder)
-    with _watching(_cut(folder) if how == "cut" else lambda channel: _note(folder, "begun")):
+        _wait_for_go(folder)
+    with _watching(_cut(folder) if how == "cut" else lambda channel: _write_signal(folder, "begun")):
         try:
-            answer = go_on()
+            result = proceed()
         finally:
-            _note(folder, "ended")
+            _write_signal(folder, "ended")
     if how == "after":
         os.kill(os.getpid(), signal.SIGKILL)
-    return answer
+    return result
 
 
-def _note(folder: Path | None, name: str, text: str = "") -> None:
+def _write_signal(folder: Path | None, name: str, text: str = "") -> None:
     if folder is not None:
         (folder / name).write_text(text, encoding="utf-8")
 
 
 @contextmanager
 def _watching(watch: Callable[[Any], None]) -> Iterator[None]:
-    """The commands of this thread are watched."""
+    """Call `watch` with the channel whenever a command of this thread starts running on its host."""
     _watched.watch = watch
     try:
         yield
@@ -130,32 +137,32 @@ def _watching(watch: Callable[[Any], None]) -> Iterator[None]:
 
 
 class _Watched:
-    """Where a command's output goes; `begun` is called once, when the mark that its script runs has come."""
+    """An output sink that calls `begun` once, when the host signals that the script is running."""
 
     def __init__(self, sink: Marked, begun: Callable[[], None]) -> None:
-        self._sink, self._begun, self._told = sink, begun, False
+        self._sink, self._begun, self._has_notified = sink, begun, False
 
     def write(self, data: bytes) -> None:
         self._sink.write(data)
-        if self._sink.began and not self._told:
-            self._told = True
+        if self._sink.began and not self._has_notified:
+            self._has_notified = True
             self._begun()
 
 
 def _cut(folder: Path | None) -> Callable[[Any], None]:
     def cut(channel: Any) -> None:
-        channel.get_transport().close()  # from here on nothing of the host's comes in
-        made = channel.exit_status >= 0
-        _note(folder, "cut", MADE if made else RUNNING)
-        if made:  # it must not be read: an answer that came before the cut would make this an undisturbed run
-            raise SessionLostError("the connection was cut before the answer was read")
+        channel.get_transport().close()  # nothing more arrives from the host
+        has_finished = channel.exit_status >= 0
+        _write_signal(folder, "cut", FINISHED if has_finished else RUNNING)
+        if has_finished:  # discard a result that arrived before the cut, or this would be an undisturbed run
+            raise SessionLostError("the connection was cut before the result was read")
 
     return cut
 
 
-def _meet(folder: Path) -> None:
+def _wait_for_go(folder: Path) -> None:
     end = time.monotonic() + MEET_SECONDS
     while not (folder / "go").exists():
         if time.monotonic() > end:
-            raise TimeoutError(f"nobody came to {folder}")
+            raise TimeoutError(f"the test did not create {folder}/go")
         time.sleep(0.005)

@@ -1,4 +1,4 @@
-"""What only the tests of `test_hazards_surroundings.py` do to hosts, and to what an operator has about them."""
+"""Helpers for test_hazards_surroundings.py: inventories, host keys, recovery markers and sudo users."""
 
 from __future__ import annotations
 
@@ -14,7 +14,12 @@ from tests.rehearsal.hazards import put
 
 
 def with_hosts(lab: Lab, to: Path, lines: dict[str, str], **ssh: object) -> Path:
-    """The lab's inventory with other lines for some hosts (what stands between the braces), and other ssh settings."""
+    """Write a modified copy of the lab's inventory to `to`, and return that path.
+
+    Args:
+        lines: for each host to change, the new text between its braces.
+        ssh: new values for SSH settings.
+    """
     text = lab.inventory_path.read_text(encoding="utf-8")
     for short, line in lines.items():
         name = lab.host(short).name
@@ -26,19 +31,19 @@ def with_hosts(lab: Lab, to: Path, lines: dict[str, str], **ssh: object) -> Path
 
 
 def mark_text(lab: Lab, recovery: str, survivor: str) -> str:
-    """The mark of somebody's recovery, as a run writes it."""
+    """Return the content of a recovery marker written by another operator's run."""
     at = "2026-11-05T03:00:00Z"
     return marker.Marker(recovery, lab.record.spec.name, lab.host(survivor).name, "ada@desk", at).text()
 
 
 def fingerprint(lab: Lab, host: str) -> str:
-    """The fingerprint of a host's key, as `ssh-keygen -lf` shows it."""
+    """Return the fingerprint of a host's key, as `ssh-keygen -lf` shows it."""
     blob = base64.b64decode((lab.secrets / host / "ssh_host_ed25519_key.pub").read_text(encoding="ascii").split()[1])
     return f"SHA256:{base64.b64encode(hashlib.sha256(blob).digest()).decode().rstrip('=')}"
 
 
 def known_as(lab: Lab, to: Path, pairs: dict[str, str]) -> Path:
-    """A known_hosts file in which hosts (and their addresses) are known by the keys of others: name → whose key."""
+    """Write a known_hosts file to `to`, and return that path. `pairs` maps each host to the host whose key it gets."""
     lines = []
     for name, owner in pairs.items():
         key = (lab.secrets / owner / "ssh_host_ed25519_key.pub").read_text(encoding="ascii").split()[:2]
@@ -48,7 +53,7 @@ def known_as(lab: Lab, to: Path, pairs: dict[str, str]) -> Path:
 
 
 def user_with(lab: Lab, sudoers: str, *, hosts: Sequence[str] = ("etcd-0", "etcd-1", "etcd-2")) -> None:
-    """A user `ops` who may log in with the lab's key, and has these lines in sudoers."""
+    """Create the user `ops`, who can log in with the lab's key and has these sudoers lines."""
     script = """
 id ops > /dev/null || useradd --create-home --shell /bin/bash ops
 mkdir -p /home/ops/.ssh && cp /root/.ssh/authorized_keys /home/ops/.ssh/ && chown -R ops: /home/ops && chmod 700 /home/ops/.ssh

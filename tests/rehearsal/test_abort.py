@@ -1,4 +1,4 @@
-"""`--abort`: what an unfinished recovery did is undone, until the point of no return; held against checksums of before."""
+"""`--abort` rolls back an unfinished recovery until the point of no return. Checksums verify that the hosts are restored."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ State = dict[str, dict[str, str]]
 STAGE_2 = "test_back_up_data[etcd-0.example.com] change 1"
 STAGE_3 = "test_list_only_survivor[etcd-0.example.com] change 1"
 STOPPED = "test_stop_survivor[etcd-0.example.com] change 1"
-BEFORE_THE_FORCE = "test_force_new_cluster[etcd-0.example.com] change 7"
+BEFORE_FORCED_START = "test_force_new_cluster[etcd-0.example.com] change 7"
 FORCED = "test_force_new_cluster[etcd-0.example.com] change 8"
-FORCE_TAKEN_AWAY = "test_restart_without_force[etcd-0.example.com] change 7"
+FLAG_REMOVED = "test_restart_without_force[etcd-0.example.com] change 7"
 UNDONE = ("Every host is back in its original state.", "The backups stay on the hosts: /backup/etcd-*-")
 FINISH = "Finish the recovery: run the same command without --abort."
 
@@ -39,21 +39,21 @@ full = pytest.mark.full
 
 
 def killed(lab: Lab, point: str, how: str = "after", *arguments: str) -> None:
-    """A run is killed (-9) at this point."""
+    """Run the runbook and kill it with SIGKILL at `point`."""
     done = sabotaged(lab, {"point": point, "how": how}, *arguments)
     assert done.returncode == -9, done.stdout
 
 
 def assert_undone(done: Done, before: State, lab: Lab) -> None:
-    """It ended well, and the hosts are as they were."""
+    """Assert that the abort succeeded, and that the hosts match the checksums in `before`."""
     assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=UNDONE)
     assert not_undone(before, lab.checksums()) == []
     left = lab.run("etcd-0", f"ls -d {lab.record.spec.data_dir}/openshift-backup* || true").stdout
-    assert left == "", "what step 41 appended to the survivor's log was not put back"
+    assert left == "", "the survivor's original WAL segment was not restored"
 
 
 def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
-    """An abort says why not, and changes nothing."""
+    """Assert that an abort is refused with these phrases, and changes nothing."""
     before = lab.checksums()
     done = run(lab, "--abort", inventory=inventory)
     verdict = str(done.summary["verdict"])
@@ -67,12 +67,12 @@ def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
     [
         pytest.param(STAGE_2, False, marks=full, id="stage 2"),
         pytest.param(STAGE_3, False, marks=full, id="stage 3"),
-        pytest.param(STOPPED, True, marks=full, id="the survivor is stopped, another machine"),
-        pytest.param(BEFORE_THE_FORCE, True, id="just before the force, another machine"),
+        pytest.param(STOPPED, True, marks=full, id="survivor stopped, other control node"),
+        pytest.param(BEFORE_FORCED_START, True, id="before the forced start, other control node"),
     ],
 )
-def test_undone(lab3: Lab, tmp_path: Path, point: str, elsewhere: bool) -> None:
-    """Files, owners, modes, units and what runs are as before; a second abort has nothing to do."""
+def test_abort_restores_the_original_state(lab3: Lab, tmp_path: Path, point: str, elsewhere: bool) -> None:
+    """Files, owners, modes, units and processes are restored. A second abort has nothing to do."""
     lost(lab3)
     before = lab3.checksums()
     killed(lab3, point)
@@ -85,9 +85,9 @@ def test_undone(lab3: Lab, tmp_path: Path, point: str, elsewhere: bool) -> None:
 
 
 @full
-def test_undone_and_begun_anew(lab3: Lab) -> None:
+def test_new_recovery_succeeds_after_an_abort(lab3: Lab) -> None:
     writes = lost(lab3)
-    killed(lab3, BEFORE_THE_FORCE)
+    killed(lab3, BEFORE_FORCED_START)
     assert run(lab3, "--abort").exit == 0
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_whole(lab3, writes)
@@ -95,16 +95,16 @@ def test_undone_and_begun_anew(lab3: Lab) -> None:
 
 
 @full
-def test_an_abort_that_is_killed_is_carried_on(lab3: Lab) -> None:
-    """Four times, each time further on."""
+def test_killed_abort_resumes(lab3: Lab) -> None:
+    """The abort is killed four times, each time at a later step."""
     lost(lab3)
     before = lab3.checksums()
-    killed(lab3, BEFORE_THE_FORCE)
+    killed(lab3, BEFORE_FORCED_START)
     for point, how in (
         ("test_restore_configuration[etcd-0.example.com] change 1", "after"),
         ("test_start_survivor[etcd-0.example.com] change 3", "before"),
         ("test_remove_fence[etcd-1.example.com] change 1", "after"),
-        ("test_remove_marker_after_abort[etcd-0.example.com] change 3", "after"),  # the survivor alone bears no mark
+        ("test_remove_marker_after_abort[etcd-0.example.com] change 3", "after"),  # only the survivor's marker is gone
     ):
         killed(lab3, point, how, "--abort")
     assert_undone(run(lab3, "--abort"), before, lab3)
@@ -114,18 +114,18 @@ def test_an_abort_that_is_killed_is_carried_on(lab3: Lab) -> None:
     ("point", "says"),
     [
         pytest.param(FORCED, "etcd-0.example.com: etcd is running with --force-new-cluster.", id="forced"),
-        pytest.param(FORCE_TAKEN_AWAY, "The point of no return has passed. The member list", marks=full, id="settled"),
+        pytest.param(FLAG_REMOVED, "The point of no return has passed. The member list", marks=full, id="flag removed"),
     ],
 )
-def test_refused_after_the_force(lab3: Lab, point: str, says: str) -> None:
-    """Nothing is changed; the recovery can be finished, as the kill matrix shows."""
+def test_abort_is_refused_after_the_forced_start(lab3: Lab, point: str, says: str) -> None:
+    """Nothing is changed. The kill matrix shows that the recovery can still be finished."""
     lost(lab3)
     killed(lab3, point)
     assert_refused(lab3, "[abort-too-late]", says, FINISH)
 
 
 @full
-def test_the_survivor_ran_through_the_loss(lab3: Lab) -> None:
+def test_abort_restarts_a_survivor_that_had_kept_running(lab3: Lab) -> None:
     broken(lab3, LOST, "destroyed")
     before = lab3.checksums()
     killed(lab3, STOPPED)
@@ -136,8 +136,8 @@ def test_the_survivor_ran_through_the_loss(lab3: Lab) -> None:
 
 
 @full
-def test_a_fenced_member_with_data_runs_again(labs: Labs) -> None:
-    """Two of five are left, and both lost power meanwhile: neither has a leader."""
+def test_abort_restarts_a_fenced_member_that_has_data(labs: Labs) -> None:
+    """Two of five members still have data. Both have rebooted, so neither has a leader."""
     lab = labs(members=5)
     broken(lab, ("etcd-2", "etcd-3", "etcd-4"), "destroyed")
     for host in ("etcd-0", "etcd-1"):
@@ -166,7 +166,7 @@ def test_with_a_quorum_a_removal_is_the_point_of_no_return(lab3: Lab) -> None:
 
 
 @full
-def test_what_somebody_else_edited_is_not_overwritten(lab3: Lab) -> None:
+def test_abort_does_not_overwrite_manual_edits(lab3: Lab) -> None:
     lost(lab3)
     killed(lab3, STOPPED)
     lab3.run("etcd-0", "echo '# mine' >> /etc/etcd/etcd.conf")
@@ -174,25 +174,28 @@ def test_what_somebody_else_edited_is_not_overwritten(lab3: Lab) -> None:
 
 
 @full
-def test_the_survivor_has_lost_its_mark(lab3: Lab) -> None:
-    """Emptied, then gone: nobody knows how it was found, and without it its peers would found a cluster. It is recovered."""
-    writes, mark = lost(lab3), "/var/lib/requorum/recovery.json"
+def test_abort_is_refused_if_the_survivors_marker_is_lost(lab3: Lab) -> None:
+    """The marker is first emptied, then removed. The recovery can still be finished.
+
+    Without the marker, the survivor's original state is unknown. Without the survivor, its peers would bootstrap a cluster.
+    """
+    writes, marker = lost(lab3), "/var/lib/requorum/recovery.json"
     killed(lab3, STOPPED)
-    lab3.run("etcd-0", f"truncate -s 0 {mark}")
+    lab3.run("etcd-0", f"truncate -s 0 {marker}")
     before = lab3.checksums()
     for mode in (["--abort"], []):
         done = run(lab3, *mode)
-        says = [f"{mark} is empty or damaged", f"rm {mark}", "Nothing was changed."]
+        says = [f"{marker} is empty or damaged", f"rm {marker}", "Nothing was changed."]
         assert_told(done, exit=6, outcome="refused", verdict="", says=says)
     assert checksums.changes(before, lab3.checksums()) == []
-    lab3.run("etcd-0", f"rm {mark}")
+    lab3.run("etcd-0", f"rm {marker}")
     assert_refused(
         lab3,
         "[abort-survivor-marker-lost] etcd-0.example.com: This is the survivor",
-        f"{mark} is gone",
+        f"{marker} is gone",
         "etcd-2.example.com must not start",
     )
-    killed(lab3, BEFORE_THE_FORCE)
+    killed(lab3, BEFORE_FORCED_START)
     assert_refused(lab3, "[abort-baseline-unknown]", FINISH)
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_whole(lab3, writes)
@@ -200,8 +203,8 @@ def test_the_survivor_has_lost_its_mark(lab3: Lab) -> None:
 
 
 @full
-def test_links_that_lead_elsewhere(lab3: Lab) -> None:
-    """The log is on a disk of its own, and etcd.conf is kept elsewhere: the backup has both, and an abort puts them back."""
+def test_backup_and_abort_follow_symlinks(lab3: Lab) -> None:
+    """The WAL directory and etcd.conf are symlinks. The backup has their contents, and an abort keeps the links."""
     move = """set -e
 systemctl stop etcd
 mkdir /fast /root/conf && mv /var/lib/etcd/member/wal /fast/wal && mv /etc/etcd/etcd.conf /root/conf/
@@ -214,10 +217,10 @@ systemctl start --no-block etcd
     writes = written(lab3)
     lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
-    killed(lab3, BEFORE_THE_FORCE)
-    kept = lab3.run("etcd-0", "cd /backup && find . -type f").stdout
-    assert re.search(r"^./etcd-data-.*/member/wal/\S+\.wal$", kept, re.MULTILINE), kept
-    assert re.search(r"^./etcd-config-[^/]*/etcd.conf$", kept, re.MULTILINE), kept
+    killed(lab3, BEFORE_FORCED_START)
+    backed_up = lab3.run("etcd-0", "cd /backup && find . -type f").stdout
+    assert re.search(r"^./etcd-data-.*/member/wal/\S+\.wal$", backed_up, re.MULTILINE), backed_up
+    assert re.search(r"^./etcd-config-[^/]*/etcd.conf$", backed_up, re.MULTILINE), backed_up
     assert_undone(run(lab3, "--abort"), before, lab3)
     lab3.run("etcd-0", "test -L /etc/etcd/etcd.conf -a -L /var/lib/etcd/member/wal")
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
@@ -225,8 +228,8 @@ systemctl start --no-block etcd
 
 
 @full
-def test_a_silent_host_may_be_fenced(lab3: Lab, tmp_path: Path) -> None:
-    """Refused, until it is given up; when it is back, it is undone, too."""
+def test_abort_is_refused_while_a_host_is_unreachable(lab3: Lab, tmp_path: Path) -> None:
+    """The host may be fenced, so it must be declared lost first. Once it is back, another abort restores it too."""
     lost(lab3)
     before = lab3.checksums()
     killed(lab3, STOPPED)
@@ -243,8 +246,8 @@ def test_a_silent_host_may_be_fenced(lab3: Lab, tmp_path: Path) -> None:
 
 
 @full
-def test_a_fenced_host_is_taken_out_of_the_inventory(lab3: Lab, tmp_path: Path) -> None:
-    """Nobody looks at it then: *every host is as it was found* would be untrue."""
+def test_abort_is_refused_if_a_fenced_host_left_the_inventory(lab3: Lab, tmp_path: Path) -> None:
+    """That host would not be inspected, so the abort could not claim that every host is in its original state."""
     lost(lab3)
     before = lab3.checksums()
     killed(lab3, "test_fence[etcd-2.example.com] change 3")

@@ -1,4 +1,4 @@
-"""A forced start that ended before its election, of a run or by hand: whom that host meets then, and who survives."""
+"""A forced start, by a run or by hand, is interrupted before its election. Other hosts then come back."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ pytestmark = pytest.mark.full
 
 
 def _one_lags(lab: Lab) -> list[Write]:
-    """All have lost power; etcd-0 lacks the last 100 writes, and boots."""
+    """Power off all hosts, then boot only etcd-0, which lacks the last 100 writes. Return the writes."""
     first, *others = [host.short for host in lab.hosts]
 
     def make() -> list[Write]:
@@ -48,8 +48,11 @@ def _one_lags(lab: Lab) -> list[Write]:
 
 
 @pytest.mark.parametrize(("topology", "start"), [("external", 8), ("container", FORCED["container"] + 1)])
-def test_another_survivor_is_chosen_then(labs: Labs, tmp_path: Path, topology: str, start: int) -> None:
-    """Killed right before the forced start, without a reboot. A host comes back with more, and is forced: two must not be."""
+def test_only_the_new_survivor_is_forced_after_a_kill(labs: Labs, tmp_path: Path, topology: str, start: int) -> None:
+    """The run is killed right before the forced start, with no reboot. A host returns with more data and is forced instead.
+
+    The first host must not be able to start with the flag as well.
+    """
     lab = labs(members=5, topology=topology)
     writes = _one_lags(lab)
     first, better, *_ = [host.short for host in lab.hosts]
@@ -67,34 +70,34 @@ def test_another_survivor_is_chosen_then(labs: Labs, tmp_path: Path, topology: s
     assert_whole(lab, writes, [first, better])
 
 
-def _force_by_hand_that_does_not_elect(lab: Lab) -> None:
-    """It has written the removal of its peers into its log when it is killed; the flag is taken away again."""
+def _interrupt_manual_force(lab: Lab) -> None:
+    """Force etcd-0 by hand, kill it once it has written its peers' removal to the WAL, and remove the flag."""
     put(lab, "etcd-0", DROP_IN, "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n")
     force_without_election(lab, "systemctl kill -s KILL etcd; systemctl restart --no-block etcd")
     lab.run("etcd-0", f"rm {DROP_IN} && systemctl daemon-reload")
     lab.run("etcd-0", "systemctl kill -s KILL etcd; systemctl stop etcd; systemctl reset-failed etcd || true")
 
 
-def _begin_the_log_with_the_database(lab: Lab) -> None:
-    """As docs/recover.md says: what a forced start by hand has cut off the log is in the database alone."""
+def _take_raft_snapshot(lab: Lab) -> None:
+    """Follow docs/incident-guide.md, so that joiners receive the database. It has writes that the truncated WAL lacks."""
     conf = "/etc/etcd/etcd.conf"
     lab.run("etcd-0", f"echo ETCD_SNAPSHOT_COUNT=1 >> {conf} && systemctl restart etcd")
     lab.run("etcd-0", f"sed -i '/^ETCD_SNAPSHOT_COUNT=1$/d' {conf} && systemctl restart etcd")
     lab.wait_healthy(["etcd-0"])
 
 
-# Etcd 3.3 elects at once: there it is a force by hand like any other (test_hazards_forked.py).
-in_vain = pytest.mark.parametrize("release", ["bookworm", "trixie"])
+# etcd 3.3 elects a leader at once, so there this is an ordinary manual force (test_hazards_forked.py).
+with_delayed_election = pytest.mark.parametrize("release", ["bookworm", "trixie"])
 
 
-@in_vain
-def test_forced_by_hand_in_vain_then_recovered_then_its_old_peers_boot(
+@with_delayed_election
+def test_removed_members_return_after_an_interrupted_manual_force_and_a_recovery(
     labs: Labs, tmp_path: Path, release: str
 ) -> None:
-    """Its log lacks a write that its database has: no host joins without it, and the documents say what to do."""
+    """The survivor's WAL lacks a write that its database has. No host joins without it, and the documented fix works."""
     lab = labs(release=release)
     writes = broken(lab, LOST, "dead")
-    _force_by_hand_that_does_not_elect(lab)
+    _interrupt_manual_force(lab)
     inventory = declared_lost(lab, LOST, tmp_path / "inventory.yaml")
     alone = run(lab, inventory=inventory)
     assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
@@ -110,19 +113,19 @@ def test_forced_by_hand_in_vain_then_recovered_then_its_old_peers_boot(
     ]
     assert_told(first, exit=1, outcome="failed", verdict="unfinished", says=says)
     assert sorted(TOLD_APART.findall(first.output)) == [f"{host}.example.com" for host in LOST], first.output
-    _begin_the_log_with_the_database(lab)
+    _take_raft_snapshot(lab)
     done = run(lab, inventory=inventory)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_whole(lab, writes)
     assert left_behind(lab) == []
 
 
-@in_vain
-def test_forced_by_hand_in_vain_and_its_old_peers_boot(labs: Labs, release: str) -> None:
-    """They are a quorum, and go on writing; what the force has left in that log is nothing that anybody wrote."""
+@with_delayed_election
+def test_peers_regain_quorum_after_an_interrupted_manual_force(labs: Labs, release: str) -> None:
+    """The peers accept writes again. The entries that the forced start left in etcd-0's WAL are not client writes."""
     lab = labs(release=release)
     writes = broken(lab, LOST, "dead")
-    _force_by_hand_that_does_not_elect(lab)
+    _interrupt_manual_force(lab)
     lab.boot(*LOST)
     lab.wait_healthy(LOST)
     writes += written(lab, 20, LOST)

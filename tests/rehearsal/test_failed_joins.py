@@ -1,4 +1,4 @@
-"""A host is added to a cluster of one, and does not become a member: the runbook takes the way back by itself."""
+"""A host fails to join the recovered cluster. The runbook rolls the join back by itself."""
 
 from __future__ import annotations
 
@@ -33,31 +33,31 @@ LOST = [JOINER, THIRD]
 TAKEN = "Rolled back: "
 JOIN = f"test_join[{JOINER}.example.com]"
 START = f"{JOIN} change 6"
-"""The start, with the same number of changes before it whether the host is added as a learner or as a voter (etcd 3.3)."""
+"""The change that starts etcd. Its number is the same whether the host joins as a learner or as a voter (etcd 3.3)."""
 
 
 def lost(lab: Lab) -> list[Write]:
-    """Two of three lose power and their data, and boot. Returns the writes."""
+    """Destroy the data of two of the three hosts and reboot them. Return the writes."""
     return broken(lab, LOST, "destroyed")
 
 
-def assert_taken_back(lab: Lab, done: Done, writes: list[Write], cause: Cause) -> None:
-    """Step 51 failed; the cluster takes writes without the joiner, which is fenced and has kept its data."""
-    out = f"{JOINER}.example.com is no longer a member. It is fenced. Its data is kept."
-    says = [TAKEN, out, f"{SURVIVOR}.example.com accepts writes", *cause.says]
+def assert_rolled_back(lab: Lab, done: Done, writes: list[Write], cause: Cause) -> None:
+    """Assert that step 51 failed, the cluster accepts writes without the joiner, and the joiner is fenced with its data."""
+    removed = f"{JOINER}.example.com is no longer a member. It is fenced. Its data is kept."
+    says = [TAKEN, removed, f"{SURVIVOR}.example.com accepts writes", *cause.says]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert_alone(lab, writes)
     assert_fenced(lab, JOINER, data=cause.data)
 
 
 def assert_alone(lab: Lab, writes: list[Write]) -> None:
-    """The survivor is the only member, and takes writes."""
+    """Assert that the survivor is the only member and accepts writes. The new writes are appended to `writes`."""
     writes += written(lab, 5, [SURVIVOR])
     assert_whole(lab, writes, [SURVIVOR])
 
 
 def assert_fenced(lab: Lab, host: str, *, data: bool) -> None:
-    """No etcd runs there, and no boot starts one; its `data`, where it has any, is still there."""
+    """Assert that etcd is stopped on a host and cannot start at boot. With `data`, its database must still exist."""
     wait_state(lab, host, "inactive" if "inactive" in state(lab, host) else "failed")
     assert "requorum-fence.conf" in lab.run(host, "systemctl show etcd -p DropInPaths").stdout
     assert not lab.run(host, "pidof etcd", check=False).stdout
@@ -66,12 +66,12 @@ def assert_fenced(lab: Lab, host: str, *, data: bool) -> None:
 
 
 def state(lab: Lab, host: str) -> str:
-    """What systemd says of etcd."""
+    """Return the ActiveState line of the etcd unit."""
     return lab.run(host, "systemctl show etcd -p ActiveState").stdout
 
 
 def assert_whole_again(lab: Lab, writes: list[Write]) -> None:
-    """The cause is mended, and the same command takes everybody in."""
+    """Assert that a rerun restores full membership. The fault must have been removed."""
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_whole(lab, writes)
@@ -88,19 +88,19 @@ def assert_whole_again(lab: Lab, writes: list[Write]) -> None:
         for name, cause in {**CAUSES, "each start is killed": EACH_START_KILLED}.items()
     ],
 )
-def test_a_learner_that_does_not_start(lab3: Lab, tmp_path: Path, cause: Cause) -> None:
-    """It is added, and something comes between the look at its host and its start."""
+def test_learner_that_does_not_start_is_removed(lab3: Lab, tmp_path: Path, cause: Cause) -> None:
+    """The fault occurs after the host was inspected and its member added, right before the start."""
     writes = lost(lab3)
     cause.before(lab3)
     done = met(lab3, START, lambda: cause.act(lab3), tmp_path / "meet")
-    assert_taken_back(lab3, done, writes, cause)
+    assert_rolled_back(lab3, done, writes, cause)
     cause.mend(lab3)
     assert_whole_again(lab3, writes)
 
 
 @pytest.mark.full
-def test_a_start_that_takes_longer_than_systemd_gives_it(lab3: Lab) -> None:
-    """As with some gigabytes, which come over the network first: 160 MB are enough for more than systemd's own 90 s."""
+def test_joiner_start_may_exceed_the_systemd_timeout(lab3: Lab) -> None:
+    """A joiner may have to receive gigabytes first. 160 MB is enough for Requorum to allow more than systemd's 90 s."""
     writes = written(lab3)
     lab3.run(SURVIVOR, "head -c 1400000 /dev/zero > /tmp/value")
     for _ in range(115):
@@ -116,14 +116,14 @@ def test_a_start_that_takes_longer_than_systemd_gives_it(lab3: Lab) -> None:
 
 
 @pytest.mark.full
-def test_the_quorum_is_lost_again_days_later(lab3: Lab, tmp_path: Path) -> None:
-    """The marks are those of the recovery whose last join failed; its backup is not that of what is forced now."""
+def test_quorum_is_lost_again_during_an_unfinished_recovery(lab3: Lab, tmp_path: Path) -> None:
+    """The markers belong to a recovery whose last join failed. Its backup is out of date, so a new one is taken."""
     writes = lost(lab3)
-    away = lambda: lab3.run(THIRD, "mv /usr/bin/etcd /usr/bin/etcd.good")  # noqa: E731
-    first = met(lab3, f"test_join[{THIRD}.example.com] change 1", away, tmp_path / "meet")
+    remove_binary = lambda: lab3.run(THIRD, "mv /usr/bin/etcd /usr/bin/etcd.good")  # noqa: E731
+    first = met(lab3, f"test_join[{THIRD}.example.com] change 1", remove_binary, tmp_path / "meet")
     assert TAKEN in first.flat, first.output
-    mend_third = "mv /usr/bin/etcd.good /usr/bin/etcd"
-    lab3.run(THIRD, mend_third)
+    restore_binary = "mv /usr/bin/etcd.good /usr/bin/etcd"
+    lab3.run(THIRD, restore_binary)
     writes += written(lab3, 100, [SURVIVOR, JOINER])
     revision = _revision(lab3)
     lab3.etcdctl(SURVIVOR, "compact", str(revision))
@@ -134,9 +134,9 @@ def test_the_quorum_is_lost_again_days_later(lab3: Lab, tmp_path: Path) -> None:
     found = [e.record for e in entries(done) if isinstance(e.record, BackupVerified)]
     (copy,) = [one for one in found if one.step == f"test_back_up_data[{SURVIVOR}.example.com]"]
     assert int(copy.holds.removeprefix("revision ")) >= revision, copy
-    kept = lab3.run(SURVIVOR, "ls -d /backup/etcd-data-*").stdout.split()
-    assert len(kept) == 2, "the older copy stays"
-    assert copy.place in kept
+    backups = lab3.run(SURVIVOR, "ls -d /backup/etcd-data-*").stdout.split()
+    assert len(backups) == 2, "the older backup is kept"
+    assert copy.place in backups
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
 
@@ -150,8 +150,8 @@ def _revision(lab: Lab) -> int:
 
 
 @pytest.mark.full
-def test_its_host_goes_down_during_the_start(lab3: Lab, tmp_path: Path) -> None:
-    """It is removed all the same; it is fenced when it is reached again."""
+def test_joiner_host_goes_down_during_the_start(lab3: Lab, tmp_path: Path) -> None:
+    """Its member is still removed. The host is fenced once it is reachable again."""
     writes = lost(lab3)
     done = met(lab3, START, lambda: lab3.power_off(JOINER), tmp_path / "meet")
     says = [TAKEN, f"{JOINER}.example.com is no longer a member", "could not be fenced"]
@@ -163,8 +163,8 @@ def test_its_host_goes_down_during_the_start(lab3: Lab, tmp_path: Path) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("change", [7, 8, 9, 10])
-def test_killed_on_the_way_back_of_a_learner(lab3: Lab, tmp_path: Path, change: int) -> None:
-    """The changes of the way back follow those of the join: remove, fence (a file, a reload, a stop)."""
+def test_killed_during_the_rollback_of_a_learner(lab3: Lab, tmp_path: Path, change: int) -> None:
+    """The rollback's changes follow those of the join: remove the member, then fence (write a file, reload, stop)."""
     writes = lost(lab3)
     spoil(lab3)
     stopped(lab3, "kill-group", Point("test_join", change).reached, output=tmp_path / "first")
@@ -174,14 +174,14 @@ def test_killed_on_the_way_back_of_a_learner(lab3: Lab, tmp_path: Path, change: 
 
 @pytest.mark.full
 def test_killed_before_the_promotion_and_an_earlier_host_is_back(lab3: Lab, tmp_path: Path) -> None:
-    """Beside a learner etcd adds nobody: the one that is there has to be promoted first."""
+    """etcd adds no member while there is a learner, so the existing learner must be promoted first."""
     writes = broken(lab3, LOST, "destroyed")
     lab3.power_off(JOINER)
     inventory = declared_lost(lab3, [JOINER], tmp_path / "inventory.yaml")
     point = f"test_join[{THIRD}.example.com] change 2"
     killed = sabotaged(lab3, {"point": point, "how": "before"}, inventory=inventory)
     assert killed.returncode == -9, killed.stdout
-    assert ", true" in lab3.etcdctl(SURVIVOR, "member list").stdout, "a learner is there"
+    assert ", true" in lab3.etcdctl(SURVIVOR, "member list").stdout, "the member list has a learner"
     lab3.boot(JOINER)
     done = run(lab3, inventory=inventory)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
@@ -190,13 +190,13 @@ def test_killed_before_the_promotion_and_an_earlier_host_is_back(lab3: Lab, tmp_
 
 
 @pytest.mark.full
-def test_an_abort_gives_back_what_was_there_before_a_join_that_failed(lab3: Lab, tmp_path: Path) -> None:
-    """The host of a member that was removed by hand gets data as a learner, fails twice, and is taken out again."""
+def test_abort_restores_the_data_from_before_a_failed_join(lab3: Lab, tmp_path: Path) -> None:
+    """A member was removed manually. Its host receives data as a learner, fails, and is removed again, twice."""
     writes = written(lab3)
     leave(lab3, JOINER)
     data = "/var/lib/etcd"
     before = tree(lab3, JOINER, data)
-    for promotion in (7, 6):  # the second time etcd.conf is written already
+    for promotion in (7, 6):  # the second time, etcd.conf needs no change
         done = met(lab3, f"{JOIN} change {promotion}", voter_dies(lab3, "etcd"), tmp_path / str(promotion))
         voter_mended(lab3, "etcd")
         lab3.run(JOINER, f"ls {data}/member/snap/db")
@@ -220,19 +220,19 @@ def test_an_abort_gives_back_what_was_there_before_a_join_that_failed(lab3: Lab,
 
 
 def forces(done: Done) -> int:
-    """How often a run has forced."""
+    """Return how many times a run enabled --force-new-cluster."""
     return len([c for c in changes(done) if "requorum-force.env" in c.shown and "+ETCD_FORCE_NEW_CLUSTER" in c.shown])
 
 
 def voter_dies(lab: Lab, how: str, voter: str = JOINER) -> Callable[[], object]:
-    """The first host that has joined, or the survivor, is lost to the others: its host goes down, or its etcd, for good."""
+    """Return a function that takes a voter down until `voter_mended`. `how` is "host" (power off) or "etcd" (kill)."""
     if how == "host":
         return lambda: lab.power_off(voter)
     return lambda: lab.run(voter, "chmod a-x /usr/bin/etcd; pkill -9 -x etcd; true")
 
 
 def voter_mended(lab: Lab, how: str, voter: str = JOINER) -> None:
-    """Take it away again."""
+    """Undo `voter_dies`."""
     if how == "host":
         lab.boot(voter)
     else:
@@ -242,7 +242,7 @@ def voter_mended(lab: Lab, how: str, voter: str = JOINER) -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("how", ["etcd", "host"])
 def test_the_first_voter_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, how: str) -> None:
-    """Two of two voters are needed, and one is gone. The survivor is forced once more, and holds every write."""
+    """Quorum needs both voters, and one is gone. The survivor is forced a second time and keeps every write."""
     writes = lost(lab3)
 
     def die() -> None:
@@ -256,7 +256,7 @@ def test_the_first_voter_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Pat
         f"{JOINER}.example.com is no longer a member",
     ]
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
-    assert forces(done) == 2, "the recovery's own, and the way back"
+    assert forces(done) == 2, "once for the recovery, once for the rollback"
     assert_alone(lab3, writes)
     assert_fenced(lab3, THIRD, data=False)
     if how == "etcd":
@@ -268,10 +268,10 @@ def test_the_first_voter_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Pat
 @pytest.mark.full
 @pytest.mark.parametrize("how", ["etcd", "host"])
 def test_the_survivor_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, how: str) -> None:
-    """The other one of the two: nothing can be forced while it is down, and the same command is typed once it is mended.
+    """Nothing can be forced while the survivor is down. The rerun comes after the fault is removed.
 
-    Where its host was down, the two are a quorum again by then. Where its etcd was, the way back was begun, and has dropped
-    the first one: the same command ends it, and starts the survivor.
+    If its host was down, the two voters have quorum again by then. If only its etcd was down, the rollback had begun and
+    dropped the other voter. The rerun then finishes the rollback and starts the survivor.
     """
     writes = lost(lab3)
 
@@ -299,8 +299,8 @@ def test_the_survivor_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, 
 
 
 @pytest.mark.full
-def test_it_happens_once(lab3: Lab, tmp_path: Path) -> None:
-    """The second time, the run stops and says which member to start."""
+def test_a_recovery_forces_again_only_once(lab3: Lab, tmp_path: Path) -> None:
+    """When the voter dies a second time, the run stops and reports which member to start."""
     writes = lost(lab3)
     point = f"test_join[{THIRD}.example.com] change 1"
     assert TAKEN in met(lab3, point, voter_dies(lab3, "etcd"), tmp_path / "one").flat
@@ -319,8 +319,8 @@ def test_it_happens_once(lab3: Lab, tmp_path: Path) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("change", range(3, 22))
-def test_killed_on_the_way_back_of_a_voter(lab3: Lab, tmp_path: Path, change: int) -> None:
-    """Whatever was done until then, the same command takes the way back to its end, and everybody in."""
+def test_killed_during_the_rollback_of_a_voter(lab3: Lab, tmp_path: Path, change: int) -> None:
+    """Wherever the kill comes, a rerun finishes the rollback and restores full membership."""
     writes = lost(lab3)
     moment = Then(f"test_join[{THIRD}.example.com]", 1, voter_dies(lab3, "etcd"), change)
     stopped(lab3, "kill-group", moment.reached, output=tmp_path / "first")
@@ -332,21 +332,21 @@ def test_killed_on_the_way_back_of_a_voter(lab3: Lab, tmp_path: Path, change: in
 
 
 @pytest.mark.full
-def test_a_way_back_that_was_left_behind(lab3: Lab, tmp_path: Path) -> None:
-    """Killed right after it was written down; the voter comes back by itself, and nobody takes it, then or later."""
+def test_obsolete_rollback_is_never_resumed(lab3: Lab, tmp_path: Path) -> None:
+    """The run is killed right after recording the rollback. The voter then returns, so no later run may drop it."""
     writes = lost(lab3)
     moment = Then(f"test_join[{THIRD}.example.com]", 1, voter_dies(lab3, "etcd"), 3)
     stopped(lab3, "kill-group", moment.reached, output=tmp_path / "first")
-    survivors = "cat /var/lib/requorum/recovery.json"
-    assert '"way_back": "' in lab3.run(SURVIVOR, survivors).stdout
-    # The kill may come while the voter's fence is written, which is not what this is about.
+    read_marker = "cat /var/lib/requorum/recovery.json"
+    assert '"way_back": "' in lab3.run(SURVIVOR, read_marker).stdout
+    # The voter may have been fenced before the kill. That is not the subject of this test.
     lab3.run(JOINER, f"rm -f {FENCE}; systemctl daemon-reload")
     voter_mended(lab3, "etcd")
     start(lab3, [SURVIVOR, JOINER])
     lab3.wait_healthy([SURVIVOR, JOINER])
     killed = sabotaged(lab3, {"point": f"test_remove_marker[{SURVIVOR}.example.com] change 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
-    assert '"way_back"' not in lab3.run(SURVIVOR, survivors).stdout
+    assert '"way_back"' not in lab3.run(SURVIVOR, read_marker).stdout
     assert_whole(lab3, writes)
 
     firewall(lab3, SURVIVOR, both_ways=True)

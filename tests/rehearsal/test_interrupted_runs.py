@@ -1,4 +1,4 @@
-"""A run is stopped in the middle of a change; the same command, typed at once, ends as if nothing had happened."""
+"""A run is interrupted in the middle of a change. An immediate rerun has the same result as an undisturbed run."""
 
 from __future__ import annotations
 
@@ -52,14 +52,14 @@ POINTS: dict[int, tuple[Point, ...]] = {
     ),
     5: (Point("test_move_data_aside"), *(Point("test_join", change) for change in (1, 2, 3, 5, 6, 7, 9))),
 }
-"""Stage → moments in it; one is drawn for each combination."""
+"""The possible points of interruption, by stage. Each combination picks one at random."""
 
 COMBINATIONS = list(itertools.product(SIGNALS, (0, 3), POINTS))
 
 
 @pytest.mark.full  # CI runs a sample of the kill matrix
 @pytest.mark.parametrize(("how", "workers", "stage"), COMBINATIONS)
-def test_the_same_command_carries_on(lab3: Lab, tmp_path: Path, how: str, workers: int, stage: int) -> None:
+def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, workers: int, stage: int) -> None:
     point = chance(how, workers, stage).choice(POINTS[stage])
     lost = sorted(chance("lost", 3).sample([host.short for host in lab3.hosts], 2))
     writes = broken(lab3, lost, "destroyed")
@@ -86,23 +86,23 @@ def test_the_same_command_carries_on(lab3: Lab, tmp_path: Path, how: str, worker
     assert left_behind(lab3) == []
 
 
-PROOF_OF_DATA = "test_compare_with_backup[etcd-0.example.com]"
-BEFORE_ITS_START = "test_restart_without_force[etcd-0.example.com] change 5"
-"""Stopped, and not started again: the survivor answers nothing when the same command looks."""
-NOT_MADE = "The survivor's data was not fully compared with the backup"
+COMPARISON = "test_compare_with_backup[etcd-0.example.com]"
+BEFORE_RESTART = "test_restart_without_force[etcd-0.example.com] change 5"
+"""The survivor is stopped and not yet restarted, so it does not respond to the rerun's survey."""
+NOT_COMPARED = "The survivor's data was not fully compared with the backup"
 
 
 @pytest.mark.parametrize(
     ("point", "gone"),
     [
-        pytest.param(f"{PROOF_OF_DATA} read 1", False, id="made"),
-        pytest.param(f"{PROOF_OF_DATA} read 1", True, id="not made"),
-        pytest.param(BEFORE_ITS_START, False, id="stopped, made"),
+        pytest.param(f"{COMPARISON} read 1", False, id="compared"),
+        pytest.param(f"{COMPARISON} read 1", True, id="backup gone"),
+        pytest.param(BEFORE_RESTART, False, id="stopped, compared"),
     ],
 )
 @pytest.mark.full
-def test_killed_before_the_data_is_held_against_the_backup(lab3: Lab, point: str, gone: bool) -> None:
-    """The same command does it, before a host joins; where the copy is gone, it says that nobody did."""
+def test_killed_before_the_comparison_with_the_backup(lab3: Lab, point: str, gone: bool) -> None:
+    """The rerun compares them before any host joins. If the backup is gone, it reports that it could not."""
     writes = broken(lab3, LOST, "destroyed")
     killed = sabotaged(lab3, {"point": point, "how": "before"})
     assert killed.returncode == -9, killed.stdout
@@ -110,24 +110,24 @@ def test_killed_before_the_data_is_held_against_the_backup(lab3: Lab, point: str
         lab3.run("etcd-0", "rm -r /backup/etcd-data-*")
     again = run(lab3)
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    asked = [e.record for e in entries(again) if isinstance(e.record, CommandRan) and e.record.step == PROOF_OF_DATA]
-    assert any("--keys-only --rev=" in one.command for one in asked) is not gone, asked
-    assert (NOT_MADE in again.flat) is gone, again.output
+    commands = [e.record for e in entries(again) if isinstance(e.record, CommandRan) and e.record.step == COMPARISON]
+    assert any("--keys-only --rev=" in one.command for one in commands) is not gone, commands
+    assert (NOT_COMPARED in again.flat) is gone, again.output
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
 
 
 @pytest.mark.full
-def test_a_voter_was_added_by_hand_after_the_force(lab3: Lab) -> None:
-    """Killed right after the forced start. A crash of the survivor throws nobody out, before the same command and after it."""
+def test_voter_added_manually_after_the_forced_start(lab3: Lab) -> None:
+    """The run is killed right after the forced start. A crash of the survivor removes no member, before or after the rerun."""
     writes = broken(lab3, LOST, "destroyed")
     killed = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
 
     empty(lab3, ["etcd-1"])
-    own = lab3.run("etcd-1", "sed -n s/^ETCD_NAME=//p /etc/etcd/etcd.conf").stdout.strip().strip('"')
-    said = lab3.etcdctl("etcd-0", f"member add {own} --peer-urls={lab3.host('etcd-1').peer_url}").stdout
-    for line in said.splitlines():
+    member_name = lab3.run("etcd-1", "sed -n s/^ETCD_NAME=//p /etc/etcd/etcd.conf").stdout.strip().strip('"')
+    added = lab3.etcdctl("etcd-0", f"member add {member_name} --peer-urls={lab3.host('etcd-1').peer_url}").stdout
+    for line in added.splitlines():
         if line.startswith("ETCD_INITIAL_CLUSTER"):
             variable, _, value = line.partition("=")
             write_conf(lab3, "etcd-1", variable, value)
@@ -145,7 +145,7 @@ def test_a_voter_was_added_by_hand_after_the_force(lab3: Lab) -> None:
 
 
 def _crash(lab: Lab, writes: list[Write], members: list[str]) -> None:
-    """The survivor's etcd is killed, and systemd starts it again: the members are the same, and every write is there."""
+    """Kill the survivor's etcd, and assert that all members and writes are still there once systemd has restarted it."""
     lab.run("etcd-0", "kill -9 $(systemctl show etcd -p MainPID --value)")
     lab.wait_healthy(members)
     assert len(lab.etcdctl("etcd-0", "member list").stdout.splitlines()) == len(members)
@@ -153,8 +153,8 @@ def _crash(lab: Lab, writes: list[Write], members: list[str]) -> None:
 
 
 @pytest.mark.full
-def test_a_run_that_was_killed_has_marked_hosts_that_founded_a_cluster_since(lab3: Lab) -> None:
-    """Every host bears a mark from step 20 on. What was founded after it is no data of the cluster that was lost."""
+def test_marked_hosts_bootstrap_a_cluster_after_the_run_is_killed(lab3: Lab) -> None:
+    """Every host has a marker after step 20. That must not make a cluster bootstrapped later count as the original one."""
     broken(lab3, LOST, "destroyed")
     killed = sabotaged(lab3, {"point": "test_fence[etcd-1.example.com] change 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
@@ -171,9 +171,9 @@ def test_a_run_that_was_killed_has_marked_hosts_that_founded_a_cluster_since(lab
 
 @pytest.mark.full
 def test_the_survivor_is_emptied_after_a_host_has_joined(lab3: Lab) -> None:
-    """Its etcd.conf names only itself then, and it ends. With `new` there it founds a cluster, and answers.
+    """The emptied survivor's etcd.conf lists only itself, and its etcd exits. With state `new` it bootstraps a cluster.
 
-    The joined host holds every write.
+    That cluster is healthy, but the host that had joined has every write.
     """
     writes = broken(lab3, LOST, "destroyed")
     killed = sabotaged(lab3, {"point": "test_join[etcd-2.example.com] change 1", "how": "before"})
@@ -201,8 +201,8 @@ def test_the_survivor_is_emptied_after_a_host_has_joined(lab3: Lab) -> None:
 
 
 @pytest.mark.full
-def test_a_marked_survivor_has_met_an_emptied_host_since(lab3: Lab, tmp_path: Path) -> None:
-    """Killed before it forced. The two are a quorum, and lack 100 writes that a host which was silent comes back with."""
+def test_marked_survivor_forms_a_quorum_with_an_emptied_host(lab3: Lab, tmp_path: Path) -> None:
+    """The run is killed before the forced start. An unreachable host then returns with 100 writes that the quorum lacks."""
     lab3.run("etcd-1", "systemctl disable etcd")
     written(lab3)
     stop(lab3, ["etcd-0"])
@@ -221,18 +221,18 @@ def test_a_marked_survivor_has_met_an_emptied_host_since(lab3: Lab, tmp_path: Pa
     lab3.boot("etcd-1")
     says = [
         "[reused-cluster-ids] The running cluster is behind a member that does not respond.",
-        "etcd-1.example.com is at revision ",  # what its database holds of the 301: it lost power
+        "etcd-1.example.com is at revision ",  # it lost power, so its database may be short of 301
         "Do not start etcd on etcd-1.example.com",
     ]
     refused(lab3, "unproven", says, inventory=inventory)
 
 
-@pytest.mark.parametrize("read", [False, True], ids=["not-read", "read"])
-def test_a_fence_is_left_on_a_member_that_answers(lab3: Lab, read: bool) -> None:
-    """A run was killed while it raised the fence, and a quorum is back: the next boot would take the member away."""
+@pytest.mark.parametrize("reloaded", [False, True], ids=["not-reloaded", "reloaded"])
+def test_leftover_fence_on_a_healthy_member_is_removed(lab3: Lab, reloaded: bool) -> None:
+    """A run was killed while fencing, and the quorum has returned. The fence would keep the member down after a reboot."""
     folder = str(PurePosixPath(FENCE).parent)
     lab3.run("etcd-2", f"mkdir -p {folder} && printf '[Unit]\\nAssertPathExists=/fenced\\n' > {FENCE}")
-    lab3.run("etcd-2", f"{'systemctl daemon-reload; ' if read else ''}systemctl is-active etcd")
+    lab3.run("etcd-2", f"{'systemctl daemon-reload; ' if reloaded else ''}systemctl is-active etcd")
     done = run(lab3)
     assert done.exit == 0, done.output
     assert_told(
@@ -242,8 +242,8 @@ def test_a_fence_is_left_on_a_member_that_answers(lab3: Lab, read: bool) -> None
 
 
 @pytest.mark.full
-def test_a_mark_of_another_cluster(lab3: Lab, tmp_path: Path) -> None:
-    """The recovery of one cluster, killed after its force, and the same hosts under another cluster's name."""
+def test_marker_of_another_cluster_is_refused(lab3: Lab, tmp_path: Path) -> None:
+    """A recovery is killed after its forced start. The next inventory lists the same hosts under another cluster name."""
     broken(lab3, LOST, "destroyed")
     killed = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 5", "how": "after"})
     assert killed.returncode == -9, killed.stdout
@@ -254,12 +254,14 @@ def test_a_mark_of_another_cluster(lab3: Lab, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("forced", [False, True], ids=["before its force", "after its force"])
-def test_a_run_was_to_force_another_survivor(labs: Callable[..., Lab], tmp_path: Path, forced: bool) -> None:
-    """Killed, with marks that name the one that lags behind; the next inventory names the one that holds more.
+@pytest.mark.parametrize("forced", [False, True], ids=["before the forced start", "after the forced start"])
+def test_inventory_selects_another_survivor_than_the_killed_run(
+    labs: Callable[..., Lab], tmp_path: Path, forced: bool
+) -> None:
+    """The killed run's markers list the member that is behind. The next inventory selects the one with more data.
 
-    Before the force nothing is lost yet, and the one that is named now survives. After it the other one takes writes: the
-    name is refused, and the first command goes on.
+    Before the forced start nothing is lost yet, so the new choice applies. After it, the first survivor accepts writes. The
+    new choice is then refused, and a run with the first inventory resumes.
     """
     lab5 = labs(members=5)
     writes = stale_runs(lab5)

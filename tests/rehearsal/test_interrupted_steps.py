@@ -1,4 +1,4 @@
-"""Runs that are killed in steps which the kill matrix does not reach: with a quorum, and of static pods."""
+"""Kill runs in steps that the kill matrix does not reach: those for a cluster with quorum, and for static pods."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def killed(lab: Lab, point: str, how: str, inventory: Path | None = None) -> Non
 @pytest.mark.parametrize(
     "point", ["test_save_snapshot[etcd-0.example.com] change 1", "test_remove_failed[etcd-0.example.com] change 1"]
 )
-def test_with_a_quorum(lab3: Lab, tmp_path: Path, point: str, how: str) -> None:
-    """It is carried on; killed behind the change, on another operator's machine."""
+def test_killed_while_replacing_a_member(lab3: Lab, tmp_path: Path, point: str, how: str) -> None:
+    """A rerun resumes. If the kill came after the change, the rerun is on another control node."""
     writes = broken(lab3, ["etcd-2"], "destroyed")
     lab3.lead("etcd-0")
     killed(lab3, point, how)
@@ -36,8 +36,8 @@ def test_with_a_quorum(lab3: Lab, tmp_path: Path, point: str, how: str) -> None:
     assert left_behind(lab3) == []
 
 
-def test_old_data_is_backed_up(lab3: Lab, tmp_path: Path, how: str) -> None:
-    """Of a member that was removed while its host was away."""
+def test_killed_while_backing_up_stale_data(lab3: Lab, tmp_path: Path, how: str) -> None:
+    """The data belongs to a member that was removed while its host was down."""
     inventory = declared_lost(lab3, ["etcd-2"], tmp_path / "inventory.yaml")
     writes = broken(lab3, ["etcd-2"], "dead")
     assert run(lab3, inventory=inventory).exit == 0
@@ -51,8 +51,8 @@ def test_old_data_is_backed_up(lab3: Lab, tmp_path: Path, how: str) -> None:
     assert left_behind(lab3) == []
 
 
-def test_a_probe_returns(labs: Labs, how: str) -> None:
-    """Killed behind the edit, its pod restarts while the command is typed again."""
+def test_killed_while_restoring_a_liveness_probe(labs: Labs, how: str) -> None:
+    """If the kill came after the edit, the pod restarts during the rerun."""
     lab = labs(topology="static-pod")
     masters.wait_ready(lab)
     manifest = f"sha256sum /{pods.FOLDER}/etcd.yaml"

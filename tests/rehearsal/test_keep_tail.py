@@ -1,4 +1,4 @@
-"""`keep_tail` in the inventory: what the verdict says of the survivor's tail is what every member holds afterwards."""
+"""`keep_tail` decides whether the survivor's uncommitted WAL entries are kept. The result matches what the run reports."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ from tests.rehearsal.test_stale_members import LOST, SURVIVOR, with_a_tail_of_it
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("keep", "becomes", "held"), [("true", "are kept", 12), ("false", "are discarded", 0)])
-def test_writes_that_only_the_tail_holds(lab3: Lab, tmp_path: Path, keep: str, becomes: str, held: int) -> None:
+@pytest.mark.parametrize(("keep", "fate", "count"), [("true", "are kept", 12), ("false", "are discarded", 0)])
+def test_keep_tail_decides_whether_uncommitted_writes_survive(
+    lab3: Lab, tmp_path: Path, keep: str, fate: str, count: int
+) -> None:
     writes, _ = with_a_tail_of_its_own(lab3, tmp_path)
     lab3.wait_peers_listen([SURVIVOR])
     lab3.boot(*LOST, wipe=True)
@@ -21,7 +23,7 @@ def test_writes_that_only_the_tail_holds(lab3: Lab, tmp_path: Path, keep: str, b
     recovers(
         lab3,
         writes,
-        [f"The uncommitted WAL entries of {SURVIVOR}.example.com {becomes}", "alone/"],
+        [f"The uncommitted WAL entries of {SURVIVOR}.example.com {fate}", "alone/"],
         inventory=inventory,
     )
-    assert sum(key.startswith(b"alone/") for key in writer.read_all(lab3, SURVIVOR)) == held
+    assert sum(key.startswith(b"alone/") for key in writer.read_all(lab3, SURVIVOR)) == count

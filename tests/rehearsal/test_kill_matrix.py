@@ -1,4 +1,4 @@
-"""The runbook is killed, or its hosts are, at every command of a recovery; the same command ends as if nothing was."""
+"""Inject a fault at every command of a recovery. A rerun must have the same result as an undisturbed run."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ROUNDS = rounds()
 
 
 def _sample(count: int) -> set[tuple[Point, str]]:
-    """Rounds for CI, drawn; at least one of each kind."""
+    """Return a random sample of rounds for CI, with at least one of each kind."""
     kinds = sorted({(how, point.kind) for point, how in ROUNDS})
     drawn = [
         chance("kill matrix", *kind).choice([one for one in ROUNDS if (one[1], one[0].kind) == kind]) for kind in kinds
@@ -41,13 +41,13 @@ def _param(point: Point, how: str) -> object:
 
 @pytest.fixture(scope="session")
 def table() -> Iterator[None]:
-    """The table is written at the end of the session, however it ends."""
+    """Write the table at the end of the session, whatever its result."""
     yield
     matrix_results.write_table(ROUNDS)
 
 
-def test_the_points_are_those_of_an_undisturbed_run(lab3: Lab, tmp_path: Path) -> None:
-    """What is committed is what there is: a new change must be in the matrix."""
+def test_recorded_points_match_an_undisturbed_run(lab3: Lab, tmp_path: Path) -> None:
+    """points.txt must be up to date, so that every new change is in the matrix."""
     lost(lab3)
     done = sabotaged(lab3, {"record": str(tmp_path / "points")})
     assert done.returncode == 0, done.stdout
@@ -57,16 +57,14 @@ def test_the_points_are_those_of_an_undisturbed_run(lab3: Lab, tmp_path: Path) -
 
 @pytest.mark.usefixtures("table")
 @pytest.mark.parametrize(("point", "how"), [_param(*one) for one in ROUNDS])
-def test_the_same_command_ends_as_an_undisturbed_run(
-    labs: Callable[..., Lab], tmp_path: Path, point: Point, how: str
-) -> None:
+def test_rerun_recovers_after_a_fault(labs: Callable[..., Lab], tmp_path: Path, point: Point, how: str) -> None:
     lab = labs(whole=False, disk_mib=DISK_MIB if how in FULL else 0)
-    with matrix_results.recorded(lab, point, how) as came:
-        came.append(one_round(lab, point, how, tmp_path, broken_by=_without_quorum))
+    with matrix_results.recorded(lab, point, how) as timing:
+        timing.append(one_round(lab, point, how, tmp_path, broken_by=_without_quorum))
 
 
 def _without_quorum(lab: Lab) -> list[Write]:
-    """`lost`, held: had an emptied host rejoined, the round would pass without a forced start."""
+    """Call `lost` and verify that quorum is gone. If an emptied host had rejoined, the round would need no forced start."""
     writes = lost(lab)
     assert not any(in_parallel(lab.healthy, lab.hosts)), "the lab has not lost its quorum"
     return writes

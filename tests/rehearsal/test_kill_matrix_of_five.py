@@ -1,7 +1,7 @@
-"""As the kill matrix, where two members have data and one of them lags behind: the fresher one survives, in any order.
+"""A kill matrix in which two members have data. The one with more data must survive, wherever the run is killed.
 
-In the matrix only one host has data, and the same one survives whatever happens. Here etcd-0 has the most and is stopped,
-and etcd-4 lags behind and runs: a second run that chose anew, by what the first one left, could take the wrong one.
+In the main matrix only one host has data, so the survivor is always the same. Here etcd-0 has the most data and is stopped,
+while etcd-4 is behind and running. A rerun that chose again, based on what the first run left, could pick the wrong one.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ CHANGES = {
     ("test_move_data_aside", "etcd-4"): 1,
     ("test_join", "etcd-4"): 7,
 }
-"""The steps that take something away from one of the two, or give it to the survivor: name, host → number of changes."""
+"""The number of changes, by step and host, for the steps that alter the state of either member."""
 ROUNDS = 12
 
 
-def _drawn() -> list[tuple[Point, str]]:
-    """One round of each step, and others, each killed in a way that is drawn."""
+def _random_rounds() -> list[tuple[Point, str]]:
+    """Return one round per step, and further ones up to ROUNDS. The points and the kinds of kill are random."""
     draw = chance("kill matrix of five")
     points = [
         Point(f"{step}[{host}.example.com]", "change", number, f"{host}.example.com")
@@ -45,6 +45,6 @@ def _drawn() -> list[tuple[Point, str]]:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("point", "how"), _drawn(), ids=lambda one: str(one).replace(".example.com", ""))
-def test_the_fresher_of_two_survives(labs: Callable[..., Lab], tmp_path: Path, point: Point, how: str) -> None:
+@pytest.mark.parametrize(("point", "how"), _random_rounds(), ids=lambda one: str(one).replace(".example.com", ""))
+def test_member_with_more_data_survives(labs: Callable[..., Lab], tmp_path: Path, point: Point, how: str) -> None:
     one_round(labs(members=5), point, how, tmp_path, broken_by=stale_runs)

@@ -1,4 +1,4 @@
-"""One run at a time on the hosts of a cluster, whichever machine it runs on; a dead operator blocks nobody."""
+"""Only one run at a time changes a cluster's hosts, from whichever control node. A killed run does not block the next."""
 
 from __future__ import annotations
 
@@ -38,23 +38,26 @@ from tests.rehearsal.sabotage import lost
 
 LOCK = "/run/lock/requorum.lock"
 ALL_HOSTS = "etcd-0.example.com, etcd-1.example.com, etcd-2.example.com"
-OTHERS = [f"Another run is in progress on {ALL_HOSTS}: run ", "since 20"]
+LOCKED_MESSAGE = [f"Another run is in progress on {ALL_HOSTS}: run ", "since 20"]
 
 
 @contextmanager
-def standing_still(lab: Lab, output: Path) -> Iterator[tuple[Popen[bytes], str]]:
-    """A run that has signed one host and was stopped (SIGSTOP) right before its next change, and its name; killed at the end."""
+def paused_run(lab: Lab, output: Path) -> Iterator[tuple[Popen[bytes], str]]:
+    """Yield a run and its name. It has written one marker and is paused (SIGSTOP) before its next change.
+
+    The run is killed on exit.
+    """
     before = folders(lab)
     wanted = {"point": "test_write_marker[etcd-1.example.com] change 1", "how": "meet", "meet": str(output.parent)}
     with started(lab, "-p", "saboteur", output=output, beside=for_saboteur(wanted)) as process:
-        _until((output.parent / "reached").exists, process, output)
+        _wait_while_running((output.parent / "reached").exists, process, output)
         os.killpg(process.pid, signal.SIGSTOP)
         (output.parent / "go").touch()
         (folder,) = folders(lab) - before
         yield process, folder.name
 
 
-def _until(condition: Callable[[], object], process: Popen[bytes], output: Path) -> None:
+def _wait_while_running(condition: Callable[[], object], process: Popen[bytes], output: Path) -> None:
     def reached() -> bool:
         assert process.poll() is None, output.read_text(encoding="utf-8")
         return bool(condition())
@@ -65,13 +68,13 @@ def _until(condition: Callable[[], object], process: Popen[bytes], output: Path)
 def assert_refused(done: Done, says: list[str]) -> None:
     assert (done.exit, done.summary["class"]) == (6, "refused"), done.output
     assert "Traceback" not in done.output, done.output
-    for words in [*says, "REFUSED Nothing was changed."]:
-        assert words in done.flat, done.output
+    for phrase in [*says, "REFUSED Nothing was changed."]:
+        assert phrase in done.flat, done.output
 
 
 @pytest.mark.full
-def test_another_run_is_under_way(lab3: Lab, tmp_path: Path) -> None:
-    """On this machine, with this folder of reports; the first one stands still in its first step."""
+def test_second_run_on_the_same_control_node_is_refused(lab3: Lab, tmp_path: Path) -> None:
+    """Both runs use the same reports directory. The first is paused in its first step."""
     lost(lab3)
     before = folders(lab3)
     with started(lab3, output=tmp_path / "first") as first:
@@ -83,34 +86,34 @@ def test_another_run_is_under_way(lab3: Lab, tmp_path: Path) -> None:
         wait.until(began, "the first run has begun a step", 60)
         os.killpg(first.pid, signal.SIGSTOP)
         try:
-            at_rest = lab3.checksums()
+            unchanged = lab3.checksums()
             second = run(lab3)
-            assert checksums.changes(at_rest, lab3.checksums()) == []
+            assert checksums.changes(unchanged, lab3.checksums()) == []
         finally:
             os.killpg(first.pid, signal.SIGCONT)
         assert (second.exit, second.summary["class"]) == (6, "refused"), second.output
         (folder,) = folders(lab3) - before - {second.folder}
-        words = f"Another run is in progress: run {folder.name} by {getpass.getuser()}@"
-        assert words in second.flat, second.output
+        phrase = f"Another run is in progress: run {folder.name} by {getpass.getuser()}@"
+        assert phrase in second.flat, second.output
         assert f"process {first.pid}" in second.flat, second.output
         assert "Nothing was changed." in second.flat
         assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
 
 
-def test_a_second_operator_is_refused_by_name(lab3: Lab, tmp_path: Path) -> None:
-    """On another machine: the first run goes on and ends well. Looking is allowed, and locks nothing."""
+def test_run_on_another_control_node_is_refused(lab3: Lab, tmp_path: Path) -> None:
+    """The refusal identifies the first run, which then succeeds. Read-only runs are allowed and take no lock."""
     writes = lost(lab3)
-    with standing_still(lab3, tmp_path / "first") as (first, name):
-        at_rest = lab3.checksums()
+    with paused_run(lab3, tmp_path / "first") as (first, name):
+        unchanged = lab3.checksums()
         for arguments in ((), ("--abort",)):
             second = run(lab3, *arguments, reports=tmp_path / "elsewhere")
-            assert_refused(second, [*OTHERS, f"run {name} by ", f"--break-lock {name}"])
-        for look, exit in (("--plan", 0), ("checks/", 1)):  # the cluster is not well
-            seen = run(lab3, look, reports=tmp_path / "looking")
+            assert_refused(second, [*LOCKED_MESSAGE, f"run {name} by ", f"--break-lock {name}"])
+        for mode, exit in (("--plan", 0), ("checks/", 1)):  # the checks fail: there is no quorum
+            seen = run(lab3, mode, reports=tmp_path / "looking")
             assert seen.exit == exit, seen.output
             assert f"locked {ALL_HOSTS}: run {name}" in seen.flat, seen.output
         assert list((tmp_path / "looking").rglob(".lock")) == []
-        assert checksums.changes(at_rest, lab3.checksums()) == []
+        assert checksums.changes(unchanged, lab3.checksums()) == []
         os.killpg(first.pid, signal.SIGCONT)
         assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
     assert_whole(lab3, writes)
@@ -118,47 +121,50 @@ def test_a_second_operator_is_refused_by_name(lab3: Lab, tmp_path: Path) -> None
 
 
 @pytest.mark.full
-def test_a_stale_lock_is_broken_by_name(lab3: Lab, tmp_path: Path) -> None:
-    """The first operator's machine says nothing any more, and its connections stand; its run, awake again, changes nothing."""
+def test_break_lock_takes_over_from_a_hung_run(lab3: Lab, tmp_path: Path) -> None:
+    """The first run hangs with its connections open. When it wakes up after the takeover, it changes nothing."""
     writes = lost(lab3)
-    with standing_still(lab3, tmp_path / "first") as (first, name):
+    with paused_run(lab3, tmp_path / "first") as (first, name):
         wrong = run(lab3, "--break-lock", "20200101T000000Z", reports=tmp_path / "elsewhere")
         assert_refused(wrong, [f"run {name} by "])
         done = run(lab3, "--break-lock", name, reports=tmp_path / "elsewhere")
         says = ["3 of 3 members", f"Unlock: {ALL_HOSTS}. The lock of run {name} by "]
         assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
-        at_rest = lab3.checksums()
+        unchanged = lab3.checksums()
         os.killpg(first.pid, signal.SIGCONT)
         assert first.wait(120) == 1, (tmp_path / "first").read_text(encoding="utf-8")
-        said = (tmp_path / "first").read_text(encoding="utf-8")
+        first_output = (tmp_path / "first").read_text(encoding="utf-8")
         lock_lost = f"expected this run to hold the host lock; found run {done.summary['run']} by "
-        assert lock_lost in flatten(said), said
-        assert checksums.changes(at_rest, lab3.checksums()) == []
+        assert lock_lost in flatten(first_output), first_output
+        assert checksums.changes(unchanged, lab3.checksums()) == []
     assert_whole(lab3, writes)
 
 
 @contextmanager
-def asking(lab: Lab, folder: Path) -> Iterator[Callable[[], Done]]:
-    """A run on another machine, by the time it asks for the cluster's name on a terminal; called, the name is typed."""
-    inventory = edited(lab, folder / "asking.yaml", ("confirm: false", "confirm: true"))
-    reports, output = folder / "elsewhere", folder / "asking"
+def run_at_prompt(lab: Lab, folder: Path) -> Iterator[Callable[[], Done]]:
+    """Start a run as if on another control node, and wait for its confirmation prompt.
+
+    Yield a function that types the cluster's name and returns the finished run.
+    """
+    inventory = edited(lab, folder / "run_at_prompt.yaml", ("confirm: false", "confirm: true"))
+    reports, output = folder / "elsewhere", folder / "run_at_prompt"
     ours, terminal = pty.openpty()
     with output.open("wb") as stream:
-        words = command(lab, inventory=inventory, reports=reports)
-        process = Popen(words, cwd=PROJECT, env=environment(), stdin=terminal, stdout=stream, stderr=STDOUT)
+        arguments = command(lab, inventory=inventory, reports=reports)
+        process = Popen(arguments, cwd=PROJECT, env=environment(), stdin=terminal, stdout=stream, stderr=STDOUT)
 
-    def said() -> str:
+    def read_output() -> str:
         return output.read_text(encoding="utf-8")
 
-    def typed() -> Done:
+    def confirm() -> Done:
         os.write(ours, f"{lab.record.spec.name}\n".encode())
         code = process.wait(180)
-        (made,) = folders(lab, reports)
-        return Done(code, said(), made, 0)
+        (directory,) = folders(lab, reports)
+        return Done(code, read_output(), directory, 0)
 
     try:
-        _until(lambda: "Type the cluster's name" in said(), process, output)
-        yield typed
+        _wait_while_running(lambda: "Type the cluster's name" in read_output(), process, output)
+        yield confirm
     finally:
         process.kill()
         process.wait()
@@ -167,43 +173,43 @@ def asking(lab: Lab, folder: Path) -> Iterator[Callable[[], Done]]:
 
 
 @pytest.mark.full
-def test_a_run_whose_connections_dropped_goes_on_beside_one_that_asks(lab3: Lab, tmp_path: Path) -> None:
-    """Nobody seems to hold the lock when the second one looks; the first has recovered the cluster when its name is typed."""
+def test_run_is_refused_if_another_reconnects_during_its_prompt(lab3: Lab, tmp_path: Path) -> None:
+    """The first run loses its connections, so the second finds no lock. The first finishes before the second is confirmed."""
     writes = lost(lab3)
-    with standing_still(lab3, tmp_path / "first") as (first, name):
+    with paused_run(lab3, tmp_path / "first") as (first, name):
         in_parallel(lambda host: lab3.run(host, "pkill -9 -f '^sshd: root@notty'; true"), lab3.hosts)
-        with asking(lab3, tmp_path) as typed:
+        with run_at_prompt(lab3, tmp_path) as confirm:
             os.killpg(first.pid, signal.SIGCONT)
             assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
-            assert_refused(typed(), ["has changed since the survey", f"It belongs to run {name} by "])
+            assert_refused(confirm(), ["has changed since the survey", f"It belongs to run {name} by "])
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
 
 
 @pytest.mark.full
-def test_members_come_back_while_the_operator_is_asked(lab3: Lab, tmp_path: Path) -> None:
-    """Their data was elsewhere. The name is typed after a while: to fence them then would end the writes."""
+def test_run_is_refused_if_members_return_during_its_prompt(lab3: Lab, tmp_path: Path) -> None:
+    """The members get their data back before the operator confirms. Fencing them then would take a healthy cluster down."""
     writes = whole(lab3)
     data, aside = lab3.record.spec.data_dir, "/srv/aside"
     stop(lab3, LOST)
     in_parallel(lambda host: lab3.run(host, f"mkdir {aside} && mv {data}/* {aside}/"), LOST)
-    with asking(lab3, tmp_path) as typed:
+    with run_at_prompt(lab3, tmp_path) as confirm:
         in_parallel(lambda host: lab3.run(host, f"mv {aside}/* {data}/"), LOST)
         start(lab3, LOST)
         lab3.wait_healthy()
-        at_rest = lab3.checksums()
+        unchanged = lab3.checksums()
         time.sleep(FRESH_SECONDS)
         says = ["The cluster has changed since you confirmed. The verdict is now healthy."]
-        assert_refused(typed(), [*says, "Run the same command again. It will survey the hosts and ask again."])
-    assert checksums.changes(at_rest, lab3.checksums()) == []
+        assert_refused(confirm(), [*says, "Run the same command again. It will survey the hosts and ask again."])
+    assert checksums.changes(unchanged, lab3.checksums()) == []
     assert_whole(lab3, writes)
 
 
 @pytest.mark.full
-def test_a_killed_run_blocks_nobody(lab3: Lab, tmp_path: Path) -> None:
-    """kill -9, and at once the same command on another machine."""
+def test_killed_run_does_not_block_the_next(lab3: Lab, tmp_path: Path) -> None:
+    """The run is killed with SIGKILL, and repeated at once on another control node."""
     writes = lost(lab3)
-    with standing_still(lab3, tmp_path / "first") as (first, _):
+    with paused_run(lab3, tmp_path / "first") as (first, _):
         os.killpg(first.pid, signal.SIGKILL)
         done = run(lab3, reports=tmp_path / "elsewhere")
     assert done.exit == 0, done.output
@@ -211,8 +217,8 @@ def test_a_killed_run_blocks_nobody(lab3: Lab, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_looking_locks_nothing(lab3: Lab, tmp_path: Path) -> None:
-    """Neither the hosts nor this machine."""
+def test_read_only_runs_take_no_lock(lab3: Lab, tmp_path: Path) -> None:
+    """They lock neither the hosts nor the control node."""
     lost(lab3)
     for argument in ("checks/", "--plan", "--preconditions"):
         assert run(lab3, argument, reports=tmp_path).summary["verdict"] == "lost"

@@ -1,4 +1,4 @@
-"""The survivor led when its peers lost power: its etcd does not end by itself, and the run does not wait for it."""
+"""A survivor that was the leader when its peers lost power hangs on shutdown. The run must not wait for it."""
 
 from __future__ import annotations
 
@@ -17,19 +17,23 @@ SURVIVOR = "etcd-0"
 LOST = ("etcd-1", "etcd-2")
 
 
-def asking_the_dead(lab: Lab) -> list[Write]:
-    """The survivor led at the loss, and waits for a dead peer's answer to GET /version, which it asks for every 4 s.
+def hang_on_dead_peers(lab: Lab) -> list[Write]:
+    """Leave the survivor waiting for a dead peer's reply to GET /version, which a leader sends every 4 s. Return the writes.
 
-    It does so over a connection that it had before; a leader has four to each peer, another member three. No saved
-    state can hold this: putting one back boots the host.
+    The request uses an existing connection. A leader has four to each peer, and a follower has three. This state cannot be
+    saved, because restoring a state reboots the host.
     """
-    ours = "ss -Htno state established dport = :2380"
+    list_connections = "ss -Htno state established dport = :2380"
     writes = written(lab)
     lab.lead(SURVIVOR)
-    wait.until(lambda: len(lab.run(SURVIVOR, ours).stdout.splitlines()) >= 8, "it asks both for their versions", 30)
+    wait.until(
+        lambda: len(lab.run(SURVIVOR, list_connections).stdout.splitlines()) >= 8,
+        "the leader's version requests to both peers",
+        30,
+    )
     lab.break_hosts(LOST, "dead")
-    wait.until(lambda: "timer:(on," in lab.run(SURVIVOR, ours).stdout, "it waits for an answer of the dead", 30)
-    # The unit's own patience with a stop decides nothing, not even one without an end.
+    wait.until(lambda: "timer:(on," in lab.run(SURVIVOR, list_connections).stdout, "a request to a dead peer", 30)
+    # The unit's stop timeout must not matter, even if it is infinite.
     folder = "/etc/systemd/system/etcd.service.d"
     text = "[Service]\\nTimeoutStopSec=infinity\\n"
     lab.run(SURVIVOR, f"mkdir -p {folder}; printf '{text}' > {folder}/slow.conf; systemctl daemon-reload")
@@ -37,7 +41,7 @@ def asking_the_dead(lab: Lab) -> list[Write]:
 
 
 def seconds_to_stop(done: Done) -> float:
-    """How long the stop of the survivor took."""
+    """Return how long it took to stop the survivor."""
     began, ended = (
         datetime.fromisoformat(entry.at.removesuffix("Z"))
         for entry in entries(done)
@@ -47,14 +51,15 @@ def seconds_to_stop(done: Done) -> float:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("helped", [True, False], ids=["cut", "killed"])
-def test_the_survivor_led_and_waits_for_the_dead(lab3: Lab, tmp_path: Path, helped: bool) -> None:
-    writes = asking_the_dead(lab3)
-    if not helped:
+@pytest.mark.parametrize("has_ss", [True, False], ids=["cut", "killed"])
+def test_former_leader_that_waits_for_dead_peers_is_stopped_in_time(lab3: Lab, tmp_path: Path, has_ss: bool) -> None:
+    """With `ss`, its connections are cut and it exits. Without `ss`, it is killed."""
+    writes = hang_on_dead_peers(lab3)
+    if not has_ss:
         lab3.run(SURVIVOR, "chmod a-x $(command -v ss)")
     done = run(lab3, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
-    said = lab3.run(SURVIVOR, "journalctl -u etcd --no-pager -o cat").stdout
-    assert ("code=killed, status=9/KILL" in said) is not helped
-    assert seconds_to_stop(done) < (15 if helped else 30)
+    service_log = lab3.run(SURVIVOR, "journalctl -u etcd --no-pager -o cat").stdout
+    assert ("code=killed, status=9/KILL" in service_log) is not has_ss
+    assert seconds_to_stop(done) < (15 if has_ss else 30)
     assert_whole(lab3, writes, [SURVIVOR])

@@ -1,4 +1,4 @@
-"""Clients write before, during and after the loss and the recovery: what the survivor's own log holds is all there."""
+"""Clients write before, during and after the loss and the recovery. Every write in the survivor's WAL must be kept."""
 
 from __future__ import annotations
 
@@ -31,51 +31,51 @@ Labs = Callable[..., Lab]
 )
 def test_all_hosts_lose_power_and_two_come_back_empty(labs: Labs, tmp_path: Path, release: str, number: int) -> None:
     lab = labs(release=release, v2=True)
-    drawn = chance("power loss", number)
-    lost = tuple(sorted(drawn.sample([host.short for host in lab.hosts], 2)))
-    recover_under_load(lab, Pattern(lost, "destroyed", all_lose_power=True, lagging=False), drawn, tmp_path)
+    rng = chance("power loss", number)
+    lost = tuple(sorted(rng.sample([host.short for host in lab.hosts], 2)))
+    recover_under_load(lab, Pattern(lost, "destroyed", all_lose_power=True, lagging=False), rng, tmp_path)
 
 
 @pytest.mark.full
 @pytest.mark.parametrize(("members", "number"), [(5 if n % 4 == 3 else 3, n) for n in range(TRIALS)])
-def test_acknowledged_writes_of_the_survivors_log_are_there(
+def test_acknowledged_writes_in_the_survivors_wal_are_kept(
     labs: Labs, tmp_path: Path, members: int, number: int
 ) -> None:
-    """Losses of every kind: hosts that stay down, a survivor that keeps running, a survivor that lags."""
+    """Covers all kinds of loss: hosts that stay down, a survivor that keeps running, and a survivor that is behind."""
     lab = labs(members=members, v2=True)
-    drawn = chance("load", number)
-    recover_under_load(lab, Pattern.drawn(lab, drawn), drawn, tmp_path)
+    rng = chance("load", number)
+    recover_under_load(lab, Pattern.drawn(lab, rng), rng, tmp_path)
 
 
-def recover_under_load(lab: Lab, pattern: Pattern, drawn: random.Random, tmp_path: Path) -> None:
-    with Load(lab, 6, drawn) as load:
-        load.wait_for(drawn.randrange(100, 300))
+def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path: Path) -> None:
+    with Load(lab, 6, rng) as load:
+        load.wait_for(rng.randrange(100, 300))
         remaining = lose(lab, pattern, load)
         gone_at = time.monotonic()
         without_leader(lab, remaining)
-        held = {host.name: oracle(lab, host, tmp_path) for host in remaining}
+        oracles = {host.name: oracle(lab, host, tmp_path) for host in remaining}
         lost = pattern.lost if pattern.how == "dead" else ()
         done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "inventory.yaml"))
         says = ["Any write that reached only the lost members is lost. How many there were is unknown."]
         assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
         load.wait_for(30)
     survivor = str(done.summary["survivor"])
-    its = held[survivor]
+    expected = oracles[survivor]
     wanted = [host for host in lab.hosts if host.short not in lost]
     lab.wait_healthy(wanted, within=30)
     found = writer.read_all(lab, survivor)
 
     acknowledged = [one for one in load.sent if one.revision is not None and not one.key.startswith(LEASED)]
     before = [one for one in acknowledged if one.began < gone_at]
-    promised = [one for one in before if one.key in its.keys]
+    promised = [one for one in before if one.key in expected.keys]
     after = [one for one in acknowledged if one.began >= gone_at]
     only_lost = len(before) - len(promised)
     print(
         f"\nseed {SEED}, {lab.record.spec.release}: {pattern.description}; {len(before)} acknowledged until the loss, of which "
-        f"{only_lost} in no log of {survivor}; {its.tail} entries in its tail; {len(after)} acknowledged after it; "
+        f"{only_lost} not in the WAL of {survivor}; {expected.tail} uncommitted WAL entries; {len(after)} acknowledged after it; "
         f"{done.seconds:.0f} s"
     )
-    assert after, "the recovered cluster takes writes"
+    assert after, "the recovered cluster accepts writes"
     assert "is the v2 backup" not in done.flat, "the backup by etcdctl is usable"
     v2_writes = {one.key: one.value for one in [*promised, *after] if one.key.startswith(V2)}
     assert any(one.key.startswith(V2) for one in promised), "the survivor's WAL has v2 writes"
@@ -84,16 +84,16 @@ def recover_under_load(lab: Lab, pattern: Pattern, drawn: random.Random, tmp_pat
     for one in [*promised, *after]:
         if one.key.startswith(V2):
             continue
-        there = found.get(one.key.encode())
-        assert there is not None, f"{one} is lost"
-        assert (there.value.decode(), there.mod_revision, there.version) == (one.value, one.revision, 1), one
+        stored = found.get(one.key.encode())
+        assert stored is not None, f"{one} is lost"
+        assert (stored.value.decode(), stored.mod_revision, stored.version) == (one.value, one.revision, 1), one
 
-    # No entry twice, nothing that was not foreseen: at the revision of the prediction every key is as predicted.
+    # Every key must match the prediction at its revision, so no entry was applied twice or unexpectedly.
     client = lab.client(survivor)
-    then = client.read_all(revision=its.prediction.revision)
+    at_revision = client.read_all(revision=expected.prediction.revision)
     client.close()
-    assert {k: (v.create_revision, v.mod_revision, v.version) for k, v in then.items()} == {
-        k: (v.created, v.changed, v.version) for k, v in its.prediction.keys.items()
+    assert {k: (v.create_revision, v.mod_revision, v.version) for k, v in at_revision.items()} == {
+        k: (v.created, v.changed, v.version) for k, v in expected.prediction.keys.items()
     }
     assert writer.differences(lab, wanted) == []
     if not lost:
