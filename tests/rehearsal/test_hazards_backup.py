@@ -16,4 +16,4 @@ def test_hosts_that_share_a_backup_directory(lab3: Lab) -> None:
     for host in lab3.hosts:
         lab3.run(host, "mount -t tmpfs nas.example.com:/export /backup")
     names = ", ".join(host.name for host in lab3.hosts)
-    refused(lab3, "lost", [f"the backup directory /backup is one for {names} (nas.example.com:/export)"])
+    refused(lab3, "lost", [f"The backup directory /backup is shared by {names} (nas.example.com:/export)"])

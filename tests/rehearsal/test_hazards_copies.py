@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from lab import Lab, checksums, wait
-from tests.rehearsal.hazards import empty, put, refused, start, stop, whole
+from tests.rehearsal.hazards import empty, put, refused, start, start_advice, stop, whole
 from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
 
 full = pytest.mark.full
@@ -34,7 +34,10 @@ def test_an_old_copy_of_a_member_lies_on_another_host(lab3: Lab) -> None:
     stop(lab3, lab3.hosts)
     empty(lab3, ["etcd-2"])
     _put_data(lab3, "etcd-1", old)
-    says = ["etcd-0.example.com and etcd-1.example.com hold data of one member", "find out which is the member's own"]
+    says = [
+        "etcd-0.example.com and etcd-1.example.com have the data of the same member",
+        "which host has the member's own data",
+    ]
     refused(lab3, "unproven", says)
 
     at = lab3.record.spec.data_dir
@@ -51,7 +54,7 @@ def test_a_copy_of_a_living_member_lives_too(lab3: Lab) -> None:
     _put_data(lab3, "etcd-2", _data(lab3, "etcd-0"))
     start(lab3, lab3.hosts)
     wait.until(lambda: lab3.run("etcd-2", "pgrep -x etcd", check=False).returncode == 0, "etcd-2 runs", 30)
-    says = ["etcd-0.example.com and etcd-2.example.com hold data of one member", "delete none of it"]
+    says = ["etcd-0.example.com and etcd-2.example.com have the data of the same member", "Delete nothing"]
     # The two elect and fall by turns.
     live = ("process etcd", "etcd revision", "etcd members", checksums.DEAF, f"{lab3.record.spec.data_dir}/member")
     refused(lab3, "unproven", says, by_itself=live)
@@ -64,9 +67,9 @@ def test_the_data_of_two_hosts_is_exchanged(lab3: Lab) -> None:
     _put_data(lab3, "etcd-1", other)
     _put_data(lab3, "etcd-2", one)
     says = [
-        "etcd-1.example.com has the data of etcd-2.example.com's member",
-        "etcd-2.example.com has the data of etcd-1.example.com's member",
-        "etcd-0.example.com: systemctl start etcd",
+        "etcd-1.example.com: /var/lib/etcd contains the data of etcd-2.example.com's member",
+        "etcd-2.example.com: /var/lib/etcd contains the data of etcd-1.example.com's member",
+        start_advice("etcd-0"),
     ]
     done = refused(lab3, "restartable", says)
     assert "ETCD_LISTEN_PEER_URLS" not in done.output
@@ -85,5 +88,5 @@ def test_an_etcd_that_is_no_member_lives_beside_one(lab3: Lab) -> None:
     put(lab3, "etcd-0", "/usr/local/bin/dev-etcd", script, mode="0755")
     lab3.run("etcd-0", "systemd-run --unit=dev-etcd /usr/local/bin/dev-etcd")
     empty(lab3, ["etcd-1", "etcd-2"])
-    done = refused(lab3, "unproven", ["beside the member another etcd lives", "(data directory /var/tmp/dev.etcd)"])
-    assert "write these values into" not in done.output
+    done = refused(lab3, "unproven", ["[second-etcd-process]", "(data directory /var/tmp/dev.etcd)"])
+    assert "settings-overridden" not in done.flat

@@ -8,10 +8,14 @@ import pytest
 
 from lab import Lab, wait
 from lab.writer import Write
-from tests.rehearsal.hazards import LATER, LOST, empty, refused, remove_member, start, stop
+from tests.rehearsal.hazards import LATER, LOST, command_after, empty, refused, remove_member, start, stop
 from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, run, state, written
 
 pytestmark = pytest.mark.full
+
+RECREATE = "Recreate the directories at once. Without them, etcd exits within 30 s:"
+SAVE = "Save the open files. `etcdctl snapshot save` cannot do this, because it reads the directory:"
+REPLACED = "etcd-0.example.com: The data directory was deleted, moved or replaced while etcd"
 
 
 def _one_is_behind(lab: Lab) -> list[Write]:
@@ -25,11 +29,9 @@ def _one_is_behind(lab: Lab) -> list[Write]:
     return state(lab, "hazard-one-is-behind", make)
 
 
-def _typed(lab: Lab, host: str, done: Done, before: str, after: str) -> None:
-    """Type on a host what the run says between these words."""
-    found = re.search(f"{lab.host(host).name}: {before}(.+?){after}", done.output)
-    assert found, done.output
-    lab.run(host, found[1])
+def _follow_advice(lab: Lab, host: str, done: Done, phrase: str) -> None:
+    """Run on a host the command that the advice for that host gives after `phrase`."""
+    lab.run(host, command_after(done, f"{lab.host(host).name}:", phrase))
 
 
 def _delete(lab: Lab, host: str) -> None:
@@ -43,20 +45,22 @@ def test_the_data_is_deleted_under_a_living_member(lab3: Lab) -> None:
     empty(lab3, ["etcd-2"])
     _delete(lab3, "etcd-1")
     wait.until(lambda: not lab3.healthy("etcd-1"), "etcd-1 has lost its quorum", 30)
-    says = ["etcd-1.example.com: the data directory was deleted", "do not stop or restart etcd there"]
+    says = ["etcd-1.example.com: The data directory was deleted", "Do not stop or restart etcd"]
     done = refused(lab3, "unproven", says)
-    _typed(lab3, "etcd-1", done, "save what it has open: ", r" \(`etcdctl")
-    _typed(lab3, "etcd-0", done, "", r" \(it is inactive")
+    _follow_advice(lab3, "etcd-1", done, SAVE)
+    lab3.run("etcd-0", command_after(done, "etcd-0.example.com: etcd is inactive", "To start it, run:"))
     lab3.wait_healthy(["etcd-0", "etcd-1"])
-    told = "The member answers until its next restart"
-    done = refused(lab3, "degraded", [told, "since this one cannot send its data to a host that joins"])
-    heir = re.search(r"etcdctl move-leader (\w+)", done.output)
-    assert heir, done.output
-    lab3.etcdctl("etcd-1", "move-leader", heir[1])
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=[told, "3 of 3 members"])
+    warning = "The member works now, but loses its data at its next restart"
+    done = refused(lab3, "degraded", [warning, "cannot send its data to a joiner"])
+    successor = re.search(r"etcdctl move-leader (\w+)", done.output)
+    assert successor, done.output
+    lab3.etcdctl("etcd-1", "move-leader", successor[1])
+    assert_told(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=[warning, "3 of 3 members"])
     assert_whole(lab3, writes)
     checked = run(lab3, "checks/")
-    assert_told(checked, exit=1, outcome="failed", verdict="healthy", says=[told, "and run `pytest runbook/`"])
+    assert_told(
+        checked, exit=1, outcome="failed", verdict="healthy", says=[warning, "let the host rejoin: pytest runbook/"]
+    )
     empty(lab3, ["etcd-1"])
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_whole(lab3, writes)
@@ -76,10 +80,10 @@ def test_an_older_copy_is_put_under_the_only_member_with_data(lab3: Lab) -> None
     lab3.run("etcd-0", f"rm -r {data}/member && mv /srv/older {data}/member")
     wait.until(lambda: not lab3.healthy("etcd-0"), "etcd-0 has lost its quorum", 30)
     done = refused(
-        lab3, "unproven", ["replaced under the living etcd", "if that brings no quorum: stop etcd, put what"]
+        lab3, "unproven", [REPLACED, "If no quorum forms, stop etcd on etcd-0.example.com. Put the saved db"]
     )
-    _typed(lab3, "etcd-0", done, "at once: ", r" \(where")
-    _typed(lab3, "etcd-0", done, "save what it has open: ", r" \(`etcdctl")
+    _follow_advice(lab3, "etcd-0", done, RECREATE)
+    _follow_advice(lab3, "etcd-0", done, SAVE)
     stop(lab3, ["etcd-0"])
     script = f"cd {data}/member; mv /root/etcd-*/db snap/ && mv /root/etcd-*/*.wal wal/ && chown -R etcd: ."
     lab3.run("etcd-0", script)
@@ -96,13 +100,11 @@ def test_the_data_is_deleted_under_the_only_member(lab3: Lab) -> None:
     lab3.wait_healthy(["etcd-0"])
     writes += written(lab3, LATER, ["etcd-0"])
     _delete(lab3, "etcd-0")
-    done = refused(
-        lab3, "unfinished", ["deleted, moved or replaced under the living etcd", "only if that went well: put what"]
-    )
-    _typed(lab3, "etcd-0", done, "at once: ", r" \(where")
-    _typed(lab3, "etcd-0", done, "at once: .*no other member can give it this data: ", "; only if that went well")
+    done = refused(lab3, "unfinished", [REPLACED, "Continue only if that succeeded. Put the saved db"])
+    _follow_advice(lab3, "etcd-0", done, RECREATE)
+    _follow_advice(lab3, "etcd-0", done, "No other member can supply this data. Freeze etcd and save its open files:")
     lab3.run("etcd-0", f"cd {data}/member; mv /root/etcd-*/db snap/ && mv /root/etcd-*/*.wal wal/ && chown -R etcd: .")
-    _typed(lab3, "etcd-0", done, "at once: .*, then (?=kill -KILL)", ", and start etcd, unless")
+    _follow_advice(lab3, "etcd-0", done, "Then kill the frozen process:")
     lab3.wait_healthy(["etcd-0"])
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_whole(lab3, writes)

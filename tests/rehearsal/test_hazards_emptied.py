@@ -18,6 +18,7 @@ from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
     change_a_value,
+    command_after,
     empty,
     found_a_cluster,
     healthy,
@@ -26,6 +27,7 @@ from tests.rehearsal.hazards import (
     refused,
     refused_for_other_data,
     start,
+    start_advice,
     stop,
     wait_state,
     whole,
@@ -76,10 +78,10 @@ def test_emptied_hosts_found_a_cluster_of_their_own_without_fences(lab3: Lab) ->
 def test_emptied_hosts_founded_a_cluster_while_the_survivor_was_stopped(lab3: Lab) -> None:
     _founded(lab3)
     says = [
-        "a quorum answers, and it knows less than a member that does not answer",
-        "etcd-0.example.com holds revision 201 (committed up to entry ",
-        "and the members that answer are at revision 1 (entry ",
-        "do not start etcd on etcd-0.example.com",
+        "The running cluster is behind a member that does not respond",
+        "etcd-0.example.com is at revision 201 and has committed entry ",
+        "The running cluster is at revision 1, entry ",
+        "Do not start etcd on etcd-0.example.com",
     ]
     refused(lab3, "unproven", says)
 
@@ -104,7 +106,7 @@ def test_emptied_hosts_founded_a_cluster_and_are_stopped_too(lab3: Lab) -> None:
     """Only etcd-0 holds data; what the others wrote at their start is none."""
     writes = _founded(lab3)
     stop(lab3, LOST)
-    says = ["nothing was ever written to the log there", "the survivor is etcd-0.example.com"]
+    says = ["Its WAL contains no writes", "The survivor is etcd-0.example.com"]
     recovers(lab3, writes, says)
 
 
@@ -115,12 +117,12 @@ def test_emptied_hosts_founded_a_cluster_wrote_to_it_and_are_stopped_too(lab3: L
     written(lab3, 100, LOST)
     stop(lab3, LOST)
     says = [
-        "two clusters under the same IDs",
-        "etcd-0.example.com and etcd-1.example.com hold different entries under the number",
-        "do not start etcd on both",
+        "two clusters with the same IDs",
+        "etcd-0.example.com and etcd-1.example.com have committed different entries at index",
+        "Do not start etcd on both",
     ]
     done = refused(lab3, "unproven", says)
-    assert "systemctl start etcd" not in done.output
+    assert "systemctl start etcd" not in done.flat
 
 
 def _in_long_use(lab: Lab, hosts: Sequence[str]) -> None:
@@ -140,9 +142,12 @@ def test_they_wrote_to_it_and_the_old_log_is_long(lab3: Lab) -> None:
     found_a_cluster(lab3, LOST)
     written(lab3, 50, LOST)
     stop(lab3, LOST)
-    says = ["have no entry in common, and other records of the same revision", "keep one of the two"]
+    says = [
+        "have no WAL entry in common. They have different records at the same revision",
+        "Keep one and move the other",
+    ]
     done = refused(lab3, "unproven", says)
-    assert "systemctl start etcd" not in done.output
+    assert "systemctl start etcd" not in done.flat
 
 
 @full
@@ -153,7 +158,7 @@ def test_a_member_that_was_stopped_early_has_no_entry_of_a_long_log(lab3: Lab) -
     stop(lab3, ["etcd-0"])
     _in_long_use(lab3, LOST)
     stop(lab3, LOST)
-    refused(lab3, "restartable", [f"etcd-{n}.example.com: systemctl start etcd" for n in range(3)])
+    refused(lab3, "restartable", [start_advice(f"etcd-{n}") for n in range(3)])
     start(lab3, lab3.hosts)
     assert_whole(lab3, writes)
 
@@ -167,8 +172,8 @@ def test_only_an_emptied_host_is_reached(lab3: Lab, tmp_path: Path) -> None:
     lab3.wait_peers_listen([lab3.host("etcd-0")])
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     says = [
-        "nothing was ever written to the log there",
-        "bring up a host that has data, or restore the cluster from a snapshot",
+        "Its WAL contains no writes",
+        "Bring up a host that has data, or restore the cluster from a snapshot",
     ]
     refused(lab3, "unproven", says, inventory=inventory)
 
@@ -177,20 +182,21 @@ def test_only_an_emptied_host_is_reached(lab3: Lab, tmp_path: Path) -> None:
 def test_every_member_is_emptied(lab3: Lab) -> None:
     whole(lab3)
     empty(lab3, lab3.hosts)
-    says = ["no reached host holds readable data of a member", "restore the cluster from a snapshot"]
+    says = ["[no-usable-data]", "restore the cluster from a snapshot"]
     refused(lab3, "unproven", says, of_all=True)
 
 
 def assert_said_to_be_empty(lab: Lab) -> None:
     """By the run, and by whatever only looks; nothing is changed by any of them."""
-    says = "nothing was changed; nothing was ever written to it by the v3 API"
+    says = [
+        "Nothing was ever written to this cluster through the v3 API",
+        "Nothing was changed. The v3 store is empty. If this cluster should contain data, restore a snapshot.",
+    ]
     before = lab.checksums()
     for look, outcome in ((), "healthy"), (("--preconditions",), "preconditions"), (("checks/",), "checks"):
         done = run(lab, *look)
-        assert_told(
-            done, exit=0, outcome=outcome, verdict="healthy", says=[says, "if it held data, restore a snapshot"]
-        )
-        assert "HEALTHY, AND EMPTY" in done.report.read_text(encoding="utf-8")
+        assert_told(done, exit=0, outcome=outcome, verdict="healthy", says=says)
+        assert "HEALTHY BUT EMPTY" in done.report.read_text(encoding="utf-8")
     assert checksums.changes(before, lab.checksums()) == []
 
 
@@ -233,19 +239,19 @@ def _a_voter_without_memory(lab: Lab) -> list[Write]:
 def test_an_emptied_voter_lives_beside_stopped_members_of_unequal_logs(lab3: Lab) -> None:
     """etcd-0 and it would be a quorum, and overwrite what etcd-1 alone still holds. What is typed as told loses nothing."""
     writes = _a_voter_without_memory(lab3)
+    keep_stopped = "For etcd-2.example.com: Before you start any other member, keep etcd stopped here:"
     wanted = [
-        "etcd-2.example.com: systemctl disable --now etcd",
-        "only then start all of the following, in this order",
-        "etcd-1.example.com: systemctl start etcd",
-        "etcd-0.example.com: systemctl start etcd",
+        f"{keep_stopped} systemctl disable --now etcd",
+        "Follow all of these steps in order",
+        start_advice("etcd-1"),
+        start_advice("etcd-0"),
     ]
     done = refused(lab3, "restartable", wanted)
-    told = [line for line in done.output.splitlines() if line.lstrip().startswith("next ")]
-    told = told or done.output.splitlines()
-    places = [next(at for at, line in enumerate(told) if words in line) for words in wanted]
-    assert places == sorted(places), told
-    for line in (wanted[0], *wanted[2:]):
-        host, _, command = line.partition(".example.com: ")
+    positions = [done.flat.index(phrase) for phrase in wanted]
+    assert positions == sorted(positions), done.output
+    lab3.run("etcd-2", command_after(done, keep_stopped))
+    for host in ("etcd-1", "etcd-0"):
+        command = command_after(done, f"{host}.example.com: etcd is inactive", "To start it, run:")
         lab3.run(host, command.replace("systemctl start", "systemctl start --no-block"))
     lab3.wait_healthy([lab3.host(host) for host in ("etcd-0", "etcd-1")])
     assert writer.missing(writes, writer.read_all(lab3, "etcd-0")) == []

@@ -6,7 +6,7 @@ import pytest
 
 from lab import Lab
 from lab.writer import Write
-from tests.rehearsal.hazards import LOST, force_by_hand, refused, start, stop
+from tests.rehearsal.hazards import ASIDE, LOST, command_after, force_by_hand, refused, start, stop
 from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, run, state, written
 
 
@@ -35,14 +35,14 @@ def _unproven(lab: Lab, *says: str) -> Done:
         lab,
         "unproven",
         [
-            "the data of etcd-0.example.com (revision 221) has removed ",
-            "one history was forced apart from the other",
-            "do not start etcd on etcd-0.example.com",
-            "find out which of them your clients have written to last",
+            "The data of etcd-0.example.com (revision 221) has permanently removed ",
+            "[split-history]",
+            "Do not start etcd on etcd-0.example.com",
+            "Find out which side your clients wrote to last",
             *says,
         ],
     )
-    assert "systemctl start" not in done.output
+    assert "systemctl start" not in done.flat
     return done
 
 
@@ -50,10 +50,9 @@ def _unproven(lab: Lab, *says: str) -> Done:
 def test_forced_by_hand_then_stopped_while_the_old_quorum_answers(lab3: Lab) -> None:
     """Started, etcd-0 would serve as a second cluster, and tell the others that they were removed. No counter shows it."""
     writes = _forced_by_hand(lab3)
-    done = _unproven(lab3, "and a quorum answers that lists them")
-    command = "mv --backup=numbered -T /var/lib/etcd/member /var/lib/etcd/openshift-backup-member"
-    assert f"etcd-0.example.com: {command}" in done.output
-    lab3.run("etcd-0", command)
+    done = _unproven(lab3, "The running cluster still lists them")
+    assert command_after(done, "On etcd-0.example.com, move the data aside and keep it:") == ASIDE
+    lab3.run("etcd-0", ASIDE)
     again = run(lab3)
     assert_told(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_whole(lab3, writes)
@@ -81,10 +80,10 @@ def test_a_member_that_lagged_was_forced_by_hand_and_answers(lab3: Lab) -> None:
 
     writes = state(lab3, "hazard-lagged-and-forced-by-hand", make)
     names = ", ".join(f"{host}.example.com" for host in LOST)
-    holds = "holds revision 301 (committed up to entry "
-    says = [f"{host}.example.com {holds}" for host in LOST]
-    way = f"if that is {names}: stop and disable etcd on the hosts of the other one, move their data aside"
-    refused(lab3, "unproven", [*says, "the members that answer are at revision 201", way])
+    position = "is at revision 301 and has committed entry "
+    says = [f"{host}.example.com {position}" for host in LOST]
+    remedy = f"If it is {names}, stop and disable etcd on the hosts of the other side. Move their data aside"
+    refused(lab3, "unproven", [*says, "The running cluster is at revision 201", remedy])
     lab3.run("etcd-0", "systemctl disable --now etcd && mkdir /root/aside && mv /var/lib/etcd/member /root/aside/")
     start(lab3, LOST)
     lab3.wait_healthy(LOST)

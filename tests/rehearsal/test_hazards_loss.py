@@ -26,6 +26,7 @@ from tests.rehearsal.hazards import (
     refused_for_other_data,
     remove_member,
     start,
+    start_advice,
     stop,
     wait_state,
     whole,
@@ -51,7 +52,7 @@ mkdir {data} && chown etcd: {data} && chmod 700 {data}
 echo "/srv/disk {data} none bind,nofail 0 0" >> /etc/fstab; systemctl daemon-reload"""
     in_parallel(lambda host: lab3.run(host, script), LOST)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml") if declared else None
-    says = [f"no file system is mounted at {data}, and one should be: `mount {data}`"]
+    says = [f"No file system is mounted at {data}, although one is configured", f"mount {data}"]
     refused(lab3, "lost" if declared else "unproven", says, inventory=inventory)
 
 
@@ -89,7 +90,7 @@ def _deaf_to_ssh(lab: Lab, hosts: list[str]) -> None:
 
 
 def _heard(lab: Lab) -> list[str]:
-    return [f"https://{lab.host(host).address}:2380 listens, as seen from etcd-0.example.com" for host in LOST]
+    return [f"https://{lab.host(host).address}:2380 accepts connections from etcd-0.example.com" for host in LOST]
 
 
 def test_a_lost_host_without_ssh_whose_etcd_lives(lab3: Lab, tmp_path: Path) -> None:
@@ -98,7 +99,7 @@ def test_a_lost_host_without_ssh_whose_etcd_lives(lab3: Lab, tmp_path: Path) -> 
     stop(lab3, ["etcd-0"])
     _deaf_to_ssh(lab3, LOST)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
-    says = ["alive, whatever is declared", *_heard(lab3), "mend SSH", "or take the host's power"]
+    says = ["The member is running, so it cannot count as lost", *_heard(lab3), "Fix SSH", "Or power the host off"]
     refused(lab3, "unproven", says, inventory=inventory)
     assert lab3.healthy("etcd-1")
 
@@ -110,7 +111,7 @@ def test_lost_hosts_whose_sshd_hangs_up(lab3: Lab, tmp_path: Path) -> None:
     for host in LOST:
         lab3.run(host, "echo 'sshd: ALL' >> /etc/hosts.deny")
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
-    says = ["etcd-1.example.com answers and lets nobody in", "ends before a login", "/etc/hosts.deny", "take its power"]
+    says = ["[host-login-failed] etcd-1.example.com", "closes it before login", "/etc/hosts.deny", "power it off"]
     refused(lab3, "unproven", says, inventory=inventory)
 
 
@@ -130,17 +131,19 @@ def test_silent_hosts_whose_etcd_lives(lab3: Lab) -> None:
     whole(lab3)
     stop(lab3, ["etcd-0"])
     _deaf_to_ssh(lab3, LOST)
-    says = ["the etcd of etcd-1.example.com lives", *_heard(lab3), "mend SSH", "or take the host's power"]
+    says = ["[host-still-running] etcd-1.example.com", *_heard(lab3), "Fix SSH", "Or power the host off"]
     done = refused(lab3, "unproven", says)
-    assert "lost: true" not in done.output
+    assert "lost: true" not in done.flat
 
 
 @full
 def test_no_host_is_reached_by_ssh_while_etcd_answers(lab3: Lab) -> None:
     whole(lab3)
     _deaf_to_ssh(lab3, [host.short for host in lab3.hosts])
-    each = [f"{host.name}: {host.address} port 22 refuses connections; " for host in lab3.hosts]
-    refused(lab3, "unproven", ["no host of the inventory could be reached", *each, "systemctl status sshd"])
+    each = [
+        f"{host.name}: It is unreachable over SSH ({host.address} port 22 refuses connections" for host in lab3.hosts
+    ]
+    refused(lab3, "unproven", ["[no-host-reachable]", *each, "systemctl status sshd"])
     assert all(map(lab3.healthy, lab3.hosts))
 
 
@@ -149,7 +152,7 @@ def test_a_partition_with_the_quorum_on_the_other_side(lab3: Lab) -> None:
     firewall(lab3, "etcd-0", both_ways=True)
     wait.until(lambda: not lab3.healthy("etcd-0"), "etcd-0 has lost its leader", 30)
     lab3.wait_healthy(LOST)
-    says = ["2 of 3 voting members answer", "etcd-0.example.com has its data"]
+    says = ["2 of 3 voting members respond", "[member-stopped] etcd-0.example.com", "it has its data"]
     refused(lab3, "degraded", says)
 
 
@@ -159,7 +162,7 @@ def test_a_partition_that_leaves_every_member_alone(lab3: Lab) -> None:
     for host in lab3.hosts:
         firewall(lab3, host.short, both_ways=True)
     wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "no member has a leader", 30)
-    refused(lab3, "restartable", ["3 members have their data", "finds no leader"])
+    refused(lab3, "restartable", ["3 members have their data", "has no leader"])
 
 
 QUICK_CAUSES = ("foreign-data",)
@@ -172,7 +175,7 @@ def test_members_with_their_data_that_do_not_run(lab3: Lab, cause: str) -> None:
     stop(lab3, ["etcd-2"])
     break_it(lab3)
     wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "the quorum is lost", 30)
-    says = ["never force", *words, "etcd-2.example.com: systemctl start etcd"]
+    says = ["Do not force a new cluster", *words, start_advice("etcd-2")]
     refused(lab3, "restartable", says)
 
 
@@ -188,7 +191,7 @@ def test_an_addition_that_etcd_rejected(lab3: Lab) -> None:
     wait.until(rejected, "etcd rejects the URL of another member", 30)
     stop(lab3, ["etcd-0", "etcd-1"])
     empty(lab3, ["etcd-2"])
-    says = ["never force", "etcd-0.example.com: systemctl start etcd", "etcd-1.example.com: systemctl start etcd"]
+    says = ["Do not force a new cluster", start_advice("etcd-0"), start_advice("etcd-1")]
     refused(lab3, "restartable", says)
 
 
@@ -232,7 +235,7 @@ def test_a_silent_host_that_may_hold_the_most(labs: Labs) -> None:
     lab5 = labs(members=5)
     writes = broken(lab5, ["etcd-1", "etcd-2", "etcd-3"], "destroyed")
     lab5.power_off("etcd-4")
-    refused(lab5, "unproven", ["`etcd-4.example.com: {…, lost: true}`"])
+    refused(lab5, "unproven", ["set `lost: true` for etcd-4.example.com"])
     lab5.boot("etcd-4")
     recovers(lab5, writes, [])
 
@@ -243,7 +246,7 @@ def test_a_lost_host_that_answers_with_its_data(lab3: Lab, tmp_path: Path) -> No
     stop(lab3, LOST)
     empty(lab3, ["etcd-2"])
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
-    says = ["its data is intact on etcd-1.example.com", "etcd-1.example.com: systemctl start etcd"]
+    says = ["etcd-1.example.com: Its data is intact", start_advice("etcd-1")]
     refused(lab3, "restartable", says, inventory=inventory)
 
 
@@ -256,7 +259,7 @@ def test_the_line_breaks_while_the_log_is_read(lab3: Lab, tmp_path: Path, quorum
         empty(lab3, ["etcd-2"])
     put(lab3, "etcd-1", "/usr/local/bin/cmp", "#!/bin/sh\npkill -KILL -f '^sshd: root'\nsleep 9\n", mode="0755")
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
-    says = ["the data of etcd-1.example.com was not read: ", "run the same command again"]
+    says = ["[data-not-read] etcd-1.example.com", "Rerun. If the connection is slow"]
     refused(lab3, "unproven", says, inventory=inventory)
 
 
@@ -274,8 +277,8 @@ def test_a_lost_host_that_answers_without_its_data(lab3: Lab, tmp_path: Path) ->
     """
     writes = broken(lab3, LOST, "destroyed")
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
-    done = recovers(lab3, writes, ["the survivor is etcd-0.example.com"], inventory=inventory)
-    assert re.search(r"etcd-1\.example\.com: its data is (gone|without a log)", done.output), done.output
+    done = recovers(lab3, writes, ["The survivor is etcd-0.example.com"], inventory=inventory)
+    assert re.search(r"etcd-1\.example\.com: Its data (is gone|has no WAL)", done.flat), done.output
 
 
 @full
@@ -285,7 +288,7 @@ def test_an_even_number_of_members(lab3: Lab) -> None:
     remove_member(lab3, "etcd-2")
     wait_state(lab3, "etcd-2", "inactive")
     empty(lab3, ["etcd-1"])
-    says = ["has 2 voting members", "a quorum is 2", "the survivor is etcd-0.example.com"]
+    says = ["lists 2 voting members", "A quorum needs 2", "The survivor is etcd-0.example.com"]
     recovers(lab3, writes, says)
 
 
@@ -294,7 +297,7 @@ def test_more_members_than_the_inventory_names(lab3: Lab, tmp_path: Path) -> Non
     broken(lab3, LOST, "destroyed")
     inventory = edited(lab3, tmp_path / "inventory.yaml", (f"    {line_of(lab3, 'etcd-2')}\n", ""))
     member = f"etcd-2.example.com ({lab3.host('etcd-2').peer_url})"
-    says = [member, "a host that the inventory does not have", "to etcd.hosts in the inventory"]
+    says = ["[member-not-in-inventory]", f"{member} is not in the inventory", "to etcd.hosts in the inventory"]
     refused(lab3, "unproven", says, inventory=inventory)
 
 
@@ -324,9 +327,9 @@ def _second_cluster(lab: Lab) -> None:
 def test_two_clusters_that_answer(lab3: Lab) -> None:
     holding(lab3, "two-clusters", lambda: _second_cluster(lab3))
     says = [
-        "do not agree on who is in the cluster",
-        *(f"{host.name} says cluster " for host in lab3.hosts),
-        "find out which of them your clients write to",
+        "[member-lists-differ]",
+        *(f"{host.name} reports cluster " for host in lab3.hosts),
+        "Find out which members your clients write to",
     ]
     refused(lab3, "unproven", says)
 
@@ -336,5 +339,5 @@ def test_two_clusters_that_answer(lab3: Lab) -> None:
 def test_two_clusters_of_which_one_or_none_answers(lab3: Lab, stopped: list[str]) -> None:
     holding(lab3, "two-clusters", lambda: _second_cluster(lab3))
     stop(lab3, stopped)
-    says = ["etcd-2.example.com holds data of cluster", "give each cluster its own inventory"]
+    says = ["etcd-2.example.com has data of cluster", "give each its own inventory"]
     refused(lab3, "unproven", says)

@@ -40,11 +40,13 @@ def test_the_data_was_moved_aside_by_hand(lab3: Lab, of_use: bool) -> None:
     """Typed as it is said, either it counts again, and no write is lost, or it is in nobody's way."""
     writes = _behind(lab3)
     in_parallel(lambda host: lab3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
-    done = refused(lab3, "unproven", ["its data is gone; data of etcd lies in /var/lib/etcd/member.bak", "lost: true"])
-    ways = "put it back" if of_use else "move it out of the way"
-    told = dict(re.findall(rf"(etcd-\d)\.example\.com: data of etcd lies in .*?{ways} \(`([^`]+)`", done.output))
-    assert sorted(told) == LOST
-    in_parallel(lambda host: lab3.run(host, told[host]), LOST)
+    done = refused(lab3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "lost: true"])
+    option = r"put\s+it\s+back" if of_use else r"move\s+it\s+out\s+of\s+the\s+way"
+    # Each host's remedy ends with how to declare that host lost.
+    advised = re.findall(rf"{option}:\n +([^\n]+).*?`lost: true`\s+for\s+(etcd-\d)", done.output, re.DOTALL)
+    commands = {host: command for command, host in advised}
+    assert sorted(commands) == LOST, done.output
+    in_parallel(lambda host: lab3.run(host, commands[host]), LOST)
     if not of_use:
         may_go_on(lab3)
         return
@@ -64,7 +66,8 @@ def test_etcd_has_started_where_the_data_was_moved_aside(lab3: Lab) -> None:
     begun = "test -s /var/lib/etcd/member/snap/db && ls /var/lib/etcd/member/wal/*.wal"
     wait.until(lambda: lab3.run("etcd-1", begun, check=False).returncode == 0, "etcd-1 has a log again", 30)
     stop(lab3, ["etcd-1"])
-    refused(lab3, "unproven", ["data of etcd lies in /var/lib/etcd/member.bak, and none that was ever written to"])
+    says = ["There is etcd data in /var/lib/etcd/member.bak, but the data in /var/lib/etcd was never written to"]
+    refused(lab3, "unproven", says)
 
 
 @full
@@ -83,7 +86,7 @@ def test_an_old_copy_is_in_nobodys_way(lab3: Lab) -> None:
         return writes
 
     recovers(
-        lab3, state(lab3, "hazard-old-copy", make), ["/var/lib/etcd/member.bak is an old copy, and holds nothing new"]
+        lab3, state(lab3, "hazard-old-copy", make), ["/var/lib/etcd/member.bak is an old copy and contains nothing new"]
     )
 
 
@@ -94,12 +97,12 @@ def test_an_old_copy_is_in_nobodys_way(lab3: Lab) -> None:
         (
             "install -d -o etcd -g etcd -m 700 /var/lib/etcd/default.etcd; "
             "sed -i 's|^ETCD_DATA_DIR=.*|ETCD_DATA_DIR=/var/lib/etcd/default.etcd|' /etc/etcd/etcd.conf",
-            "data of etcd lies in /var/lib/etcd/member, and none where /etc/etcd/etcd.conf says",
+            "There is etcd data in /var/lib/etcd/member, but none in /var/lib/etcd/default.etcd",
             "sed -i 's|^ETCD_DATA_DIR=.*|ETCD_DATA_DIR=/var/lib/etcd|' /etc/etcd/etcd.conf",
         ),
         (
             f"mv /var/lib/etcd /srv/real; install -d -o etcd -g etcd -m 700 /var/lib/etcd; {BIND}",
-            "`mount --bind /srv/real /var/lib/etcd`",
+            "mount --bind /srv/real /var/lib/etcd",
             "mount --bind /srv/real /var/lib/etcd",
         ),
     ],
@@ -139,7 +142,7 @@ def test_the_data_is_in_a_volume_from_elsewhere(labs: Callable[..., Lab], topolo
     lab.run(newest, script)
     lab.run(emptied, "rm -r /var/lib/etcd/member")
     cure = "mount --bind /srv/ssd/etcd /var/lib/etcd"
-    refused(lab, "unproven", [f"`{cure}`"])
+    refused(lab, "unproven", [cure])
     lab.run(newest, cure)
     refused(lab, "restartable", ["2 members have their data"])
     in_parallel(lambda host: lab.run(host, lab.runtime.start), [behind, newest])
@@ -157,11 +160,11 @@ LINK = "mkdir /srv/disk /fast; mv /var/lib/etcd/member/wal /srv/disk/; ln -s /fa
     [
         (
             f"{LINK}; echo '/srv/disk /fast none bind,nofail 0 0' >> /etc/fstab; systemctl daemon-reload",
-            "no file system is mounted at /fast, and one should be: `mount /fast`",
+            "No file system is mounted at /fast, although one is configured. Mount it: `mount /fast`",
         ),
         pytest.param(LINK, "(/var/lib/etcd/member/wal -> /fast/wal)", marks=full),
         pytest.param(f"{LINK}; mkdir /fast/wal", "(/var/lib/etcd/member/wal -> /fast/wal)", marks=full),
-        pytest.param("mv /var/lib/etcd/member/wal /root/", "find its log, and put it back into", marks=full),
+        pytest.param("mv /var/lib/etcd/member/wal /root/", "Find its WAL and put it back into", marks=full),
     ],
     ids=["mount", "link", "empty", "none"],
 )
@@ -178,7 +181,8 @@ def test_what_lies_elsewhere_is_given_up(lab3: Lab, tmp_path: Path) -> None:
     lab3.run("etcd-1", "mv /var/lib/etcd/member /var/lib/etcd/member.bak")
     lab3.run("etcd-2", LINK)
     says = [
-        "etcd-1.example.com was not looked at, since it is declared lost; data of etcd lies in /var/lib/etcd/member.bak"
+        "etcd-1.example.com is declared lost, so its data was not inspected. Writes that only it has are lost. "
+        "There is etcd data in /var/lib/etcd/member.bak"
     ]
     recovers(lab3, writes[:-LATER], says, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
 

@@ -13,7 +13,7 @@ from lab import Lab
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
-from tests.rehearsal.hazards import ASIDE, empty, refused, start, stop
+from tests.rehearsal.hazards import ASIDE, empty, refused, start, start_advice, stop
 from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, state, written
 
 Labs = Callable[..., Lab]
@@ -80,14 +80,14 @@ def test_a_cluster_that_was_restored_once(labs: Labs, release: str, replaced: bo
         "restartable",
         [
             "3 voting members: ",
-            "a quorum is 2",
-            "2 members have their data, enough for a quorum once they run; never force",
-            "etcd-1.example.com: systemctl start etcd",
-            "etcd-2.example.com: systemctl start etcd",
+            "A quorum needs 2",
+            "2 members have their data, which is enough for a quorum. Do not force a new cluster",
+            start_advice("etcd-1"),
+            start_advice("etcd-2"),
         ],
     )
     assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
-    assert "forced apart" not in done.output
+    assert "split-history" not in done.flat
 
 
 @full
@@ -109,12 +109,12 @@ def test_a_snapshot_restored_by_hand_on_one_host(lab3: Lab, quorum: bool) -> Non
 
     writes = state(lab3, f"hazard-restored-on-one-{quorum}", make)
     says = [
-        "etcd-1.example.com holds a snapshot that was restored there (at revision 201 after entry 3)",
-        "do not start etcd on etcd-1.example.com beside etcd-0.example.com",
-        f"on etcd-1.example.com: {ASIDE}, and keep it; then run the same command again",
+        "etcd-1.example.com has a restored snapshot (revision 201 after entry 3)",
+        "Do not start etcd on etcd-1.example.com together with etcd-0.example.com",
+        f"On etcd-1.example.com, move the data aside and keep it: {ASIDE} Then rerun.",
     ]
     done = refused(lab3, "unproven", says)
-    assert "systemctl start" not in done.output
+    assert "systemctl start" not in done.flat
     lab3.run("etcd-1", ASIDE)
     again = run(lab3)
     assert_told(again, exit=0, outcome="recovered", verdict="degraded" if quorum else "lost", says=["3 of 3 members"])

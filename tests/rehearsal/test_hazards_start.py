@@ -21,7 +21,7 @@ from tests.rehearsal.sabotage import sabotaged
 Labs = Callable[..., Lab]
 FULL = pytest.mark.full
 CONF = "/etc/etcd/etcd.conf"
-FORCED = "somebody has forced a new cluster here already: in "
+FORCED = "A new cluster is already forced here, and not by Requorum: in "
 
 
 def _expired(lab: Lab) -> None:
@@ -73,17 +73,17 @@ def _flag_says_no(lab: Lab) -> None:
 
 
 CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
-    "expired": (_expired, ["/etc/etcd/server.crt is valid from", "/etc/etcd/peer.crt is valid from"]),
-    "no-key": (_no_key, ["/etc/etcd/server.key (ETCD_KEY_FILE) is not there or not readable for etcd"]),
+    "expired": (_expired, ["/etc/etcd/server.crt expired on", "/etc/etcd/peer.crt expired on"]),
+    "no-key": (_no_key, ["/etc/etcd/server.key (ETCD_KEY_FILE) is missing, or etcd's user cannot read it"]),
     "no-tls": (_no_tls, ["etcd.conf does not set ETCD_PEER_CERT_FILE, ETCD_PEER_KEY_FILE, ETCD_PEER_TRUSTED_CA_FILE"]),
-    "foreign-data": (_foreign, ["/member is not etcd's to read and write: give it back (chown, chmod)"]),
-    "masked": (_masked, ["etcd.service is masked, and not by Requorum: systemctl unmask etcd"]),
-    "port-taken": (_port_taken, ["another process listens on port 2379: find it (ss -ltnp) and stop it"]),
-    "by-hand": (_by_hand, ["below handmade.service", "end it by hand", "systemctl start --no-block etcd"]),
+    "foreign-data": (_foreign, ["/member is not owned, readable and writable by etcd", "with chown and chmod"]),
+    "masked": (_masked, ["etcd.service is masked. Requorum did not mask it", "systemctl unmask etcd"]),
+    "port-taken": (_port_taken, ["Another process listens on port 2379", "stop it: ss -ltnp"]),
+    "by-hand": (_by_hand, ["runs in handmade.service", "Stop that process by hand", "systemctl start --no-block etcd"]),
     "set-environment": (_set_environment, [f"{FORCED}systemd's own environment", "systemctl unset-environment ETCD_"]),
     "flag-says-no": (
         _flag_says_no,
-        ["--force-new-cluster is on etcd's command line", "systemctl cat etcd", "Remove the flag"],
+        ["--force-new-cluster is on etcd's command line", "systemctl cat etcd", "Remove --force-new-cluster"],
     ),
     "default-environment": (_default_environment, [f"{FORCED}/etc/systemd/system.conf.d/x.conf"]),
 }
@@ -109,7 +109,7 @@ def test_the_survivor_could_not_start_again(lab3: Lab, cause: str, runs: bool) -
     make, says = CAUSES[cause]
     make(lab3)
     done = refused(lab3, "lost", ["etcd-0.example.com", "Check that the host can be changed", *says])
-    assert "its CA is not the one that" not in done.output
+    assert "CA is not the one that" not in done.flat
 
 
 def _used_up(lab: Lab) -> list[Write]:
@@ -135,11 +135,11 @@ def test_the_space_of_the_survivor_is_used_up(labs: Labs, release: str, restarte
     writes = _used_up(lab)
     if restarted:
         lab.run("etcd-0", "systemctl restart --no-block etcd")
-    done = refused(lab, "lost", ["NOSPACE", "and the quota here is 16384", "the recovery then lifts the alarm"])
-    cures = set(re.findall(r"without starting etcd again: (sed .+?); the recovery", done.output))
+    done = refused(lab, "lost", ["NOSPACE", "the quota on this host is 16384", "The recovery then clears the alarm"])
+    cures = set(re.findall(r"Do\s+not\s+restart\s+etcd\.\n +(sed .+)", done.output))
     (cure,) = cures
     in_parallel(lambda host: lab.run(host, cure), lab.hosts)
-    recovers(lab, writes, ["that alarm is lifted"])
+    recovers(lab, writes, ["the NOSPACE alarm is now cleared"])
     lab.etcdctl("etcd-1", "put one more")
 
 
@@ -152,7 +152,7 @@ def test_a_run_is_killed_before_it_lifts_the_alarm(lab3: Lab) -> None:
     first = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 6", "how": "before"})
     assert first.returncode == -9, first.stdout
     assert "NOSPACE" in lab3.etcdctl("etcd-0", "alarm list").stdout
-    says = ["that alarm is lifted", "3 of 3 members"]
+    says = ["the NOSPACE alarm is now cleared", "3 of 3 members"]
     assert_told(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=says)
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
@@ -188,4 +188,4 @@ def test_a_port_of_another_process_on_a_joiner(lab3: Lab) -> None:
     broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
     take_port(lab3, "etcd-2", 2380)
-    refused(lab3, "lost", ["etcd-2.example.com", "another process listens on port 2380"])
+    refused(lab3, "lost", ["etcd-2.example.com", "Another process listens on port 2380"])

@@ -55,8 +55,8 @@ def test_forced_by_hand_on_the_start_path(lost: Lab, host: str, path: str, text:
     put(lost, host, path, old + text)
     if reload:
         lost.run(host, "systemctl daemon-reload")
-    does = "At its next start it would throw every other member out; take it away"
-    says = [lost.host(host).name, f"somebody has forced a new cluster here already: in {path}", does]
+    effect = "At its next start, etcd would remove every other member"
+    says = [lost.host(host).name, f"already forced here, and not by Requorum: in {path}", effect, "Remove the setting"]
     refused(lost, "lost", says)
 
 
@@ -71,14 +71,14 @@ def test_forced_by_hand_and_alive(lost: Lab, text: str, how: str) -> None:
     put(lost, "etcd-0", DROP_IN, text)
     lost.run("etcd-0", f"systemctl daemon-reload && systemctl restart etcd && rm {DROP_IN} && systemctl daemon-reload")
     lost.wait_healthy(["etcd-0"])
-    refused(lost, "unfinished", [f"{how} in the living process", "somebody has forced a new cluster here already"])
+    refused(lost, "unfinished", [f"{how} in the running process", "[forced-by-hand]"])
 
 
 @pytest.mark.full
 def test_a_force_waits_on_a_healthy_cluster(lab3: Lab) -> None:
     """It is not healthy: the next reboot of that host would end it."""
     lab3.run("etcd-1", "echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd/etcd.conf")
-    says = [f"{lab3.host('etcd-1').name} forces a new cluster, and Requorum did not say so: in /etc/etcd/etcd.conf"]
+    says = ["etcd-1.example.com: --force-new-cluster is enabled, but not by Requorum (in /etc/etcd/etcd.conf)"]
     refused(lab3, "unfinished", says)
 
 
@@ -92,12 +92,12 @@ def test_the_survivor_of_an_unfinished_run_is_silent(lab3: Lab) -> None:
         lab3.run(host, "systemctl daemon-reload")
     lab3.power_off("etcd-0")
     says = [
-        "recovery 20261105T030000Z by ada@desk is unfinished, and may have forced its survivor etcd-0.example.com",
-        "bring up etcd-0.example.com with its data",
-        "or, if it will not come back, write `lost: true`",
+        "etcd-0.example.com: The unfinished recovery 20261105T030000Z by ada@desk may have forced this host",
+        "Bring the host up with its data",
+        "If it will not come back, set `lost: true` for etcd-0.example.com",
     ]
     done = refused(lab3, "unproven", says)
-    assert "systemctl start etcd" not in done.output
+    assert "systemctl start etcd" not in done.flat
 
 
 @pytest.mark.full
@@ -105,9 +105,9 @@ def test_unfinished_runs_of_two_survivors(lost: Lab) -> None:
     """Two operators, two machines: which of them has forced cannot be seen from here."""
     put(lost, "etcd-0", marker.PATH, mark_text(lost, "20261105T030000Z", "etcd-0"), mode="0600")
     put(lost, "etcd-1", marker.PATH, mark_text(lost, "20261105T040000Z", "etcd-1"), mode="0600")
-    said = "bears the mark of recovery 20261105T0{}0000Z by ada@desk, survivor {}.example.com"
-    says = [f"etcd-{n}.example.com {said.format(3 + n, f'etcd-{n}')}" for n in (0, 1)]
-    says.append(f"on the hosts that bear the other mark: rm {marker.PATH}")
+    line = "recovery 20261105T0{}0000Z by ada@desk, survivor {}.example.com"
+    says = [f"etcd-{n}.example.com: {line.format(3 + n, f'etcd-{n}')}" for n in (0, 1)]
+    says.append(f"On the hosts with the other marker, run: rm {marker.PATH}")
     refused(lost, "unproven", says)
 
 
@@ -123,7 +123,7 @@ def test_two_names_of_one_machine(lost: Lab, tmp_path: Path) -> None:
     )
     known = known_as(lost, tmp_path / "known", {"etcd-0": "etcd-0", "etcd-1": "etcd-0", "etcd-2": "etcd-2"})
     inventory = with_hosts(lost, tmp_path / "i.yaml", {"etcd-1": f"address: {second}"}, known_hosts=known)
-    says = ["etcd-0.example.com and etcd-1.example.com lead to the same machine", "correct the address of"]
+    says = ["etcd-0.example.com and etcd-1.example.com lead to the same machine", "Correct the address of"]
     refused(lost, "unproven", says, inventory=inventory)
 
 
@@ -135,8 +135,8 @@ def test_exchanged_addresses(lost: Lab, tmp_path: Path) -> None:
     known = known_as(lost, tmp_path / "known", pairs)
     lines = {"etcd-0": f"address: {other.address}", "etcd-2": f"address: {one.address}"}
     says = [
-        f"the machine that {one.name} leads to calls itself {other.name}",
-        f"are the addresses of {one.name} and {other.name} exchanged?",
+        f"{one.name}: Its address leads to a machine whose host name is {other.name}",
+        f"Check whether the addresses of {one.name} and {other.name} are swapped",
     ]
     refused(lost, "unproven", says, inventory=with_hosts(lost, tmp_path / "i.yaml", lines, known_hosts=known))
 
@@ -158,8 +158,8 @@ def test_a_joiner_of_another_ca(lost: Lab, tmp_path: Path) -> None:
     certified(lost, "etcd-2", ca=tmp_path / "ca")
     put(lost, "etcd-2", "/etc/etcd/ca.crt", (tmp_path / "ca/ca.crt").read_text(), owner="etcd:etcd", mode="0600")
     says = [
-        "the peer certificate of etcd-2.example.com is not signed by the CA that etcd-0.example.com trusts",
-        "the peer certificate of etcd-0.example.com is not signed by the CA that etcd-2.example.com trusts",
+        "The peer certificate of etcd-2.example.com is not signed by a CA that etcd-0.example.com trusts",
+        "The peer certificate of etcd-0.example.com is not signed by a CA that etcd-2.example.com trusts",
     ]
     refused(lost, "lost", says)
 
@@ -168,15 +168,15 @@ def test_a_joiner_of_another_ca(lost: Lab, tmp_path: Path) -> None:
 def test_a_joiner_with_expired_certificates(lost: Lab) -> None:
     certified(lost, "etcd-2", ends=timedelta(days=-1))
     done = refused(lost, "lost", ["etcd-2.example.com"])
-    dates = r"/etc/etcd/peer\.crt is valid from \d{4}-\d\d-\d\d to \d{4}-\d\d-\d\d, and the time is \d{4}-\d\d-\d\d"
-    assert re.search(dates, done.output), done.output
+    dates = r"/etc/etcd/peer\.crt expired on \d{4}-\d\d-\d\d\. The host's time is \d{4}-\d\d-\d\d"
+    assert re.search(dates, done.flat), done.output
 
 
 @pytest.mark.full
 def test_a_joiner_without_its_own_name(lost: Lab) -> None:
     certified(lost, "etcd-2", names="old-name.example.com")
     address = lost.host("etcd-2").address
-    refused(lost, "lost", [f"/etc/etcd/peer.crt does not name {address} (it names old-name.example.com)"])
+    refused(lost, "lost", [f"/etc/etcd/peer.crt is not valid for {address}. Its SAN lists old-name.example.com"])
 
 
 @pytest.mark.parametrize("version", ["3.5.16", "3.3.25"])
@@ -186,7 +186,7 @@ def test_a_joiner_of_another_release(lost: Lab, version: str) -> None:
     wrapper = f'#!/bin/sh\n[ "$1" != --version ] || exec echo "etcd Version: {version}"\nexec /usr/bin/etcd.real "$@"\n'
     lost.run("etcd-2", "mv /usr/bin/etcd /usr/bin/etcd.real")
     put(lost, "etcd-2", "/usr/bin/etcd", wrapper, mode="0755")
-    refused(lost, "lost", ["etcd-2.example.com", f"etcd {version} here, 3.4.23 on etcd-0.example.com"])
+    refused(lost, "lost", ["etcd-2.example.com", f"etcd is {version} here and 3.4.23 on etcd-0.example.com"])
 
 
 @pytest.mark.full
@@ -211,8 +211,10 @@ def test_a_firewall_between_the_peers(lost: Lab, behind: str, verdict: str) -> N
     """SSH goes through, port 2380 does not."""
     firewall(lost, behind, verdict)
     other = {"etcd-0": "etcd-1", "etcd-2": "etcd-0"}[behind]
-    url = f"{lost.host(behind).address}:2380 (of {lost.host(behind).name})"
-    refused(lost, "lost", [f"{url} cannot be reached from {lost.host(other).name}", "open port 2380"])
+    url = f"{lost.host(behind).address}:2380 ({lost.host(behind).name})"
+    refused(
+        lost, "lost", [f"{lost.host(other).name}: {url} cannot be reached from this host", "Open the peer port (2380"]
+    )
 
 
 @pytest.mark.full
@@ -222,7 +224,8 @@ def test_a_firewall_that_refuses_before_a_joiner(lost: Lab) -> None:
     assert_told(run(lost), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     done = run(lost, "checks/")
     assert (done.exit, done.summary["class"]) == (1, "failed"), done.output
-    assert f"not reached from here: {lost.host('etcd-2').address}:2380" in done.output, done.output
+    blocked = lost.host("etcd-2")
+    assert f"{blocked.address}:2380 ({blocked.name}) cannot be reached from this host" in done.flat, done.output
 
 
 # -- how etcd is started -----------------------------------------------------------------------------------------------
@@ -241,8 +244,8 @@ def test_etcd_is_started_from_a_yaml_file(lost: Lab, host: str, text: str) -> No
     """It would ignore the force, and every variable of etcd.conf."""
     put(lost, host, DROP_IN, text)
     lost.run(host, "systemctl daemon-reload")
-    why = "it would ignore the force, and this is refused"
-    says = [lost.host(host).name, f"etcd is started from a YAML file (set in {DROP_IN}): {why}"]
+    why = "It would ignore the variable with which Requorum forces a new cluster"
+    says = [lost.host(host).name, f"etcd is started with a YAML configuration file (set in {DROP_IN}). {why}"]
     refused(lost, "lost", says)
 
 
@@ -251,8 +254,8 @@ def test_etcd_is_started_from_a_yaml_file(lost: Lab, host: str, text: str) -> No
 
 def test_no_room_for_the_backup(lost: Lab) -> None:
     lost.run("etcd-0", "mount -t tmpfs -o size=1m tmpfs /backup")
-    done = refused(lost, "lost", ["etcd-0.example.com", "the backup directory has 1048576 bytes free"])
-    assert re.search(r"bytes free; .*\bwants? .*\d", done.output), done.output
+    done = refused(lost, "lost", ["etcd-0.example.com", "The backup directory has 1048576 bytes free"])
+    assert re.search(r"bytes free\. A backup [^.]*\bneeds? [^.]*\d+ bytes", done.flat), done.output
 
 
 @pytest.mark.parametrize(
@@ -274,27 +277,29 @@ def test_no_room_for_the_backup(lost: Lab) -> None:
 def test_a_place_that_cannot_be_written_to(lost: Lab, script: str, place: str) -> None:
     """Read-only file systems, and what is no directory: found before the first change."""
     lost.run("etcd-0", script)
-    refused(lost, "lost", ["etcd-0.example.com", f"nothing can be written to {place}: mount it read-write"])
+    refused(lost, "lost", ["etcd-0.example.com", f"Cannot write to {place}.", "Mount it read-write"])
 
 
 @pytest.mark.full
 def test_a_backup_directory_that_leads_into_the_data(lost: Lab) -> None:
     """The inventory cannot see the link; step 50 would move the backup aside with what it is to save."""
     lost.run("etcd-1", "rmdir /backup && mkdir /var/lib/etcd/safe && ln -s /var/lib/etcd/safe /backup")
-    says = ["etcd-1.example.com", "the backup directory /backup lies in /var/lib/etcd", "choose another one"]
+    says = [
+        "etcd-1.example.com",
+        "The backup directory /backup is inside /var/lib/etcd",
+        "Set another `backup.directory`",
+    ]
     refused(lost, "lost", says)
 
 
 @pytest.mark.parametrize(
     ("prepare", "directory", "words"),
     [
-        ("true", "/var/lib", "/var/lib is to be etcd's own, and is, or holds, /var/lib, /var/lib/requorum, "),
-        pytest.param("true", "/", "/ is to be etcd's own, and is, or holds, /etc, /etc/etcd, ", marks=FULL),
+        ("true", "/var/lib", "/var/lib is or contains /var/lib, /var/lib/requorum, "),
+        pytest.param("true", "/", "directory / is or contains /etc, /etc/etcd, ", marks=FULL),
+        pytest.param("ln -s /var /data", "/data/lib", "/data/lib is or contains /var/", marks=FULL),
         pytest.param(
-            "ln -s /var /data", "/data/lib", "/data/lib is to be etcd's own, and is, or holds, /var/", marks=FULL
-        ),
-        pytest.param(
-            "mkdir /data && touch /data/www", "/data", "etcd, and things that are not etcd's: www", marks=FULL
+            "mkdir /data && touch /data/www", "/data", "no etcd data, but it has other files: www", marks=FULL
         ),
     ],
     ids=["system", "root", "link", "somebody-else-s"],
@@ -318,8 +323,8 @@ def test_an_unknown_host_key(lost: Lab, tmp_path: Path) -> None:
     known = known_as(lost, tmp_path / "known", {"etcd-0": "etcd-0", "etcd-1": "etcd-1"})
     line = f"address: {lost.host('etcd-2').address}, lost: true"
     inventory = with_hosts(lost, tmp_path / "i.yaml", {"etcd-2": line}, known_hosts=known)
-    says = ["etcd-2.example.com answers and lets nobody in", "SHA256:", "which is not known"]
-    says += ["compare it on the console of etcd-2.example.com", f">> {known}"]
+    says = ["[host-login-failed] etcd-2.example.com", "SHA256:", "which is not known"]
+    says += ["Compare the fingerprint on the console of etcd-2.example.com", f">> {known}"]
     refused(lost, "unproven", says, inventory=inventory)
 
 
@@ -327,7 +332,7 @@ def test_a_changed_host_key(lost: Lab, tmp_path: Path) -> None:
     known = known_as(lost, tmp_path / "known", {"etcd-0": "etcd-0", "etcd-1": "etcd-1", "etcd-2": "etcd-1"})
     line = f"address: {lost.host('etcd-2').address}, lost: true"
     inventory = with_hosts(lost, tmp_path / "i.yaml", {"etcd-2": line}, known_hosts=known)
-    says = ["etcd-2.example.com answers and lets nobody in", "was the host reinstalled", "ssh-keygen -R"]
+    says = ["[host-login-failed] etcd-2.example.com", "may have been reinstalled", "ssh-keygen -R"]
     says += [fingerprint(lost, "etcd-1"), fingerprint(lost, "etcd-2")]
     refused(lost, "unproven", says, inventory=inventory)
 
@@ -338,7 +343,7 @@ def test_a_changed_host_key(lost: Lab, tmp_path: Path) -> None:
         ("ops ALL=(root) ALL\n", "true", ["a password is required", "NOPASSWD"]),
         ("# nobody\n", "true", ["a password is required", "NOPASSWD"]),
         ("ops ALL=(root) NOPASSWD: ALL\nDefaults requiretty\n", "true", ["a tty", "!requiretty"]),
-        ("# no sudo\n", "chmod 0 /usr/bin/sudo && mv /usr/bin/sudo /root/", ["sudo", "install sudo"]),
+        ("# no sudo\n", "chmod 0 /usr/bin/sudo && mv /usr/bin/sudo /root/", ["sudo", "Install sudo"]),
     ],
     ids=["password", "not-allowed", "requiretty", "not-installed"],
 )
@@ -351,7 +356,7 @@ def test_sudo_says_no(lost: Lab, tmp_path: Path, sudoers: str, then: str, says: 
     refused(
         lost,
         "unproven",
-        ["no host of the inventory could be reached", "etcd-0.example.com", *says],
+        ["[no-host-reachable]", "etcd-0.example.com", *says],
         inventory=inventory,
     )
 
@@ -379,6 +384,6 @@ def test_banners_and_profiles_that_print(lost: Lab) -> None:
         lost.run(host, "systemctl reload ssh")
     done = may_go_on(lost)
     assert done.folder is not None
-    told = {path.name: path.read_text(encoding="utf-8") for path in (done.journal, done.report)}
-    for where, text in {"terminal": done.output, **told}.items():
+    files = {path.name: path.read_text(encoding="utf-8") for path in (done.journal, done.report)}
+    for where, text in {"terminal": done.flat, **files}.items():
         assert [word for word in NOISE if word in text] == [], where

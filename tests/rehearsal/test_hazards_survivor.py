@@ -25,6 +25,7 @@ from tests.rehearsal.hazards import (
     remove_member,
     stale_runs,
     start,
+    start_advice,
     stop,
     whole,
     write_conf,
@@ -40,9 +41,9 @@ def test_the_freshest_is_stopped_and_a_stale_one_runs(labs: Labs) -> None:
     lab5 = labs(members=5)
     writes = stale_runs(lab5)
     says = [
-        "candidate etcd-4.example.com",
-        "candidate etcd-0.example.com",
-        "the survivor is etcd-0.example.com: no candidate holds more",
+        "Candidate etcd-4.example.com",
+        "Candidate etcd-0.example.com",
+        "The survivor is etcd-0.example.com. No candidate has more data",
     ]
     recovers(lab5, writes, says)
 
@@ -51,9 +52,14 @@ def test_the_freshest_is_stopped_and_a_stale_one_runs(labs: Labs) -> None:
 def test_the_inventory_names_a_stale_one(labs: Labs, tmp_path: Path) -> None:
     lab5 = labs(members=5)
     stale_runs(lab5)
-    says = [f"it lacks {LATER} revisions", "etcd-0.example.com holds more", "accept_loss: true", "survivor: auto"]
+    says = [
+        f"etcd-4.example.com lacks {LATER} revisions",
+        "etcd-0.example.com has more data",
+        "accept_loss: true",
+        "survivor: auto",
+    ]
     done = refused(lab5, "unproven", says, inventory=naming_survivor(lab5, tmp_path / "i.yaml", "etcd-4"))
-    entries = re.search(r"and (\d+) log entries of etcd-0\.example\.com", done.output)
+    entries = re.search(r"and (\d+) WAL entries that etcd-0\.example\.com has", done.flat)
     assert entries, done.output
     assert int(entries[1]) >= LATER
 
@@ -64,7 +70,7 @@ def test_the_loss_with_a_stale_one_is_accepted(labs: Labs, tmp_path: Path) -> No
     lab5 = labs(members=5)
     writes = stale_runs(lab5)[:-LATER]
     done = run(lab5, inventory=naming_survivor(lab5, tmp_path / "i.yaml", "etcd-4", "  accept_loss: true\n"))
-    says = [f"it lacks {LATER} revisions", "accept", "5 of 5 members"]
+    says = [f"etcd-4.example.com lacks {LATER} revisions", "accepts the loss", "5 of 5 members"]
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert_whole(lab5, writes)
     assert len(writer.read_all(lab5, "etcd-4")) == len(writes)
@@ -114,23 +120,23 @@ def _flipped(log: bytes) -> bytes:
     return log[:at] + bytes([log[at] ^ 1]) + log[at + 1 :]
 
 
-AHEAD = "its database (member/snap/db) is ahead of its log: expected entry "
+AHEAD = "Its database (member/snap/db) is ahead of its WAL: expected entry "
 
 DAMAGES: dict[str, tuple[str, Callable[[bytes], bytes], list[str]]] = {
     "corrupt-database": (
         "db",
         lambda db: bytes(8192) + db[8192:],
-        ["the database cannot be read: expected a bbolt meta page, found none"],
+        ["The database cannot be read: expected a bbolt meta page, found none"],
     ),
     "truncated-database": (
         "db",
         lambda db: db[: len(db) // 2],
-        ["the database cannot be read: expected page ", ", found the end of the file"],
+        ["The database cannot be read: expected page ", ", found the end of the file"],
     ),
     "corrupt-log": (
         "log",
         _flipped,
-        [".wal: at byte ", ": expected a whole record, found a record with the checksum "],
+        [".wal: at byte ", ": expected a complete record, found a record with the checksum "],
     ),
     "truncated-log": ("log", lambda log: log[:4096], [AHEAD]),
     "database-ahead-of-log": ("log", lambda log: _cut_behind_entry(log, 20), [AHEAD]),
@@ -154,10 +160,10 @@ def test_one_of_three_is_damaged(lab3: Lab, tmp_path: Path, damage: str) -> None
     kind, change, says = DAMAGES[damage]
     writes = whole(lab3)
     _change(lab3, kind, change)
-    refused(lab3, "restartable", ["etcd-1.example.com: systemctl start etcd", "do not start etcd on this data", *says])
+    refused(lab3, "restartable", [start_advice("etcd-1"), "Do not start etcd on this data", *says])
     start(lab3, LOST)
     lab3.wait_healthy(LOST)
-    refused(lab3, "degraded", ["do not start etcd on this data", "etcd-0.example.com: {…, lost: true}", *says])
+    refused(lab3, "degraded", ["Do not start etcd on this data", "set `lost: true` for etcd-0.example.com", *says])
     done = run(lab3, inventory=declared_lost(lab3, ["etcd-0"], tmp_path / "i.yaml"))
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_never_forced(done)
@@ -172,7 +178,7 @@ def test_the_database_is_ahead_of_the_commit_index(lab3: Lab) -> None:
     _change(lab3, "log", lambda log: _cut_behind_entry(log, 1))
     done = run(lab3)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    ahead = re.search(r"is ahead of its commit index on disk \((\d+) to (\d+)\)", done.output)
+    ahead = re.search(r"is at index (\d+), ahead of its commit index (\d+)", done.flat)
     assert ahead, done.output
     assert int(ahead[1]) > int(ahead[2])
     assert_whole(lab3, writes)
@@ -183,7 +189,7 @@ def test_a_database_without_a_log(lab3: Lab) -> None:
     broken(lab3, LOST, "destroyed")
     _stop_all(lab3)
     lab3.run("etcd-0", f"mv {lab3.record.spec.data_dir}/member/wal /root/")
-    says = ["etcd-0.example.com: its data is without a log", "restore the cluster from a snapshot"]
+    says = ["etcd-0.example.com: Its data has no WAL", "restore the cluster from a snapshot"]
     refused(lab3, "unproven", says)
 
 
@@ -219,7 +225,7 @@ def test_only_a_learner_has_data(lab3: Lab) -> None:
     _add_learner(lab3)
     stop(lab3, ["etcd-2"])
     empty(lab3, ["etcd-0", "etcd-1"])
-    says = ["etcd-2.example.com cannot be the survivor: it is a learner", "restore from a snapshot"]
+    says = ["etcd-2.example.com cannot be the survivor. It is a learner", "Restore the cluster from a snapshot"]
     refused(lab3, "unproven", says)
 
 
@@ -251,5 +257,5 @@ def test_only_a_removed_member_has_data(lab3: Lab) -> None:
     show = "systemctl show --property=ActiveState --value etcd"
     wait.until(lambda: lab3.run("etcd-2", show).stdout.strip() == "inactive", "etcd-2 has ended", 30)
     empty(lab3, ["etcd-0", "etcd-1"])
-    says = ["etcd-2.example.com cannot be the survivor: it is not in its own member list (it was removed)"]
-    refused(lab3, "unproven", [*says, "restore from a snapshot"])
+    says = ["etcd-2.example.com cannot be the survivor. It was removed and is not in its own member list"]
+    refused(lab3, "unproven", [*says, "Restore the cluster from a snapshot"])

@@ -27,12 +27,12 @@ def test_users_and_roles_after_the_loss(lab3: Lab) -> None:
         return writes
 
     state(lab3, "users-lost", make)
-    says = ["etcd-0.example.com: etcd's users and roles are switched on", "recover by hand"]
+    says = ["etcd-0.example.com: etcd authentication is enabled", "recover it by hand"]
     refused(lab3, "unproven", says)
 
 
 @pytest.mark.full
 def test_users_and_roles_while_a_quorum_answers(lab3: Lab) -> None:
     users_on(lab3)
-    says = ["users and roles are switched on: Error: etcdserver: permission denied", "auth disable"]
+    says = ["authentication is enabled (Error: etcdserver: permission denied", "auth disable"]
     refused(lab3, "unproven", says)
