@@ -1,6 +1,6 @@
-"""Clients that write through the living members all the time, and write down every acknowledgement and every error.
+"""Clients that write continuously through the running members, and record every acknowledgement and error.
 
-What they may see is what a leader change shows, and nothing else: `unlike_a_leader_change`.
+The only acceptable errors are those of a leader change: see `unexpected_errors`.
 """
 
 from __future__ import annotations
@@ -16,35 +16,37 @@ from lab.errors import LabError
 from lab.spec import Host
 
 PAUSE = 0.02
-"""Seconds between two writes of a client: the hosts share the processors with the recovery."""
+"""Seconds between a client's writes. The hosts share the CPU with the recovery."""
 TIMEOUT = 12.0
-"""Seconds: longer than etcd's own patience with a write (5 s and two election timeouts of 2.5 s)."""
+"""Seconds. This exceeds etcd's own request timeout (5 s plus two election timeouts of 2.5 s)."""
 LEADER_CHANGE = (
     "etcdserver: leader changed",
     "etcdserver: no leader",
     "etcdserver: request timed out, possibly due to previous leader failure",
     "etcdserver: request timed out",
 )
-"""What etcd says to a client while a leader is missing (api/v3rpc/rpctypes)."""
-IN_A_ROW = 7.5
-"""Seconds from the first to the last error about one leader change: three election timeouts of 2.5 s."""
+"""The errors that etcd returns while it has no leader (api/v3rpc/rpctypes)."""
+LEADER_CHANGE_SECONDS = 7.5
+"""The longest time from the first to the last error of one leader change: three election timeouts of 2.5 s."""
 
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """One write of a key that nobody else writes; times by this machine's steady clock; `revision` None: an error."""
+    """One write to a key that no other client writes."""
 
     key: str
     value: str
     began: float
+    """On this machine's monotonic clock, like `ended`."""
     ended: float
     endpoint: str
     revision: int | None
+    """None if the write failed."""
     error: str = ""
 
 
 class SteadyLoad:
-    """So many clients for each of the hosts, from `with` to its end; a client keeps to its member."""
+    """Runs `each` clients per host for the duration of a `with` block. Each client uses only one member."""
 
     def __init__(self, lab: Lab, hosts: Sequence[str | Host], each: int = 2) -> None:
         self._stop = threading.Event()
@@ -52,9 +54,9 @@ class SteadyLoad:
         self._threads: list[threading.Thread] = []
         for host in map(lab.host, hosts):
             for number in range(each):
-                kept: list[Put] = []
-                self._puts.append(kept)
-                arguments = (lab.client(host, TIMEOUT), f"/steady/{host.short}-{number}", kept)
+                puts: list[Put] = []
+                self._puts.append(puts)
+                arguments = (lab.client(host, TIMEOUT), f"/steady/{host.short}-{number}", puts)
                 self._threads.append(threading.Thread(target=self._write, args=arguments))
 
     def __enter__(self) -> SteadyLoad:
@@ -70,11 +72,11 @@ class SteadyLoad:
 
     @property
     def puts(self) -> list[Put]:
-        """Every write so far, in the order of their ends."""
+        """All writes so far, in the order in which they ended."""
         return sorted((one for each in self._puts for one in each.copy()), key=lambda one: one.ended)
 
     def wait_for(self, more: int) -> None:
-        """Until every client has had so many more writes acknowledged."""
+        """Wait until every client has had `more` further writes acknowledged."""
         counts = [self._acknowledged(each) + more for each in self._puts]
 
         def reached() -> bool:
@@ -100,19 +102,19 @@ class SteadyLoad:
 
 
 def errors(puts: Iterable[Put]) -> list[Put]:
-    """The writes that were not acknowledged."""
+    """Return the writes that were not acknowledged."""
     return [one for one in puts if one.revision is None]
 
 
-def unlike_a_leader_change(puts: Iterable[Put]) -> list[str]:
-    """The errors that no change of the leader explains, in words: of another kind, or for too long in a row."""
+def unexpected_errors(puts: Iterable[Put]) -> list[str]:
+    """Describe the errors that a leader change does not explain, because of their kind or their duration."""
     failed = errors(puts)
     found = [f"{one.endpoint}: {one.error}" for one in failed if not any(kind in one.error for kind in LEADER_CHANGE)]
-    if failed and (last := max(one.ended for one in failed) - min(one.ended for one in failed)) > IN_A_ROW:
-        found.append(f"errors over {last:.1f} s, {IN_A_ROW} s are a leader change")
+    if failed and (last := max(one.ended for one in failed) - min(one.ended for one in failed)) > LEADER_CHANGE_SECONDS:
+        found.append(f"errors over {last:.1f} s, but a leader change explains only {LEADER_CHANGE_SECONDS} s")
     return found
 
 
 def longest_wait(puts: Iterable[Put]) -> float:
-    """How long the slowest acknowledged write took, in seconds."""
+    """Return the duration of the slowest acknowledged write, in seconds."""
     return max((one.ended - one.began for one in puts if one.revision is not None), default=0.0)

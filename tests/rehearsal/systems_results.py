@@ -1,12 +1,11 @@
-"""What the cells of the systems came to, and what a recovery took in each: reports/systems.md is made of it.
+"""Record the results and timings of `tox -e systems`, and write reports/systems.md from them.
 
-A cell is a topology, an etcd, and a way to lose quorum; besides them there are tests marked `system("…")`, each a row that
-is made on the topologies where it makes sense. REQUORUM_SYSTEMS names the file; one line each, at once.
+A cell is one combination of topology, etcd version and kind of loss. Each test marked `system("...")` adds a row to a
+second table. Results are appended to the file named by REQUORUM_SYSTEMS, one line each.
 
-The seconds of a cell are those of the runbook's runs without the platform's own restarts: those in which systemd, docker or
-the node service ends a process, or starts one until it is ready (an etcd by itself elects within 2.5 to 5 s, as chance has
-it). They are held against the external cell of the same etcd and loss. A ratio counts only where both were made alone:
-cells that run side by side wait for each other's processors.
+A cell's time is the duration of its runbook runs, minus the time that systemd, Docker or the node service takes to stop
+a process or to start one until it is ready. (A lone etcd needs a random 2.5 to 5 s to elect itself.) It is compared
+with the external topology for the same etcd and loss, but only if both ran alone: parallel tests compete for the CPU.
 """
 
 from __future__ import annotations
@@ -31,35 +30,36 @@ from tests.rehearsal.runbook_runs import PROJECT, Done
 
 FILE = os.environ.get("REQUORUM_SYSTEMS", "")
 TABLE = PROJECT / "reports/systems.md"
-TWIN = "external"
-TOPOLOGIES = (TWIN, "colocated", "container", "static-pod")
+BASELINE = "external"
+TOPOLOGIES = (BASELINE, "colocated", "container", "static-pod")
 RELEASES = {"bullseye": "3.3.25", "bookworm": "3.4.23", "trixie": "3.5.16"}
-"""Each with its etcd."""
+"""The etcd version of each Debian release."""
 RATIO = 1.3
-LOSSES = {"empty": "back empty", "later": "silent, later back"}
+LOSSES = {"empty": "back empty", "later": "unreachable, back later"}
 RESTARTING = ("test_restart_api", "test_restart_controllers", "test_restore_probe")
-"""The beginnings of the steps that restart, prove, and do nothing else."""
+"""Name prefixes of the steps that only restart something and verify it."""
 RESTART = re.compile(r"systemctl (start|stop|restart) |mv \S*/etcd\.yaml ")
-"""How the changes of other steps begin that have etcd ended or started."""
+"""Matches the description of a change that stops or starts etcd, in any other step."""
 
 
 @dataclass(frozen=True, slots=True)
-class Made:
-    """What was made once: a cell (`row` is a key of LOSSES), or one test of a row besides; `why` is empty where it passed.
-
-    `seconds` of the runbook's runs, `platform` those of the restarts: of a cell alone. `alone`: no other process of these tests
-    was there.
-    """
+class Result:
+    """The result of one run of a cell or of a test marked `system`."""
 
     topology: str
     etcd: str
     row: str
+    """A key of LOSSES for a cell, otherwise the name in the test's `system` marker."""
     why: str
+    """The first line of the failure; empty if the test passed."""
     at: str
     commit: str
     alone: bool
+    """No other test process was running."""
     seconds: float = 0.0
+    """The duration of the runbook's runs. Measured only for cells."""
     platform: float = 0.0
+    """The part of `seconds` that was spent in restarts."""
 
 
 @dataclass(slots=True)
@@ -68,14 +68,14 @@ class _Clock:
     platform: float = 0.0
 
     def count(self, done: Done) -> Done:
-        """A run of the runbook belongs to the cell."""
+        """Add a run of the runbook to the cell's time, and return it."""
         self.seconds += done.seconds
-        self.platform += restarts(Journal(done.journal))
+        self.platform += restart_seconds(Journal(done.journal))
         return done
 
 
-def restarts(journal: Journal) -> float:
-    """The seconds of the platform's own restarts in a run."""
+def restart_seconds(journal: Journal) -> float:
+    """Return how many seconds a run spent in restarts."""
     began: dict[str, datetime] = {}
     found = 0.0
     for entry in journal.entries():
@@ -93,7 +93,7 @@ def restarts(journal: Journal) -> float:
 
 @contextmanager
 def cell(lab: Lab, loss: str) -> Iterator[Callable[[Done], Done]]:
-    """Write down what becomes of a cell; gives a function that counts a run of the runbook."""
+    """Record the result of a cell. Yields a function that adds a run of the runbook to the cell's time."""
     clock = _Clock()
     try:
         yield clock.count
@@ -104,130 +104,132 @@ def cell(lab: Lab, loss: str) -> Iterator[Callable[[Done], Done]]:
 
 
 def etcd_of(spec: Spec) -> str:
-    """The version of etcd on the hosts of a lab: Debian's, or that of its own."""
+    """Return the etcd version on a lab's hosts: Debian's, unless the lab has its own binaries."""
     if not spec.etcd:
         return RELEASES[spec.release]
-    said = subprocess.run([f"{spec.etcd}/etcd", "--version"], capture_output=True, text=True, check=True).stdout
-    return said.split()[2]
+    output = subprocess.run([f"{spec.etcd}/etcd", "--version"], capture_output=True, text=True, check=True).stdout
+    return output.split()[2]
 
 
 def record(spec: Spec, row: str, why: str, seconds: float = 0.0, platform: float = 0.0) -> None:
-    """Write down what was made on a lab of this shape, and the table anew; of `why`, what failed, the first line."""
+    """Append a result and rewrite the table. `why` is the failure, or empty if the test passed."""
     if not FILE:
         return
     at = datetime.now(timezone.utc).isoformat(timespec="seconds")
-    made = Made(
-        spec.topology, etcd_of(spec), row, why.partition("\n")[0], at, commit(), not side_by_side(),
+    result = Result(
+        spec.topology, etcd_of(spec), row, why.partition("\n")[0], at, commit(), not is_parallel(),
         round(seconds, 1), round(platform, 1),
     )  # fmt: skip
     Path(FILE).parent.mkdir(parents=True, exist_ok=True)
     with open(FILE, "ab") as stream:
-        stream.write(f"{json.dumps(asdict(made))}\n".encode())  # at once: several processes append
+        stream.write(f"{json.dumps(asdict(result))}\n".encode())  # one write, because several processes append
     write_table()
 
 
-def side_by_side() -> bool:
-    """This process is one of several (pytest-xdist)."""
+def is_parallel() -> bool:
+    """Return whether this process is a pytest-xdist worker."""
     return "PYTEST_XDIST_WORKER" in os.environ
 
 
 def too_slow() -> list[str]:
-    """The cells made alone that took more than RATIO times as long as their external twins, in words."""
-    made, found = results(), []
+    """Describe the cells that ran alone and took more than RATIO times as long as the external topology."""
+    runs, found = results(), []
     for topology in TOPOLOGIES:
-        for etcd, loss in sorted({(one.etcd, one.row) for one in made if one.row in LOSSES}):
-            ratio = _ratio(*(_of(made, one, etcd, loss) for one in (topology, TWIN)))
+        for etcd, loss in sorted({(one.etcd, one.row) for one in runs if one.row in LOSSES}):
+            ratio = _ratio(*(_select(runs, one, etcd, loss) for one in (topology, BASELINE)))
             if ratio is not None and ratio > RATIO:
-                found.append(f"{topology}, {etcd}, {LOSSES[loss]}: {ratio:.2f} × {TWIN}, limit {RATIO}")
+                found.append(f"{topology}, {etcd}, {LOSSES[loss]}: {ratio:.2f} × {BASELINE}, limit {RATIO}")
     return found
 
 
-def results() -> list[Made]:
-    """All that was made."""
+def results() -> list[Result]:
+    """Return all recorded results."""
     if not FILE or not Path(FILE).exists():
         return []
-    return [Made(**json.loads(line)) for line in Path(FILE).read_text(encoding="utf-8").splitlines()]
+    return [Result(**json.loads(line)) for line in Path(FILE).read_text(encoding="utf-8").splitlines()]
 
 
-def _of(made: Iterable[Made], topology: str, etcd: str, row: str) -> list[Made]:
-    return [one for one in made if (one.topology, one.etcd, one.row) == (topology, etcd, row)]
+def _select(runs: Iterable[Result], topology: str, etcd: str, row: str) -> list[Result]:
+    return [one for one in runs if (one.topology, one.etcd, one.row) == (topology, etcd, row)]
 
 
-def _generations(made: Iterable[Made]) -> list[str]:
-    return sorted({*RELEASES.values(), *(one.etcd for one in made)})
+def _versions(runs: Iterable[Result]) -> list[str]:
+    return sorted({*RELEASES.values(), *(one.etcd for one in runs)})
 
 
 def write_table() -> None:
-    """Write reports/systems.md from what was made so far."""
-    made = results()
-    failed = [f"- failed: {one.topology}, {one.etcd}, {_name(one)}: {one.why}" for one in made if one.why]
+    """Write reports/systems.md from the results so far."""
+    runs = results()
+    failed = [f"- failed: {one.topology}, {one.etcd}, {_name(one)}: {one.why}" for one in runs if one.why]
     lines = [
-        "# The systems",
+        "# Results by topology and etcd version",
         "",
-        "Written by `tox -e systems`. Quorum is lost on real hosts (two of three), the runbook takes it back, every",
-        "acknowledged write is there, every member survives a restart and all hosts a reboot: *passed/made*. Of cells that were",
-        "made one after the other (side by side they wait for each other) also the seconds of the runbook without the platform's",
-        "own restarts (those in which systemd, docker or the node service ends or starts a process), median, and their ratio to",
-        f"the external cell; above {RATIO} it fails.",
+        "Written by `tox -e systems`. In each cell, two of three hosts are lost and the runbook recovers the cluster. A cell",
+        "passes if no acknowledged write is missing and the cluster survives a restart of each member and a reboot of all",
+        "hosts. Counts are *passed/run*. Cells that ran alone also show the runbook's median duration and its ratio to the",
+        f"external topology. A ratio above {RATIO} fails. Durations exclude the time that systemd, Docker or the node service",
+        "takes to stop or start a process.",
         "",
-        f"**{len(made) - len(failed)} of {len(made)} passed**, {min(one.at for one in made)} to {max(one.at for one in made)}, "
-        f"commit {', '.join(dict.fromkeys(one.commit for one in made))}.",
+        f"**{len(runs) - len(failed)} of {len(runs)} passed**, {min(one.at for one in runs)} to {max(one.at for one in runs)}, "
+        f"commit {', '.join(dict.fromkeys(one.commit for one in runs))}.",
         "",
         f"| topology | etcd | {' | '.join(LOSSES.values())} |",
         f"|---|---|{'---|' * len(LOSSES)}",
     ]
     for topology in TOPOLOGIES:
-        for etcd in _generations(made):
-            pairs = [[_of(made, one, etcd, loss) for one in (topology, TWIN)] for loss in LOSSES]
-            lines.append(f"| {topology} | {etcd} | {' | '.join(_told(*pair) for pair in pairs)} |")
-    lines += _besides(made)
+        for etcd in _versions(runs):
+            pairs = [[_select(runs, one, etcd, loss) for one in (topology, BASELINE)] for loss in LOSSES]
+            lines.append(f"| {topology} | {etcd} | {' | '.join(_format_cell(*pair) for pair in pairs)} |")
+    lines += _scenario_table(runs)
     write_atomically(TABLE, "\n".join([*lines, *([""] if failed else []), *failed]) + "\n")
 
 
-def _besides(made: Sequence[Made]) -> list[str]:
-    rows = sorted({one.row for one in made} - set(LOSSES))
+def _scenario_table(runs: Sequence[Result]) -> list[str]:
+    rows = sorted({one.row for one in runs} - set(LOSSES))
     if not rows:
         return []
     lines = [
         "",
-        "Besides, on the topologies where it makes sense: each is a recovery with its proof, *etcd passed/made*.",
+        "Other scenarios, on the topologies to which they apply. Each is a verified recovery: *etcd version, passed/run*.",
         "",
-        f"| besides | {' | '.join(TOPOLOGIES)} |",
+        f"| scenario | {' | '.join(TOPOLOGIES)} |",
         f"|---|{'---|' * len(TOPOLOGIES)}",
     ]
     for row in rows:
-        there = [
-            ", ".join(f"{etcd} {_passed(found)}" for etcd in _generations(made) if (found := _of(made, one, etcd, row)))
+        columns = [
+            ", ".join(
+                f"{etcd} {_passed(found)}" for etcd in _versions(runs) if (found := _select(runs, one, etcd, row))
+            )
             for one in TOPOLOGIES
         ]
-        lines.append(f"| {row} | {' | '.join(words or '–' for words in there)} |")
+        lines.append(f"| {row} | {' | '.join(text or '–' for text in columns)} |")
     return lines
 
 
-def _name(one: Made) -> str:
+def _name(one: Result) -> str:
     return LOSSES.get(one.row, one.row)
 
 
-def _passed(made: Sequence[Made]) -> str:
-    return f"{sum(not one.why for one in made)}/{len(made)}"
+def _passed(runs: Sequence[Result]) -> str:
+    return f"{sum(not one.why for one in runs)}/{len(runs)}"
 
 
-def _told(made: Sequence[Made], twins: Sequence[Made]) -> str:
-    if not made:
-        return "not made"
-    words = _passed(made)
-    if (ratio := _ratio(made, twins)) is not None:
-        words += f", {_median(made):.0f} s, {ratio:.2f}" + (f" (limit {RATIO})" if ratio > RATIO else "")
-    return words
+def _format_cell(runs: Sequence[Result], baseline: Sequence[Result]) -> str:
+    if not runs:
+        return "not run"
+    text = _passed(runs)
+    if (ratio := _ratio(runs, baseline)) is not None:
+        text += f", {_median(runs):.0f} s, {ratio:.2f}" + (f" (limit {RATIO})" if ratio > RATIO else "")
+    return text
 
 
-def _ratio(made: Sequence[Made], twins: Sequence[Made]) -> float | None:
-    """How much longer cells took than their twins; None where none of either passed."""
-    own, others = _median(made), _median(twins)
+def _ratio(runs: Sequence[Result], baseline: Sequence[Result]) -> float | None:
+    """Return the ratio of the median times; None if either side has no timed run that passed."""
+    own, others = _median(runs), _median(baseline)
     return own / others if own and others else None
 
 
-def _median(cells: Sequence[Made]) -> float:
-    """Of those that were made alone, and passed; 0 where there is none."""
+def _median(cells: Sequence[Result]) -> float:
+    """Return the median time of the cells that ran alone and passed; 0 if there are none."""
     own = sorted(one.seconds - one.platform for one in cells if one.alone and not one.why)
     return own[len(own) // 2] if own else 0.0

@@ -1,4 +1,4 @@
-"""What looks changes nothing: no file, no process, no member, whatever state the cluster is in."""
+"""Read-only modes and refused runs change no file, process or member, in any state of the cluster."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.runbook_runs import Done, assert_told, broken, chance, folders, run
 from tests.rehearsal.test_stale_members import advised_start
 
-LOOKS = (("--preconditions",), ("--plan",), ("checks/",), ("--collect-only", "-q"))
-"""The ways to look, each with its arguments."""
+READ_ONLY_MODES = (("--preconditions",), ("--plan",), ("checks/",), ("--collect-only", "-q"))
+"""The arguments of each read-only mode."""
 
 
 def lost_hosts(lab: Lab) -> list[str]:
-    """Two hosts drawn by chance, the same for all tests, which share the broken states."""
+    """Return two random hosts. All tests get the same ones, so they can share the broken states."""
     return sorted(chance("lost", 3).sample([host.short for host in lab.hosts], 2))
 
 
@@ -31,7 +31,7 @@ def _lost(lab: Lab, folder: Path) -> None:
     broken(lab, lost_hosts(lab), "destroyed")
 
 
-def _deaf(lab: Lab, folder: Path) -> None:
+def _survivor_rebooted(lab: Lab, folder: Path) -> None:
     broken(lab, lost_hosts(lab), "destroyed", reboot_survivor=True)
 
 
@@ -44,7 +44,7 @@ def _unproven(lab: Lab, folder: Path) -> None:
 
 
 def _forced(lab: Lab, folder: Path) -> None:
-    """The survivor was forced, still is, and the run was killed there."""
+    """Kill a run while the survivor is running with --force-new-cluster."""
 
     def forced(entries: list[Entry]) -> bool:
         ended = (entry.record for entry in entries if isinstance(entry.record, StepEnded))
@@ -55,7 +55,7 @@ def _forced(lab: Lab, folder: Path) -> None:
 
 
 def _unfinished(lab: Lab, folder: Path) -> None:
-    """The run was killed when the first of two hosts was about to be started as a learner."""
+    """Kill a run just before it starts the first of two hosts as a learner."""
     _lost(lab, folder)
     stopped(lab, "kill-group", Point("test_join", 3).reached, output=folder / "killed")
 
@@ -63,28 +63,28 @@ def _unfinished(lab: Lab, folder: Path) -> None:
 STATES: dict[str, tuple[Callable[[Lab, Path], None], str]] = {
     "healthy": (_healthy, "healthy"),
     "lost": (_lost, "lost"),
-    "deaf": (_deaf, "lost"),
+    "survivor rebooted": (_survivor_rebooted, "lost"),
     "restartable": (_restartable, "restartable"),
     "unproven": (_unproven, "unproven"),
     "forced": (_forced, "unfinished"),
     "unfinished": (_unfinished, "unfinished"),
 }
-"""Name → how the lab gets there, and the verdict on it."""
+"""For each state, the function that creates it and the expected verdict."""
 
 SAMPLE = {"lost", *chance("nothing is changed").sample(sorted(STATES.keys() - {"lost"}), 1)}
-"""What CI runs of them."""
+"""The states that CI runs."""
 
 
-def assert_looked(done: Done, verdict: str, look: tuple[str, ...]) -> None:
+def assert_read_only_result(done: Done, verdict: str, mode: tuple[str, ...]) -> None:
     assert "Traceback" not in done.output, done.output
     assert verdict in done.output, done.output
-    if look[0] == "--collect-only":
+    if mode[0] == "--collect-only":
         assert done.exit == 0, done.output
         assert done.folder is None
         return
-    well = verdict == "healthy" or (look[0] != "checks/" and verdict in ("lost", "unfinished"))
-    refused = 1 if look[0] == "checks/" else 6
-    assert done.exit == (0 if well else refused), done.output
+    passes = verdict == "healthy" or (mode[0] != "checks/" and verdict in ("lost", "unfinished"))
+    refused = 1 if mode[0] == "checks/" else 6
+    assert done.exit == (0 if passes else refused), done.output
     assert done.summary["verdict"] == verdict
     assert done.summary["changes_made"] == 0
     assert "Nothing was changed." in done.flat, done.output
@@ -94,37 +94,37 @@ def assert_looked(done: Done, verdict: str, look: tuple[str, ...]) -> None:
 @pytest.mark.parametrize(
     "state", [pytest.param(one, marks=[] if one in SAMPLE else pytest.mark.full) for one in STATES]
 )
-def test_looking_changes_nothing(lab3: Lab, tmp_path: Path, state: str) -> None:
-    bring, verdict = STATES[state]
-    bring(lab3, tmp_path)
+def test_read_only_modes_change_nothing(lab3: Lab, tmp_path: Path, state: str) -> None:
+    prepare, verdict = STATES[state]
+    prepare(lab3, tmp_path)
     before = lab3.checksums()
-    for look in LOOKS:
-        done = run(lab3, *look)
-        assert checksums.changes(before, lab3.checksums()) == [], look
-        assert_looked(done, verdict, look)
+    for mode in READ_ONLY_MODES:
+        done = run(lab3, *mode)
+        assert checksums.changes(before, lab3.checksums()) == [], mode
+        assert_read_only_result(done, verdict, mode)
 
 
 def test_a_healthy_cluster_is_left_alone(lab3: Lab) -> None:
     before = lab3.checksums()
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    said = ["3 of 3 members are healthy. There is nothing to do. Nothing was changed."]
-    assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=said)
+    says = ["3 of 3 members are healthy. There is nothing to do. Nothing was changed."]
+    assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=says)
     assert done.summary["changes_made"] == 0
 
 
-def test_silent_hosts_that_nobody_gave_up_prove_nothing(lab3: Lab) -> None:
+def test_unreachable_hosts_that_are_not_declared_lost_are_refused(lab3: Lab) -> None:
     _, lost = broken(lab3, lost_hosts(lab3), "dead"), lost_hosts(lab3)
     before = lab3.checksums()
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    write = [f"set `lost: true` for {lab3.host(one).name} in the inventory" for one in lost]
-    says = [*write, "[host-not-declared-lost]", "The member may be running.", "Nothing was changed."]
+    advice = [f"set `lost: true` for {lab3.host(one).name} in the inventory" for one in lost]
+    says = [*advice, "[host-not-declared-lost]", "The member may be running.", "Nothing was changed."]
     assert_told(done, exit=6, outcome="refused", verdict="unproven", says=says)
 
 
 @pytest.mark.parametrize(("how", "start"), [("stopped", "systemctl start etcd"), ("masked", "systemctl unmask etcd")])
-def test_members_that_could_be_started_are_named(lab3: Lab, how: str, start: str) -> None:
+def test_members_that_could_be_started_are_listed(lab3: Lab, how: str, start: str) -> None:
     broken(lab3, lost_hosts(lab3), how)
     before, runs = lab3.checksums(), folders(lab3)
     done = run(lab3)
@@ -134,7 +134,7 @@ def test_members_that_could_be_started_are_named(lab3: Lab, how: str, start: str
     for one in lost_hosts(lab3):
         assert advised_start(done, one).startswith(start), done.output
     assert len(folders(lab3) - runs) == 1
-    assert "chown" not in done.output, "a masked unit does not say whose the data is"
-    for one in lost_hosts(lab3):  # what it said helps
+    assert "chown" not in done.output, "a masked unit does not show which user should own the data"
+    for one in lost_hosts(lab3):  # the advice works
         lab3.run(one, "systemctl unmask etcd && systemctl start etcd")
     lab3.wait_healthy()

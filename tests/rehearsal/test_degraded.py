@@ -1,4 +1,4 @@
-"""A quorum answers and a member is gone: it is removed and taken in again while clients write, and no write fails."""
+"""The cluster has quorum but has lost a member. It is removed and added again under load, and no write fails."""
 
 from __future__ import annotations
 
@@ -28,62 +28,65 @@ from tests.rehearsal.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unlike_a_leader_change
+from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unexpected_errors
 
 Labs = Callable[..., Lab]
 
 IMAGE = f"/{images.FIRST_IN_PATH}"
-"""What lies here comes first in a container of etcd."""
-OF_3_3 = '#!/bin/sh\nETCDCTL_API="${ETCDCTL_API:-2}" exec /usr/bin/etcdctl "$@"\n'
-"""An etcdctl whose `cluster-health` wants every member healthy: Debian's own, where the lab's answers as 3.2's does."""
-SLOW = """#!/bin/sh
+"""This directory comes first in the PATH of etcd's container."""
+ETCDCTL_3_3 = '#!/bin/sh\nETCDCTL_API="${ETCDCTL_API:-2}" exec /usr/bin/etcdctl "$@"\n'
+"""Debian's etcdctl, whose `cluster-health` fails unless every member is healthy. The lab's default behaves like 3.2."""
+SLOW_ETCD = """#!/bin/sh
 trap 'exit 143' TERM
 [ -d /var/lib/etcd/member ] || { sleep 60 & wait $!; }
 exec /usr/bin/etcd "$@"
 """
 """An etcd whose first start takes longer than three probes."""
 UNAUTHORIZED = "error: unable to upgrade connection: Unauthorized"
-NO_EXEC = f"""#!/bin/sh
+OC_WITHOUT_EXEC = f"""#!/bin/sh
 case " $* " in *" exec "*) echo '{UNAUTHORIZED}' >&2; exit 1;; esac
 exec /usr/local/bin/oc.real "$@"
 """
-"""An `oc` that does all but `exec`."""
-KILLED = f"journalctl -u {pods.UNIT} -o cat --no-pager | grep 'Killing container k8s_etcd_' | grep -c 'failed liveness probe'"
+"""An `oc` in which only `exec` fails."""
+COUNT_PROBE_KILLS = (
+    f"journalctl -u {pods.UNIT} -o cat --no-pager"
+    " | grep 'Killing container k8s_etcd_' | grep -c 'failed liveness probe'"
+)
 
 
 def term(lab: Lab, host: str) -> int:
-    """The Raft term: another one means that there was an election."""
+    """Return the Raft term. A new term means that there was an election."""
     status = json.loads(lab.etcdctl(host, "endpoint status -w json").stdout)
     return int(status[0]["Status"]["raftTerm"])
 
 
 def follower(lab: Lab) -> str:
-    """The short name of a host that does not lead, the last one."""
+    """Return the short name of the last host that is not the leader."""
     leader = lab.leader()
     return next(host.short for host in reversed(lab.hosts) if host != leader)
 
 
 def others(lab: Lab, gone: list[str]) -> list[str]:
-    """The short names of the hosts that are left."""
+    """Return the short names of the remaining hosts."""
     return [host.short for host in lab.hosts if host.short not in gone]
 
 
-class Undisturbed:
-    """A load on the members that are left, from before a loss on; during each run it must see nothing at all."""
+class Clients:
+    """A write load on the remaining members that starts before the loss. No run may disturb it."""
 
     def __init__(self, lab: Lab, gone: list[str]) -> None:
         self.lab, self.left = lab, others(lab, gone)
         self.load = SteadyLoad(lab, self.left)
 
     def lose(self, gone: list[str], how: str) -> None:
-        """Break hosts under load; what the clients see of it is what a leader change shows."""
+        """Break hosts under load, and assert that the clients see no more than a leader change."""
         self.lab.break_hosts(gone, how)
         self.lab.wait_healthy(self.left)
         self.load.wait_for(20)
-        assert unlike_a_leader_change(self.load.puts) == []
+        assert unexpected_errors(self.load.puts) == []
 
     def run(self, *arguments: str, verdict: str, inventory: Path | None = None, says: list[str]) -> Done:
-        """A run, while which no write failed; etcd's own elections apart, which nobody of us has caused."""
+        """Run the runbook and assert that no write fails, except during an election that etcd starts by itself."""
         before, began = term(self.lab, self.left[0]), time.monotonic()
         done = run(self.lab, *arguments, inventory=inventory)
         self.load.wait_for(20)
@@ -96,33 +99,33 @@ class Undisturbed:
         assert_told(done, exit=0, outcome="recovered", verdict=verdict, says=says)
         assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
         if elected:
-            assert unlike_a_leader_change(during) == []
+            assert unexpected_errors(during) == []
         else:
             assert failed == []
         return done
 
-    def assert_all_there(self, hosts: list[str] | None = None) -> None:
-        """The load has ended: every acknowledged write is on every member, with its revision; the members are equal."""
+    def assert_no_write_lost(self, hosts: list[str] | None = None) -> None:
+        """Assert that the members are equal and have every acknowledged write at its revision. Stop the load first."""
         wanted = [host.short for host in self.lab.hosts] if hosts is None else hosts
         self.lab.wait_healthy(wanted, within=15)
         acknowledged = [one for one in self.load.puts if one.revision is not None]
         assert len(acknowledged) > 200
         for host in wanted:
-            held = writer.read_all(self.lab, host)
+            stored = writer.read_all(self.lab, host)
             for one in acknowledged:
-                there = held.get(one.key.encode())
-                assert there is not None, f"{one} is lost on {host}"
-                assert (there.value.decode(), there.mod_revision) == (one.value, one.revision), one
+                found = stored.get(one.key.encode())
+                assert found is not None, f"{one} is lost on {host}"
+                assert (found.value.decode(), found.mod_revision) == (one.value, one.revision), one
         assert writer.differences(self.lab, wanted) == []
 
 
-def assert_untouched(lab: Lab, pids: dict[str, str]) -> None:
-    """The etcd of these hosts is the process that it was: nobody has restarted it."""
+def assert_not_restarted(lab: Lab, pids: dict[str, str]) -> None:
+    """Assert that etcd on these hosts still has the same process ID."""
     assert {host: lab.run(host, "pidof etcd").stdout for host in pids} == pids
 
 
 def processes(lab: Lab, hosts: list[str]) -> dict[str, str]:
-    """The process of etcd on each host."""
+    """Return etcd's process ID on each host."""
     return {host: lab.run(host, "pidof etcd").stdout for host in hosts}
 
 
@@ -143,37 +146,37 @@ def test_one_of_three_is_back_empty(labs: Labs, topology: str, release: str, rol
     if topology in ON_MASTERS:
         masters.wait_ready(lab)
     gone = [lab.leader().short if role == "leader" else follower(lab)]
-    clients = Undisturbed(lab, gone)
+    clients = Clients(lab, gone)
     with clients.load:
         clients.lose(gone, "destroyed")
         pids = processes(lab, clients.left)
         clients.run(verdict="degraded", says=["3 of 3 members"])
-    assert_untouched(lab, pids)
-    clients.assert_all_there()
+    assert_not_restarted(lab, pids)
+    clients.assert_no_write_lost()
     assert left_behind(lab) == []
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("role", ["follower", "leader"])
 @pytest.mark.parametrize("back", ["empty", "with its data"])
-def test_one_of_three_is_silent_and_back_later(labs: Labs, tmp_path: Path, role: str, back: str) -> None:
-    """Declared lost: it is removed, and fenced when it is back. What it still holds is told, kept, and backed up."""
+def test_one_of_three_is_unreachable_and_back_later(labs: Labs, tmp_path: Path, role: str, back: str) -> None:
+    """The lost member is removed, and fenced when it is back. Its old data is reported, moved aside and backed up."""
     lab = labs()
     gone = [lab.leader().short if role == "leader" else follower(lab)]
     inventory = declared_lost(lab, gone, tmp_path / "inventory.yaml")
-    clients = Undisturbed(lab, gone)
+    clients = Clients(lab, gone)
     with clients.load:
         clients.lose(gone, "dead")
         pids = processes(lab, clients.left)
-        said = f"2 of 3 members are healthy. Run the same command when {gone[0]} is back."
-        clients.run(verdict="degraded", inventory=inventory, says=[said])
+        awaited = f"2 of 3 members are healthy. Run the same command when {gone[0]} is back."
+        clients.run(verdict="degraded", inventory=inventory, says=[awaited])
         lab.boot(*gone, wipe=back == "empty")
         if back == "with its data":
             wait_state(lab, gone[0], "inactive")
-        told = ["It has stale data", "note     47", "No key differs"] if back == "with its data" else []
-        clients.run(verdict="unfinished", inventory=inventory, says=["3 of 3 members", *told])
-    assert_untouched(lab, pids)
-    clients.assert_all_there()
+        compared = ["It has stale data", "note     47", "No key differs"] if back == "with its data" else []
+        clients.run(verdict="unfinished", inventory=inventory, says=["3 of 3 members", *compared])
+    assert_not_restarted(lab, pids)
+    clients.assert_no_write_lost()
     assert left_behind(lab) == []
     if back == "with its data":
         assert lab.run(gone[0], "ls /var/lib/etcd/openshift-backup-requorum-*/1/member/snap/db").stdout
@@ -185,19 +188,19 @@ def test_one_of_three_is_silent_and_back_later(labs: Labs, tmp_path: Path, role:
 def test_two_of_five_are_back_empty(labs: Labs) -> None:
     lab = labs(members=5)
     gone = sorted([lab.leader().short, follower(lab)])
-    clients = Undisturbed(lab, gone)
+    clients = Clients(lab, gone)
     with clients.load:
         clients.lose(gone, "destroyed")
         pids = processes(lab, clients.left)
         clients.run(verdict="degraded", says=["5 of 5 members"])
-    assert_untouched(lab, pids)
-    clients.assert_all_there()
+    assert_not_restarted(lab, pids)
+    clients.assert_no_write_lost()
     assert left_behind(lab) == []
 
 
 @pytest.mark.full
 def test_one_of_three_is_back_empty_in_the_middle_of_an_upgrade(labs: Labs) -> None:
-    """etcd 3.4 leads, 3.3 follows: it panics where its log adds a learner, at each start, and the quorum would be gone."""
+    """etcd 3.4 leads and 3.3 follows. Adding a learner would make 3.3 panic at every start, and quorum would be lost."""
     old, new = (rootfs.build(release) / "usr/bin" for release in ("bullseye", "bookworm"))
     lab = labs(etcd=str(old))
     for host in ("etcd-0", "etcd-2"):
@@ -210,13 +213,13 @@ def test_one_of_three_is_back_empty_in_the_middle_of_an_upgrade(labs: Labs) -> N
     writes = broken(lab, ["etcd-2"], "destroyed")
     pids = processes(lab, ["etcd-0", "etcd-1"])
     assert_told(run(lab), exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_untouched(lab, pids)
+    assert_not_restarted(lab, pids)
     assert_whole(lab, writes)
     assert left_behind(lab) == []
 
 
 def urls_changed(done: Done, step: str) -> dict[str, list[str]]:
-    """The urls in the lines that a step took away and added, each behind its sign, on each host where it did so."""
+    """Return, for each host, the URLs that a step removed (prefix `-`) and added (prefix `+`)."""
     lines = {one.host: one.shown for one in changes(done) if one.step.startswith(step)}
     return {
         host: ["".join(found) for found in re.findall(r"^([-+]).*(https://\S+)", shown, re.MULTILINE)]
@@ -228,12 +231,12 @@ def urls_changed(done: Done, step: str) -> dict[str, list[str]]:
 @pytest.mark.full
 @pytest.mark.parametrize("arguments", [(), ("-n", "3")], ids=["", "-n 3"])
 def test_a_master_of_three_is_back_empty(labs: Labs, arguments: tuple[str, ...]) -> None:
-    """The masters that are left are edited and restarted one at a time, twice; etcd's own clients see nothing of it."""
+    """The remaining masters are edited and restarted one at a time, twice. etcd's direct clients are not affected."""
     lab = labs(topology="colocated")
     masters.wait_ready(lab)
     before = {host.short: lab.run(host, f"sha256sum {masters.CONFIG}").stdout for host in lab.hosts}
     gone = [lab.leader().short]
-    clients = Undisturbed(lab, gone)
+    clients = Clients(lab, gone)
     with clients.load:
         clients.lose(gone, "destroyed")
         pids = processes(lab, clients.left)
@@ -241,40 +244,40 @@ def test_a_master_of_three_is_back_empty(labs: Labs, arguments: tuple[str, ...])
     url = f"https://{lab.host(gone[0]).name}:2379"
     assert urls_changed(done, "test_master_remaining_members[") == {host.name: [f"-{url}"] for host in lab.hosts}
     assert urls_changed(done, "test_master_all_members[") == {host.name: [f"+{url}"] for host in lab.hosts}
-    assert_untouched(lab, pids)
-    clients.assert_all_there()
+    assert_not_restarted(lab, pids)
+    clients.assert_no_write_lost()
     assert left_behind(lab) == []
     assert {host.short: lab.run(host, f"sha256sum {masters.CONFIG}").stdout for host in lab.hosts} == before
     masters.wait_ready(lab, within=30)
 
 
 @pytest.mark.full
-def test_a_stopped_member_that_was_given_up(labs: Labs, tmp_path: Path) -> None:
-    """Its etcd was only stopped, and the member given up: with its data there it is started, and nothing is removed."""
+def test_a_stopped_member_that_was_declared_lost(labs: Labs, tmp_path: Path) -> None:
+    """The member still has its data. The run advises starting it, and removes nothing."""
     lab = labs()
     gone = [follower(lab)]
-    clients = Undisturbed(lab, gone)
+    clients = Clients(lab, gone)
     inventory = declared_lost(lab, gone, tmp_path / "inventory.yaml")
     with clients.load:
         lab.break_hosts(gone, "stopped")
         clients.load.wait_for(20)
         says = ["[member-stopped]", "has its data", "systemctl start etcd"]
-        refused(lab, "degraded", says, inventory=inventory, by_itself=["etcd revision"])  # clients write
+        refused(lab, "degraded", says, inventory=inventory, by_itself=["etcd revision"])  # clients are writing
         start(lab, gone)
         lab.wait_healthy()
     assert errors(clients.load.puts) == []
-    clients.assert_all_there()
+    clients.assert_no_write_lost()
 
 
-def strict(lab: Lab) -> None:
-    """The pods' probes want every member healthy from now on."""
+def make_probes_strict(lab: Lab) -> None:
+    """Make the pods' liveness probes fail unless every member is healthy."""
     for host in lab.hosts:
-        lab.run(host, f"cat > {IMAGE}/etcdctl", stdin=OF_3_3)
+        lab.run(host, f"cat > {IMAGE}/etcdctl", stdin=ETCDCTL_3_3)
 
 
 @pytest.mark.full
-def test_a_probe_that_wants_every_member_kills_nobody_while_a_host_joins(labs: Labs) -> None:
-    """Etcdctl of 3.3 or later: it has killed both voters before the run, and would again during a join that takes long."""
+def test_a_strict_probe_kills_no_member_while_a_host_joins(labs: Labs) -> None:
+    """With etcdctl 3.3 or later the probe kills both voters before the run, and would do so again during a slow join."""
     lab = labs(topology="static-pod")
     masters.wait_ready(lab)
     manifest = f"/{pods.FOLDER}/etcd.yaml"
@@ -283,13 +286,13 @@ def test_a_probe_that_wants_every_member_kills_nobody_while_a_host_joins(labs: L
     left = others(lab, [gone])
 
     def kills() -> dict[str, int]:
-        return {host: int(lab.run(host, KILLED, check=False).stdout) for host in left}
+        return {host: int(lab.run(host, COUNT_PROBE_KILLS, check=False).stdout) for host in left}
 
-    strict(lab)
-    lab.run(gone, f"cat > {IMAGE}/etcd && chmod +x {IMAGE}/etcd", stdin=SLOW)
+    make_probes_strict(lab)
+    lab.run(gone, f"cat > {IMAGE}/etcd && chmod +x {IMAGE}/etcd", stdin=SLOW_ETCD)
     lab.break_hosts([gone], "destroyed")
     wait.until(lambda: all(kills().values()), "the probe kills both voters", 90)
-    lab.wait_healthy(left, within=60)  # until the next time, in a minute
+    lab.wait_healthy(left, within=60)  # until the probe kills them again, a minute later
     already = kills()
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
@@ -302,10 +305,10 @@ def test_a_probe_that_wants_every_member_kills_nobody_while_a_host_joins(labs: L
 
 
 @pytest.mark.full
-def test_an_abort_returns_the_probes_that_were_taken_out(labs: Labs, tmp_path: Path) -> None:
-    """Somebody has removed the member already: until the joiner is added, the run has not passed the point of no return.
+def test_an_abort_restores_the_removed_probes(labs: Labs, tmp_path: Path) -> None:
+    """The member was removed manually, so the point of no return is not passed until the joiner is added.
 
-    What was removed stays fenced: its emptied etcd would found a cluster of its own.
+    The removed host stays fenced, because its empty etcd would bootstrap a new cluster.
     """
     lab = labs(topology="static-pod")
     masters.wait_ready(lab)
@@ -314,7 +317,7 @@ def test_an_abort_returns_the_probes_that_were_taken_out(labs: Labs, tmp_path: P
     lab.break_hosts([gone], "destroyed")
     lab.wait_healthy(left)
     remove_member(lab, gone)
-    strict(lab)
+    make_probes_strict(lab)
     before = lab.checksums()
     first = stopped(lab, "kill-group", Point("test_remove_member_probe", 2).reached, output=tmp_path / "first")
     assert "test_remove_member_probe" in first.journal.read_text(encoding="utf-8")
@@ -331,22 +334,22 @@ def test_an_abort_returns_the_probes_that_were_taken_out(labs: Labs, tmp_path: P
 
 @pytest.mark.full
 def test_oc_exec_fails_and_the_host_saves_the_snapshot(labs: Labs) -> None:
-    """A quorum answers, so the chapter's way is tried, of a member that lives; the report says that it was not that one."""
+    """With quorum, `oc exec` is tried first, on a running member. The report records the fallback."""
     lab = labs(topology="static-pod")
     masters.wait_ready(lab)
     writes, gone = written(lab), follower(lab)
     for host in lab.hosts:
-        lab.run(host, "cd /usr/local/bin && mv oc oc.real && cat > oc && chmod 755 oc", stdin=NO_EXEC)
+        lab.run(host, "cd /usr/local/bin && mv oc oc.real && cat > oc && chmod 755 oc", stdin=OC_WITHOUT_EXEC)
     lab.break_hosts([gone], "destroyed")
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_whole(lab, writes)
     assert left_behind(lab) == []
     (saver,) = [host for host in lab.hosts if lab.run(host, "ls /backup/*/saved-on-the-host.txt", check=False).stdout]
-    words = f"oc exec in the pod master-etcd-{saver.name} saved nothing ({UNAUTHORIZED}), so etcdctl was run on the host instead"
-    assert html.unescape(done.report.read_text(encoding="utf-8")).count(words) >= 2  # before and after
-    told = lab.run(saver, "cat /backup/*/saved-on-the-host.txt").stdout.splitlines()
-    assert told == [words, words]
+    note = f"oc exec in the pod master-etcd-{saver.name} saved nothing ({UNAUTHORIZED}), so etcdctl was run on the host instead"
+    assert html.unescape(done.report.read_text(encoding="utf-8")).count(note) >= 2  # before and after
+    notes = lab.run(saver, "cat /backup/*/saved-on-the-host.txt").stdout.splitlines()
+    assert notes == [note, note]
     (fetched,) = done.report.parent.glob(f"**/{saver.name}-snapshot-before.tar.gz")
     with tarfile.open(fetched) as archive:
         assert {"./snapshot.db", "./saved-on-the-host.txt"} <= set(archive.getnames())

@@ -1,4 +1,4 @@
-"""Three generations of etcd (Debian 11 to 13): quorum is lost, and the same command brings the cluster back."""
+"""Recovery behaviour that depends on the etcd version: 3.3, 3.4 and 3.5 (Debian 11 to 13)."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
 
 
 def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
-    """Each member by itself, then all hosts at once: what a force left on a start path would destroy the cluster."""
+    """Restart each member, then reboot all hosts at once. A leftover --force-new-cluster would destroy the cluster."""
     for host in lab.hosts:
         lab.run(host, "systemctl restart etcd")
         lab.wait_healthy()
@@ -65,14 +65,14 @@ def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
 
 @pytest.mark.full
 def test_the_unit_of_rhel_7(labs: Labs) -> None:
-    """Its ExecStart repeats three variables as flags, which etcd from 3.4 on refuses."""
+    """Its ExecStart repeats three variables as flags, which etcd 3.4 and later reject."""
     lab = labs(release="bullseye", exec_start="rhel", quoted=True)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     assert_recovered(lab, run(lab), writes)
     assert_survives_restarts(lab, writes)
 
 
-# Data of the v2 API
+# v2 data
 
 V2 = """
 . /etc/etcd/etcd.conf
@@ -95,8 +95,8 @@ def assert_v2_keys(lab: Lab) -> None:
 
 
 @pytest.mark.full
-def test_data_of_the_v2_api_alone(labs: Labs) -> None:
-    """To the v3 store nothing was ever written: this is no log that an emptied host makes when it starts."""
+def test_a_cluster_with_only_v2_data(labs: Labs) -> None:
+    """The v3 store was never written to. The survivor must not be mistaken for an emptied host that has started."""
     lab = labs(release="bullseye")
 
     def make() -> list[Write]:
@@ -111,23 +111,23 @@ def test_data_of_the_v2_api_alone(labs: Labs) -> None:
     assert_v2_keys(lab)
 
 
-# The way back
+# Rolling back a failed join
 
 
 def assert_forced_again(lab: Lab, done: Done, writes: list[Write], *says: str) -> None:
-    """The run has dropped the voter that does not answer, and ends with a cluster of one that takes writes."""
+    """Assert that the run dropped the failed voter and left a one-member cluster that accepts writes."""
     forced = (
         f"{SURVIVOR}.example.com was forced once more and accepts writes. {JOINER}.example.com is no longer a member"
     )
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=[TAKEN, forced, *says])
-    assert forces(done) == 2, "the recovery's own, and the way back"
+    assert forces(done) == 2, "one for the recovery and one for the rollback"
     assert_alone(lab, writes)
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("cause", [*CAUSES.values(), EACH_START_KILLED], ids=[*CAUSES, "each start is killed"])
 def test_a_voter_that_does_not_start(labs: Labs, tmp_path: Path, cause: Cause) -> None:
-    """etcd 3.3 has no learners: with the add the cluster of one has lost its quorum."""
+    """etcd 3.3 has no learners, so adding a member costs the one-member cluster its quorum."""
     lab = labs(release="bullseye")
     writes = lost(lab)
     cause.before(lab)
@@ -139,11 +139,11 @@ def test_a_voter_that_does_not_start(labs: Labs, tmp_path: Path, cause: Cause) -
 
 
 @pytest.mark.full
-def test_a_voter_that_does_not_start_beside_one_that_was_forced_by_hand(labs: Labs) -> None:
-    """As the chapter says: the run finds a cluster of one that takes writes, and leaves one behind where a join fails."""
+def test_a_voter_that_does_not_start_after_a_manual_force(labs: Labs) -> None:
+    """The operator followed the OpenShift 3.11 guide. A failed join must leave that one-member cluster writable."""
     lab = labs(release="bullseye")
     writes = written(lab)
-    empty(lab, LOST)  # without a loss of power: after one, a force by hand may cut a write off the log
+    empty(lab, LOST)  # no power loss: after one, a manual forced start can discard a write from the WAL
     force_by_hand(lab)
     spoil(lab)
     done = run(lab)
@@ -151,7 +151,7 @@ def test_a_voter_that_does_not_start_beside_one_that_was_forced_by_hand(labs: La
         f"{SURVIVOR}.example.com was forced once more and accepts writes. {JOINER}.example.com is no longer a member"
     )
     assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[TAKEN, forced])
-    assert forces(done) == 1, "the way back"
+    assert forces(done) == 1, "only the rollback forces"
     assert_alone(lab, writes)
     mend(lab)
     assert_whole_again(lab, writes)
@@ -159,7 +159,7 @@ def test_a_voter_that_does_not_start_beside_one_that_was_forced_by_hand(labs: La
 
 @pytest.mark.full
 def test_a_voter_that_does_not_start_twice(labs: Labs) -> None:
-    """The way back was taken once: the second run stops without a quorum, and the third one forces as any recovery."""
+    """A recovery forces a rollback only once. The second run stops without quorum, and the third is a normal recovery."""
     lab = labs(release="bullseye")
     writes = lost(lab)
     spoil(lab)
@@ -176,8 +176,8 @@ def test_a_voter_that_does_not_start_twice(labs: Labs) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("change", [4, 5, 6])
-def test_killed_about_the_add_of_a_voter(labs: Labs, tmp_path: Path, change: int) -> None:
-    """The operator's machine dies right before the add, or between it and the start; the same command goes on."""
+def test_killed_around_adding_a_voter(labs: Labs, tmp_path: Path, change: int) -> None:
+    """The control node dies just before the member is added, or between that and its start. A rerun resumes."""
     lab = labs(release="bullseye")
     writes = lost(lab)
     stopped(lab, "kill-group", Point("test_join", change).reached, output=tmp_path / "first")
@@ -190,7 +190,7 @@ def test_killed_about_the_add_of_a_voter(labs: Labs, tmp_path: Path, change: int
 @pytest.mark.full
 @pytest.mark.parametrize("release", ["bullseye", "trixie"])
 def test_the_first_voter_dies_while_the_next_host_joins(labs: Labs, tmp_path: Path, release: str) -> None:
-    """etcd 3.5 lists its members only with a quorum: who votes is read from the survivor's disk."""
+    """etcd 3.5 lists its members only with quorum, so the voters are read from the survivor's disk."""
     lab = labs(release=release)
     writes = lost(lab)
 

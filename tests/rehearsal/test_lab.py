@@ -1,4 +1,4 @@
-"""The lab itself, on real hosts."""
+"""Test the lab itself, on running hosts."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_an_operator_can_log_in_with_strict_host_keys(lab3: Lab) -> None:
         assert lab3.healthy(host)
 
 
-def test_the_inventory_names_every_host(lab3: Lab) -> None:
+def test_the_inventory_lists_every_host(lab3: Lab) -> None:
     written = yaml.safe_load(lab3.inventory_path.read_text(encoding="utf-8"))
     assert written["cluster"] == lab3.record.spec.name
     assert written["etcd"]["hosts"] == {host.name: {"address": host.address} for host in lab3.hosts}
@@ -37,21 +37,21 @@ def test_the_inventory_names_every_host(lab3: Lab) -> None:
     assert Path(written["ssh"]["known_hosts"]).is_file()
 
 
-def test_another_shape_of_host(labs: Labs) -> None:
+def test_hosts_with_non_default_settings(labs: Labs) -> None:
     lab = labs(
         user="ops", ssh_port=2222, data_dir="/srv/etcd-data", etcd_names="other", quoted=True, exec_start="plain"
     )
     who = run(lab.ssh_command("etcd-1", ["id -un; sudo -n id -un; sudo -n ls /srv/etcd-data"]))
     assert who.stdout.split() == ["ops", "root", "member"]
     command = lab.ssh_command("etcd-1", ["true"])
-    refused = run([*(word.replace("ops@", "root@") for word in command)], check=False)
+    refused = run([*(argument.replace("ops@", "root@") for argument in command)], check=False)
     assert "Permission denied" in refused.stderr
     assert ", m1, https://" in lab.etcdctl("etcd-1", "member list").stdout
     assert 'ETCD_NAME="m1"' in lab.run("etcd-1", "cat /etc/etcd/etcd.conf").stdout
     assert lab.run("etcd-1", "readlink -f /proc/$(pidof etcd)/exe").stdout.strip() == "/usr/bin/etcd"
 
 
-def test_a_full_disk_is_full_for_whoever_writes(labs: Labs) -> None:
+def test_a_full_disk_rejects_writes_in_every_directory(labs: Labs) -> None:
     lab = labs(members=1, disk_mib=LEAST_DISK_MIB)
     write = "for place in /etc /backup /var/lib /var/lib/etcd; do echo x > $place/x; done"
     lab.fill_disk("etcd-0")
@@ -105,7 +105,7 @@ def test_destroyed_members_do_not_come_back_by_themselves(lab3: Lab, tmp_path: P
     assert not any(lab3.data_directory("etcd-1").glob("member/wal/*.wal"))
 
 
-def test_a_restarted_survivor_listens_and_answers_nothing(lab3: Lab) -> None:
+def test_a_restarted_survivor_listens_but_does_not_respond(lab3: Lab) -> None:
     lab3.break_hosts(["etcd-1", "etcd-2"], "destroyed", reboot_survivor=True)
     host = lab3.host("etcd-0")
     wait.until(lambda: machine.listens(lab3.record, host, 2379), "etcd listens", 20)
@@ -164,7 +164,7 @@ def test_a_new_host_under_an_old_name(lab3: Lab) -> None:
     assert run(lab3.ssh_command("etcd-2", ["hostname"])).stdout.strip() == "etcd-2.example.com"
 
 
-def test_a_host_that_ends_at_its_boot_says_how(lab3: Lab, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_host_that_exits_during_boot_reports_its_exit_code(lab3: Lab, capsys: pytest.CaptureFixture[str]) -> None:
     lab3.run("etcd-2", "systemctl poweroff", check=False)
     wait.until(lambda: not lab3.is_on("etcd-2"), "etcd-2 is off", 20)
     assert machine.last_power(lab3.record, lab3.host("etcd-2")).endswith("Z systemd-nspawn ended with exit code 0")
@@ -180,7 +180,7 @@ def test_a_host_that_ends_at_its_boot_says_how(lab3: Lab, capsys: pytest.Capture
     assert re.fullmatch(rf"  etcd-1.example.com  [\d.]+  without power \({ended}\)", shown)
 
 
-def test_plain_errors(lab3: Lab) -> None:
+def test_error_messages(lab3: Lab) -> None:
     with pytest.raises(LabError, match="has no host 'etcd-9'; it has etcd-0, etcd-1, etcd-2"):
         lab3.run("etcd-9", "true")
     with pytest.raises(LabError, match="no saved state 'nothing'"):
@@ -191,9 +191,9 @@ def test_plain_errors(lab3: Lab) -> None:
         Lab.up(Spec(name=lab3.record.spec.name, members=5))
 
 
-def _traces(name: str, record: state.Record) -> list[str]:
-    """What is left of a lab on this machine."""
-    # Not `glob(bridge*)`: rqlab14 is the bridge of another lab than rqlab1.
+def _leftovers(name: str, record: state.Record) -> list[str]:
+    """Return what is left of a lab on this machine."""
+    # Not `glob(bridge*)`: rqlab1 and rqlab14 are the bridges of different labs.
     links = [link.name for pattern in ("", "p*") for link in Path("/sys/class/net").glob(record.bridge + pattern)]
     left = [f"link {link}" for link in links]
     left += [f"namespace {one.name}" for one in Path("/run/netns").glob(f"{record.bridge}-*")]
@@ -201,23 +201,23 @@ def _traces(name: str, record: state.Record) -> list[str]:
         str(machine.propagated(record, host)) for host in record.hosts if machine.propagated(record, host).exists()
     ]
     left += [f"group {tree / cgroups.TOP}" for tree in cgroups.trees() for _ in tree.glob(f"{cgroups.TOP}/*-{name}")]
-    mark = f"/labs/{name}/"
+    needle = f"/labs/{name}/"
     for process in Path("/proc").glob("[0-9]*"):
         for what in ("cmdline", "mountinfo"):
             try:
                 text = (process / what).read_text(encoding="utf-8", errors="replace")
             except OSError:
-                continue  # it has ended meanwhile
-            if mark in text:
+                continue  # the process has exited
+            if needle in text:
                 left.append(f"{what} of process {process.name}")
     return left + [str(path) for path in [state.directory_of(name)] if path.exists()]
 
 
-def _lab(*words: str) -> list[str]:
-    return [sys.executable, "-m", "lab", *words]
+def _lab(*arguments: str) -> list[str]:
+    return [sys.executable, "-m", "lab", *arguments]
 
 
-# Seconds after the start of `up`: before its record, among the keys, while disks are written, while hosts boot.
+# Seconds after `up` starts: before it saves its record, and while it creates keys, writes disks and boots hosts.
 @pytest.mark.parametrize("after", [0.15, 0.4, 0.8, 1.4, 2.2, 3.2])
 def test_down_cleans_up_after_a_killed_up_and_touches_nothing_else(lab3: Lab, after: float) -> None:
     others = {host: machine.boot_id(lab3.record, host) for host in lab3.hosts}
@@ -233,14 +233,14 @@ def test_down_cleans_up_after_a_killed_up_and_touches_nothing_else(lab3: Lab, af
         subprocess.run(_lab("down", "--name", name), cwd=PROJECT, check=True, stdout=subprocess.DEVNULL)
     assert not state.directory_of(name).exists()
     if record is not None:
-        wait.until(lambda: not _traces(name, record), f"nothing is left of it: {_traces(name, record)}", 5)
+        wait.until(lambda: not _leftovers(name, record), f"the lab has no leftovers: {_leftovers(name, record)}", 5)
     assert {host: machine.boot_id(lab3.record, host) for host in lab3.hosts} == others
     assert all(lab3.healthy(host) for host in lab3.hosts)
 
 
 @pytest.fixture
 def small() -> Iterator[Lab]:
-    """A lab of one member, to be taken down; whatever is left of it is removed afterwards."""
+    """Yield a one-member lab for a test to take down, and remove whatever is left of it afterwards."""
     name = f"killed-{os.getpid()}"
     yield Lab.up(Spec(name=name, members=1))
     if name in state.all_names():
@@ -248,18 +248,18 @@ def small() -> Iterator[Lab]:
 
 
 def _down(lab: Lab) -> None:
-    """Take it down from the command line; it says so, and nothing else, and leaves nothing."""
+    """Run `lab down`, and assert that it prints only its confirmation and leaves nothing behind."""
     name = lab.record.spec.name
     done = subprocess.run(_lab("down", "--name", name), cwd=PROJECT, check=False, capture_output=True, encoding="utf-8")
     assert (done.returncode, done.stdout, done.stderr) == (0, f"the lab {name!r} is gone\n", "")
-    assert _traces(name, lab.record) == []
+    assert _leftovers(name, lab.record) == []
 
 
 def _has_namespace(lab: Lab) -> bool:
     return Path("/run/netns", network.namespace(lab.record, lab.hosts[0])).exists()
 
 
-# What is killed, and when.
+# The command to kill, and the condition at which to kill it.
 MOMENTS: dict[str, tuple[list[str], Callable[[Lab], bool]]] = {
     "restore, without power": (["restore", "whole"], lambda lab: not lab.is_on("etcd-0")),
     "restore, without disk": (["restore", "whole"], lambda lab: not lab.record.upper(lab.hosts[0]).exists()),
@@ -276,20 +276,22 @@ MOMENTS: dict[str, tuple[list[str], Callable[[Lab], bool]]] = {
 
 @pytest.mark.parametrize("moment", MOMENTS)
 def test_down_after_a_killed_command(small: Lab, moment: str) -> None:
-    """Some moments last a millisecond: a command that was not seen in it has ended, and the lab is as it left it."""
-    words, reached = MOMENTS[moment]
-    process = subprocess.Popen(_lab(*words, "--name", small.record.spec.name), cwd=PROJECT, stdout=subprocess.DEVNULL)
+    """Some of these moments last a millisecond. If the test misses one, the command finishes and `down` runs after it."""
+    arguments, reached = MOMENTS[moment]
+    process = subprocess.Popen(
+        _lab(*arguments, "--name", small.record.spec.name), cwd=PROJECT, stdout=subprocess.DEVNULL
+    )
     wait.until(lambda: reached(small) or process.poll() is not None, moment, 20, every=0.001)
     process.kill()
     process.wait()
     if (small.record.directory / "lab.json").exists():
         _down(small)
-    else:  # it was quicker
-        assert not state.forget_unmade(small.record.spec.name) or not _traces(small.record.spec.name, small.record)
+    else:  # the command finished first
+        assert not state.forget_unmade(small.record.spec.name) or not _leftovers(small.record.spec.name, small.record)
 
 
 def test_down_while_its_hosts_are_frozen(small: Lab) -> None:
-    """As a killed `save` leaves them."""
+    """A killed `save` leaves them frozen."""
     cgroups.freeze(machine.group(small.record, small.hosts[0]), True)
     _down(small)
 
@@ -301,8 +303,8 @@ def test_down_after_this_machine_was_restarted(small: Lab) -> None:
     _down(small)
 
 
-def test_down_takes_disks_also_full_ones(lab3: Lab) -> None:
-    """lab3 is on: its hosts have mount namespaces of their own."""
+def test_down_removes_even_full_disks(lab3: Lab) -> None:
+    """lab3 is running, so other mount namespaces exist."""
     name = f"killed-{os.getpid()}"
     second = Lab.up(Spec(name=name, members=1, disk_mib=LEAST_DISK_MIB))
     lab3.power_off("etcd-1")
@@ -312,7 +314,7 @@ def test_down_takes_disks_also_full_ones(lab3: Lab) -> None:
     assert name not in run(["losetup", "--all"]).stdout
 
 
-def test_down_without_its_bridge_takes_the_hosts_too(small: Lab) -> None:
+def test_down_removes_the_hosts_when_the_bridge_is_gone(small: Lab) -> None:
     network.bridge_down(small.record)
     _down(small)
 
@@ -340,5 +342,5 @@ def test_two_labs_side_by_side(lab3: Lab) -> None:
         assert not writer.read_all(lab3, "etcd-0")
     finally:
         second.down()
-    assert _traces(name, record) == []
+    assert _leftovers(name, record) == []
     assert all(lab3.healthy(host) for host in lab3.hosts)

@@ -1,4 +1,4 @@
-"""Old peers that come back after the forced start, and do not reach the survivor: they make the old quorum."""
+"""Removed members come back after the forced start, cannot reach the survivor, and form the old quorum."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from tests.rehearsal.test_stale_members import (
     RESTORED,
     SURVIVOR,
     assert_fenced_last,
-    assert_taken_in,
-    given_up,
+    assert_rejoined,
     lab_and_lost,
+    power_off_and_declare_lost,
 )
 
 Labs = Callable[..., Lab]
@@ -34,21 +34,21 @@ THIRTY_OLD_KEYS = "keys differ: 30 only on"
 @pytest.mark.full
 @pytest.mark.parametrize("survivor", ["serves", "is stopped"])
 def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -> None:
-    """They answer as the old quorum; the run that fences and signs them is killed, and undone: they are not started again."""
-    writes, inventory = given_up(lab3, tmp_path)
+    """A run fences the old quorum, writes its markers and is killed. The abort must not start those members again."""
+    writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     assert run(lab3, inventory=inventory).exit == 0
     writes += written(lab3, 20, [SURVIVOR])
-    old_quorum_writes(lab3, LOST)
+    start_old_quorum(lab3, LOST)
     if survivor == "is stopped":
         lab3.run(SURVIVOR, "systemctl stop etcd")
-    begun, mended, signed = Point("test_fence_stale_member"), list[bool](), Point("test_back_up_configuration")
+    begun, is_open, marked = Point("test_fence_stale_member"), list[bool](), Point("test_back_up_configuration")
 
     def reached(found: list[Entry]) -> bool:
-        """They are seen as they answer; step 13 needs the way between the hosts."""
-        if not mended and begun.reached(found):
-            mended.append(True)
+        """Keep the firewall until the survey has seen the old quorum, then remove it: step 13 needs the peer ports."""
+        if not is_open and begun.reached(found):
+            is_open.append(True)
             mend_firewall(lab3, SURVIVOR)
-        return signed.reached(found)
+        return marked.reached(found)
 
     stopped(lab3, "kill-group", reached, output=tmp_path / "first", inventory=inventory)
     reason = "because its member was removed or is not meant to rejoin. Do not start etcd there."
@@ -63,25 +63,25 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
         assert not lab3.run(SURVIVOR, "pidof etcd", check=False).stdout
         lab3.run(SURVIVOR, "systemctl start etcd")
     assert_whole(lab3, writes, [SURVIVOR])
-    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)
+    assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)
 
 
-def old_quorum_writes(lab: Lab, hosts: list[str]) -> None:
-    """The survivor is out of their reach; they boot, make the old quorum, and take 30 writes of their own."""
+def start_old_quorum(lab: Lab, hosts: list[str]) -> None:
+    """Cut the survivor off, boot these hosts, and write 30 keys to the quorum that they form."""
     firewall(lab, lab.hosts[0].short, both_ways=True)
     lab.boot(*hosts)
-    write_apart(lab, hosts)
+    write_to_old_quorum(lab, hosts)
 
 
-def write_apart(lab: Lab, hosts: list[str]) -> None:
-    """These hosts make the old quorum, and take 30 writes of their own."""
+def write_to_old_quorum(lab: Lab, hosts: list[str]) -> None:
+    """Wait until these hosts form the old quorum, and write 30 keys to it."""
     lab.wait_healthy(hosts)
     for number in range(30):
         lab.etcdctl(hosts[0], "put", f"old/{number}", "theirs")
 
 
 def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: str) -> None:
-    """A run fences the old peers before anything else, and stops at the firewall that keeps them from joining."""
+    """Assert that a run fences the removed members first, then stops at the firewall that keeps them from joining."""
     done = run(lab, inventory=inventory)
     assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "[peer-port-blocked]"])
     assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_stale_member"}
@@ -98,19 +98,19 @@ def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: st
     ],
 )
 def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Path, members: int, when: str) -> None:
-    """It takes writes of its own. It is fenced before anything else; what it took is counted, and merged nowhere."""
+    """The old quorum accepts writes. It is fenced before anything else, and its writes are counted but never merged."""
     lab, lost = lab_and_lost(labs, members)
-    writes, inventory = given_up(lab, tmp_path, lost)
+    writes, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
     if when != "before the plain restart":
         assert run(lab, inventory=inventory).exit == 0
         writes += written(lab, 20, [SURVIVOR])
-        old_quorum_writes(lab, lost)
+        start_old_quorum(lab, lost)
         if when == "while the survivor is down":
             lab.run(SURVIVOR, "systemctl stop etcd")
         assert_fences_and_stops(lab, inventory, lost, "has a quorum of its own")
     else:
         point = f"test_restart_without_force[{SURVIVOR}.example.com] change 1"
-        act = lambda: old_quorum_writes(lab, lost)  # noqa: E731
+        act = lambda: start_old_quorum(lab, lost)  # noqa: E731
         done = met(lab, point, act, tmp_path / "meet", inventory=inventory)
         assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["are back. Run the same command again."])
         assert_fenced_last(lab, done, lost)
@@ -120,19 +120,19 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
         planned = run(lab, "--plan", inventory=inventory)
         assert_told(planned, exit=0, outcome="plan", verdict="unfinished", says=["Fence the removed member"])
     done = run(lab, inventory=inventory)
-    assert_taken_in(lab, done, writes, lost, THIRTY_OLD_KEYS, "Nothing is merged")
+    assert_rejoined(lab, done, writes, lost, THIRTY_OLD_KEYS, "Nothing is merged")
     kept = lab.run(lost[0], "find /var/lib/etcd/openshift-backup-requorum-*/1/member/snap/db").stdout
     assert kept.strip(), "the old data is kept"
     listed = json.loads(lab.etcdctl(SURVIVOR, "get --prefix old/ --keys-only -w json").stdout)
-    assert not listed.get("count"), "what the old quorum took was merged"
+    assert not listed.get("count"), "the old quorum's writes were merged"
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("members", "told"), [(3, "No key differs"), (5, THIRTY_OLD_KEYS)])
-def test_out_of_reach_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, told: str) -> None:
-    """Stage 5: they reach neither the survivor nor the joiner. Three of five are a quorum; one of three waits for one."""
+@pytest.mark.parametrize(("members", "says_of_keys"), [(3, "No key differs"), (5, THIRTY_OLD_KEYS)])
+def test_partitioned_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, says_of_keys: str) -> None:
+    """In stage 5 they reach neither the survivor nor the joiner. Three of five form a quorum; one of three does not."""
     lab, lost = lab_and_lost(labs, members)
-    writes, inventory = given_up(lab, tmp_path, lost)
+    writes, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
     joiner, *old = lost
     lab.boot(joiner, wipe=True)
 
@@ -141,7 +141,7 @@ def test_out_of_reach_while_another_host_joins(labs: Labs, tmp_path: Path, membe
         lab.boot(*old)
         lab.wait_peers_listen(old)
         if len(old) > members // 2:
-            write_apart(lab, old)
+            write_to_old_quorum(lab, old)
 
     done = met(lab, f"test_join[{joiner}.example.com] change 3", back, tmp_path / "meet", inventory=inventory)
     says = [f"2 of {members} members", "back. Run the same command again."]
@@ -149,5 +149,5 @@ def test_out_of_reach_while_another_host_joins(labs: Labs, tmp_path: Path, membe
     assert_fenced_last(lab, done, old)
     for host in (SURVIVOR, joiner):
         mend_firewall(lab, host)
-    assert_taken_in(lab, run(lab, inventory=inventory), writes, old, told)
+    assert_rejoined(lab, run(lab, inventory=inventory), writes, old, says_of_keys)
     assert [key for key in writer.read_all(lab, SURVIVOR) if key.startswith(b"old/")] == []

@@ -1,4 +1,4 @@
-"""Quorum is lost on real hosts, and one command brings the cluster back with every write."""
+"""Quorum is lost on lab hosts, and one command recovers the cluster with every acknowledged write."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ Labs = Callable[..., Lab]
 
 
 def lost_hosts(lab: Lab) -> list[str]:
-    """One more than the cluster can lose, drawn by chance; the same for all tests, which share the broken state."""
+    """Return a random majority of the hosts. All tests get the same one, so they can share the broken state."""
     short = [host.short for host in lab.hosts]
     return sorted(chance("lost", len(short)).sample(short, len(short) // 2 + 1))
 
@@ -50,7 +50,7 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
 
 
 def recovered(lab: Lab) -> list[Write]:
-    """The lab as a recovery leaves it. Returns the writes."""
+    """Bring the lab into the state after a recovery, and return the writes."""
 
     def make() -> list[Write]:
         writes = broken(lab, lost_hosts(lab), "destroyed")
@@ -67,17 +67,16 @@ def test_two_of_three_lose_power_and_data(lab3: Lab) -> None:
 
 
 @pytest.mark.full
-def test_the_survivor_was_rebooted_and_is_deaf(lab3: Lab) -> None:
+def test_the_survivor_was_rebooted_and_serves_no_clients(lab3: Lab) -> None:
     writes = broken(lab3, lost_hosts(lab3), "destroyed", reboot_survivor=True)
     assert_recovered(lab3, run(lab3), writes)
 
 
 @pytest.mark.full
-def test_other_hosts_than_the_usual(labs: Labs, tmp_path: Path) -> None:
-    """A user with sudo, another port and data directory, names that are not the hosts', quotes, a plain ExecStart, and
-    backups below /mnt.
+def test_hosts_with_non_default_settings(labs: Labs, tmp_path: Path) -> None:
+    """Use sudo, another SSH port and data directory, other member names, quotes, a plain ExecStart and /mnt/backup.
 
-    The lab's usual shape is the other one: root, and etcd behind `/bin/bash -c`.
+    By default the lab logs in as root and starts etcd through `/bin/bash -c`.
     """
     lab = labs(user="ops", ssh_port=2222, data_dir="/srv/etcd", etcd_names="other", quoted=True, exec_start="plain")
     writes = broken(lab, lost_hosts(lab), "destroyed")
@@ -97,9 +96,9 @@ def test_three_of_five_with_workers(labs: Labs) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("release", ["bookworm", "bullseye", "trixie"])
-@pytest.mark.parametrize("deaf", [False, True], ids=["", "deaf"])
-def test_a_log_that_begins_with_a_snapshot(labs: Labs, release: str, deaf: bool) -> None:
-    """As that of every cluster that has lived for a while: the survivor starts from it, and joiners are sent one."""
+@pytest.mark.parametrize("rebooted", [False, True], ids=["", "rebooted"])
+def test_a_wal_that_begins_with_a_snapshot(labs: Labs, release: str, rebooted: bool) -> None:
+    """This is true of every long-running cluster. The survivor starts from the snapshot, and joiners receive one."""
     lab = labs(release=release)
     for host in lab.hosts:
         lab.run(host, "echo ETCD_SNAPSHOT_COUNT=50 >> /etc/etcd/etcd.conf; systemctl restart etcd")
@@ -107,13 +106,13 @@ def test_a_log_that_begins_with_a_snapshot(labs: Labs, release: str, deaf: bool)
     writes = written(lab)
     for host in lab.hosts:
         assert ".snap" in lab.run(host, f"ls {lab.record.spec.data_dir}/member/snap").stdout
-    lab.break_hosts(lost_hosts(lab), "destroyed", reboot_survivor=deaf)
+    lab.break_hosts(lost_hosts(lab), "destroyed", reboot_survivor=rebooted)
     assert_recovered(lab, run(lab), writes)
 
 
 @pytest.mark.full
 def test_no_member_reaches_the_client_port_of_another(lab3: Lab) -> None:
-    """Clients come by another network, or only to their own host."""
+    """Clients use a separate network, or connect only to their own host."""
     writes = broken(lab3, lost_hosts(lab3), "destroyed")
     for host in lab3.hosts:
         firewall(lab3, host.short, port=2379)
@@ -125,7 +124,7 @@ def test_no_member_reaches_the_client_port_of_another(lab3: Lab) -> None:
 
 @pytest.mark.full
 def test_the_store_is_compacted_while_hosts_join(lab3: Lab, tmp_path: Path) -> None:
-    """As masters do every five minutes, here several times a second."""
+    """Masters compact every five minutes. This test does so several times a second."""
     lost = lost_hosts(lab3)
     writes = broken(lab3, lost, "destroyed")
     survivor = next(host for host in lab3.hosts if host.short not in lost)
@@ -150,7 +149,7 @@ def test_four_of_seven(labs: Labs) -> None:
 
 @pytest.mark.parametrize("back", ["wiped", pytest.param("new", marks=pytest.mark.full)])
 def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path, back: str) -> None:
-    """Declared lost, they do not hold the cluster back; the same command takes them in when they are there again."""
+    """Hosts that are declared lost do not delay the recovery. The same command adds them when they are back."""
     lost = lost_hosts(lab3)
     survivor = next(host.short for host in lab3.hosts if host.short not in lost)
     inventory = declared_lost(lab3, lost, tmp_path / "inventory.yaml")
@@ -162,7 +161,7 @@ def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path, back: str)
     assert_whole(lab3, writes, [survivor])
     writes += written(lab3, 20, [survivor])
 
-    again = run(lab3, inventory=inventory)  # while they are still away
+    again = run(lab3, inventory=inventory)  # the lost hosts are still off
     assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=[sentence])
 
     checked = run(lab3, "checks/", inventory=inventory)
@@ -177,8 +176,8 @@ def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path, back: str)
     assert left_behind(lab3) == []
 
 
-def test_afterwards_nothing_forces_and_every_boot_is_well(lab3: Lab) -> None:
-    """Restarts and reboots after a recovery: what a force left on a start path would destroy the cluster now."""
+def test_restarts_and_reboots_after_a_recovery(lab3: Lab) -> None:
+    """A leftover --force-new-cluster would destroy the cluster at one of these starts."""
     writes = recovered(lab3)
     assert left_behind(lab3) == []
     for host in lab3.hosts:
@@ -197,14 +196,14 @@ def test_run_again_on_the_recovered_cluster(lab3: Lab) -> None:
     before = lab3.checksums()
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
-    said = ["3 of 3 members are healthy. There is nothing to do. Nothing was changed."]
-    assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=said)
+    says = ["3 of 3 members are healthy. There is nothing to do. Nothing was changed."]
+    assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=says)
     assert done.summary["changes_made"] == 0
     assert_whole(lab3, writes)
 
 
-def test_a_list_in_etcd_conf_that_differs_from_the_member_list(lab3: Lab) -> None:
-    """A host that is gone fails the check, a member that joined later is told; the runbook has nothing to do with either."""
+def test_initial_cluster_differs_from_the_member_list(lab3: Lab) -> None:
+    """An extra entry fails the check, and a missing one gets a note. The runbook acts on neither."""
     recovered(lab3)
     first, last = lab3.hosts[0], lab3.hosts[2]
     lab3.run(first, "sed -i '/^ETCD_INITIAL_CLUSTER=/s|$|,old=https://192.0.2.9:2380|' /etc/etcd/etcd.conf")
@@ -221,7 +220,7 @@ def test_a_list_in_etcd_conf_that_differs_from_the_member_list(lab3: Lab) -> Non
 
 @pytest.mark.full
 def test_an_etcd_conf_that_cannot_be_read_is_refused(lab3: Lab) -> None:
-    """Of a service, whose etcd goes on with what it has read; a static pod's is in test_runtimes.py."""
+    """The service keeps running with the settings it has loaded. test_runtimes.py covers static pods."""
     lost = lost_hosts(lab3)
     survivor = next(host for host in lab3.hosts if host.short not in lost)
     broken(lab3, lost, "destroyed")
@@ -237,7 +236,7 @@ def test_an_etcd_conf_that_cannot_be_read_is_refused(lab3: Lab) -> None:
 
 @pytest.mark.full
 def test_members_with_two_peer_urls(lab3: Lab) -> None:
-    """The survivor, and one that is lost. Their etcd.conf names them in another order than etcd, which sorts them."""
+    """The survivor and one lost member have two. etcd sorts the URLs, and etcd.conf lists them in another order."""
     two = [lab3.host(short) for short in ("etcd-0", "etcd-2")]
     for host in two:
         both = f"{second_peer_url(host)},{host.peer_url}"
@@ -253,7 +252,7 @@ def test_members_with_two_peer_urls(lab3: Lab) -> None:
     done = run(lab3)
     assert_recovered(lab3, done, writes)
     listed = lab3.etcdctl("etcd-0", "member list").stdout.splitlines()
-    for host in two:  # as etcd was told: the lab's update of the survivor in one order, the joiner's in another
+    for host in two:  # the order differs: the test set the survivor's URLs, and Requorum the joiner's
         [line] = [line for line in listed if host.etcd_name in line]
         assert {host.peer_url, second_peer_url(host)} <= set(line.replace(" ", "").split(",")), line
 

@@ -1,4 +1,4 @@
-"""Every way to run etcd, with each of its generations: quorum is lost, and the same command brings the cluster back."""
+"""Recover from a loss of quorum in every topology, with every etcd version."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
-from tests.rehearsal.systems_results import RELEASES, TOPOLOGIES, cell, etcd_of, side_by_side, too_slow
+from tests.rehearsal.systems_results import RELEASES, TOPOLOGIES, cell, etcd_of, is_parallel, too_slow
 from tests.rehearsal.test_masters import assert_masters_serve
 from tests.rehearsal.test_static_pods import set_times
 
@@ -39,29 +39,29 @@ for place in /etc/etcd /etc/origin/node /etc/origin/master /etc/systemd/system /
 done | sort
 ls -A /etc/origin/node 2> /dev/null || true
 """
-"""Everything that a recovery writes to, but backups and data."""
+"""Lists every file that a recovery writes to, except backups and data."""
 
 NOT_BY_OC = "cat /backup/*/saved-on-the-host.txt; find /var/lib/etcd -name 'requorum-snapshot.db*'"
-"""What a snapshot that did not come through `oc exec` leaves beside it, and one that was cut off in the pod's data."""
+"""Prints the note of a snapshot that was not saved by `oc exec`, and any partial snapshot in the pod's data."""
 
 FORCED = {"container": 8, "static-pod": 3}
-"""The number of the change in step 42 that writes the force into etcd.conf; the next one starts etcd with it."""
+"""The number of the change in step 42 that writes the force flag to etcd.conf. The next change starts etcd."""
 
 MANIFEST = f"/{pods.FOLDER}/etcd.yaml"
 AS_JSON = "import json, sys, yaml; print(json.dumps(yaml.safe_load(sys.stdin)))"
-BRACES = f"text=$(python3 -c '{AS_JSON}' < {MANIFEST}) && echo \"$text\" > {MANIFEST}"
+TO_FLOW_STYLE = f"text=$(python3 -c '{AS_JSON}' < {MANIFEST}) && echo \"$text\" > {MANIFEST}"
 full = pytest.mark.full
-each = pytest.mark.parametrize("runtime", RUNTIMES)
+each_runtime = pytest.mark.parametrize("runtime", RUNTIMES)
 
 SAMPLE = (
-    ("container", chance("generation").choice(["bullseye", "trixie"])),  # most of CI's other rehearsals are on bookworm
-    ("static-pod", "bookworm"),  # what the chapter is about; none of the others recovers what is no service
+    ("container", chance("generation").choice(["bullseye", "trixie"])),  # most other CI rehearsals use bookworm
+    ("static-pod", "bookworm"),  # the OpenShift 3.11 default; the other CI rehearsals recover only services
 )
-"""What CI runs of the cells."""
+"""The cells that CI runs."""
 
 
 def cells(*sampled: tuple[str, str]) -> pytest.MarkDecorator:
-    """Every topology with every release; all are `full`, apart from those sampled."""
+    """Parametrize a test with every topology and release. All but the sampled ones are marked `full`."""
     both = [(topology, release) for release in RELEASES for topology in TOPOLOGIES]
     return pytest.mark.parametrize(
         ("topology", "release"),
@@ -70,15 +70,15 @@ def cells(*sampled: tuple[str, str]) -> pytest.MarkDecorator:
 
 
 @pytest.fixture(scope="module")
-def in_time() -> Iterator[None]:
-    """Cells that ran alone are held to the limit."""
+def enforce_time_limit() -> Iterator[None]:
+    """Check the time limit after the last test, unless tests ran in parallel."""
     yield
-    if not side_by_side():
+    if not is_parallel():
         assert too_slow() == []
 
 
 def given(labs: Labs, topology: str, release: str = "bookworm", members: int = 3) -> Lab:
-    # In the images v2 is always there: so it is in their twins, or a backup of it would be counted against the runtime.
+    # The images always enable v2. Enable it in the other topologies too, or its backup would distort the timings.
     lab = labs(topology=topology, release=release, members=members, v2=topology not in RUNTIMES)
     if topology in ON_MASTERS:
         masters.wait_ready(lab)
@@ -95,14 +95,14 @@ def survivor_of(lab: Lab) -> str:
 
 
 def files(lab: Lab) -> dict[str, list[str]]:
-    """What lies in the places that a recovery edits, on each host that has power."""
+    """Return the files that a recovery may edit, with their checksums, for each host that is powered on."""
     return {host.short: lab.run(host, FILES).stdout.splitlines() for host in lab.hosts if lab.is_on(host)}
 
 
-def put_aside(lines: set[str]) -> set[str]:
-    """`files` of a host whose data was gone, after --abort: the manifest as it was, where nobody runs it."""
-    there, aside = f"/{pods.FOLDER}/etcd.yaml ", f"/{pods.STOPPED}/etcd.yaml "
-    return {"pods-stopped", *(line.replace(there, aside) for line in lines)}
+def with_parked_manifest(lines: set[str]) -> set[str]:
+    """Return the `files` of an emptied host after --abort: its original manifest is in the stopped directory."""
+    active, parked = f"/{pods.FOLDER}/etcd.yaml ", f"/{pods.STOPPED}/etcd.yaml "
+    return {"pods-stopped", *(line.replace(active, parked) for line in lines)}
 
 
 def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str, list[str]]) -> None:
@@ -121,24 +121,24 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str
 
 
 def assert_saved_by_oc(lab: Lab, done: Done) -> None:
-    """With a quorum the chapter's way works: no snapshot, of this run or one before, had to be saved on the host instead."""
+    """Assert that `oc exec` saved every snapshot, in this run and earlier ones. It must work whenever there is quorum."""
     lab.run(str(done.summary["survivor"]), "ls /backup/etcd-snapshot-after-*/snapshot.db")
-    said = in_parallel(lambda host: lab.run(host, NOT_BY_OC, check=False).stdout, lab.hosts)
-    assert said == [""] * len(lab.hosts)
+    leftovers = in_parallel(lambda host: lab.run(host, NOT_BY_OC, check=False).stdout, lab.hosts)
+    assert leftovers == [""] * len(lab.hosts)
 
 
 def forget_containers(lab: Lab, hosts: list[str]) -> None:
-    """As the kubelet does a minute after their end; with them goes the log."""
+    """Remove exited containers and their logs, as the kubelet does after a minute."""
     forget = "docker ps -aq --filter status=exited | xargs -r docker rm > /dev/null; docker ps -a --format '{{.Names}}'"
-    for one in hosts:  # the pod's pause container may stay: a node service that has heard from no API ends no pod
+    for one in hosts:  # The pause container may stay: the node service stops no pod until it has reached an API server.
         gone = lambda host=one: "k8s_etcd_" not in lab.run(host, forget).stdout  # noqa: E731
-        wait.until(gone, f"{one} has forgotten etcd's container", 30)
+        wait.until(gone, f"{one} has removed etcd's container", 30)
 
 
 def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
-    """Each member by itself, then all hosts at once.
+    """Restart each member in turn, then reboot all hosts at once, and assert that the cluster is intact.
 
-    A pod's liveness probe kills it until there is a quorum, and then it waits in back-off: with the real times for minutes.
+    A pod's liveness probe kills it until there is quorum. With the real settings it would then back off for minutes.
     """
     if lab.record.spec.topology == "static-pod":
         set_times(lab, *lab.hosts, backoff_first=1, backoff_most=10)
@@ -154,15 +154,13 @@ def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
 
 @pytest.mark.system
 @cells(*SAMPLE)
-@pytest.mark.usefixtures("in_time")
+@pytest.mark.usefixtures("enforce_time_limit")
 def test_hosts_back_empty(labs: Labs, pytestconfig: pytest.Config, topology: str, release: str) -> None:
     lab = given(labs, topology, release)
     if topology == "static-pod" and pytestconfig.getoption("markexpr") == "not full":
-        set_times(
-            lab, *lab.hosts, backoff_first=1, backoff_most=10
-        )  # in CI pods wait in back-off for seconds, not for minutes
-    shows = {"container": "docker exec etcd_container ", "static-pod": "master-exec etcd etcd "}.get(topology, "")
-    assert f"etcd Version: {etcd_of(lab.record.spec)}\n" in lab.run(lab.hosts[0], f"{shows}etcd --version").stdout
+        set_times(lab, *lab.hosts, backoff_first=1, backoff_most=10)  # in CI, back off for seconds instead of minutes
+    prefix = {"container": "docker exec etcd_container ", "static-pod": "master-exec etcd etcd "}.get(topology, "")
+    assert f"etcd Version: {etcd_of(lab.record.spec)}\n" in lab.run(lab.hosts[0], f"{prefix}etcd --version").stdout
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     with cell(lab, "empty") as counted:
@@ -172,8 +170,8 @@ def test_hosts_back_empty(labs: Labs, pytestconfig: pytest.Config, topology: str
 
 @pytest.mark.system
 @cells()
-@pytest.mark.usefixtures("in_time")
-def test_silent_and_back_later(labs: Labs, tmp_path: Path, topology: str, release: str) -> None:
+@pytest.mark.usefixtures("enforce_time_limit")
+def test_hosts_unreachable_and_back_later(labs: Labs, tmp_path: Path, topology: str, release: str) -> None:
     lab = given(labs, topology, release)
     lost = lost_hosts(lab)
     before = files(lab)
@@ -205,14 +203,14 @@ def test_three_of_five(labs: Labs, topology: str) -> None:
 
 
 @full
-@each
+@each_runtime
 def test_another_etcd_on_the_host(labs: Labs, runtime: str) -> None:
-    """As a package leaves it that somebody wanted for its etcdctl: the image's is the member's, and tried on the copy."""
+    """A package installed for its etcdctl brings another etcd. The sandbox test must use the image's etcd."""
     lab = given(labs, runtime)
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     put_other_etcd(lab, [host.short for host in lab.hosts])
-    lab.power_off(*lost_hosts(lab))  # emptied, and without the survivor, they would found a cluster of their own
+    lab.power_off(*lost_hosts(lab))  # they are empty, and would bootstrap a new cluster while the survivor is down
     grow_tail(lab, survivor_of(lab))
     lab.boot(*lost_hosts(lab))
     done = run(lab)
@@ -221,9 +219,9 @@ def test_another_etcd_on_the_host(labs: Labs, runtime: str) -> None:
 
 
 @full
-@each
-def test_undone_before_the_force(labs: Labs, runtime: str) -> None:
-    """The force lies in etcd.conf, and nobody has started with it: manifests, units and etcd.conf are as they were."""
+@each_runtime
+def test_abort_before_the_forced_start(labs: Labs, runtime: str) -> None:
+    """The flag is in etcd.conf, but etcd has not started with it. Manifests, units and etcd.conf are restored."""
     lab = given(labs, runtime)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     before, survivor = files(lab), lab.host(survivor_of(lab))
@@ -237,9 +235,9 @@ def test_undone_before_the_force(labs: Labs, runtime: str) -> None:
     assert_told(done, exit=0, outcome="aborted", verdict=verdict, says=["Every host is back in its original state."])
     for host, lines in files(lab).items():
         emptied_pod = runtime == "static-pod" and host != survivor.short
-        assert set(lines) == (put_aside(set(before[host])) if emptied_pod else set(before[host])), host
+        assert set(lines) == (with_parked_manifest(set(before[host])) if emptied_pod else set(before[host])), host
 
-    # Nothing is moved back by hand: the same command finds a manifest where the abort has left it, and etcd in its image.
+    # No manual step is needed: the next run finds each manifest where the abort left it, and etcd in its image.
     if runtime == "static-pod":
         forget_containers(lab, lost_hosts(lab))
     again = run(lab)
@@ -249,7 +247,7 @@ def test_undone_before_the_force(labs: Labs, runtime: str) -> None:
 
 @full
 def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> None:
-    """Nor is there an emptied peer beside it that could found a cluster. Undone from there, the manifests are as they were."""
+    """No emptied peer is running either, so none can bootstrap a cluster. An abort then restores the manifests."""
     lab = given(labs, "static-pod")
     writes = broken(lab, lost_hosts(lab), "destroyed")
     before, survivor = files(lab), lab.host(survivor_of(lab))
@@ -257,20 +255,24 @@ def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> Non
     killed = sabotaged(lab, {"point": f"test_back_up_data[{survivor.name}] change 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
     age = lambda: int(lab.run(survivor, "ps -o etimes= -C etcd", check=False).stdout or 0)  # noqa: E731
-    wait.until(lambda: age() > 20, "etcd is older than a probe would let it grow", 60)
+    wait.until(lambda: age() > 20, "etcd has run for longer than the probe would allow", 60)
     assert [lab.run(host, "pidof etcd", check=False).stdout for host in lost_hosts(lab)] == ["", ""]
     pid = lab.run(survivor, "pidof etcd").stdout
     done = run(lab, "--abort")
     says = ["Every host is back in its original state."]
     assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
-    assert pid not in lab.run(survivor, "pidof etcd", check=False).stdout, "it runs by a manifest without its probe"
+    assert pid not in lab.run(survivor, "pidof etcd", check=False).stdout, (
+        "etcd still runs from the manifest without the probe"
+    )
     for host, lines in files(lab).items():
-        assert set(lines) == (set(before[host]) if host == survivor.short else put_aside(set(before[host]))), host
+        assert set(lines) == (
+            set(before[host]) if host == survivor.short else with_parked_manifest(set(before[host]))
+        ), host
     assert_recovered(lab, run(lab), writes, before)
 
 
 @full
-@each
+@each_runtime
 @pytest.mark.parametrize(
     "point",
     [
@@ -282,7 +284,7 @@ def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> Non
         "test_restart_without_force[{survivor}] change 2",
     ],
 )
-def test_killed_and_typed_again(labs: Labs, runtime: str, point: str) -> None:
+def test_killed_and_rerun(labs: Labs, runtime: str, point: str) -> None:
     lab = given(labs, runtime)
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
@@ -297,8 +299,8 @@ def test_killed_and_typed_again(labs: Labs, runtime: str, point: str) -> None:
 
 @full
 @pytest.mark.parametrize("change", [1, 3])
-def test_killed_while_the_probe_leaves(labs: Labs, change: int) -> None:
-    """Etcd is stopped, and its manifest has the probe yet, or has none."""
+def test_killed_while_the_probe_is_removed(labs: Labs, change: int) -> None:
+    """etcd is stopped, and the run is killed before or after the manifest is edited."""
     lab = given(labs, "static-pod")
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
@@ -310,7 +312,7 @@ def test_killed_while_the_probe_leaves(labs: Labs, change: int) -> None:
 
 @full
 def test_killed_and_the_fenced_host_boots(labs: Labs) -> None:
-    """Of an emptied pod that nobody runs no container is left, and no log: what tells its version was kept before."""
+    """A fenced, emptied pod leaves no container and no log. Its etcd version must have been recorded earlier."""
     lab = given(labs, "static-pod")
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
@@ -324,7 +326,7 @@ def test_killed_and_the_fenced_host_boots(labs: Labs) -> None:
 
 
 @full
-@each
+@each_runtime
 def test_another_runtime_is_declared(labs: Labs, tmp_path: Path, runtime: str) -> None:
     lab = given(labs, runtime)
     inventory = tmp_path / "inventory.yaml"
@@ -338,8 +340,8 @@ def test_another_runtime_is_declared(labs: Labs, tmp_path: Path, runtime: str) -
 
 
 @full
-def test_the_node_service_does_not_run(labs: Labs) -> None:
-    """Nobody would end what is to be ended: refused in stage 1, and said how to mend it."""
+def test_a_stopped_node_service_is_refused(labs: Labs) -> None:
+    """Nothing would stop the pod. The run is refused in stage 1, with the command that fixes it."""
     lab = given(labs, "static-pod")
     broken(lab, lost_hosts(lab), "destroyed")
     lab.run(survivor_of(lab), f"systemctl stop {pods.UNIT}")
@@ -352,7 +354,7 @@ def test_the_node_service_does_not_run(labs: Labs) -> None:
 
 @full
 def test_the_masters_have_rebooted_since_the_loss(labs: Labs) -> None:
-    """No API starts without a quorum, and a node service that has heard from none ends no pod: etcd is told to end."""
+    """No API server starts without quorum, so the node service stops no pod. Requorum signals etcd itself."""
     lab = given(labs, "static-pod")
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed", reboot_survivor=True)
@@ -362,10 +364,10 @@ def test_the_masters_have_rebooted_since_the_loss(labs: Labs) -> None:
 
 @full
 @pytest.mark.parametrize(
-    ("topology", "spoils", "says"),
+    ("topology", "damage", "says"),
     [
         ("static-pod", f"printf 'spec:\\n  containers: [\\n' > {MANIFEST}", f"{MANIFEST}, line 3: expected YAML"),
-        ("static-pod", BRACES, f"{MANIFEST}, line 1: livenessProbe must be in block style"),
+        ("static-pod", TO_FLOW_STYLE, f"{MANIFEST}, line 1: livenessProbe must be in block style"),
         (
             "static-pod",
             "sed -i 's/^ETCD_DATA_DIR=.*/&   # ssd/' /etc/etcd/etcd.conf",
@@ -377,12 +379,12 @@ def test_the_masters_have_rebooted_since_the_loss(labs: Labs) -> None:
             "etcd.conf, line 3, has quotes or spaces around its value",
         ),
     ],
-    ids=["no YAML", "braces", "etcd.conf of a pod", "etcd.conf of a container"],
+    ids=["invalid YAML", "flow style", "etcd.conf of a pod", "etcd.conf of a container"],
 )
-def test_a_file_that_cannot_be_worked_with_is_refused(labs: Labs, topology: str, spoils: str, says: str) -> None:
+def test_an_unusable_manifest_or_etcd_conf_is_refused(labs: Labs, topology: str, damage: str, says: str) -> None:
     lab = given(labs, topology)
     broken(lab, lost_hosts(lab), "destroyed")
-    lab.run(survivor_of(lab), spoils)
+    lab.run(survivor_of(lab), damage)
     before = files(lab)
     done = run(lab)
     assert done.exit == 6, done.output

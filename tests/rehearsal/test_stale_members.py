@@ -1,4 +1,4 @@
-"""Hosts that were given up boot with their old data and their unit enabled, before the forced start and after it."""
+"""Hosts that were declared lost boot with their old data and etcd enabled, before or after the forced start."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ SURVIVOR = "etcd-0"
 LOST = ["etcd-1", "etcd-2"]
 FORCE = f"test_force_new_cluster[{SURVIVOR}.example.com]"
 FORCE_IS_SET = f"{FORCE} change 7"
-"""After it the force is on etcd's start path; the start comes next."""
+"""After this change, etcd's next start uses --force-new-cluster. The next change starts it."""
 FORCED_START = f"{FORCE} change 8"
 DO_NOT_FORCE = "Do not force a new cluster manually. To undo the changes so far, rerun with `--abort`."
 TOLD_APART = re.compile(
@@ -45,19 +45,19 @@ RESTORED = "Every host is back in its original state."
 
 
 def lab_and_lost(labs: Labs, members: int) -> tuple[Lab, list[str]]:
-    """A lab of so many members, and all of them but the survivor."""
+    """Return a lab with that many members, and all its hosts except the survivor."""
     lab = labs() if members == 3 else labs(members=members)
     return lab, [host.short for host in lab.hosts[1:]]
 
 
-def given_up(lab: Lab, folder: Path, lost: list[str] = LOST) -> tuple[list[Write], Path]:
-    """These hosts have lost power, and are declared lost. Returns the writes, and the inventory."""
+def power_off_and_declare_lost(lab: Lab, folder: Path, lost: list[str] = LOST) -> tuple[list[Write], Path]:
+    """Power these hosts off and declare them lost. Return the writes and the inventory."""
     writes = broken(lab, lost, "dead")
     return writes, declared_lost(lab, lost, folder / "inventory.yaml")
 
 
 def assert_not_forced(lab: Lab, writes: list[Write], hosts: list[str] = LOST) -> None:
-    """The old cluster is whole: those that came back, on these hosts, have their old data."""
+    """Assert that the old cluster is at full membership, and that these hosts still use their old data."""
     assert_whole(lab, writes)
     for host in hosts:
         assert not lab.run(host, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
@@ -65,7 +65,7 @@ def assert_not_forced(lab: Lab, writes: list[Write], hosts: list[str] = LOST) ->
 
 
 def assert_refuses_to_force(done: Done, *says: str) -> None:
-    """Step 40 or 42 stops the run, and says what to do."""
+    """Assert that the run stopped before the forced start, and said what to do."""
     assert_told(done, exit=1, outcome="failed", verdict="lost", says=[*says, DO_NOT_FORCE])
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
 
@@ -81,14 +81,14 @@ def advised_start(done: Done, host: str) -> str:
     raise AssertionError(f"no command starts etcd on {host}:\n{done.output}")
 
 
-def start_as_told(lab: Lab, done: Done) -> None:
-    """Type on the survivor the command that the run has told, which may put its log back first; do not wait for etcd."""
+def start_as_advised(lab: Lab, done: Done) -> None:
+    """Run the advised start command on the survivor, without waiting for etcd. It may restore the WAL first."""
     command = advised_start(done, SURVIVOR)
     lab.run(SURVIVOR, command.replace("systemctl start", "systemctl start --no-block"))
 
 
 def killed(lab: Lab, point: str, inventory: Path, how: str = "before") -> None:
-    """A run is killed (-9) right before or after this change."""
+    """Kill a run with SIGKILL just before or after this change."""
     done = sabotaged(lab, {"point": point, "how": how}, inventory=inventory)
     assert done.returncode == -9, done.stdout
 
@@ -109,8 +109,8 @@ def killed(lab: Lab, point: str, inventory: Path, how: str = "before") -> None:
 def test_between_an_interrupted_run_and_the_next(
     lab3: Lab, tmp_path: Path, point: str, how: str, back: list[str]
 ) -> None:
-    """At the last point the force is on the survivor's start path already: nothing may start it."""
-    writes, inventory = given_up(lab3, tmp_path)
+    """At the last point, --force-new-cluster is already configured on the survivor. Nothing may start etcd with it."""
+    writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     killed(lab3, point, inventory, how)
     lab3.boot(*back)
     again = run(lab3, inventory=inventory)
@@ -118,8 +118,8 @@ def test_between_an_interrupted_run_and_the_next(
         if again.summary["verdict"] == "restartable":
             says = ["[members-stopped]", "Do not force a new cluster.", "systemctl start etcd"]
             assert_told(again, exit=6, outcome="refused", verdict="restartable", says=says)
-            start_as_told(lab3, again)
-        else:  # enough of them run to elect, and did so while it looked
+            start_as_advised(lab3, again)
+        else:  # enough members are running, and they elected a leader during the survey
             assert back == LOST or "test_write_marker" in point
             assert changes(again) == []
         lab3.wait_healthy([SURVIVOR, *back])
@@ -137,8 +137,8 @@ STILL_LOST = "quorum is still lost, and the survivor is still the best choice"
 
 @pytest.mark.full
 def test_during_the_first_stage(lab3: Lab, tmp_path: Path) -> None:
-    """One host was wiped, and is to join: step 13 looks at it. Without such a host, stage 1 asks nobody anything."""
-    writes, inventory = given_up(lab3, tmp_path)
+    """One host was wiped, so step 13 inspects it. Without such a host, stage 1 has no remote read to pause at."""
+    writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     emptied, back = LOST
     lab3.boot(emptied, wipe=True)
 
@@ -158,7 +158,7 @@ def test_during_the_first_stage(lab3: Lab, tmp_path: Path) -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("step", ["test_back_up_data", "test_list_only_survivor"], ids=["stage 2", "stage 3"])
 def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
-    writes, inventory = given_up(lab3, tmp_path)
+    writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
 
     def back() -> None:
         lab3.boot(*LOST)
@@ -174,22 +174,22 @@ def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
 
 
 def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
-    """The survivor is stopped already. One more host makes a quorum with it."""
-    writes, inventory = given_up(lab3, tmp_path)
+    """The survivor is already stopped. One returning host is enough for a quorum with it."""
+    writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     back = LOST[0]
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(back), tmp_path / "meet", inventory=inventory)
     seen = f"{back}.example.com is reachable over SSH"
     assert_refuses_to_force(done, "no unreachable host has come back", seen, "The verdict is now: restartable")
-    start_as_told(lab3, done)
+    start_as_advised(lab3, done)
     lab3.wait_healthy([SURVIVOR, back])
-    assert len(lab3.etcdctl(SURVIVOR, "member list").stdout.splitlines()) == 3, "the old cluster answers"
+    assert len(lab3.etcdctl(SURVIVOR, "member list").stdout.splitlines()) == 3, "the old cluster responds"
     assert writer.missing(writes, writer.read_all(lab3, back)) == []
 
 
 @pytest.mark.full
 def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
-    """They make a quorum without the survivor, which is stopped, and whose log may be that of a cluster of one already."""
-    writes, inventory = given_up(lab3, tmp_path)
+    """They form a quorum without the survivor, which is stopped and may already have had its WAL committed."""
+    writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST), tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "no unreachable host has come back", f"{LOST[0]}.example.com is reachable over SSH")
     lab3.wait_healthy(LOST)
@@ -199,9 +199,9 @@ def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> Non
 
 
 @pytest.mark.full
-def test_right_before_the_force_where_ssh_does_not_reach_it(lab3: Lab, tmp_path: Path) -> None:
-    """Only etcd's ports show that it is back."""
-    _, inventory = given_up(lab3, tmp_path)
+def test_right_before_the_force_without_ssh(lab3: Lab, tmp_path: Path) -> None:
+    """Only etcd's ports show that the host is back."""
+    _, inventory = power_off_and_declare_lost(lab3, tmp_path)
 
     def boot_without_ssh() -> None:
         lab3.boot("etcd-1")
@@ -216,7 +216,7 @@ def test_right_before_the_force_where_ssh_does_not_reach_it(lab3: Lab, tmp_path:
 @pytest.mark.full
 def test_two_of_five_right_before_the_force(labs: Labs, tmp_path: Path) -> None:
     lab, lost = lab_and_lost(labs, 5)
-    _, inventory = given_up(lab, tmp_path, lost)
+    _, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
     back = lambda: lab.boot("etcd-3", "etcd-4")  # noqa: E731
     done = met(lab, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "etcd-3.example.com is reachable over SSH", "The verdict is now: restartable")
@@ -224,9 +224,9 @@ def test_two_of_five_right_before_the_force(labs: Labs, tmp_path: Path) -> None:
 
 @pytest.mark.full
 def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_path: Path) -> None:
-    """Two are reached, three are given up; one of them boots during the backup, and the three elect: nobody is to be stopped."""
+    """Three of five are declared lost. One boots during the backup and restores quorum, so nothing is stopped."""
     lab, lost = labs(members=5), ["etcd-2", "etcd-3", "etcd-4"]
-    writes, inventory = given_up(lab, tmp_path, lost)
+    writes, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
 
     def back() -> None:
         lab.boot("etcd-2")
@@ -240,11 +240,11 @@ def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_pat
     assert_not_forced(lab, writes, lost)
 
 
-# Between the record of step 41 and the force: the survivor's log says of entries that it alone has that they are committed
+# Between step 41 and the forced start. The survivor's WAL marks entries as committed that no other member has.
 
 
 def with_a_tail_of_its_own(lab: Lab, folder: Path) -> tuple[list[Write], Path]:
-    """All lose power; the survivor's log ends in 12 writes that no other member has; it boots alone."""
+    """Give the survivor 12 uncommitted writes that no other member has, power all hosts off, and boot it alone."""
 
     def make() -> list[Write]:
         writes = written(lab)
@@ -265,8 +265,8 @@ def is_down(lab: Lab) -> bool:
 
 @pytest.mark.parametrize("later", [0, 40], ids=["behind", "ahead"])
 @pytest.mark.full
-def test_it_meets_its_old_peers_with_the_log_as_it_was(lab3: Lab, tmp_path: Path, later: int) -> None:
-    """They make a quorum whose log ends below the survivor's, or beyond it, with other entries."""
+def test_the_survivor_rejoins_its_old_peers_with_its_original_wal(lab3: Lab, tmp_path: Path, later: int) -> None:
+    """Their quorum has different entries, and its WAL is shorter or longer than the survivor's."""
     writes, inventory = with_a_tail_of_its_own(lab3, tmp_path)
 
     def back() -> None:
@@ -279,20 +279,20 @@ def test_it_meets_its_old_peers_with_the_log_as_it_was(lab3: Lab, tmp_path: Path
     assert is_down(lab3)
     again = run(lab3, inventory=inventory)
     assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert [c for c in changes(again) if c.step.startswith("test_join") and ".wal." in c.shown], "the log is put back"
+    assert [c for c in changes(again) if c.step.startswith("test_join") and ".wal." in c.shown], "the WAL is restored"
     assert_not_forced(lab3, writes)
     assert not lab3.run(SURVIVOR, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
 
 
 @pytest.mark.full
-def test_it_is_undone_once_it_runs_as_the_run_has_said(lab3: Lab, tmp_path: Path) -> None:
-    """What is typed puts the log back already: `--abort` has nothing left to do about it, and does the rest."""
+def test_abort_after_the_survivor_was_started_as_advised(lab3: Lab, tmp_path: Path) -> None:
+    """The advised command has already restored the WAL. `--abort` rolls back the rest."""
     writes, inventory = with_a_tail_of_its_own(lab3, tmp_path)
     done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST[:1]), tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "no unreachable host has come back", "The verdict is now: restartable")
     assert is_down(lab3)
     assert advised_start(done, SURVIVOR).startswith("cp -a ")
-    start_as_told(lab3, done)
+    start_as_advised(lab3, done)
     lab3.wait_healthy([SURVIVOR, *LOST[:1]])
     undone = run(lab3, "--abort", inventory=inventory)
     assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
@@ -302,8 +302,8 @@ def test_it_is_undone_once_it_runs_as_the_run_has_said(lab3: Lab, tmp_path: Path
 
 @pytest.mark.full
 @pytest.mark.parametrize("point", [f"{FORCE} change 1", FORCED_START], ids=["before the force", "before the start"])
-def test_no_reboot_starts_it(lab3: Lab, tmp_path: Path, point: str) -> None:
-    """A run is killed between step 41 and the forced start, and the survivor reboots; all of it can still be undone."""
+def test_a_reboot_does_not_start_the_survivor(lab3: Lab, tmp_path: Path, point: str) -> None:
+    """A run is killed between step 41 and the forced start, and the survivor reboots. A rollback is still possible."""
     writes, inventory = with_a_tail_of_its_own(lab3, tmp_path)
     killed(lab3, point, inventory)
     lab3.power_off(SURVIVOR)
@@ -317,10 +317,10 @@ def test_no_reboot_starts_it(lab3: Lab, tmp_path: Path, point: str) -> None:
 
 
 @pytest.mark.full
-def test_a_forced_start_that_did_not_elect_meets_a_member_with_more(lab3: Lab, tmp_path: Path) -> None:
-    """The survivor, which had lagged behind, loses power in that second. What it has appended is no write of anybody.
+def test_an_interrupted_forced_start_loses_to_newer_data(lab3: Lab, tmp_path: Path) -> None:
+    """A lagging survivor loses power after the forced start, before its election. It has appended no client write.
 
-    It does not start by itself: with the term of its vain votes it would win the election beside a member that holds more.
+    It must not start at boot: its failed elections raised its term, so it would beat a member that has more data.
     """
     writes = broken(lab3, [SURVIVOR], "dead")
     lab3.wait_healthy(LOST)
@@ -329,7 +329,7 @@ def test_a_forced_start_that_did_not_elect_meets_a_member_with_more(lab3: Lab, t
     lab3.boot(SURVIVOR)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     killed(lab3, FORCED_START, inventory)
-    lab3.run(SURVIVOR, f"sed -i /^ETCD_ELECTION_TIMEOUT=/d {FORCE_ENVIRONMENT}")  # with that one it elects after 0.1 s
+    lab3.run(SURVIVOR, f"sed -i /^ETCD_ELECTION_TIMEOUT=/d {FORCE_ENVIRONMENT}")  # or it elects in 0.1 s
     force_without_election(lab3, "systemctl start --no-block etcd")
     lab3.break_hosts([SURVIVOR], "dead")
     lab3.boot(SURVIVOR, LOST[0])
@@ -340,25 +340,25 @@ def test_a_forced_start_that_did_not_elect_meets_a_member_with_more(lab3: Lab, t
     assert_whole(lab3, writes, [SURVIVOR, LOST[0]])
 
 
-# After it
+# After the forced start
 
 
-def boot_in_vain(lab: Lab, old: list[str]) -> None:
-    """They boot, reach the survivor, and their etcd ends by itself."""
+def boot_until_rejected(lab: Lab, old: list[str]) -> None:
+    """Boot these hosts, and wait until their etcd has reached the survivor and exited."""
     lab.boot(*old)
     for host in old:
         wait_state(lab, host, "inactive")
 
 
 def assert_fenced_last(lab: Lab, done: Done, old: list[str]) -> None:
-    """The run during which they came back has fenced them."""
+    """Assert that the run during which these hosts came back has fenced them."""
     for host in old:
         assert f"{host}.example.com came back and is now fenced" in done.flat
         assert not lab.run(host, "systemctl start etcd; pidof etcd", check=False).stdout
 
 
-def assert_taken_in(lab: Lab, done: Done, writes: list[Write], old: list[str], *says: str) -> None:
-    """All are members, and of each `old` peer both revisions were told."""
+def assert_rejoined(lab: Lab, done: Done, writes: list[Write], old: list[str], *says: str) -> None:
+    """Assert that all hosts are members, and that the run reported both revisions for each host in `old`."""
     number = len(lab.hosts)
     assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=[f"{number} of {number} members", *says])
     assert sorted(TOLD_APART.findall(done.output)) == [f"{host}.example.com" for host in old], done.output
@@ -369,42 +369,42 @@ def assert_taken_in(lab: Lab, done: Done, writes: list[Write], old: list[str], *
 @pytest.mark.full
 @pytest.mark.parametrize("at", ["test_restart_without_force", "test_fresh_snapshot"])
 @pytest.mark.parametrize("members", [3, 5])
-def test_while_the_run_goes_on(labs: Labs, tmp_path: Path, members: int, at: str) -> None:
-    """They reach the survivor, learn that they were removed, and end by themselves; the run fences them at its end."""
+def test_during_the_rest_of_the_run(labs: Labs, tmp_path: Path, members: int, at: str) -> None:
+    """They reach the survivor, learn that they were removed, and exit. The run fences them at its end."""
     lab, lost = lab_and_lost(labs, members)
-    writes, inventory = given_up(lab, tmp_path, lost)
+    writes, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
     point = f"{at}[{SURVIVOR}.example.com] change 1"
-    done = met(lab, point, lambda: boot_in_vain(lab, lost), tmp_path / "meet", inventory=inventory)
-    said = f"1 of {members} members are healthy. {', '.join(lost)} are back. Run the same command again."
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[said])
+    done = met(lab, point, lambda: boot_until_rejected(lab, lost), tmp_path / "meet", inventory=inventory)
+    awaited = f"1 of {members} members are healthy. {', '.join(lost)} are back. Run the same command again."
+    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[awaited])
     assert_fenced_last(lab, done, lost)
     assert_whole(lab, writes, [SURVIVOR])
-    assert_taken_in(lab, run(lab, inventory=inventory), writes, lost, "No key differs")
+    assert_rejoined(lab, run(lab, inventory=inventory), writes, lost, "No key differs")
 
 
 @pytest.mark.full
 @pytest.mark.parametrize(("members", "back"), [(3, "etcd-2 is"), (5, "etcd-2, etcd-3, etcd-4 are")], ids=["3", "5"])
 def test_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, back: str) -> None:
-    """Stage 5: one host was wiped, and joins; the others boot with their old data meanwhile."""
+    """In stage 5 a wiped host joins, while the others boot with their old data."""
     lab, lost = lab_and_lost(labs, members)
-    writes, inventory = given_up(lab, tmp_path, lost)
+    writes, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
     joiner, *old = lost
     lab.boot(joiner, wipe=True)
     point = f"test_join[{joiner}.example.com] change 3"
-    done = met(lab, point, lambda: boot_in_vain(lab, old), tmp_path / "meet", inventory=inventory)
-    said = f"2 of {members} members are healthy. {back} back. Run the same command again."
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[said])
+    done = met(lab, point, lambda: boot_until_rejected(lab, old), tmp_path / "meet", inventory=inventory)
+    awaited = f"2 of {members} members are healthy. {back} back. Run the same command again."
+    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[awaited])
     assert_fenced_last(lab, done, old)
     assert_whole(lab, writes, [SURVIVOR, joiner])
-    assert_taken_in(lab, run(lab, inventory=inventory), writes, old, "No key differs")
+    assert_rejoined(lab, run(lab, inventory=inventory), writes, old, "No key differs")
 
 
-def test_old_peers_that_are_fenced_while_the_survivor_is_silent(lab3: Lab, tmp_path: Path) -> None:
-    """Killed after step 11: they are fenced, and nobody bears a mark. The survivor lives: they are a quorum of old data."""
-    writes, inventory = given_up(lab3, tmp_path)
+def test_fenced_stale_members_while_the_survivor_is_unreachable(lab3: Lab, tmp_path: Path) -> None:
+    """A run killed after step 11 leaves fences but no marker. Starting those members would revive the old cluster."""
+    writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     assert run(lab3, inventory=inventory).exit == 0
     writes += written(lab3, 20, [SURVIVOR])
-    boot_in_vain(lab3, LOST)
+    boot_until_rejected(lab3, LOST)
     killed(lab3, f"test_write_marker[{SURVIVOR}.example.com] change 1", inventory)
     reason = "because its member was removed or is not meant to rejoin. It has no recovery marker."
     stays = [f"{host}.example.com stays fenced, {reason}" for host in LOST]
@@ -423,4 +423,4 @@ def test_old_peers_that_are_fenced_while_the_survivor_is_silent(lab3: Lab, tmp_p
     done = refused(lab3, "unproven", says, inventory=inventory)
     assert "systemctl start etcd" not in done.flat
     lab3.run(SURVIVOR, "systemctl start ssh")
-    assert_taken_in(lab3, run(lab3, inventory=inventory), writes, LOST, "No key differs")
+    assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, "No key differs")

@@ -1,4 +1,4 @@
-"""A disk with the data of a member that is not mounted after a boot, and that somebody mounts later."""
+"""A member's data disk is not mounted after a boot, and an operator mounts it later."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.full
 
 @pytest.mark.parametrize("topology", ["external", "container", "static-pod"])
 def test_a_lone_survivor_boots_without_its_disk(labs: Labs, tmp_path: Path, topology: str) -> None:
-    """It founds no cluster, which masters would write to: etcd ends, and serves again once the disk is there."""
+    """etcd must exit, not bootstrap an empty cluster that masters would write to. With the disk, it serves again."""
     lab = given(labs, topology)
     lost, survivor = lost_hosts(lab), survivor_of(lab)
     writes = broken(lab, lost, "dead")
@@ -33,10 +33,10 @@ def test_a_lone_survivor_boots_without_its_disk(labs: Labs, tmp_path: Path, topo
     lab.run(survivor, UNMOUNT)
     lab.power_off(survivor)
     lab.boot(survivor)
-    ended = "cannot fetch cluster info from peer urls"
+    fatal = "cannot fetch cluster info from peer urls"
     logs = {"static-pod": "master-logs etcd etcd 2>&1", "container": "journalctl -b -u etcd_container"}
-    look = f"{logs.get(topology, 'journalctl -b -u etcd')} | grep -q '{ended}'"
-    wait.until(lambda: lab.run(survivor, look, check=False).returncode == 0, "etcd ends without its data", 60)
+    search = f"{logs.get(topology, 'journalctl -b -u etcd')} | grep -q '{fatal}'"
+    wait.until(lambda: lab.run(survivor, search, check=False).returncode == 0, "etcd exits without its data", 60)
     assert not lab.healthy(lab.host(survivor))
     lab.run(survivor, MOUNT)
     lab.power_off(survivor)
@@ -46,16 +46,16 @@ def test_a_lone_survivor_boots_without_its_disk(labs: Labs, tmp_path: Path, topo
 
 
 def test_a_fenced_host_gets_its_disk_back_right_before_the_force(labs: Labs, tmp_path: Path) -> None:
-    """With it there is a quorum: nothing is forced, and started as told the old cluster is whole."""
+    """With that disk a quorum is possible, so nothing is forced. Following the advice restores the old cluster."""
     lab = labs()
-    survivor, unmounted, silent = (host.short for host in lab.hosts)
-    writes = broken(lab, [unmounted, silent], "dead")
+    survivor, unmounted, unreachable = (host.short for host in lab.hosts)
+    writes = broken(lab, [unmounted, unreachable], "dead")
     lab.boot(unmounted)
     lab.wait_healthy([survivor, unmounted])
     lab.run(unmounted, UNMOUNT)
     lab.power_off(unmounted)
     lab.boot(unmounted)
-    inventory = declared_lost(lab, [silent], tmp_path / "inventory.yaml")
+    inventory = declared_lost(lab, [unreachable], tmp_path / "inventory.yaml")
     point = f"test_force_new_cluster[{lab.host(survivor).name}] read 1"
     done = met(lab, point, lambda: lab.run(unmounted, MOUNT), tmp_path / "meet", inventory=inventory)
     says = [f"{lab.host(unmounted).name} has data again", "The verdict is now: restartable", DO_NOT_FORCE]
@@ -63,9 +63,9 @@ def test_a_fenced_host_gets_its_disk_back_right_before_the_force(labs: Labs, tmp
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
     undone = run(lab, "--abort", inventory=inventory)
     assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]))
-    start(lab, [unmounted])  # what the run has told to do; its data was gone when it was found
+    start(lab, [unmounted])  # as advised; the abort leaves it stopped, because it had no data in the survey
     lab.wait_healthy([survivor, unmounted], within=60)
-    lab.boot(silent)
+    lab.boot(unreachable)
     lab.wait_healthy()
     assert_whole(lab, writes)
     assert left_behind(lab) == []

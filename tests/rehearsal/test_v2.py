@@ -1,4 +1,4 @@
-"""Data of both APIs in one cluster: the v2 store is backed up and proven, and is there afterwards, key by key."""
+"""Clusters with both v2 and v3 data. The v2 store is backed up and verified, and every key survives the recovery."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Labs = Callable[..., Lab]
 
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
 WITH_V2 = {"bullseye": {}, "bookworm": {"v2": True}, "trixie": {"v2": True}}
-"""etcd 3.3 serves the v2 API by itself."""
+"""The lab settings that enable the v2 API. etcd 3.3 serves it by default."""
 SAMPLE = chance("v2").choice(["bullseye", "bookworm"])
 
 
@@ -29,16 +29,16 @@ def lab_of(labs: Labs, release: str) -> Lab:
     return labs(release=release, **WITH_V2[release])
 
 
-def lost(lab: Lab, *, deaf: bool = False) -> list[Write]:
-    """Keys of both APIs are written; two of three hosts are emptied. `deaf`: the survivor lost power, too."""
+def lost(lab: Lab, *, rebooted: bool = False) -> list[Write]:
+    """Write keys through both APIs, then empty two of three hosts. With `rebooted`, the survivor loses power too."""
 
     def make() -> list[Write]:
         fill(lab, SURVIVOR)
         writes = written(lab)
-        lab.break_hosts(LOST, "destroyed", reboot_survivor=deaf)
+        lab.break_hosts(LOST, "destroyed", reboot_survivor=rebooted)
         return writes
 
-    return state(lab, f"v2-destroyed{'-deaf' * deaf}", make)
+    return state(lab, f"v2-destroyed{'-rebooted' * rebooted}", make)
 
 
 def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
@@ -50,31 +50,31 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
 
 @pytest.mark.system("v2 data beside v3")
 @pytest.mark.parametrize(
-    ("release", "deaf"),
+    ("release", "rebooted"),
     [
         pytest.param(
             release,
-            deaf,
-            id=f"{release}-{'deaf' if deaf else 'serves'}",
-            marks=[] if release == SAMPLE and not deaf else pytest.mark.full,
+            rebooted,
+            id=f"{release}-{'rebooted' if rebooted else 'serves'}",
+            marks=[] if release == SAMPLE and not rebooted else pytest.mark.full,
         )
         for release in WITH_V2
-        for deaf in (False, True)
+        for rebooted in (False, True)
     ],
 )
-def test_two_of_three_are_back_empty(labs: Labs, release: str, deaf: bool) -> None:
-    """`serves`: the survivor answers v2 reads without a quorum; `deaf`: restarted after the loss, it serves nobody."""
+def test_two_of_three_are_back_empty(labs: Labs, release: str, rebooted: bool) -> None:
+    """Without quorum the survivor still serves v2 reads, unless it was rebooted after the loss."""
     lab = lab_of(labs, release)
-    writes = lost(lab, deaf=deaf)
+    writes = lost(lab, rebooted=rebooted)
     done = run(lab)
     assert_recovered(lab, done, writes)
     page = done.report.read_text(encoding="utf-8")
-    assert ("is unhealthy: " in page) == (not deaf), "what cluster-health and endpoint health said"
-    kept = lab.run(SURVIVOR, "cd /backup/etcd-v2-* && find . -type f | sort && sha256sum --quiet -c SHA256SUMS").stdout
-    assert "./backup.keys" in kept
-    assert "./copy.keys" in kept
-    assert ("./after.keys" in kept) == (not deaf)
-    assert "./data/member/wal/" in kept
+    assert ("is unhealthy: " in page) == (not rebooted), "the output of cluster-health and endpoint health"
+    saved = lab.run(SURVIVOR, "cd /backup/etcd-v2-* && find . -type f | sort && sha256sum --quiet -c SHA256SUMS").stdout
+    assert "./backup.keys" in saved
+    assert "./copy.keys" in saved
+    assert ("./after.keys" in saved) == (not rebooted)
+    assert "./data/member/wal/" in saved
     assert (done.report.parent / "backup" / f"{SURVIVOR}.example.com-v2.tar.gz").exists()
     for host in lab.hosts:
         lab.run(host, "systemctl restart etcd")
@@ -85,20 +85,19 @@ def test_two_of_three_are_back_empty(labs: Labs, release: str, deaf: bool) -> No
 
 
 def snapshotted(lab: Lab) -> list[Write]:
-    """v2 keys, then so many of v3 that the log begins with a Raft snapshot: as in every cluster that lived for a while."""
+    """Write v2 keys, then enough v3 keys that the WAL begins with a Raft snapshot, as in any long-running cluster."""
     for host in lab.hosts:
         lab.run(host, "echo ETCD_SNAPSHOT_COUNT=50 >> /etc/etcd/etcd.conf; systemctl restart etcd")
         lab.wait_healthy()
     fill(lab, SURVIVOR)
-    lab.run(
-        SURVIVOR, f"{v2(lab)}v2 rm -r /leases && v2 rm /app/soon"
-    )  # a leader proposes v2 entries while any key expires
+    # The leader keeps proposing v2 entries for as long as any key has a TTL.
+    lab.run(SURVIVOR, f"{v2(lab)}v2 rm -r /leases && v2 rm /app/soon")
     return written(lab)
 
 
 @pytest.mark.parametrize("release", list(WITH_V2))
 @pytest.mark.full
-def test_a_log_that_begins_with_a_snapshot(labs: Labs, release: str) -> None:
+def test_a_wal_that_begins_with_a_snapshot(labs: Labs, release: str) -> None:
     """etcd issue 9890: up to 3.4, etcd cannot start on an `etcdctl backup` of the member's own WAL."""
     lab = lab_of(labs, release)
     writes = snapshotted(lab)
@@ -114,7 +113,7 @@ def test_a_log_that_begins_with_a_snapshot(labs: Labs, release: str) -> None:
 
 
 @pytest.mark.full
-def test_degraded_and_the_log_begins_with_a_snapshot(labs: Labs) -> None:
+def test_degraded_and_the_wal_begins_with_a_snapshot(labs: Labs) -> None:
     lab = lab_of(labs, "bullseye")
     writes = snapshotted(lab)
     lab.break_hosts(LOST[:1], "destroyed")
@@ -132,7 +131,7 @@ def test_degraded_and_the_log_begins_with_a_snapshot(labs: Labs) -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("topology", ["colocated", "container", "static-pod"])
 def test_other_topologies(labs: Labs, topology: str) -> None:
-    """As an older cluster that became a 3.11 one: v2 data beside the v3 data of the platform."""
+    """A cluster that was upgraded to OpenShift 3.11 has v2 data next to the platform's v3 data."""
     lab = labs(topology=topology, v2=True)
     if topology in ON_MASTERS:
         masters.wait_ready(lab)
@@ -145,13 +144,13 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
 
 @pytest.mark.full
 def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
-    """Stand-in for an etcdctl that lost it: the copied data alone counts, and its keys are read and compared."""
+    """A fake etcdctl lacks the command. The copied data is the only backup, and its keys are read and compared."""
     lab = lab_of(labs, "bookworm")
     writes = lost(lab)
     wrapper = (
         '#!/bin/bash\n/usr/bin/etcdctl "$@" 2>&1 | if [ "$1" = --help ]; then grep -v \'^ *backup \'; else cat; fi\n'
     )
-    put_before_etcdctl(lab, wrapper + 'exit "${PIPESTATUS[0]}"\n')
+    shadow_etcdctl(lab, wrapper + 'exit "${PIPESTATUS[0]}"\n')
     done = run(lab)
     assert_recovered(lab, done, writes)
     assert "has no `backup` command" in done.flat
@@ -160,7 +159,7 @@ def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize(
-    ("spoil", "says"),
+    ("damage", "says"),
     [
         (
             'truncate -s 100 "$to"/member/wal/*.wal',
@@ -169,25 +168,25 @@ def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
         ('sed -i s/value/VALUE/g "$to"/member/wal/*.wal', ["`etcdctl backup` was discarded", "crc mismatch"]),
         ("echo 'panic: a quirk' >&2; exit 2", ["`etcdctl backup` was discarded", "panic: a quirk"]),
     ],
-    ids=["it holds no key", "etcd does not start", "etcdctl fails"],
+    ids=["it contains no key", "etcd does not start", "etcdctl fails"],
 )
-def test_a_bad_etcdctl_backup_is_reported_and_the_recovery_continues(labs: Labs, spoil: str, says: list[str]) -> None:
+def test_a_bad_etcdctl_backup_is_reported_and_the_recovery_continues(labs: Labs, damage: str, says: list[str]) -> None:
     """The verified copy of the data directory has the same keys."""
     lab = lab_of(labs, "bookworm")
     writes = lost(lab)
-    put_before_etcdctl(
+    shadow_etcdctl(
         lab,
         f"""#!/bin/bash
 [ "$1" = backup ] && [ "$#" -gt 2 ] || exec /usr/bin/etcdctl "$@"
 /usr/bin/etcdctl "$@" || exit
 for word; do case $word in --backup-dir=*) to=${{word#*=}};; esac; done
-{spoil}
+{damage}
 """,
     )
     done = run(lab)
     assert_recovered(lab, done, writes)
-    for words in (*says, "The copy of the data directory is the v2 backup"):
-        assert words in done.flat, done.output
+    for phrase in (*says, "The copy of the data directory is the v2 backup"):
+        assert phrase in done.flat, done.output
 
 
 @pytest.mark.full
@@ -197,7 +196,7 @@ def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> N
     fill(lab, SURVIVOR)
     writes = written(lab)
     lab.break_hosts(LOST, "destroyed")  # not a saved state: restoring one restarts etcd, which then serves nothing
-    put_before_etcdctl(
+    shadow_etcdctl(
         lab,
         """#!/bin/bash
 [[ $* == *https://*' -o json ls -r /' ]] || exec /usr/bin/etcdctl "$@"
@@ -214,8 +213,8 @@ def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> N
 
 
 @pytest.mark.full
-def test_a_deletion_in_the_tail_after_a_long_history(labs: Labs) -> None:
-    """etcd has forgotten the events after the newest permanent key, and still knows the deletion."""
+def test_an_uncommitted_deletion_after_a_long_history(labs: Labs) -> None:
+    """etcd's event history no longer reaches back to the newest permanent key, but it still includes the deletion."""
     lab = lab_of(labs, "bookworm")
     writes = written(lab, 20)
     client = lab.client(SURVIVOR)
@@ -251,8 +250,8 @@ def test_killed_while_the_v2_data_is_backed_up(labs: Labs, tmp_path: Path, chang
 
 
 @pytest.mark.full
-def test_killed_before_its_keys_are_held_against_the_copy(labs: Labs) -> None:
-    """The same command does it; here the copy holds what the survivor does not. With that copy away it says that nobody did."""
+def test_killed_before_the_v2_keys_are_compared_with_the_backup(labs: Labs) -> None:
+    """The rerun compares them and finds a planted difference. Without the backup, it reports the skipped check."""
     lab = lab_of(labs, "bookworm")
     writes = lost(lab)
     killed = sabotaged(lab, {"point": f"test_compare_with_backup[{SURVIVOR}.example.com] read 1", "how": "before"})
@@ -271,7 +270,7 @@ def test_killed_before_its_keys_are_held_against_the_copy(labs: Labs) -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("release", ["bullseye", "bookworm"])
 def test_degraded_while_an_old_application_writes(labs: Labs, release: str) -> None:
-    """With a quorum: `etcdctl backup` from the running member. No v2 write fails, and all of them are on every member."""
+    """With quorum the running member is backed up. No v2 write fails, and every member has all of them."""
     lab = lab_of(labs, release)
 
     def make() -> list[Write]:
@@ -295,8 +294,9 @@ def test_degraded_while_an_old_application_writes(labs: Labs, release: str) -> N
 @pytest.mark.full
 @pytest.mark.parametrize("release", list(WITH_V2))
 def test_a_key_is_written_right_before_its_backup(labs: Labs, release: str) -> None:
-    """And nothing after it: its commit is not on the member's disk yet, and etcdctl would leave it out. Nothing expires here,
-    or etcd itself would write on.
+    """The commit of the last write is not on disk yet, so etcdctl would leave the key out.
+
+    No key has a TTL here, because etcd would then keep writing by itself.
     """
     lab = lab_of(labs, release)
     lab.run(SURVIVOR, f"{v2(lab)}v2 set /app/early x")
@@ -310,7 +310,7 @@ fi
 exec /usr/bin/etcdctl "$@"
 """
     for host in ("etcd-0", "etcd-1"):
-        put_before_etcdctl(lab, script, host)
+        shadow_etcdctl(lab, script, host)
     done = run(lab)
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members", "Back up the v2 data"])
     survivor = str(done.summary["survivor"]).partition(".")[0]
@@ -321,8 +321,8 @@ exec /usr/bin/etcdctl "$@"
 
 
 @pytest.mark.full
-def test_where_the_v2_api_is_off(labs: Labs) -> None:
-    """etcd 3.4 as it comes: nothing of it is asked or backed up, and the report says that it is off."""
+def test_the_v2_api_is_disabled(labs: Labs) -> None:
+    """This is the default in etcd 3.4. The v2 API is neither queried nor backed up, and the report says so."""
     lab = labs()
     before = lab.checksums()
     done = run(lab)
@@ -334,7 +334,7 @@ def test_where_the_v2_api_is_off(labs: Labs) -> None:
 
 
 @pytest.mark.full
-def test_both_health_commands_are_told(labs: Labs) -> None:
+def test_both_health_commands_are_reported(labs: Labs) -> None:
     lab = lab_of(labs, "bookworm")
     page = run(lab).report.read_text(encoding="utf-8")
     assert "cluster is healthy" in page, "cluster-health"
@@ -342,7 +342,7 @@ def test_both_health_commands_are_told(labs: Labs) -> None:
 
 
 @pytest.mark.full
-def test_looking_changes_nothing(labs: Labs) -> None:
+def test_dry_runs_change_nothing(labs: Labs) -> None:
     lab = lab_of(labs, "bookworm")
     lost(lab)
     may_go_on(lab)
@@ -351,6 +351,6 @@ def test_looking_changes_nothing(labs: Labs) -> None:
     assert "etcdctl backup --data-dir /backup/etcd-scratch-" in planned.report.read_text(encoding="utf-8")
 
 
-def put_before_etcdctl(lab: Lab, script: str, host: str = SURVIVOR) -> None:
-    """A script that is found instead of a host's etcdctl."""
+def shadow_etcdctl(lab: Lab, script: str, host: str = SURVIVOR) -> None:
+    """Install a script that comes before etcdctl in a host's PATH."""
     lab.run(host, "cat > /usr/local/bin/etcdctl && chmod 755 /usr/local/bin/etcdctl", stdin=script)

@@ -1,4 +1,4 @@
-"""The v2 API as an old application and Flannel use it: keys, directories, and keys that expire; and what members serve."""
+"""Use the v2 API as Flannel and older applications do (keys, directories, TTLs), and read what members serve."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from lab.spec import Host
 
 
 def v2(lab: Lab) -> str:
-    """Shell: the function `v2`, etcdctl as it speaks the old API, against the host's own member."""
+    """Return a shell snippet that defines `v2`, which runs etcdctl with the v2 API against the host's own member."""
     etcdctl = lab.runtime.etcdctl.replace("ETCDCTL_API=3", "ETCDCTL_API=2")
     return f"""
 . /etc/etcd/etcd.conf
@@ -32,11 +32,11 @@ KEYS: Mapping[str, str] = {
     "/app/unicode": "naïve ☃",
     **{f"/app/many/{number:02d}": f"value {number}" for number in range(20)},
 }
-"""What is written once, and does not expire."""
+"""Keys that are written once and have no TTL."""
 
 
 def fill(lab: Lab, host: str | Host) -> None:
-    """Write KEYS, a directory without keys, keys that expire, and a key that is deleted again."""
+    """Write KEYS, an empty directory, keys with a TTL, and a key that is then deleted."""
     lines = [f"v2 set -- {_quoted(key)} {_quoted(value)}" for key, value in KEYS.items()]
     lines += ["v2 mkdir /app/bare", "v2 set /app/soon gone --ttl 3600", "v2 set /app/deleted x", "v2 rm /app/deleted"]
     lines += ["v2 mkdir /leases --ttl 3600", "v2 set /leases/one a"]
@@ -44,7 +44,7 @@ def fill(lab: Lab, host: str | Host) -> None:
 
 
 def served(lab: Lab, host: str | Host) -> dict[str, str | None]:
-    """What a member itself serves: each key with its value, each directory with None; what expires is left out."""
+    """Return a member's own keys and values. Directories map to None, and anything with a TTL is left out."""
     top = json.loads(lab.run(host, f"{v2(lab)}v2 -o json ls -r /").stdout)["node"]
     found: dict[str, str | None] = {}
 
@@ -53,22 +53,22 @@ def served(lab: Lab, host: str | Host) -> dict[str, str | None]:
             if "expiration" in one:
                 continue
             found[str(one["key"])] = None if one.get("dir") else str(one["value"])
-            below = one.get("nodes")
-            collect(below if isinstance(below, list) else [])
+            children = one.get("nodes")
+            collect(children if isinstance(children, list) else [])
 
     collect(top["nodes"] or [])
     return found
 
 
 def assert_served(lab: Lab, wanted: Mapping[str, str], hosts: Sequence[str | Host] | None = None) -> None:
-    """Every member serves KEYS, and these, and nothing else that does not expire."""
+    """Assert that the keys without a TTL on every member are exactly KEYS plus `wanted`."""
     for host in lab.hosts if hosts is None else hosts:
         keys = {key: value for key, value in served(lab, host).items() if value is not None}
         assert keys == {**KEYS, **wanted}, host
 
 
 class V2Load:
-    """An old application that writes a key at a time through one member, from `with` to its end."""
+    """Writes one v2 key at a time through one member, for the duration of a `with` block."""
 
     def __init__(self, lab: Lab, host: str) -> None:
         self._lab, self._host, self._stop = lab, host, threading.Event()
