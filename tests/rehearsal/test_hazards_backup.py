@@ -1,4 +1,7 @@
-"""Backups that would be none. Rows of docs/hazards.md, *Surroundings*."""
+"""Backup directories that cannot hold a reliable backup.
+
+See "Environment" in docs/design/hazards.md.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,8 @@ from tests.rehearsal.runbook_runs import broken
 
 
 @pytest.mark.full
-def test_hosts_that_share_a_backup_directory(lab3: Lab) -> None:
-    """Each would find the other's copies in the place of its own. Stand-in: file systems that are called like a server's."""
+def test_shared_backup_directory_is_refused(lab3: Lab) -> None:
+    """Each host would mistake another's backup for its own. A tmpfs with an NFS-style name fakes the share."""
     broken(lab3, LOST, "destroyed")
     for host in lab3.hosts:
         lab3.run(host, "mount -t tmpfs nas.example.com:/export /backup")

@@ -1,4 +1,7 @@
-"""One member's data on two hosts, or on another's, and an etcd that is no member. Rows of docs/hazards.md, *Survivor*."""
+"""A member's data on two hosts or on the wrong host, and an etcd that is not a member.
+
+See "Survivor" in docs/design/hazards.md.
+"""
 
 from __future__ import annotations
 
@@ -11,29 +14,29 @@ from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
 full = pytest.mark.full
 
 
-def _data(lab: Lab, host: str) -> str:
-    """A member's data, as an archive in base64: etcd is stopped there."""
+def _archive_data(lab: Lab, host: str) -> str:
+    """Return a stopped member's data as a base64-encoded archive."""
     return lab.run(host, f"tar -C {lab.record.spec.data_dir} -Szc member | base64").stdout
 
 
-def _put_data(lab: Lab, host: str, data: str) -> None:
-    """Put an archive of data in the place of a host's own."""
+def _replace_data(lab: Lab, host: str, data: str) -> None:
+    """Replace a host's data with the contents of an archive."""
     at = lab.record.spec.data_dir
     lab.run(host, f"rm -rf {at}/member && base64 -d | tar -C {at} -Szx && chown -R etcd: {at}/member", stdin=data)
 
 
 @pytest.mark.full
-def test_an_old_copy_of_a_member_lies_on_another_host(lab3: Lab) -> None:
-    """Somebody restored an old backup of etcd-0 on etcd-1: of the two the worse was taken, and 100 writes were lost."""
+def test_old_copy_of_a_member_on_another_host_is_refused(lab3: Lab) -> None:
+    """An old backup of etcd-0 was restored on etcd-1. Taking it for the member would lose 100 writes."""
     whole(lab3)
     stop(lab3, lab3.hosts)
-    old = _data(lab3, "etcd-0")
+    old = _archive_data(lab3, "etcd-0")
     start(lab3, lab3.hosts)
     lab3.wait_healthy()
     writes = written(lab3, 100)
     stop(lab3, lab3.hosts)
     empty(lab3, ["etcd-2"])
-    _put_data(lab3, "etcd-1", old)
+    _replace_data(lab3, "etcd-1", old)
     says = [
         "etcd-0.example.com and etcd-1.example.com have the data of the same member",
         "which host has the member's own data",
@@ -48,24 +51,24 @@ def test_an_old_copy_of_a_member_lies_on_another_host(lab3: Lab) -> None:
 
 
 @full
-def test_a_copy_of_a_living_member_lives_too(lab3: Lab) -> None:
+def test_member_running_on_two_hosts_is_refused(lab3: Lab) -> None:
     whole(lab3)
     stop(lab3, lab3.hosts)
-    _put_data(lab3, "etcd-2", _data(lab3, "etcd-0"))
+    _replace_data(lab3, "etcd-2", _archive_data(lab3, "etcd-0"))
     start(lab3, lab3.hosts)
     wait.until(lambda: lab3.run("etcd-2", "pgrep -x etcd", check=False).returncode == 0, "etcd-2 runs", 30)
     says = ["etcd-0.example.com and etcd-2.example.com have the data of the same member", "Delete nothing"]
-    # The two elect and fall by turns.
-    live = ("process etcd", "etcd revision", "etcd members", checksums.DEAF, f"{lab3.record.spec.data_dir}/member")
-    refused(lab3, "unproven", says, by_itself=live)
+    # The two copies keep winning and losing elections.
+    volatile = ("process etcd", "etcd revision", "etcd members", checksums.DEAF, f"{lab3.record.spec.data_dir}/member")
+    refused(lab3, "unproven", says, by_itself=volatile)
 
 
-def test_the_data_of_two_hosts_is_exchanged(lab3: Lab) -> None:
+def test_swapped_data_of_two_hosts_is_reported(lab3: Lab) -> None:
     whole(lab3)
     stop(lab3, lab3.hosts)
-    one, other = _data(lab3, "etcd-1"), _data(lab3, "etcd-2")
-    _put_data(lab3, "etcd-1", other)
-    _put_data(lab3, "etcd-2", one)
+    one, other = _archive_data(lab3, "etcd-1"), _archive_data(lab3, "etcd-2")
+    _replace_data(lab3, "etcd-1", other)
+    _replace_data(lab3, "etcd-2", one)
     says = [
         "etcd-1.example.com: /var/lib/etcd contains the data of etcd-2.example.com's member",
         "etcd-2.example.com: /var/lib/etcd contains the data of etcd-1.example.com's member",
@@ -76,8 +79,8 @@ def test_the_data_of_two_hosts_is_exchanged(lab3: Lab) -> None:
 
 
 @full
-def test_an_etcd_that_is_no_member_lives_beside_one(lab3: Lab) -> None:
-    """A developer's, on ports of its own: its data directory is not to be written into the member's configuration."""
+def test_unrelated_etcd_next_to_a_member_is_refused(lab3: Lab) -> None:
+    """A developer's etcd runs on other ports. The advice must not be to copy its settings into the member's."""
     whole(lab3)
     urls = "http://127.0.0.1:12379", "http://127.0.0.1:12380"
     script = (

@@ -1,4 +1,7 @@
-"""A data directory that was deleted or replaced under a living etcd. Rows of docs/hazards.md, *Loss*."""
+"""A data directory that was deleted or replaced while etcd was running.
+
+See "Loss" in docs/design/hazards.md.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ REPLACED = "etcd-0.example.com: The data directory was deleted, moved or replace
 
 
 def _one_is_behind(lab: Lab) -> list[Write]:
-    """etcd-0 lacks the last writes, and is stopped; the others answer."""
+    """Leave etcd-0 stopped and without the latest writes, while the other two are healthy. Return the writes."""
 
     def make() -> list[Write]:
         writes = written(lab)
@@ -34,16 +37,16 @@ def _follow_advice(lab: Lab, host: str, done: Done, phrase: str) -> None:
     lab.run(host, command_after(done, f"{lab.host(host).name}:", phrase))
 
 
-def _delete(lab: Lab, host: str) -> None:
-    """Delete the files, and not the folders: without those etcd ends by itself, within 30 s."""
+def _delete_files(lab: Lab, host: str) -> None:
+    """Delete the data files but keep the directories, without which etcd would exit within 30 s."""
     lab.run(host, f"find {lab.record.spec.data_dir}/member -type f -delete")
 
 
-def test_the_data_is_deleted_under_a_living_member(lab3: Lab) -> None:
-    """Its process alone has the last writes. Typed as it is said, none is lost; then the host is taken in anew."""
+def test_data_deleted_under_a_running_member_is_recovered(lab3: Lab) -> None:
+    """Only the process has the latest writes. Following the advice loses none, and the host then rejoins."""
     writes = _one_is_behind(lab3)
     empty(lab3, ["etcd-2"])
-    _delete(lab3, "etcd-1")
+    _delete_files(lab3, "etcd-1")
     wait.until(lambda: not lab3.healthy("etcd-1"), "etcd-1 has lost its quorum", 30)
     says = ["etcd-1.example.com: The data directory was deleted", "Do not stop or restart etcd"]
     done = refused(lab3, "unproven", says)
@@ -67,8 +70,8 @@ def test_the_data_is_deleted_under_a_living_member(lab3: Lab) -> None:
     assert_told(run(lab3, "checks/"), exit=0, outcome="checks", verdict="healthy")
 
 
-def test_an_older_copy_is_put_under_the_only_member_with_data(lab3: Lab) -> None:
-    """The disk shows a member's whole data, and the process holds more. What is saved out of it recovers every write."""
+def test_data_replaced_by_an_older_copy_is_recovered(lab3: Lab) -> None:
+    """The data on disk looks complete, but the process has more. Its saved open files contain every write."""
     writes = written(lab3)
     data = lab3.record.spec.data_dir
     stop(lab3, ["etcd-0"])
@@ -91,15 +94,15 @@ def test_an_older_copy_is_put_under_the_only_member_with_data(lab3: Lab) -> None
     assert_whole(lab3, writes)
 
 
-def test_the_data_is_deleted_under_the_only_member(lab3: Lab) -> None:
-    """No other has it. Systemd starts etcd again right after the kill: by then its files lie there."""
+def test_data_deleted_under_the_only_member_is_recovered(lab3: Lab) -> None:
+    """No other member has the data. The files must be back before the kill, as systemd restarts etcd at once."""
     writes, data = written(lab3), lab3.record.spec.data_dir
     for host in LOST:
         remove_member(lab3, host)
     empty(lab3, LOST)
     lab3.wait_healthy(["etcd-0"])
     writes += written(lab3, LATER, ["etcd-0"])
-    _delete(lab3, "etcd-0")
+    _delete_files(lab3, "etcd-0")
     done = refused(lab3, "unfinished", [REPLACED, "Continue only if that succeeded. Put the saved db"])
     _follow_advice(lab3, "etcd-0", done, RECREATE)
     _follow_advice(lab3, "etcd-0", done, "No other member can supply this data. Freeze etcd and save its open files:")

@@ -1,4 +1,7 @@
-"""Emptied hosts that start by themselves, and what they found. Rows of docs/hazards.md, *Loss*."""
+"""Emptied hosts on which etcd starts by itself, and the clusters that they bootstrap.
+
+See "Loss" in docs/design/hazards.md.
+"""
 
 from __future__ import annotations
 
@@ -40,34 +43,34 @@ full = pytest.mark.full
 DROP_INS = "/etc/systemd/system/etcd.service.d"
 
 
-def _founded(lab: Lab) -> list[Write]:
+def _bootstrapped(lab: Lab) -> list[Write]:
     return holding(lab, "founded", lambda: found_a_cluster(lab, LOST))
 
 
 def _ids(lab: Lab, host: str) -> tuple[int, set[int]]:
-    """The IDs of the cluster and of its members, as a member says them."""
-    said = json.loads(lab.etcdctl(host, "member list -w json").stdout)
-    return said["header"]["cluster_id"], {one["ID"] for one in said["members"]}
+    """Return the cluster ID and the member IDs that a member reports."""
+    listed = json.loads(lab.etcdctl(host, "member list -w json").stdout)
+    return listed["header"]["cluster_id"], {one["ID"] for one in listed["members"]}
 
 
-def _restarted(lab: Lab, host: str) -> None:
+def _wait_for_restart(lab: Lab, host: str) -> None:
     count = "systemctl show etcd --property=NRestarts --value"
     wait.until(lambda: int(lab.run(host, count).stdout) > 0, f"etcd on {host} was restarted", 30)
 
 
-def _restarted_for_ever(lab: Lab, host: str) -> None:
-    """As many units are: systemd gives up after five starts within ten seconds."""
-    words = "[Unit]\\nStartLimitIntervalSec=0\\n[Service]\\nRestart=always\\nRestartSec=1\\n"
-    lab.run(host, f"mkdir -p {DROP_INS} && printf '{words}' > {DROP_INS}/loop.conf && systemctl daemon-reload")
+def _restart_forever(lab: Lab, host: str) -> None:
+    """Make systemd restart etcd without limit, as many units do. By default it stops after five starts in 10 s."""
+    drop_in = "[Unit]\\nStartLimitIntervalSec=0\\n[Service]\\nRestart=always\\nRestartSec=1\\n"
+    lab.run(host, f"mkdir -p {DROP_INS} && printf '{drop_in}' > {DROP_INS}/loop.conf && systemctl daemon-reload")
     lab.run(host, "systemctl reset-failed etcd; systemctl restart --no-block etcd")
-    _restarted(lab, host)
+    _wait_for_restart(lab, host)
 
 
-def test_emptied_hosts_found_a_cluster_of_their_own_without_fences(lab3: Lab) -> None:
-    """The lab itself, without the runbook: why no survivor is stopped before every fence is proven."""
+def test_unfenced_emptied_hosts_bootstrap_their_own_cluster(lab3: Lab) -> None:
+    """Show, without the runbook, why every fence must be verified before the survivor is stopped."""
     before = _ids(lab3, "etcd-0")
     broken(lab3, LOST, "destroyed")
-    in_parallel(lambda host: _restarted_for_ever(lab3, host), LOST)
+    in_parallel(lambda host: _restart_forever(lab3, host), LOST)
     assert not any(map(lab3.healthy, LOST))
     stop(lab3, ["etcd-0"])
     lab3.wait_healthy(LOST)
@@ -75,8 +78,8 @@ def test_emptied_hosts_found_a_cluster_of_their_own_without_fences(lab3: Lab) ->
     assert writer.read_all(lab3, "etcd-1") == {}
 
 
-def test_emptied_hosts_founded_a_cluster_while_the_survivor_was_stopped(lab3: Lab) -> None:
-    _founded(lab3)
+def test_cluster_bootstrapped_while_the_survivor_was_stopped_is_refused(lab3: Lab) -> None:
+    _bootstrapped(lab3)
     says = [
         "The running cluster is behind a member that does not respond",
         "etcd-0.example.com is at revision 201 and has committed entry ",
@@ -87,10 +90,10 @@ def test_emptied_hosts_founded_a_cluster_while_the_survivor_was_stopped(lab3: La
 
 
 @full
-def test_emptied_hosts_in_a_crash_loop_beside_the_survivor(lab3: Lab) -> None:
-    """They would found a cluster the moment it stops: by then each of them is fenced."""
+def test_crash_looping_emptied_hosts_are_fenced_before_the_survivor_stops(lab3: Lab) -> None:
+    """Otherwise they would bootstrap a cluster as soon as it stops."""
     writes = broken(lab3, LOST, "destroyed")
-    in_parallel(lambda host: _restarted(lab3, host), LOST)
+    in_parallel(lambda host: _wait_for_restart(lab3, host), LOST)
     done = run(lab3)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     records = [entry.record for entry in Journal(done.journal).entries()]
@@ -102,18 +105,18 @@ def test_emptied_hosts_in_a_crash_loop_beside_the_survivor(lab3: Lab) -> None:
 
 
 @full
-def test_emptied_hosts_founded_a_cluster_and_are_stopped_too(lab3: Lab) -> None:
-    """Only etcd-0 holds data; what the others wrote at their start is none."""
-    writes = _founded(lab3)
+def test_stopped_bootstrapped_cluster_without_writes_is_ignored(lab3: Lab) -> None:
+    """Only etcd-0 has data. The others' bootstrap entries do not count."""
+    writes = _bootstrapped(lab3)
     stop(lab3, LOST)
     says = ["Its WAL contains no writes", "The survivor is etcd-0.example.com"]
     recovers(lab3, writes, says)
 
 
 @full
-def test_emptied_hosts_founded_a_cluster_wrote_to_it_and_are_stopped_too(lab3: Lab) -> None:
-    """All have data of the same members now: started together, Raft would take the two histories for one."""
-    _founded(lab3)
+def test_stopped_bootstrapped_cluster_with_writes_is_refused(lab3: Lab) -> None:
+    """All hosts have the same member IDs. If they were started together, Raft would mix the two histories."""
+    _bootstrapped(lab3)
     written(lab3, 100, LOST)
     stop(lab3, LOST)
     says = [
@@ -125,8 +128,8 @@ def test_emptied_hosts_founded_a_cluster_wrote_to_it_and_are_stopped_too(lab3: L
     assert "systemctl start etcd" not in done.flat
 
 
-def _in_long_use(lab: Lab, hosts: Sequence[str]) -> None:
-    """Write so much that the beginning of the log is none of what a survey reads: two segments of 64 MB."""
+def _grow_wal(lab: Lab, hosts: Sequence[str]) -> None:
+    """Write until the start of the WAL is outside the two 64 MB segments that a survey reads."""
     client = lab.client(hosts[0])
     for number in range(110):
         client.put(b"large", random.Random(number).randbytes(1_400_000))
@@ -134,11 +137,11 @@ def _in_long_use(lab: Lab, hosts: Sequence[str]) -> None:
 
 
 @full
-def test_they_wrote_to_it_and_the_old_log_is_long(lab3: Lab) -> None:
-    """As any is that is in use: no entry is in both, and the founders look like members that were stopped early."""
+def test_bootstrapped_cluster_with_writes_is_refused_next_to_a_long_wal(lab3: Lab) -> None:
+    """Any cluster in real use has a long WAL. No entry is in both WALs, so the new members merely seem to be behind."""
     whole(lab3)
     written(lab3)
-    _in_long_use(lab3, ["etcd-0"])
+    _grow_wal(lab3, ["etcd-0"])
     found_a_cluster(lab3, LOST)
     written(lab3, 50, LOST)
     stop(lab3, LOST)
@@ -151,20 +154,20 @@ def test_they_wrote_to_it_and_the_old_log_is_long(lab3: Lab) -> None:
 
 
 @full
-def test_a_member_that_was_stopped_early_has_no_entry_of_a_long_log(lab3: Lab) -> None:
-    """It is of the same cluster, and started with the others it catches up."""
+def test_member_far_behind_a_long_wal_is_restartable(lab3: Lab) -> None:
+    """It shares no WAL entry with the others, but belongs to the same cluster and catches up when started."""
     whole(lab3)
     writes = written(lab3)
     stop(lab3, ["etcd-0"])
-    _in_long_use(lab3, LOST)
+    _grow_wal(lab3, LOST)
     stop(lab3, LOST)
     refused(lab3, "restartable", [start_advice(f"etcd-{n}") for n in range(3)])
     start(lab3, lab3.hosts)
     assert_whole(lab3, writes)
 
 
-def test_only_an_emptied_host_is_reached(lab3: Lab, tmp_path: Path) -> None:
-    """It founded a cluster by itself: forced, it would be an empty one."""
+def test_emptied_host_is_never_the_survivor(lab3: Lab, tmp_path: Path) -> None:
+    """It has bootstrapped by itself. Forcing it would produce an empty cluster."""
     whole(lab3)
     empty(lab3, ["etcd-0"])
     lab3.power_off(*LOST)
@@ -179,48 +182,48 @@ def test_only_an_emptied_host_is_reached(lab3: Lab, tmp_path: Path) -> None:
 
 
 @full
-def test_every_member_is_emptied(lab3: Lab) -> None:
+def test_cluster_with_every_member_emptied_is_refused(lab3: Lab) -> None:
     whole(lab3)
     empty(lab3, lab3.hosts)
     says = ["[no-usable-data]", "restore the cluster from a snapshot"]
     refused(lab3, "unproven", says, of_all=True)
 
 
-def assert_said_to_be_empty(lab: Lab) -> None:
-    """By the run, and by whatever only looks; nothing is changed by any of them."""
+def _assert_reported_as_empty(lab: Lab) -> None:
+    """Assert that a run, `--preconditions` and the checks all report an empty store and change nothing."""
     says = [
         "Nothing was ever written to this cluster through the v3 API",
         "Nothing was changed. The v3 store is empty. If this cluster should contain data, restore a snapshot.",
     ]
     before = lab.checksums()
-    for look, outcome in ((), "healthy"), (("--preconditions",), "preconditions"), (("checks/",), "checks"):
-        done = run(lab, *look)
+    for arguments, outcome in ((), "healthy"), (("--preconditions",), "preconditions"), (("checks/",), "checks"):
+        done = run(lab, *arguments)
         assert_told(done, exit=0, outcome=outcome, verdict="healthy", says=says)
         assert "HEALTHY BUT EMPTY" in done.report.read_text(encoding="utf-8")
     assert checksums.changes(before, lab.checksums()) == []
 
 
 @full
-def test_every_member_is_emptied_and_they_found_a_cluster(lab3: Lab) -> None:
-    """Healthy it is; that it holds nothing is said."""
+def test_cluster_bootstrapped_by_all_emptied_members_is_reported_as_empty(lab3: Lab) -> None:
+    """The cluster is healthy, but the operator must learn that it has no data."""
     whole(lab3)
     found_a_cluster(lab3, lab3.hosts)
-    assert_said_to_be_empty(lab3)
+    _assert_reported_as_empty(lab3)
 
 
 @full
-def test_the_only_member_is_emptied_and_boots_again(labs: Labs) -> None:
+def test_only_member_emptied_and_rebooted_is_reported_as_empty(labs: Labs) -> None:
     lab1 = labs(members=1)
     whole(lab1)
     lab1.power_off("etcd-0")
     lab1.destroy_data("etcd-0")
     lab1.boot("etcd-0")
     lab1.wait_healthy()
-    assert_said_to_be_empty(lab1)
+    _assert_reported_as_empty(lab1)
 
 
-def _a_voter_without_memory(lab: Lab) -> list[Write]:
-    """etcd-0 is stopped, and lacks the last 100 writes; etcd-1 holds them and is stopped; etcd-2 was emptied, and runs."""
+def _emptied_voter_runs(lab: Lab) -> list[Write]:
+    """Leave etcd-2 emptied and running, and the others stopped. Only etcd-1 has the last 100 writes."""
 
     def make() -> list[Write]:
         writes = written(lab)
@@ -236,9 +239,9 @@ def _a_voter_without_memory(lab: Lab) -> list[Write]:
 
 
 @pytest.mark.full
-def test_an_emptied_voter_lives_beside_stopped_members_of_unequal_logs(lab3: Lab) -> None:
-    """etcd-0 and it would be a quorum, and overwrite what etcd-1 alone still holds. What is typed as told loses nothing."""
-    writes = _a_voter_without_memory(lab3)
+def test_emptied_voter_must_be_stopped_before_members_are_started(lab3: Lab) -> None:
+    """With etcd-0 it would form a quorum and overwrite what only etcd-1 has. Following the advice loses nothing."""
+    writes = _emptied_voter_runs(lab3)
     keep_stopped = "For etcd-2.example.com: Before you start any other member, keep etcd stopped here:"
     wanted = [
         f"{keep_stopped} systemctl disable --now etcd",
@@ -260,8 +263,8 @@ def test_an_emptied_voter_lives_beside_stopped_members_of_unequal_logs(lab3: Lab
     assert_whole(lab3, writes)
 
 
-def _rejoining(lab: Lab) -> list[Write]:
-    """etcd-2 was emptied, and is told by etcd.conf to join a cluster that exists; it is stopped. Returns the writes."""
+def _emptied_to_rejoin(lab: Lab) -> list[Write]:
+    """Leave etcd-2 emptied, stopped and configured to join an existing cluster. Return the writes."""
     writes = whole(lab)
     empty(lab, ["etcd-2"])
     write_conf(lab, "etcd-2", "ETCD_INITIAL_CLUSTER_STATE", "existing")
@@ -269,9 +272,9 @@ def _rejoining(lab: Lab) -> list[Write]:
 
 
 @full
-def test_an_emptied_member_rejoined_under_its_old_identity(lab3: Lab) -> None:
-    """A new leader does not know what it had, and sends it everything: the data is compared, not believed to be the same."""
-    writes = _rejoining(lab3)
+def test_emptied_member_that_rejoined_under_its_old_id_is_compared(lab3: Lab) -> None:
+    """A new leader does not know what the member had and sends it everything. The run still compares the data."""
+    writes = _emptied_to_rejoin(lab3)
     for host in ("etcd-0", "etcd-1"):
         lab3.run(host, "systemctl restart etcd")
     start(lab3, ["etcd-2"])
@@ -284,9 +287,9 @@ def test_an_emptied_member_rejoined_under_its_old_identity(lab3: Lab) -> None:
 
 
 @full
-def test_an_emptied_member_cannot_rejoin_under_its_old_identity(lab3: Lab) -> None:
-    """The leader knows what it had, and etcd panics. What lies there now is no data: it is removed, and joins anew."""
-    writes = _rejoining(lab3)
+def test_emptied_member_that_cannot_rejoin_under_its_old_id_is_replaced(lab3: Lab) -> None:
+    """The leader remembers the member's progress, so etcd panics. It leaves no usable data, and the host rejoins."""
+    writes = _emptied_to_rejoin(lab3)
     start(lab3, ["etcd-2"])
     wait_state(lab3, "etcd-2", "failed")
     done = run(lab3)

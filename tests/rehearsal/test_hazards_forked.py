@@ -1,4 +1,7 @@
-"""Two histories of one cluster, of which one was forced apart by hand. Rows of docs/hazards.md, *Survivor*."""
+"""Two histories of one cluster, after a member was forced by hand.
+
+See "Survivor" in docs/design/hazards.md.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +14,9 @@ from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, run, s
 
 
 def _forced_by_hand(lab: Lab) -> list[Write]:
-    """etcd-0 was forced as the chapter says, took 20 writes and is stopped; the others are a quorum of their own since.
+    """Force etcd-0 by hand, write 20 keys to it and stop it. Then let the others form their own quorum.
 
-    Returns what the others must hold: they have taken 100 writes that etcd-0 never had.
+    Return the writes that the others must have, including 100 that etcd-0 never received.
     """
 
     def make() -> list[Write]:
@@ -30,7 +33,7 @@ def _forced_by_hand(lab: Lab) -> list[Write]:
     return state(lab, "hazard-forced-by-hand-and-stopped", make)
 
 
-def _unproven(lab: Lab, *says: str) -> Done:
+def _assert_split_refused(lab: Lab, *says: str) -> Done:
     done = refused(
         lab,
         "unproven",
@@ -47,10 +50,10 @@ def _unproven(lab: Lab, *says: str) -> Done:
 
 
 @pytest.mark.full
-def test_forced_by_hand_then_stopped_while_the_old_quorum_answers(lab3: Lab) -> None:
-    """Started, etcd-0 would serve as a second cluster, and tell the others that they were removed. No counter shows it."""
+def test_stopped_forced_member_next_to_the_old_quorum_is_refused(lab3: Lab) -> None:
+    """If started, etcd-0 would serve as a second cluster and reject the others as removed. No counter reveals this."""
     writes = _forced_by_hand(lab3)
-    done = _unproven(lab3, "The running cluster still lists them")
+    done = _assert_split_refused(lab3, "The running cluster still lists them")
     assert command_after(done, "On etcd-0.example.com, move the data aside and keep it:") == ASIDE
     lab3.run("etcd-0", ASIDE)
     again = run(lab3)
@@ -58,16 +61,16 @@ def test_forced_by_hand_then_stopped_while_the_old_quorum_answers(lab3: Lab) -> 
     assert_whole(lab3, writes)
 
 
-def test_forced_by_hand_and_all_are_stopped(lab3: Lab) -> None:
-    """Each of the three has its data. Which log Raft takes for the newest depends on how often each side has elected."""
+def test_split_history_is_refused_when_all_members_are_stopped(lab3: Lab) -> None:
+    """All three have data. Which WAL Raft considers newest depends on how many elections each side has held."""
     _forced_by_hand(lab3)
     stop(lab3, LOST)
-    _unproven(lab3)
+    _assert_split_refused(lab3)
 
 
 @pytest.mark.full
-def test_a_member_that_lagged_was_forced_by_hand_and_answers(lab3: Lab) -> None:
-    """It serves as a cluster of one; those that it has removed hold what it never had, and are merely stopped."""
+def test_lagging_member_forced_by_hand_is_refused(lab3: Lab) -> None:
+    """It serves as a one-member cluster. The members that it removed are only stopped, and have writes that it lacks."""
 
     def make() -> list[Write]:
         writes = written(lab3)

@@ -1,4 +1,7 @@
-"""What could be taken for a lost quorum, and is not; and the other way round. Rows of docs/hazards.md, *Loss*."""
+"""States that look like lost quorum but are not, and the reverse.
+
+See "Loss" in docs/design/hazards.md.
+"""
 
 from __future__ import annotations
 
@@ -40,10 +43,10 @@ full = pytest.mark.full
 
 
 @pytest.mark.parametrize("declared", [False, pytest.param(True, marks=full)])
-def test_a_disk_that_is_not_mounted(lab3: Lab, tmp_path: Path, declared: bool) -> None:
-    """What lies below the mount point is not the member's data; a host that is taken in would lose it at its next boot.
+def test_unmounted_data_disk_is_refused(lab3: Lab, tmp_path: Path, declared: bool) -> None:
+    """The directory under the mount point is not the member's data. A host that joined there would lose it at boot.
 
-    Whoever declares the hosts lost gives up what cannot be read: the verdict is *lost*, and no host is taken in.
+    Declaring the hosts lost gives up the unreadable data. The verdict is then *lost*, but no host may join.
     """
     whole(lab3)
     data = lab3.record.spec.data_dir
@@ -57,15 +60,15 @@ echo "/srv/disk {data} none bind,nofail 0 0" >> /etc/fstab; systemctl daemon-rel
 
 
 @pytest.mark.parametrize(
-    ("drop_in", "said"),
+    ("drop_in", "phrase"),
     [
         ("EnvironmentFile=/etc/etcd/local.conf", "ETCD_DATA_DIR in /etc/etcd/local.conf"),
         pytest.param("ExecStart=\nExecStart=/usr/bin/etcd --data-dir /srv/real", "--data-dir /srv/real", marks=full),
     ],
     ids=["file", "flag"],
 )
-def test_the_data_is_not_where_etcd_conf_says(lab3: Lab, drop_in: str, said: str) -> None:
-    """Two members that are merely stopped; their old, empty directory must not count."""
+def test_overridden_data_directory_is_refused(lab3: Lab, drop_in: str, phrase: str) -> None:
+    """Two members are only stopped. The empty directory in their etcd.conf must not count as lost data."""
     whole(lab3)
     data = lab3.record.spec.data_dir
     script = f"""systemctl stop etcd; mv {data} /srv/real; mkdir {data} && chown etcd: {data} && chmod 700 {data}
@@ -73,39 +76,44 @@ echo ETCD_DATA_DIR=/srv/real > /etc/etcd/local.conf
 mkdir -p /etc/systemd/system/etcd.service.d
 printf '[Service]\n{drop_in}\n' > /etc/systemd/system/etcd.service.d/local.conf; systemctl daemon-reload"""
     in_parallel(lambda host: lab3.run(host, script), LOST)
-    refused(lab3, "unproven", ["etcd-1.example.com", said, "etcd.conf"])
+    refused(lab3, "unproven", ["etcd-1.example.com", phrase, "etcd.conf"])
 
 
 @full
-def test_members_that_answer_and_differ(lab3: Lab) -> None:
-    """All healthy, one revision, and one value is another on etcd-2."""
+def test_healthy_members_with_different_data_are_refused(lab3: Lab) -> None:
+    """All members are healthy and at the same revision, but one value differs on etcd-2."""
     whole(lab3)
     change_a_value(lab3, "etcd-2")
     refused_for_other_data(lab3, "etcd-2")
 
 
-def _deaf_to_ssh(lab: Lab, hosts: list[str]) -> None:
+def _stop_sshd(lab: Lab, hosts: list[str]) -> None:
     for host in hosts:
         lab.run(host, "systemctl stop ssh.socket ssh.service")
 
 
-def _heard(lab: Lab) -> list[str]:
+def _listening_phrases(lab: Lab) -> list[str]:
     return [f"https://{lab.host(host).address}:2380 accepts connections from etcd-0.example.com" for host in LOST]
 
 
-def test_a_lost_host_without_ssh_whose_etcd_lives(lab3: Lab, tmp_path: Path) -> None:
-    """The other two take writes, and SSH does not reach them: forcing here would be a second cluster."""
+def test_host_declared_lost_whose_etcd_is_running_is_refused(lab3: Lab, tmp_path: Path) -> None:
+    """The other two accept writes but are unreachable over SSH. Forcing etcd-0 would create a second cluster."""
     whole(lab3)
     stop(lab3, ["etcd-0"])
-    _deaf_to_ssh(lab3, LOST)
+    _stop_sshd(lab3, LOST)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
-    says = ["The member is running, so it cannot count as lost", *_heard(lab3), "Fix SSH", "Or power the host off"]
+    says = [
+        "The member is running, so it cannot count as lost",
+        *_listening_phrases(lab3),
+        "Fix SSH",
+        "Or power the host off",
+    ]
     refused(lab3, "unproven", says, inventory=inventory)
     assert lab3.healthy("etcd-1")
 
 
-def test_lost_hosts_whose_sshd_hangs_up(lab3: Lab, tmp_path: Path) -> None:
-    """They hold every write, and whoever forces the third one may lose some."""
+def test_host_declared_lost_whose_sshd_drops_connections_is_refused(lab3: Lab, tmp_path: Path) -> None:
+    """These hosts have every write, so forcing the third member could lose some."""
     whole(lab3)
     stop(lab3, LOST)
     for host in LOST:
@@ -116,8 +124,8 @@ def test_lost_hosts_whose_sshd_hangs_up(lab3: Lab, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_a_lost_host_that_was_made_anew(lab3: Lab, tmp_path: Path) -> None:
-    """SSH reaches it all the time: it has not come back, and holds nothing up."""
+def test_reprovisioned_host_declared_lost_does_not_block_the_recovery(lab3: Lab, tmp_path: Path) -> None:
+    """It is reachable over SSH throughout, so it does not count as having come back during the run."""
     broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
     lab3.run("etcd-2", f"rm -rf /etc/etcd/etcd.conf {lab3.record.spec.data_dir}/*")
@@ -126,20 +134,20 @@ def test_a_lost_host_that_was_made_anew(lab3: Lab, tmp_path: Path) -> None:
 
 
 @full
-def test_silent_hosts_whose_etcd_lives(lab3: Lab) -> None:
-    """As above, and nobody has declared anything: the advice is not to do so."""
+def test_unreachable_host_whose_etcd_is_running_is_refused(lab3: Lab) -> None:
+    """The hosts are not declared lost, and the advice must not suggest it."""
     whole(lab3)
     stop(lab3, ["etcd-0"])
-    _deaf_to_ssh(lab3, LOST)
-    says = ["[host-still-running] etcd-1.example.com", *_heard(lab3), "Fix SSH", "Or power the host off"]
+    _stop_sshd(lab3, LOST)
+    says = ["[host-still-running] etcd-1.example.com", *_listening_phrases(lab3), "Fix SSH", "Or power the host off"]
     done = refused(lab3, "unproven", says)
     assert "lost: true" not in done.flat
 
 
 @full
-def test_no_host_is_reached_by_ssh_while_etcd_answers(lab3: Lab) -> None:
+def test_healthy_cluster_without_ssh_is_refused(lab3: Lab) -> None:
     whole(lab3)
-    _deaf_to_ssh(lab3, [host.short for host in lab3.hosts])
+    _stop_sshd(lab3, [host.short for host in lab3.hosts])
     each = [
         f"{host.name}: It is unreachable over SSH ({host.address} port 22 refuses connections" for host in lab3.hosts
     ]
@@ -147,7 +155,7 @@ def test_no_host_is_reached_by_ssh_while_etcd_answers(lab3: Lab) -> None:
     assert all(map(lab3.healthy, lab3.hosts))
 
 
-def test_a_partition_with_the_quorum_on_the_other_side(lab3: Lab) -> None:
+def test_partitioned_member_is_not_replaced(lab3: Lab) -> None:
     whole(lab3)
     firewall(lab3, "etcd-0", both_ways=True)
     wait.until(lambda: not lab3.healthy("etcd-0"), "etcd-0 has lost its leader", 30)
@@ -157,7 +165,7 @@ def test_a_partition_with_the_quorum_on_the_other_side(lab3: Lab) -> None:
 
 
 @full
-def test_a_partition_that_leaves_every_member_alone(lab3: Lab) -> None:
+def test_partition_of_all_members_is_restartable(lab3: Lab) -> None:
     whole(lab3)
     for host in lab3.hosts:
         firewall(lab3, host.short, both_ways=True)
@@ -169,26 +177,26 @@ QUICK_CAUSES = ("foreign-data",)
 
 
 @pytest.mark.parametrize("cause", [c if c in QUICK_CAUSES else pytest.param(c, marks=full) for c in CAUSES])
-def test_members_with_their_data_that_do_not_run(lab3: Lab, cause: str) -> None:
-    break_it, words = CAUSES[cause]
+def test_cause_is_reported_when_a_member_with_data_does_not_run(lab3: Lab, cause: str) -> None:
+    break_it, phrases = CAUSES[cause]
     whole(lab3)
     stop(lab3, ["etcd-2"])
     break_it(lab3)
     wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "the quorum is lost", 30)
-    says = ["Do not force a new cluster", *words, start_advice("etcd-2")]
+    says = ["Do not force a new cluster", *phrases, start_advice("etcd-2")]
     refused(lab3, "restartable", says)
 
 
 @full
-def test_an_addition_that_etcd_rejected(lab3: Lab) -> None:
-    """etcd commits it before it rejects it, so it is in every log: with a fourth voter two of three would be too few."""
+def test_rejected_member_addition_is_not_counted(lab3: Lab) -> None:
+    """etcd commits the addition before rejecting it, so it is in every WAL. Two of four voters would be no quorum."""
     whole(lab3)
     add = f"member add another --peer-urls={lab3.host('etcd-1').peer_url}"
 
-    def rejected() -> bool:  # for 5 s after the members have met the cluster counts as unhealthy, and proposes nothing
+    def is_rejected() -> bool:  # for 5 s after its members connect, etcd refuses membership changes as unhealthy
         return "Peer URLs already exists" in lab3.etcdctl("etcd-0", add, check=False).stderr
 
-    wait.until(rejected, "etcd rejects the URL of another member", 30)
+    wait.until(is_rejected, "etcd rejects the URL of another member", 30)
     stop(lab3, ["etcd-0", "etcd-1"])
     empty(lab3, ["etcd-2"])
     says = ["Do not force a new cluster", start_advice("etcd-0"), start_advice("etcd-1")]
@@ -197,8 +205,8 @@ def test_an_addition_that_etcd_rejected(lab3: Lab) -> None:
 
 @full
 @pytest.mark.parametrize("release", ["bullseye", "bookworm"])
-def test_the_space_of_etcd_is_used_up(labs: Labs, release: str) -> None:
-    """The NOSPACE alarm: a quorum answers every read, and refuses every write. The status of etcd 3.3 does not tell it."""
+def test_nospace_alarm_is_reported_with_its_remedy(labs: Labs, release: str) -> None:
+    """The quorum serves reads and refuses writes. etcd 3.3 does not list the alarm in its status."""
     lab = labs(release=release)
     whole(lab)
     for host in lab.hosts:
@@ -210,7 +218,7 @@ def test_the_space_of_etcd_is_used_up(labs: Labs, release: str) -> None:
 
 
 @full
-def test_one_of_three_is_emptied(lab3: Lab) -> None:
+def test_one_emptied_member_of_three_is_replaced_without_forcing(lab3: Lab) -> None:
     writes = broken(lab3, ["etcd-1"], "destroyed")
     done = run(lab3)
     assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
@@ -220,7 +228,7 @@ def test_one_of_three_is_emptied(lab3: Lab) -> None:
 
 
 @full
-def test_two_of_five_are_emptied(labs: Labs) -> None:
+def test_two_emptied_members_of_five_are_replaced_without_forcing(labs: Labs) -> None:
     lab5 = labs(members=5)
     writes = broken(lab5, ["etcd-1", "etcd-3"], "destroyed")
     done = run(lab5)
@@ -230,8 +238,8 @@ def test_two_of_five_are_emptied(labs: Labs) -> None:
 
 
 @full
-def test_a_silent_host_that_may_hold_the_most(labs: Labs) -> None:
-    """With the one that is left it makes no quorum, and has what nobody else may have: it is brought up, or given up."""
+def test_unreachable_host_that_may_have_the_newest_data_is_refused(labs: Labs) -> None:
+    """It could not restore the quorum, but may have the only copy of a write. It must come up or be declared lost."""
     lab5 = labs(members=5)
     writes = broken(lab5, ["etcd-1", "etcd-2", "etcd-3"], "destroyed")
     lab5.power_off("etcd-4")
@@ -241,7 +249,7 @@ def test_a_silent_host_that_may_hold_the_most(labs: Labs) -> None:
 
 
 @full
-def test_a_lost_host_that_answers_with_its_data(lab3: Lab, tmp_path: Path) -> None:
+def test_reachable_host_declared_lost_counts_with_its_data(lab3: Lab, tmp_path: Path) -> None:
     whole(lab3)
     stop(lab3, LOST)
     empty(lab3, ["etcd-2"])
@@ -251,8 +259,8 @@ def test_a_lost_host_that_answers_with_its_data(lab3: Lab, tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("quorum", [True, pytest.param(False, marks=full)])
-def test_the_line_breaks_while_the_log_is_read(lab3: Lab, tmp_path: Path, quorum: bool) -> None:
-    """The stopped member was given up. What it holds is not known: it is neither removed, nor is there a force without it."""
+def test_connection_lost_while_reading_the_wal_is_refused(lab3: Lab, tmp_path: Path, quorum: bool) -> None:
+    """The stopped member is declared lost, but its data is unknown. It is not removed, and no other member is forced."""
     whole(lab3)
     stop(lab3, ["etcd-1"] if quorum else LOST)
     if not quorum:
@@ -264,17 +272,15 @@ def test_the_line_breaks_while_the_log_is_read(lab3: Lab, tmp_path: Path, quorum
 
 
 @full
-def test_a_lost_host_that_answers_and_runs(lab3: Lab, tmp_path: Path) -> None:
+def test_healthy_host_declared_lost_stays_a_member(lab3: Lab, tmp_path: Path) -> None:
     whole(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     healthy(lab3, ["3 of 3 members"], inventory=inventory)
 
 
 @full
-def test_a_lost_host_that_answers_without_its_data(lab3: Lab, tmp_path: Path) -> None:
-    """The members are given up, and not the hosts: they are taken in again. Their etcd, which tries again and again, may leave
-    a database there.
-    """
+def test_reachable_host_declared_lost_without_data_rejoins(lab3: Lab, tmp_path: Path) -> None:
+    """The members are lost but the hosts are not. Their crash-looping etcd may leave a database without a WAL."""
     writes = broken(lab3, LOST, "destroyed")
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     done = recovers(lab3, writes, ["The survivor is etcd-0.example.com"], inventory=inventory)
@@ -282,8 +288,8 @@ def test_a_lost_host_that_answers_without_its_data(lab3: Lab, tmp_path: Path) ->
 
 
 @full
-def test_an_even_number_of_members(lab3: Lab) -> None:
-    """Two are listed; a quorum of two is both."""
+def test_two_member_cluster_that_lost_one_is_recovered(lab3: Lab) -> None:
+    """With two members, a quorum needs both."""
     writes = whole(lab3)
     remove_member(lab3, "etcd-2")
     wait_state(lab3, "etcd-2", "inactive")
@@ -293,7 +299,7 @@ def test_an_even_number_of_members(lab3: Lab) -> None:
 
 
 @full
-def test_more_members_than_the_inventory_names(lab3: Lab, tmp_path: Path) -> None:
+def test_member_missing_from_the_inventory_is_refused(lab3: Lab, tmp_path: Path) -> None:
     broken(lab3, LOST, "destroyed")
     inventory = edited(lab3, tmp_path / "inventory.yaml", (f"    {line_of(lab3, 'etcd-2')}\n", ""))
     member = f"etcd-2.example.com ({lab3.host('etcd-2').peer_url})"
@@ -302,8 +308,8 @@ def test_more_members_than_the_inventory_names(lab3: Lab, tmp_path: Path) -> Non
 
 
 @full
-def test_a_host_that_the_cluster_does_not_know(lab3: Lab) -> None:
-    """It was removed, and its data emptied: it is owed to the cluster, with its quorum and without a force."""
+def test_host_without_a_member_joins_without_forcing(lab3: Lab) -> None:
+    """Its member was removed and its data deleted. The join is pending, and uses the existing quorum."""
     writes = whole(lab3)
     remove_member(lab3, "etcd-2")
     empty(lab3, ["etcd-2"])
@@ -324,7 +330,7 @@ def _second_cluster(lab: Lab) -> None:
 
 
 @full
-def test_two_clusters_that_answer(lab3: Lab) -> None:
+def test_two_healthy_clusters_are_refused(lab3: Lab) -> None:
     holding(lab3, "two-clusters", lambda: _second_cluster(lab3))
     says = [
         "[member-lists-differ]",
@@ -336,7 +342,7 @@ def test_two_clusters_that_answer(lab3: Lab) -> None:
 
 @full
 @pytest.mark.parametrize("stopped", [["etcd-2"], ["etcd-0", "etcd-1", "etcd-2"]], ids=["one", "both"])
-def test_two_clusters_of_which_one_or_none_answers(lab3: Lab, stopped: list[str]) -> None:
+def test_two_clusters_are_refused_when_one_or_both_are_stopped(lab3: Lab, stopped: list[str]) -> None:
     holding(lab3, "two-clusters", lambda: _second_cluster(lab3))
     stop(lab3, stopped)
     says = ["etcd-2.example.com has data of cluster", "give each its own inventory"]

@@ -1,6 +1,6 @@
-"""Hazards: a member's data, or its log, is not where it is looked for; who calls that gone loses what it holds.
+"""A member's data or WAL is not where its configuration says. Treating it as gone would lose writes.
 
-But for the last test: etcd-0 lacks the LATER last writes, which etcd-1 and etcd-2 hold, and no etcd runs.
+In most tests no etcd is running, and etcd-0 lacks the last `LATER` writes, which etcd-1 and etcd-2 have.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ def _behind(lab: Lab) -> list[Write]:
     return state(lab, "hazard-behind", make)
 
 
-@pytest.mark.parametrize("of_use", [True, pytest.param(False, marks=full)])
-def test_the_data_was_moved_aside_by_hand(lab3: Lab, of_use: bool) -> None:
-    """Typed as it is said, either it counts again, and no write is lost, or it is in nobody's way."""
+@pytest.mark.parametrize("is_needed", [True, pytest.param(False, marks=full)])
+def test_data_moved_aside_by_hand_is_refused_until_resolved(lab3: Lab, is_needed: bool) -> None:
+    """The advice offers two commands: one puts the data back and loses no write, the other unblocks the recovery."""
     writes = _behind(lab3)
     in_parallel(lambda host: lab3.run(host, "mv /var/lib/etcd/member /var/lib/etcd/member.bak"), LOST)
     done = refused(lab3, "unproven", ["Its data is gone. There is etcd data in /var/lib/etcd/member.bak", "lost: true"])
-    option = r"put\s+it\s+back" if of_use else r"move\s+it\s+out\s+of\s+the\s+way"
+    option = r"put\s+it\s+back" if is_needed else r"move\s+it\s+out\s+of\s+the\s+way"
     # Each host's remedy ends with how to declare that host lost.
     advised = re.findall(rf"{option}:\n +([^\n]+).*?`lost: true`\s+for\s+(etcd-\d)", done.output, re.DOTALL)
     commands = {host: command for command, host in advised}
     assert sorted(commands) == LOST, done.output
     in_parallel(lambda host: lab3.run(host, commands[host]), LOST)
-    if not of_use:
+    if not is_needed:
         may_go_on(lab3)
         return
     refused(lab3, "restartable", ["3 members have their data"])
@@ -57,8 +57,8 @@ def test_the_data_was_moved_aside_by_hand(lab3: Lab, of_use: bool) -> None:
 
 
 @full
-def test_etcd_has_started_where_the_data_was_moved_aside(lab3: Lab) -> None:
-    """Somebody tried that first: the log that it has made holds nothing, and what was moved aside still holds the most."""
+def test_moved_data_is_found_after_etcd_started_without_it(lab3: Lab) -> None:
+    """The new WAL has no writes, and the data that was moved aside is still the newest."""
     _behind(lab3)
     lab3.run("etcd-1", "mv /var/lib/etcd/member /var/lib/etcd/member.bak")
     lab3.run("etcd-2", "rm -r /var/lib/etcd/member")
@@ -71,8 +71,8 @@ def test_etcd_has_started_where_the_data_was_moved_aside(lab3: Lab) -> None:
 
 
 @full
-def test_an_old_copy_is_in_nobodys_way(lab3: Lab) -> None:
-    """Of some earlier work on that host: the survivor holds all that it has, and more."""
+def test_old_copy_does_not_block_the_recovery(lab3: Lab) -> None:
+    """The copy is left from earlier maintenance. The survivor has everything in it, and more."""
 
     def make() -> list[Write]:
         writes = written(lab3)
@@ -92,7 +92,7 @@ def test_an_old_copy_is_in_nobodys_way(lab3: Lab) -> None:
 
 @full
 @pytest.mark.parametrize(
-    ("script", "said", "cure"),
+    ("script", "phrase", "remedy"),
     [
         (
             "install -d -o etcd -g etcd -m 700 /var/lib/etcd/default.etcd; "
@@ -108,11 +108,11 @@ def test_an_old_copy_is_in_nobodys_way(lab3: Lab) -> None:
     ],
     ids=["conf", "bind"],
 )
-def test_the_data_is_beside_the_configured_place(lab3: Lab, script: str, said: str, cure: str) -> None:
+def test_data_outside_the_configured_directory_is_refused(lab3: Lab, script: str, phrase: str, remedy: str) -> None:
     _behind(lab3)
     in_parallel(lambda host: lab3.run(host, script), LOST)
-    refused(lab3, "unproven", [said])
-    in_parallel(lambda host: lab3.run(host, cure), LOST)
+    refused(lab3, "unproven", [phrase])
+    in_parallel(lambda host: lab3.run(host, remedy), LOST)
     refused(lab3, "restartable", ["3 members have their data"])
 
 
@@ -131,8 +131,10 @@ MOVED = "mkdir /srv/ssd && mv /var/lib/etcd /srv/ssd/ && install -d -m 700 /var/
         ("static-pod", MOVED.format("path: /var/lib/etcd$", "path: /srv/ssd/etcd", f"/{pods.STOPPED}/etcd.yaml")),
     ],
 )
-def test_the_data_is_in_a_volume_from_elsewhere(labs: Callable[..., Lab], topology: str, script: str) -> None:
-    """The disk of the member with the newest data was moved; one is behind, one emptied. No write is lost."""
+def test_data_in_a_volume_with_another_host_path_is_not_lost(
+    labs: Callable[..., Lab], topology: str, script: str
+) -> None:
+    """The newest member's data was moved to another disk. Of the other two, one is behind and one is emptied."""
     lab = labs(topology=topology)
     behind, newest, emptied = (host.short for host in lab.hosts)
     writes = written(lab)
@@ -141,9 +143,9 @@ def test_the_data_is_in_a_volume_from_elsewhere(labs: Callable[..., Lab], topolo
     in_parallel(lambda host: lab.run(host, lab.runtime.stop, timeout=120), [newest, emptied])
     lab.run(newest, script)
     lab.run(emptied, "rm -r /var/lib/etcd/member")
-    cure = "mount --bind /srv/ssd/etcd /var/lib/etcd"
-    refused(lab, "unproven", [cure])
-    lab.run(newest, cure)
+    remedy = "mount --bind /srv/ssd/etcd /var/lib/etcd"
+    refused(lab, "unproven", [remedy])
+    lab.run(newest, remedy)
     refused(lab, "restartable", ["2 members have their data"])
     in_parallel(lambda host: lab.run(host, lab.runtime.start), [behind, newest])
     lab.wait_healthy([lab.host(behind), lab.host(newest)])
@@ -156,7 +158,7 @@ LINK = "mkdir /srv/disk /fast; mv /var/lib/etcd/member/wal /srv/disk/; ln -s /fa
 
 
 @pytest.mark.parametrize(
-    ("script", "said"),
+    ("script", "phrase"),
     [
         (
             f"{LINK}; echo '/srv/disk /fast none bind,nofail 0 0' >> /etc/fstab; systemctl daemon-reload",
@@ -168,15 +170,15 @@ LINK = "mkdir /srv/disk /fast; mv /var/lib/etcd/member/wal /srv/disk/; ln -s /fa
     ],
     ids=["mount", "link", "empty", "none"],
 )
-def test_the_log_is_not_where_the_database_is(lab3: Lab, script: str, said: str) -> None:
+def test_database_with_a_misplaced_wal_is_refused(lab3: Lab, script: str, phrase: str) -> None:
     _behind(lab3)
     in_parallel(lambda host: lab3.run(host, script), LOST)
-    refused(lab3, "unproven", [said])
+    refused(lab3, "unproven", [phrase])
 
 
 @full
-def test_what_lies_elsewhere_is_given_up(lab3: Lab, tmp_path: Path) -> None:
-    """Whoever declares the hosts lost is told what nobody has looked at; with all that lies there they are taken in anew."""
+def test_misplaced_data_is_ignored_on_hosts_declared_lost(lab3: Lab, tmp_path: Path) -> None:
+    """The run reports the data that it did not inspect, and the hosts rejoin as new members."""
     writes = _behind(lab3)
     lab3.run("etcd-1", "mv /var/lib/etcd/member /var/lib/etcd/member.bak")
     lab3.run("etcd-2", LINK)
@@ -188,8 +190,8 @@ def test_what_lies_elsewhere_is_given_up(lab3: Lab, tmp_path: Path) -> None:
 
 
 @full
-def test_a_package_has_started_etcd_elsewhere(lab3: Lab) -> None:
-    """As Debian's does when it is installed on a host that is made anew: nothing was ever written there."""
+def test_unwritten_data_from_a_package_install_is_ignored(lab3: Lab) -> None:
+    """Debian's package starts etcd when it is installed on a reprovisioned host. Nothing was ever written there."""
     broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
     script = """timeout 5 setpriv --reuid=etcd --regid=etcd --clear-groups /usr/bin/etcd --data-dir /var/lib/etcd/default || true
@@ -199,10 +201,10 @@ ls /var/lib/etcd/default/member/wal/*.wal"""
 
 
 @full
-def test_a_link_to_the_log_that_root_owns(lab3: Lab) -> None:
-    """Etcd runs well with it: whose the link is says nothing of what it leads to."""
+def test_wal_symlink_owned_by_root_is_accepted(lab3: Lab) -> None:
+    """etcd works with it, because only the owner of the link's target matters."""
     broken(lab3, LOST, "destroyed")
-    stop(lab3, LOST)  # first: without etcd-0, emptied hosts found a cluster of their own
+    stop(lab3, LOST)  # first, or they would bootstrap their own cluster once etcd-0 stops
     stop(lab3, ["etcd-0"])
     lab3.run("etcd-0", "install -d -o etcd -g etcd -m 700 /fast && mv /var/lib/etcd/member/wal /fast/")
     lab3.run("etcd-0", "ln -s /fast/wal /var/lib/etcd/member/wal")

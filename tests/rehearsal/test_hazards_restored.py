@@ -1,6 +1,8 @@
-"""A snapshot was restored: on every host once, or by hand on one alone. Rows of *Loss*.
+"""Clusters in which a snapshot was restored, on every host or by hand on just one.
 
-Up to etcd 3.4 the database of a cluster that was restored lists the old members for ever.
+Up to etcd 3.4, the database of a restored cluster keeps listing the old members.
+
+See "Loss" in docs/design/hazards.md.
 """
 
 from __future__ import annotations
@@ -21,8 +23,8 @@ full = pytest.mark.full
 SAVED = "/root/snapshot.db"
 
 
-def _restored_everywhere(lab: Lab, token: str) -> None:
-    """As the etcd documentation has it: one snapshot, restored on every host under its old URL."""
+def _restore_everywhere(lab: Lab, token: str) -> None:
+    """Restore one snapshot on every host under its old URL, as etcd's documentation describes."""
     lab.etcdctl("etcd-0", "snapshot", "save", SAVED)
     sent = lab.run("etcd-0", f"gzip -9 < {SAVED} | base64 -w0").stdout
     stop(lab, lab.hosts)
@@ -40,7 +42,7 @@ def _restored_everywhere(lab: Lab, token: str) -> None:
 
 
 def _restore(lab: Lab, host: Host, token: str) -> None:
-    """The snapshot on this host takes the place of its data; etcd is stopped."""
+    """Replace a stopped member's data with the snapshot that is on its host."""
     data = lab.record.spec.data_dir
     cluster = ",".join(f"{one.etcd_name}={one.peer_url}" for one in lab.hosts)
     lab.run(
@@ -55,10 +57,10 @@ def _restore(lab: Lab, host: Host, token: str) -> None:
 @full
 @pytest.mark.parametrize("release", ["bookworm", "bullseye", "trixie"])
 @pytest.mark.parametrize("replaced", [False, True], ids=["another token", "replaced before"])
-def test_a_cluster_that_was_restored_once(labs: Labs, release: str, replaced: bool) -> None:
-    """Counted with the old members, two of three would be no quorum, and be forced.
+def test_members_from_before_a_restore_are_not_counted(labs: Labs, release: str, replaced: bool) -> None:
+    """If the old members counted, two of three would seem to be no quorum, and a new cluster would be forced.
 
-    A member that was replaced before a restore under the same token comes again under the ID that was removed then.
+    A member that was replaced before a restore with the same token gets back the ID that was removed earlier.
     """
     lab = labs(release=release)
 
@@ -67,7 +69,7 @@ def test_a_cluster_that_was_restored_once(labs: Labs, release: str, replaced: bo
         if replaced:
             empty(lab, ["etcd-2"])
             assert run(lab).exit == 0
-        _restored_everywhere(lab, "etcd-cluster-1" if replaced else "etcd-cluster-2")
+        _restore_everywhere(lab, "etcd-cluster-1" if replaced else "etcd-cluster-2")
         writes += written(lab, 20)
         assert_whole(lab, writes)
         empty(lab, ["etcd-0"])
@@ -92,8 +94,8 @@ def test_a_cluster_that_was_restored_once(labs: Labs, release: str, replaced: bo
 
 @full
 @pytest.mark.parametrize("quorum", [False, True], ids=["lost", "answers"])
-def test_a_snapshot_restored_by_hand_on_one_host(lab3: Lab, quorum: bool) -> None:
-    """Its member has the old ID, and its log no entry that another one has differently: started, it applies all twice."""
+def test_snapshot_restored_on_one_host_is_refused(lab3: Lab, quorum: bool) -> None:
+    """The member has its old ID and no conflicting WAL entry. If started, it would apply every write twice."""
 
     def make() -> list[Write]:
         writes = written(lab3)

@@ -1,6 +1,8 @@
-"""What keeps the survivor's etcd from starting again, asked before the first change. Rows of docs/hazards.md, *Survivor*.
+"""Causes that would keep the survivor's etcd from restarting, which must be found before the first change.
 
-etcd-1 and etcd-2 have lost their data. Without the cause that is named, the recovery would go on.
+etcd-1 and etcd-2 have lost their data. Without the cause under test, the recovery would proceed.
+
+See "Survivor" in docs/design/hazards.md.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ def _no_tls(lab: Lab) -> None:
     lab.run("etcd-0", f"sed -i -E '/_FILE=|CLIENT_CERT_AUTH=/d' {CONF}")
 
 
-def _foreign(lab: Lab) -> None:
+def _owned_by_root(lab: Lab) -> None:
     lab.run("etcd-0", f"chown -R root: {lab.record.spec.data_dir}/member")
 
 
@@ -48,7 +50,7 @@ def _port_taken(lab: Lab) -> None:
     take_port(lab, "etcd-0", 2379)
 
 
-def _by_hand(lab: Lab) -> None:
+def _started_by_hand(lab: Lab) -> None:
     lab.run("etcd-0", f"systemd-run --unit=handmade --uid=etcd bash -c 'set -a; . {CONF}; exec etcd'")
     wait.until(lambda: machine.listens(lab.record, lab.host("etcd-0"), 2380), "etcd by hand listens", 10)
 
@@ -66,7 +68,7 @@ def _default_environment(lab: Lab) -> None:
     )
 
 
-def _flag_says_no(lab: Lab) -> None:
+def _force_flag_false(lab: Lab) -> None:
     start = "[Service]\nExecStart=\nExecStart=/usr/bin/etcd --force-new-cluster=false\n"
     put(lab, "etcd-0", "/etc/systemd/system/etcd.service.d/flags.conf", start)
     lab.run("etcd-0", "systemctl daemon-reload")
@@ -76,21 +78,24 @@ CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "expired": (_expired, ["/etc/etcd/server.crt expired on", "/etc/etcd/peer.crt expired on"]),
     "no-key": (_no_key, ["/etc/etcd/server.key (ETCD_KEY_FILE) is missing, or etcd's user cannot read it"]),
     "no-tls": (_no_tls, ["etcd.conf does not set ETCD_PEER_CERT_FILE, ETCD_PEER_KEY_FILE, ETCD_PEER_TRUSTED_CA_FILE"]),
-    "foreign-data": (_foreign, ["/member is not owned, readable and writable by etcd", "with chown and chmod"]),
+    "foreign-data": (_owned_by_root, ["/member is not owned, readable and writable by etcd", "with chown and chmod"]),
     "masked": (_masked, ["etcd.service is masked. Requorum did not mask it", "systemctl unmask etcd"]),
     "port-taken": (_port_taken, ["Another process listens on port 2379", "stop it: ss -ltnp"]),
-    "by-hand": (_by_hand, ["runs in handmade.service", "Stop that process by hand", "systemctl start --no-block etcd"]),
+    "by-hand": (
+        _started_by_hand,
+        ["runs in handmade.service", "Stop that process by hand", "systemctl start --no-block etcd"],
+    ),
     "set-environment": (_set_environment, [f"{FORCED}systemd's own environment", "systemctl unset-environment ETCD_"]),
-    "flag-says-no": (
-        _flag_says_no,
+    "force-flag-false": (
+        _force_flag_false,
         ["--force-new-cluster is on etcd's command line", "systemctl cat etcd", "Remove --force-new-cluster"],
     ),
     "default-environment": (_default_environment, [f"{FORCED}/etc/systemd/system.conf.d/x.conf"]),
 }
-"""Name → how it is brought about on etcd-0, and the words that name it."""
+"""For each cause: how to produce it on etcd-0, and the phrases that must report it."""
 
 RUNNING = ("expired", "masked")
-"""Those that are seen, too, while etcd still runs: it started before."""
+"""The causes that are also tested while an etcd that started earlier is still running."""
 
 
 @pytest.mark.parametrize(
@@ -102,8 +107,8 @@ RUNNING = ("expired", "masked")
         if not runs or cause in RUNNING
     ],
 )
-def test_the_survivor_could_not_start_again(lab3: Lab, cause: str, runs: bool) -> None:
-    """It would be found out behind the point of no return, or after the other hosts were fenced."""
+def test_survivor_that_could_not_restart_is_refused(lab3: Lab, cause: str, runs: bool) -> None:
+    """Otherwise the failure would come after the point of no return, or after the other hosts were fenced."""
     broken(lab3, LOST, "destroyed")
     stop(lab3, LOST if runs else ["etcd-0", *LOST])
     make, says = CAUSES[cause]
@@ -112,8 +117,8 @@ def test_the_survivor_could_not_start_again(lab3: Lab, cause: str, runs: bool) -
     assert "CA is not the one that" not in done.flat
 
 
-def _used_up(lab: Lab) -> list[Write]:
-    """The database has reached its quota on every host; two of them have lost their data since. Returns the writes."""
+def _quota_reached(lab: Lab) -> list[Write]:
+    """Exceed the quota on every host, then empty two of them. Return the writes."""
     writes = whole(lab)
     for host in lab.hosts:
         write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", "16384")
@@ -126,27 +131,27 @@ def _used_up(lab: Lab) -> list[Write]:
 
 @FULL
 @pytest.mark.parametrize(("release", "restarted"), [("bullseye", False), ("bookworm", True)])
-def test_the_space_of_the_survivor_is_used_up(labs: Labs, release: str, restarted: bool) -> None:
-    """Forced, it would take no write: found out before that, and with a larger quota the recovery lifts the alarm.
+def test_survivor_at_its_quota_is_refused_until_the_quota_is_raised(labs: Labs, release: str, restarted: bool) -> None:
+    """The forced cluster would refuse writes. With a larger quota, the recovery clears the alarm.
 
-    A survivor that was not restarted answers with its status; that of etcd 3.3 has no alarm.
+    A survivor that was not restarted still reports its status, but etcd 3.3 does not list alarms there.
     """
     lab = labs(release=release)
-    writes = _used_up(lab)
+    writes = _quota_reached(lab)
     if restarted:
         lab.run("etcd-0", "systemctl restart --no-block etcd")
     done = refused(lab, "lost", ["NOSPACE", "the quota on this host is 16384", "The recovery then clears the alarm"])
-    cures = set(re.findall(r"Do\s+not\s+restart\s+etcd\.\n +(sed .+)", done.output))
-    (cure,) = cures
-    in_parallel(lambda host: lab.run(host, cure), lab.hosts)
+    remedies = set(re.findall(r"Do\s+not\s+restart\s+etcd\.\n +(sed .+)", done.output))
+    (remedy,) = remedies
+    in_parallel(lambda host: lab.run(host, remedy), lab.hosts)
     recovers(lab, writes, ["the NOSPACE alarm is now cleared"])
     lab.etcdctl("etcd-1", "put one more")
 
 
 @FULL
-def test_a_run_is_killed_before_it_lifts_the_alarm(lab3: Lab) -> None:
-    """In step 44, when etcd runs without the force: the same command lifts it, and carries on."""
-    writes = _used_up(lab3)
+def test_rerun_clears_the_alarm_after_a_killed_run(lab3: Lab) -> None:
+    """The run is killed in step 44, when etcd is already running without `--force-new-cluster`."""
+    writes = _quota_reached(lab3)
     for host in lab3.hosts:
         write_conf(lab3, host, "ETCD_QUOTA_BACKEND_BYTES", "8589934592")
     first = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 6", "how": "before"})
@@ -169,8 +174,8 @@ RestartSec=0
 
 
 @FULL
-def test_another_unit_keeps_starting_the_survivor(lab3: Lab) -> None:
-    """It cannot be known before etcd is stopped: nothing is forced, and without that unit the same command goes on."""
+def test_unit_that_keeps_starting_the_survivor_stops_the_run(lab3: Lab) -> None:
+    """This shows only once etcd is stopped. Nothing is forced, and a rerun succeeds after the unit is removed."""
     writes = broken(lab3, LOST, "destroyed")
     put(lab3, "etcd-0", "/etc/systemd/system/other.service", WANTS)
     lab3.run("etcd-0", "systemctl daemon-reload; systemctl start other")
@@ -183,8 +188,8 @@ def test_another_unit_keeps_starting_the_survivor(lab3: Lab) -> None:
 
 
 @FULL
-def test_a_port_of_another_process_on_a_joiner(lab3: Lab) -> None:
-    """A fence is proven by closed ports: the run would stop after it had fenced the others."""
+def test_port_in_use_on_a_joiner_is_refused(lab3: Lab) -> None:
+    """A fence is verified by closed ports, so the run would otherwise fail after fencing the other hosts."""
     broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
     take_port(lab3, "etcd-2", 2380)

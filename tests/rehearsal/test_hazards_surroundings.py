@@ -1,7 +1,9 @@
-"""Hazards around the members: hosts, logins, certificates, other people. See docs/hazards.md, *Surroundings*.
+"""Hazards in the members' environment: hosts, logins, certificates and other operators.
 
-Each test builds its state for real, and holds the verdict, what is said, and that nothing was changed. Where nothing
-else is said, etcd-1 and etcd-2 have lost their data, etcd-0 is to be the survivor, and the loss alone would be recovered.
+Each test builds its state on real hosts and checks the verdict, the output and that nothing was changed. Unless a test
+says otherwise, etcd-1 and etcd-2 have lost their data and etcd-0 would be the survivor.
+
+See "Environment" in docs/design/hazards.md.
 """
 
 from __future__ import annotations
@@ -27,16 +29,16 @@ VARIABLE = "[Service]\nEnvironment=ETCD_FORCE_NEW_CLUSTER=true\n"
 
 @pytest.fixture
 def lost(lab3: Lab) -> Lab:
-    """etcd-1 and etcd-2 have lost their data, and their etcd is stopped; the runbook would recover this.
+    """Return a lab that the runbook would recover: etcd-1 and etcd-2 have lost their data and are stopped.
 
-    Stopped, since emptied members found a cluster of their own as soon as they cannot reach the survivor, or trust it.
+    If they ran, they would bootstrap their own cluster as soon as they could not reach or trust the survivor.
     """
     broken(lab3, LOST, "destroyed")
     stop(lab3, LOST)
     return lab3
 
 
-# -- somebody has been at work -----------------------------------------------------------------------------------------
+# Earlier recovery attempts
 
 
 @pytest.mark.parametrize(
@@ -49,8 +51,8 @@ def lost(lab3: Lab) -> Lab:
     ],
 )
 @pytest.mark.parametrize("host", ["etcd-0", pytest.param("etcd-1", marks=FULL)])
-def test_forced_by_hand_on_the_start_path(lost: Lab, host: str, path: str, text: str, reload: bool) -> None:
-    """What is left of somebody's try would throw every new member out at the next start."""
+def test_leftover_force_setting_is_refused(lost: Lab, host: str, path: str, text: str, reload: bool) -> None:
+    """A setting left from a manual attempt would remove every new member at the next start."""
     old = lost.run(host, f"cat {path} 2>/dev/null || true").stdout
     put(lost, host, path, old + text)
     if reload:
@@ -66,8 +68,8 @@ def test_forced_by_hand_on_the_start_path(lost: Lab, host: str, path: str, text:
     ids=["argv", "environ"],
 )
 @pytest.mark.full
-def test_forced_by_hand_and_alive(lost: Lab, text: str, how: str) -> None:
-    """The chapter by hand, up to its forced start; the drop-in is gone, the process still forces."""
+def test_running_process_forced_by_hand_is_refused(lost: Lab, text: str, how: str) -> None:
+    """An operator followed the guide up to the forced start. The drop-in is gone, but the process still has the flag."""
     put(lost, "etcd-0", DROP_IN, text)
     lost.run("etcd-0", f"systemctl daemon-reload && systemctl restart etcd && rm {DROP_IN} && systemctl daemon-reload")
     lost.wait_healthy(["etcd-0"])
@@ -75,16 +77,16 @@ def test_forced_by_hand_and_alive(lost: Lab, text: str, how: str) -> None:
 
 
 @pytest.mark.full
-def test_a_force_waits_on_a_healthy_cluster(lab3: Lab) -> None:
-    """It is not healthy: the next reboot of that host would end it."""
+def test_force_setting_in_a_working_cluster_is_refused(lab3: Lab) -> None:
+    """The cluster is not healthy, because the next reboot of that host would break it."""
     lab3.run("etcd-1", "echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd/etcd.conf")
     says = ["etcd-1.example.com: --force-new-cluster is enabled, but not by Requorum (in /etc/etcd/etcd.conf)"]
     refused(lab3, "unfinished", says)
 
 
 @pytest.mark.full
-def test_the_survivor_of_an_unfinished_run_is_silent(lab3: Lab) -> None:
-    """It may be forced, alive and written to: the old members must not be started, though they are a quorum."""
+def test_unreachable_survivor_of_an_unfinished_run_is_refused(lab3: Lab) -> None:
+    """It may have been forced and accepted writes. The old members must not be started, though they are a quorum."""
     broken(lab3, LOST, "stopped")
     for host in ("etcd-1", "etcd-2"):
         put(lab3, host, marker.PATH, mark_text(lab3, "20261105T030000Z", "etcd-0"), mode="0600")
@@ -101,8 +103,8 @@ def test_the_survivor_of_an_unfinished_run_is_silent(lab3: Lab) -> None:
 
 
 @pytest.mark.full
-def test_unfinished_runs_of_two_survivors(lost: Lab) -> None:
-    """Two operators, two machines: which of them has forced cannot be seen from here."""
+def test_unfinished_runs_with_different_survivors_are_refused(lost: Lab) -> None:
+    """Two operators used two control nodes. The hosts do not show which of them forced a cluster."""
     put(lost, "etcd-0", marker.PATH, mark_text(lost, "20261105T030000Z", "etcd-0"), mode="0600")
     put(lost, "etcd-1", marker.PATH, mark_text(lost, "20261105T040000Z", "etcd-1"), mode="0600")
     line = "recovery 20261105T0{}0000Z by ada@desk, survivor {}.example.com"
@@ -111,11 +113,11 @@ def test_unfinished_runs_of_two_survivors(lost: Lab) -> None:
     refused(lost, "unproven", says)
 
 
-# -- which machine is this ---------------------------------------------------------------------------------------------
+# Host identity
 
 
-def test_two_names_of_one_machine(lost: Lab, tmp_path: Path) -> None:
-    """The survivor under a second name would be fenced, and emptied as a joiner."""
+def test_two_names_for_one_machine_are_refused(lost: Lab, tmp_path: Path) -> None:
+    """Under its second name, the survivor would be fenced and emptied as a joiner."""
     second = lost.host("etcd-0").address.rpartition(".")[0] + ".200"
     lost.run(
         "etcd-0",
@@ -128,8 +130,8 @@ def test_two_names_of_one_machine(lost: Lab, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_exchanged_addresses(lost: Lab, tmp_path: Path) -> None:
-    """`lost: true`, or `survivor:`, would mean another machine than the operator has in mind."""
+def test_swapped_addresses_are_refused(lost: Lab, tmp_path: Path) -> None:
+    """`lost: true` or `survivor:` would apply to a different machine than the operator intends."""
     one, other = lost.host("etcd-0"), lost.host("etcd-2")
     pairs = {"etcd-0": "etcd-2", "etcd-1": "etcd-1", "etcd-2": "etcd-0"}
     known = known_as(lost, tmp_path / "known", pairs)
@@ -142,18 +144,18 @@ def test_exchanged_addresses(lost: Lab, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_a_machine_with_another_name(lost: Lab) -> None:
-    """Nobody else's name: the host key says that it is the right machine."""
+def test_unrelated_hostname_is_accepted(lost: Lab) -> None:
+    """No other inventory host has this name, and the host key shows that it is the right machine."""
     lost.run("etcd-0", "hostname node-7.internal")
     done = may_go_on(lost)
     assert "node-7.internal" in done.report.read_text(encoding="utf-8")
 
 
-# -- the joiners -------------------------------------------------------------------------------------------------------
+# Joiners
 
 
-def test_a_joiner_of_another_ca(lost: Lab, tmp_path: Path) -> None:
-    """Its own files agree with each other: only beside the survivor's they are wrong."""
+def test_joiner_with_another_ca_is_refused(lost: Lab, tmp_path: Path) -> None:
+    """Its files are consistent with each other. Only a comparison with the survivor's shows the fault."""
     pki.make_ca(tmp_path / "ca")
     certified(lost, "etcd-2", ca=tmp_path / "ca")
     put(lost, "etcd-2", "/etc/etcd/ca.crt", (tmp_path / "ca/ca.crt").read_text(), owner="etcd:etcd", mode="0600")
@@ -165,7 +167,7 @@ def test_a_joiner_of_another_ca(lost: Lab, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_a_joiner_with_expired_certificates(lost: Lab) -> None:
+def test_joiner_with_expired_certificates_is_refused(lost: Lab) -> None:
     certified(lost, "etcd-2", ends=timedelta(days=-1))
     done = refused(lost, "lost", ["etcd-2.example.com"])
     dates = r"/etc/etcd/peer\.crt expired on \d{4}-\d\d-\d\d\. The host's time is \d{4}-\d\d-\d\d"
@@ -173,7 +175,7 @@ def test_a_joiner_with_expired_certificates(lost: Lab) -> None:
 
 
 @pytest.mark.full
-def test_a_joiner_without_its_own_name(lost: Lab) -> None:
+def test_joiner_whose_certificate_lacks_its_address_is_refused(lost: Lab) -> None:
     certified(lost, "etcd-2", names="old-name.example.com")
     address = lost.host("etcd-2").address
     refused(lost, "lost", [f"/etc/etcd/peer.crt is not valid for {address}. Its SAN lists old-name.example.com"])
@@ -181,8 +183,8 @@ def test_a_joiner_without_its_own_name(lost: Lab) -> None:
 
 @pytest.mark.parametrize("version", ["3.5.16", "3.3.25"])
 @pytest.mark.full
-def test_a_joiner_of_another_release(lost: Lab, version: str) -> None:
-    """A stand-in: a wrapper that says another version."""
+def test_joiner_with_another_etcd_release_is_refused(lost: Lab, version: str) -> None:
+    """A wrapper script fakes the version."""
     wrapper = f'#!/bin/sh\n[ "$1" != --version ] || exec echo "etcd Version: {version}"\nexec /usr/bin/etcd.real "$@"\n'
     lost.run("etcd-2", "mv /usr/bin/etcd /usr/bin/etcd.real")
     put(lost, "etcd-2", "/usr/bin/etcd", wrapper, mode="0755")
@@ -190,8 +192,8 @@ def test_a_joiner_of_another_release(lost: Lab, version: str) -> None:
 
 
 @pytest.mark.full
-def test_the_version_is_that_of_the_unit_s_binary(lost: Lab) -> None:
-    """A newer etcd that lies in an administrator's path and that no unit starts is not the member's, nor tried on the copy."""
+def test_version_comes_from_the_binary_of_the_unit(lost: Lab) -> None:
+    """A newer etcd in root's PATH that no unit starts is neither taken for the member's nor used in the sandbox."""
     put_other_etcd(lost, ["etcd-0", "etcd-2"])
     grow_tail(lost, "etcd-0")
     done = run(lost)
@@ -207,8 +209,8 @@ def test_the_version_is_that_of_the_unit_s_binary(lost: Lab) -> None:
         pytest.param("etcd-2", "drop", marks=FULL),
     ],
 )
-def test_a_firewall_between_the_peers(lost: Lab, behind: str, verdict: str) -> None:
-    """SSH goes through, port 2380 does not."""
+def test_firewall_between_peers_is_refused(lost: Lab, behind: str, verdict: str) -> None:
+    """SSH works, but port 2380 is blocked."""
     firewall(lost, behind, verdict)
     other = {"etcd-0": "etcd-1", "etcd-2": "etcd-0"}[behind]
     url = f"{lost.host(behind).address}:2380 ({lost.host(behind).name})"
@@ -218,8 +220,8 @@ def test_a_firewall_between_the_peers(lost: Lab, behind: str, verdict: str) -> N
 
 
 @pytest.mark.full
-def test_a_firewall_that_refuses_before_a_joiner(lost: Lab) -> None:
-    """Where nobody listens it looks like a closed port. Peers that dial out get through; the checks tell the rest."""
+def test_rejecting_firewall_on_a_joiner_is_found_by_the_checks(lost: Lab) -> None:
+    """Without a listener it looks like a closed port. The joiner's outgoing connections work, so the recovery does."""
     firewall(lost, "etcd-2", "reject with tcp reset")
     assert_told(run(lost), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     done = run(lost, "checks/")
@@ -228,7 +230,7 @@ def test_a_firewall_that_refuses_before_a_joiner(lost: Lab) -> None:
     assert f"{blocked.address}:2380 ({blocked.name}) cannot be reached from this host" in done.flat, done.output
 
 
-# -- how etcd is started -----------------------------------------------------------------------------------------------
+# How etcd is started
 
 
 @pytest.mark.parametrize(
@@ -240,8 +242,8 @@ def test_a_firewall_that_refuses_before_a_joiner(lost: Lab) -> None:
 )
 @pytest.mark.parametrize("host", ["etcd-0", "etcd-2"])
 @pytest.mark.full
-def test_etcd_is_started_from_a_yaml_file(lost: Lab, host: str, text: str) -> None:
-    """It would ignore the force, and every variable of etcd.conf."""
+def test_yaml_configuration_is_refused(lost: Lab, host: str, text: str) -> None:
+    """etcd would ignore ETCD_FORCE_NEW_CLUSTER and every variable in etcd.conf."""
     put(lost, host, DROP_IN, text)
     lost.run(host, "systemctl daemon-reload")
     why = "It would ignore the variable with which Requorum forces a new cluster"
@@ -249,10 +251,10 @@ def test_etcd_is_started_from_a_yaml_file(lost: Lab, host: str, text: str) -> No
     refused(lost, "lost", says)
 
 
-# -- disks -------------------------------------------------------------------------------------------------------------
+# Disks
 
 
-def test_no_room_for_the_backup(lost: Lab) -> None:
+def test_full_backup_directory_is_refused(lost: Lab) -> None:
     lost.run("etcd-0", "mount -t tmpfs -o size=1m tmpfs /backup")
     done = refused(lost, "lost", ["etcd-0.example.com", "The backup directory has 1048576 bytes free"])
     assert re.search(r"bytes free\. A backup [^.]*\bneeds? [^.]*\d+ bytes", done.flat), done.output
@@ -274,15 +276,15 @@ def test_no_room_for_the_backup(lost: Lab) -> None:
     ids=["backup", "backup-is-a-file", "etc", "data", "behind-a-link"],
 )
 @pytest.mark.full
-def test_a_place_that_cannot_be_written_to(lost: Lab, script: str, place: str) -> None:
-    """Read-only file systems, and what is no directory: found before the first change."""
+def test_unwritable_path_is_refused(lost: Lab, script: str, place: str) -> None:
+    """A read-only file system, or a file in place of a directory, is found before the first change."""
     lost.run("etcd-0", script)
     refused(lost, "lost", ["etcd-0.example.com", f"Cannot write to {place}.", "Mount it read-write"])
 
 
 @pytest.mark.full
-def test_a_backup_directory_that_leads_into_the_data(lost: Lab) -> None:
-    """The inventory cannot see the link; step 50 would move the backup aside with what it is to save."""
+def test_backup_directory_linked_into_the_data_is_refused(lost: Lab) -> None:
+    """The inventory does not show the link. Step 50 would move the backup aside together with the data."""
     lost.run("etcd-1", "rmdir /backup && mkdir /var/lib/etcd/safe && ln -s /var/lib/etcd/safe /backup")
     says = [
         "etcd-1.example.com",
@@ -293,7 +295,7 @@ def test_a_backup_directory_that_leads_into_the_data(lost: Lab) -> None:
 
 
 @pytest.mark.parametrize(
-    ("prepare", "directory", "words"),
+    ("prepare", "directory", "phrase"),
     [
         ("true", "/var/lib", "/var/lib is or contains /var/lib, /var/lib/requorum, "),
         pytest.param("true", "/", "directory / is or contains /etc, /etc/etcd, ", marks=FULL),
@@ -302,24 +304,23 @@ def test_a_backup_directory_that_leads_into_the_data(lost: Lab) -> None:
             "mkdir /data && touch /data/www", "/data", "no etcd data, but it has other files: www", marks=FULL
         ),
     ],
-    ids=["system", "root", "link", "somebody-else-s"],
+    ids=["system", "root", "link", "unrelated-files"],
 )
-def test_a_data_directory_that_is_not_etcd_s(lost: Lab, prepare: str, directory: str, words: str) -> None:
-    """Step 50 would move all of it aside: of /var/lib, the end of the host."""
+def test_data_directory_not_dedicated_to_etcd_is_refused(lost: Lab, prepare: str, directory: str, phrase: str) -> None:
+    """Step 50 would move all of its contents aside. With /var/lib, that would destroy the host."""
     stop(lost, ["etcd-2"])
-    lost.run(
-        "etcd-2", f"rm -rf /var/lib/etcd/member; {prepare}"
-    )  # what it made, emptied, would be data beside the place
+    # What the emptied etcd has written there would count as misplaced data.
+    lost.run("etcd-2", f"rm -rf /var/lib/etcd/member; {prepare}")
     write_conf(lost, "etcd-2", "ETCD_DATA_DIR", directory)
-    refused(lost, "lost", ["etcd-2.example.com", words, "orrect ETCD_DATA_DIR in /etc/etcd/etcd.conf"])
+    refused(lost, "lost", ["etcd-2.example.com", phrase, "orrect ETCD_DATA_DIR in /etc/etcd/etcd.conf"])
 
 
-# -- the way to the host -----------------------------------------------------------------------------------------------
+# SSH and sudo
 
 
 @pytest.mark.full
-def test_an_unknown_host_key(lost: Lab, tmp_path: Path) -> None:
-    """Given up, and yet it answers: it is not lost."""
+def test_unknown_host_key_is_refused(lost: Lab, tmp_path: Path) -> None:
+    """The host is declared lost, but its SSH server responds, so it does not count as lost."""
     known = known_as(lost, tmp_path / "known", {"etcd-0": "etcd-0", "etcd-1": "etcd-1"})
     line = f"address: {lost.host('etcd-2').address}, lost: true"
     inventory = with_hosts(lost, tmp_path / "i.yaml", {"etcd-2": line}, known_hosts=known)
@@ -328,7 +329,7 @@ def test_an_unknown_host_key(lost: Lab, tmp_path: Path) -> None:
     refused(lost, "unproven", says, inventory=inventory)
 
 
-def test_a_changed_host_key(lost: Lab, tmp_path: Path) -> None:
+def test_changed_host_key_is_refused(lost: Lab, tmp_path: Path) -> None:
     known = known_as(lost, tmp_path / "known", {"etcd-0": "etcd-0", "etcd-1": "etcd-1", "etcd-2": "etcd-1"})
     line = f"address: {lost.host('etcd-2').address}, lost: true"
     inventory = with_hosts(lost, tmp_path / "i.yaml", {"etcd-2": line}, known_hosts=known)
@@ -348,7 +349,9 @@ def test_a_changed_host_key(lost: Lab, tmp_path: Path) -> None:
     ids=["password", "not-allowed", "requiretty", "not-installed"],
 )
 @pytest.mark.full
-def test_sudo_says_no(lost: Lab, tmp_path: Path, sudoers: str, then: str, says: list[str]) -> None:
+def test_sudo_failure_is_reported_with_its_remedy(
+    lost: Lab, tmp_path: Path, sudoers: str, then: str, says: list[str]
+) -> None:
     user_with(lost, sudoers)
     for host in lost.hosts:
         lost.run(host, then)
@@ -362,20 +365,20 @@ def test_sudo_says_no(lost: Lab, tmp_path: Path, sudoers: str, then: str, says: 
 
 
 @pytest.mark.full
-def test_a_user_who_is_not_root(lost: Lab, tmp_path: Path) -> None:
-    """The survey cannot read the configuration; it says who would."""
+def test_unprivileged_user_is_refused(lost: Lab, tmp_path: Path) -> None:
+    """The survey cannot read the configuration, and the advice says how to get root access."""
     user_with(lost, "# nobody\n")
     inventory = with_hosts(lost, tmp_path / "i.yaml", {}, user="ops", sudo="false")
     refused(lost, "", ["/etc/etcd/etcd.conf", "Permission denied", "sudo: true"], inventory=inventory)
 
 
 NOISE = ("oops", "nonsense", "AUTHORISED USE ONLY", "uid=7", "uid=9")
-"""What banner and profiles print."""
+"""What the banner and the profiles print."""
 
 
 @pytest.mark.full
-def test_banners_and_profiles_that_print(lost: Lab) -> None:
-    """What they print is cut off: the facts are the same."""
+def test_output_of_banners_and_profiles_is_ignored(lost: Lab) -> None:
+    """Their output is discarded and does not affect the facts."""
     for host in lost.hosts:
         put(lost, host.short, "/etc/issue.net", "AUTHORISED USE ONLY\nuid=7\nstatus=none\n")
         put(lost, host.short, "/etc/ssh/sshd_config.d/banner.conf", "Banner /etc/issue.net\n")

@@ -1,4 +1,7 @@
-"""Which data must not become the new cluster. Rows of docs/hazards.md, *Survivor*."""
+"""Data that must not become the new cluster.
+
+See "Survivor" in docs/design/hazards.md.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ full = pytest.mark.full
 
 
 @full
-def test_the_freshest_is_stopped_and_a_stale_one_runs(labs: Labs) -> None:
+def test_stopped_newest_member_is_preferred_to_a_running_stale_one(labs: Labs) -> None:
     lab5 = labs(members=5)
     writes = stale_runs(lab5)
     says = [
@@ -49,7 +52,7 @@ def test_the_freshest_is_stopped_and_a_stale_one_runs(labs: Labs) -> None:
 
 
 @full
-def test_the_inventory_names_a_stale_one(labs: Labs, tmp_path: Path) -> None:
+def test_stale_survivor_in_the_inventory_is_refused(labs: Labs, tmp_path: Path) -> None:
     lab5 = labs(members=5)
     stale_runs(lab5)
     says = [
@@ -65,8 +68,8 @@ def test_the_inventory_names_a_stale_one(labs: Labs, tmp_path: Path) -> None:
 
 
 @full
-def test_the_loss_with_a_stale_one_is_accepted(labs: Labs, tmp_path: Path) -> None:
-    """The word is in the inventory: the recovery goes on, and loses what it said, no more."""
+def test_stale_survivor_is_used_with_accept_loss(labs: Labs, tmp_path: Path) -> None:
+    """The recovery proceeds and loses exactly the writes that it reports."""
     lab5 = labs(members=5)
     writes = stale_runs(lab5)[:-LATER]
     done = run(lab5, inventory=naming_survivor(lab5, tmp_path / "i.yaml", "etcd-4", "  accept_loss: true\n"))
@@ -77,13 +80,13 @@ def test_the_loss_with_a_stale_one_is_accepted(labs: Labs, tmp_path: Path) -> No
 
 
 def _file(lab: Lab, kind: str) -> str:
-    """A file of etcd-0's data: `db`, or the newest segment of its `log`."""
+    """Return the path of etcd-0's database (`db`) or newest WAL segment (`log`)."""
     member = f"{lab.record.spec.data_dir}/member"
     return f"{member}/snap/db" if kind == "db" else lab.run("etcd-0", f"ls {member}/wal/*.wal").stdout.split()[-1]
 
 
 def _stop_all(lab: Lab) -> None:
-    """The emptied hosts first: they would found a cluster of their own."""
+    """Stop etcd everywhere, on the emptied hosts first so that they cannot bootstrap their own cluster."""
     stop(lab, LOST)
     stop(lab, ["etcd-0"])
 
@@ -98,7 +101,7 @@ def _change(lab: Lab, kind: str, change: Callable[[bytes], bytes]) -> None:
 
 
 def _frames(log: bytes) -> Iterator[tuple[int, int, int]]:
-    """Begin, end and type of each record of a segment (etcd's wal/encoder.go)."""
+    """Yield the start, end and type of each record in a segment (see etcd's wal/encoder.go)."""
     at = 0
     while at + 8 <= len(log) and (size := struct.unpack_from("<Q", log, at)[0]):
         length = size & ((1 << 56) - 1)
@@ -107,14 +110,14 @@ def _frames(log: bytes) -> Iterator[tuple[int, int, int]]:
         at = end
 
 
-def _cut_behind_entry(log: bytes, number: int) -> bytes:
-    """The segment without what follows one of its entries, counted from the end: 1 is the last."""
+def _cut_after_entry(log: bytes, number: int) -> bytes:
+    """Return the segment with everything after an entry zeroed. `number` counts from the end: 1 is the last entry."""
     ends = [end for _, end, kind in _frames(log) if kind == ENTRY]
     return log[: ends[-number]] + bytes(len(log) - ends[-number])
 
 
-def _flipped(log: bytes) -> bytes:
-    """One bit of a record in the middle is another."""
+def _flip_bit(log: bytes) -> bytes:
+    """Return the segment with one bit flipped in its middle record."""
     frames = list(_frames(log))
     at = frames[len(frames) // 2][0] + 20
     return log[:at] + bytes([log[at] ^ 1]) + log[at + 1 :]
@@ -135,19 +138,19 @@ DAMAGES: dict[str, tuple[str, Callable[[bytes], bytes], list[str]]] = {
     ),
     "corrupt-log": (
         "log",
-        _flipped,
+        _flip_bit,
         [".wal: at byte ", ": expected a complete record, found a record with the checksum "],
     ),
     "truncated-log": ("log", lambda log: log[:4096], [AHEAD]),
-    "database-ahead-of-log": ("log", lambda log: _cut_behind_entry(log, 20), [AHEAD]),
+    "database-ahead-of-log": ("log", lambda log: _cut_after_entry(log, 20), [AHEAD]),
 }
-"""What is wrong with the only data there is. Name → file, what becomes of it, what is said of it."""
+"""For each kind of damage: the file, how it is altered, and the phrases that must report it."""
 
 QUICK_DAMAGES = ("corrupt-database", "corrupt-log", "database-ahead-of-log")
 
 
 @pytest.mark.parametrize("damage", [d if d in QUICK_DAMAGES else pytest.param(d, marks=full) for d in DAMAGES])
-def test_the_only_data_is_damaged(lab3: Lab, damage: str) -> None:
+def test_damaged_data_is_never_forced(lab3: Lab, damage: str) -> None:
     kind, change, says = DAMAGES[damage]
     broken(lab3, LOST, "destroyed")
     _change(lab3, kind, change)
@@ -155,8 +158,8 @@ def test_the_only_data_is_damaged(lab3: Lab, damage: str) -> None:
 
 
 @pytest.mark.parametrize("damage", ["corrupt-database", pytest.param("database-ahead-of-log", marks=full)])
-def test_one_of_three_is_damaged(lab3: Lab, tmp_path: Path, damage: str) -> None:
-    """It is no member to be started. Beside a quorum the operator's word has it taken in anew."""
+def test_damaged_member_is_replaced_once_declared_lost(lab3: Lab, tmp_path: Path, damage: str) -> None:
+    """It must not be started. Once the others have quorum and it is declared lost, it rejoins as a new member."""
     kind, change, says = DAMAGES[damage]
     writes = whole(lab3)
     _change(lab3, kind, change)
@@ -172,10 +175,10 @@ def test_one_of_three_is_damaged(lab3: Lab, tmp_path: Path, damage: str) -> None
 
 
 @full
-def test_the_database_is_ahead_of_the_commit_index(lab3: Lab) -> None:
-    """After a power loss it can be: the last commit-only records were not synced. Every write is kept."""
+def test_database_ahead_of_the_commit_index_loses_no_write(lab3: Lab) -> None:
+    """A power loss can cause this, because records that only advance the commit index are not synced."""
     writes = broken(lab3, LOST, "destroyed")
-    _change(lab3, "log", lambda log: _cut_behind_entry(log, 1))
+    _change(lab3, "log", lambda log: _cut_after_entry(log, 1))
     done = run(lab3)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     ahead = re.search(r"is at index (\d+), ahead of its commit index (\d+)", done.flat)
@@ -184,8 +187,8 @@ def test_the_database_is_ahead_of_the_commit_index(lab3: Lab) -> None:
     assert_whole(lab3, writes)
 
 
-def test_a_database_without_a_log(lab3: Lab) -> None:
-    """A snapshot that was put where the data was: it may be restored, not forced."""
+def test_database_without_a_wal_is_refused(lab3: Lab) -> None:
+    """This is what a snapshot copied into the data directory looks like. It can be restored, but not forced."""
     broken(lab3, LOST, "destroyed")
     _stop_all(lab3)
     lab3.run("etcd-0", f"mv {lab3.record.spec.data_dir}/member/wal /root/")
@@ -194,22 +197,22 @@ def test_a_database_without_a_log(lab3: Lab) -> None:
 
 
 def _add_learner(lab: Lab) -> None:
-    """etcd-2 is a learner that has caught up; etcd-0 and etcd-1 vote."""
+    """Make etcd-2 a learner that has caught up. etcd-0 and etcd-1 stay voters."""
     remove_member(lab, "etcd-2")
     empty(lab, ["etcd-2"])
     where = lab.host("etcd-2")
-    words = ("member", "add", where.etcd_name, f"--peer-urls={where.peer_url}", "--learner")
+    arguments = ("member", "add", where.etcd_name, f"--peer-urls={where.peer_url}", "--learner")
 
-    def added() -> bool:
-        """After a removal etcd may refuse for some seconds, or have no leader; and an add that timed out may be made."""
-        done = lab.etcdctl("etcd-0", *words, check=False).returncode == 0
+    def is_added() -> bool:
+        """Try to add the learner. etcd may refuse for seconds after a removal, and a timed-out add may succeed."""
+        done = lab.etcdctl("etcd-0", *arguments, check=False).returncode == 0
         return done or where.peer_url in lab.etcdctl("etcd-0", "member", "list", check=False).stdout
 
-    wait.until(added, "a learner is added", 30)
+    wait.until(is_added, "a learner is added", 30)
     write_conf(lab, "etcd-2", "ETCD_INITIAL_CLUSTER_STATE", "existing")
     start(lab, ["etcd-2"])
 
-    def level() -> bool:
+    def has_caught_up() -> bool:
         client = lab.client("etcd-0")
         try:
             wanted = str(client.revision())
@@ -217,10 +220,10 @@ def _add_learner(lab: Lab) -> None:
             client.close()
         return f'"revision":{wanted},' in lab.etcdctl("etcd-2", "endpoint", "status", "-w", "json", check=False).stdout
 
-    wait.until(level, "the learner has caught up", 30)
+    wait.until(has_caught_up, "the learner has caught up", 30)
 
 
-def test_only_a_learner_has_data(lab3: Lab) -> None:
+def test_learner_is_never_the_survivor(lab3: Lab) -> None:
     whole(lab3)
     _add_learner(lab3)
     stop(lab3, ["etcd-2"])
@@ -230,10 +233,10 @@ def test_only_a_learner_has_data(lab3: Lab) -> None:
 
 
 @full
-def test_a_learner_outlives_the_force(lab3: Lab) -> None:
-    """Beside it no other can be added: it is removed, and joins anew.
+def test_learner_that_outlasts_the_forced_start_is_replaced(lab3: Lab) -> None:
+    """No other learner can be added while it is listed, so it is removed and rejoins.
 
-    A forced start removes the learners that its log names, and keeps those that its Raft snapshot has.
+    A forced start removes the learners that were added in the WAL, but keeps those in the Raft snapshot.
     """
     writes = whole(lab3)
     for host in lab3.hosts:
@@ -244,13 +247,13 @@ def test_a_learner_outlives_the_force(lab3: Lab) -> None:
     empty(lab3, ["etcd-1"])
     done = run(lab3)
     assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert "etcdctl member remove" in done.journal.read_text(encoding="utf-8"), "of the learner"
+    assert "etcdctl member remove" in done.journal.read_text(encoding="utf-8"), "the learner was not removed"
     assert_whole(lab3, writes)
     assert left_behind(lab3) == []
 
 
-def test_only_a_removed_member_has_data(lab3: Lab) -> None:
-    """It led: any other may end before it has heard that its removal is committed, and is a member by its own data."""
+def test_removed_member_is_never_the_survivor(lab3: Lab) -> None:
+    """The leader is removed, because a follower may exit before it learns that its removal is committed."""
     whole(lab3)
     lab3.lead("etcd-2")
     remove_member(lab3, "etcd-2")

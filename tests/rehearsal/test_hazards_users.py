@@ -1,4 +1,7 @@
-"""Hazards of etcd's own users and roles. See docs/hazards.md, *Surroundings*."""
+"""Clusters with etcd authentication enabled.
+
+See "Environment" in docs/design/hazards.md.
+"""
 
 from __future__ import annotations
 
@@ -10,19 +13,19 @@ from tests.rehearsal.hazards import LOST, refused
 from tests.rehearsal.runbook_runs import state, written
 
 
-def users_on(lab: Lab) -> list[Write]:
-    """200 keys are written, then etcd's users and roles are switched on. Returns the writes."""
+def _enable_auth(lab: Lab) -> list[Write]:
+    """Write 200 keys, then enable authentication. Return the writes."""
     writes = written(lab)
-    for words in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
-        lab.etcdctl("etcd-0", words)
+    for arguments in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
+        lab.etcdctl("etcd-0", arguments)
     return writes
 
 
-def test_users_and_roles_after_the_loss(lab3: Lab) -> None:
-    """Forced, it could neither be read nor written by us, and the way back would be gone."""
+def test_authentication_is_refused_without_quorum(lab3: Lab) -> None:
+    """Requorum could neither read nor write the forced cluster, and a rollback would no longer be possible."""
 
     def make() -> list[Write]:
-        writes = users_on(lab3)
+        writes = _enable_auth(lab3)
         lab3.break_hosts(LOST, "destroyed")
         return writes
 
@@ -32,7 +35,7 @@ def test_users_and_roles_after_the_loss(lab3: Lab) -> None:
 
 
 @pytest.mark.full
-def test_users_and_roles_while_a_quorum_answers(lab3: Lab) -> None:
-    users_on(lab3)
+def test_authentication_is_refused_with_quorum(lab3: Lab) -> None:
+    _enable_auth(lab3)
     says = ["authentication is enabled (Error: etcdserver: permission denied", "auth disable"]
     refused(lab3, "unproven", says)
