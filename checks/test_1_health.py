@@ -32,7 +32,7 @@ from requorum.api import (
 @step(10, "The host is reachable", on=Role.INVENTORY, when=ALWAYS, parallel=True)
 def test_reached(cluster: Cluster, target: str) -> None:
     """A host without a working SSH login cannot be recovered."""
-    client_host = cluster.run.beside.get(target)
+    client_host = cluster.run.client_hosts.get(target)
     facts = client_host or cluster.run.survey[target]
     lost = client_host is None and cluster.declared_lost(target)
     with precondition("Requorum can log in to the host"):
@@ -107,7 +107,7 @@ def test_certificates(etcd: EtcdMember) -> None:
     with postcondition("clients and peers trust the certificates today"):
         require(etcd.certificate_problems())
     with postcondition(f"the certificates are valid for another {CERTIFICATE_DAYS} days"):
-        require(etcd.certificates_ending(CERTIFICATE_DAYS))
+        require(etcd.check_certificate_expiry(CERTIFICATE_DAYS))
 
 
 @step(19, "The client has no pending restart", on=Role.CLIENT_HOSTS, when=ALWAYS, parallel=True)

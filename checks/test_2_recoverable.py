@@ -10,9 +10,9 @@ from requorum.api import (
     Role,
     check_backup_not_shared,
     check_compatible,
+    check_data_directory,
     check_host,
     check_reaches_peer,
-    deleted_data_warning,
     note_each,
     precondition,
     require,
@@ -50,4 +50,4 @@ def test_reaches_others(etcd: EtcdMember, cluster: Cluster) -> None:
 def test_data_is_on_disk(etcd: EtcdMember) -> None:
     """A member whose data directory was deleted or replaced keeps serving, and loses everything at its next restart."""
     with precondition("the database and WAL that etcd has open are in its configured directories"):
-        require(deleted_data_warning(etcd.surveyed))
+        require(check_data_directory(etcd.surveyed))

@@ -25,12 +25,12 @@ from requorum.api import (
 @step(30, "The Ansible inventory lists the members", on=Role.ANSIBLE, when=ANSWERS)
 def test_ansible_inventory(ansible: AnsibleGroup, cluster: Cluster) -> None:
     """If the group [etcd] differs from the member list, the next playbook reconfigures the cluster wrongly."""
-    if ansible.aside:
-        note(f"{ansible} is not checked: {ansible.aside}.")
+    if ansible.manual_reason:
+        note(f"{ansible} is not checked: {ansible.manual_reason}.")
     with postcondition("the group [etcd] lists exactly the members"):
         require(ansible.disagreements(cluster))
     with postcondition("the first host of the group has the CA's key, if any member has it"):
-        if not ansible.surveyed.wrong:
+        if not ansible.surveyed.error:
             require(ansible.first_without_ca())
 
 

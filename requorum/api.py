@@ -20,7 +20,7 @@ from requorum.diagnosis.capacity import (
     seconds_to_load,
 )
 from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.hazards.deleted_data import deleted_data_warning
+from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.health import (
     CERTIFICATE_DAYS,
     boot_state_note,
@@ -35,7 +35,7 @@ from requorum.diagnosis.health import (
     inventory_cleanup_notes,
     reachability,
 )
-from requorum.diagnosis.lineage import check_advertised_address, describe_wal_growth
+from requorum.diagnosis.lineage import check_advertised_address, check_wal_unchanged
 from requorum.diagnosis.preflight import (
     check_backup_not_shared,
     check_forceable,
@@ -130,6 +130,7 @@ __all__ = [
     "check_capacity",
     "check_compatible",
     "check_copy_complete",
+    "check_data_directory",
     "check_forceable",
     "check_host",
     "check_image_version",
@@ -150,12 +151,11 @@ __all__ = [
     "check_unmarked_survivor",
     "check_unreachable_stopped",
     "check_verdict",
+    "check_wal_unchanged",
     "commit_wal_advice",
     "compare_stale_member",
     "compare_with_backup",
     "consistent_index_notes",
-    "deleted_data_warning",
-    "describe_wal_growth",
     "discard_advice",
     "do_not_force_advice",
     "dropped_voter",
@@ -243,7 +243,7 @@ def fence(etcd: EtcdMember, *, remove_probe: bool = False, otherwise: str = "") 
 
 def wait_until_writable(etcd: EtcdMember) -> None:
     """Wait until a test key can be written, read back and deleted through this member."""
-    wait_for(etcd.writes, etcd.surveyed.machine.hostname, timeout=30)
+    wait_for(etcd.write_test_key, etcd.surveyed.machine.hostname, timeout=30)
 
 
 def record_snapshot(etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"], revision: int) -> None:

@@ -40,15 +40,15 @@ def test_verdict(cluster: Cluster, authority: Authority) -> None:
     """Stop unless the facts from all hosts establish a verdict under which it is safe to continue."""
     diagnosis = cluster.diagnosis
     with precondition(f"the verdict ({diagnosis.verdict.value}) allows the run to continue"):
-        if not diagnosis.path:
+        if not diagnosis.may_continue:
             require(diagnosis.problems)
-        assert diagnosis.path, "The diagnosis refuses to continue."
+        assert diagnosis.may_continue, "The diagnosis refuses to continue."
     if diagnosis.verdict is Verdict.HEALTHY and diagnosis.missing:  # Otherwise step 80 checks this.
         with precondition("no etcd is listening on an unreachable host that is not a member"):
             require(check_unreachable_stopped(cluster))
     if diagnosis.acts:
         note_each(cluster.run.client_notes())
-        note_each(authority.lost)
+        note_each(authority.missing_ca_notes)
 
 
 @step(11, "Fence the removed member", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
@@ -100,7 +100,7 @@ def test_can_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> N
 
 @step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS)
 def test_same_data(cluster: Cluster) -> None:
-    """Quorum does not imply equal data: a wiped member may have rejoined under its old ID (etcd issue 10254)."""
+    """Quorum does not imply equal data: a emptied member may have rejoined under its old ID (etcd issue 10254)."""
     with precondition(
         "all healthy members have the same hash",
         otherwise="Do not continue manually. Find out which members contain your data, and stop the others.",

@@ -134,11 +134,13 @@ def test_back_up_v2(etcd: EtcdMember, cluster: Cluster, v2: V2Store) -> None:
         "Choose another member with `etcd.survivor`, or restore a snapshot.\nThen rerun.",
     ) as executor:
         # Without quorum, a member that has restarted since the survey no longer serves v2 requests.
-        facts = replace(etcd.surveyed, v2=etcd.read_facts("v2").v2) if v2.lost else etcd.surveyed
-        executor.apply(operations.backup.back_up_v2(facts, cluster.backup, running=not v2.lost))
+        facts = replace(etcd.surveyed, v2=etcd.read_facts("v2").v2) if v2.is_quorum_lost else etcd.surveyed
+        executor.apply(operations.backup.back_up_v2(facts, cluster.backup, running=not v2.is_quorum_lost))
     with postcondition("the copied data has every v2 key that the member serves"):
-        require(v2.damaged(etcd))
-        record_backup(v2.place(etcd), cluster.backup.fetched_copy(etcd.name, "v2"), v2.describe_contents(etcd))
+        require(v2.check_backup(etcd))
+        record_backup(
+            v2.backup_directory(etcd), cluster.backup.fetched_copy(etcd.name, "v2"), v2.describe_contents(etcd)
+        )
         note_each(v2.skipped_parts(etcd))
 
 

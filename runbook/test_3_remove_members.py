@@ -30,7 +30,7 @@ from requorum.api import (
 
 @step(30, "Fence the host", on=Role.OTHERS, when=ACTS, parallel=True)
 def test_fence(etcd: EtcdMember, cluster: Cluster) -> None:
-    """Stop etcd and keep it stopped across reboots. Wiped peers would bootstrap a cluster while the survivor is down.
+    """Stop etcd and keep it stopped across reboots. Emptied peers would bootstrap a cluster while the survivor is down.
 
     A member with data may have regained quorum with hosts that were unreachable in the survey. It is not stopped then.
     """
@@ -57,7 +57,9 @@ def test_list_only_survivor(etcd: EtcdMember) -> None:
         executor.apply(operations.etcd.list_only_itself(etcd.read_facts("conf")))
     with postcondition("initial-cluster lists only the survivor"):
         config = etcd.conf
-        assert set(config.initial_cluster) == config.itself  # A member may have several peer URLs, in any order.
+        assert (
+            set(config.initial_cluster) == config.single_member_cluster
+        )  # A member may have several peer URLs, in any order.
 
 
 @step(37, "Remove the member's liveness probe", on=Role.PROBED_MEMBERS, when=QUORUM)

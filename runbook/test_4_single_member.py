@@ -17,10 +17,10 @@ from requorum.api import (
     check_none_returned,
     check_not_forced,
     check_verdict,
+    check_wal_unchanged,
     commit_wal_advice,
     compare_stale_member,
     compare_with_backup,
-    describe_wal_growth,
     do_not_force_advice,
     has_alarm,
     liveness_probe,
@@ -40,7 +40,7 @@ from requorum.api import (
 
 @step(40, "Stop etcd on the survivor", on=Role.SURVIVOR, when=LOST)
 def test_stop_survivor(etcd: EtcdMember, cluster: Cluster) -> None:
-    """Every fence is verified first. Otherwise wiped peers would bootstrap a new cluster under the old IDs."""
+    """Every fence is verified first. Otherwise emptied peers would bootstrap a new cluster under the old IDs."""
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
     with precondition(
@@ -68,7 +68,7 @@ def test_commit_wal(etcd: EtcdMember, cluster: Cluster) -> None:
         assert etcd.processes == ()
     data, expected, keep_tail = etcd.data, None, cluster.keeps_tail
     with precondition("no leader has extended the survivor's WAL since the survey"):
-        require(describe_wal_growth(etcd.surveyed.data, data, etcd.name))
+        require(check_wal_unchanged(etcd.surveyed.data, data, etcd.name))
     with precondition(
         "the survivor's resulting data can be predicted from its WAL", after=40, otherwise=commit_wal_advice()
     ):
@@ -86,7 +86,9 @@ def test_commit_wal(etcd: EtcdMember, cluster: Cluster) -> None:
     with postcondition("the WAL is intact, and every entry that must be kept is committed"):
         result = etcd.data if executor.began else data
         assert not result.error, result.error
-        assert (result.commit or 0) >= (data.end_of_tail if keep_tail else data.settled), result.description
+        assert (result.commit or 0) >= (data.last_keepable_index if keep_tail else data.last_committed), (
+            result.description
+        )
         if expected and etcd.uses_host_binary():
             note("The image's etcd could not be extracted. The test used the host's etcd, which has the same version.")
 
@@ -103,7 +105,7 @@ def test_force_new_cluster(etcd: EtcdMember, cluster: Cluster) -> None:
     with precondition("no fenced host has regained its data"):
         require(check_no_data_returned(cluster))
     with precondition("the forced start would lose nothing that is in the survivor's database", after=40):
-        require(cluster.survivor_refusal())
+        require(cluster.check_survivor_data())
     with action("start etcd with --force-new-cluster") as executor:
         executor.apply(operations.marker.write_force_marker(etcd.surveyed, cluster.marker))
         executor.apply(operations.etcd.force_new_cluster(etcd.read_facts("unit"), seconds_to_load(etcd.surveyed)))
@@ -112,7 +114,7 @@ def test_force_new_cluster(etcd: EtcdMember, cluster: Cluster) -> None:
         otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
         "systemctl cat etcd",
     ):
-        assert etcd.forced(), "etcd is running without the flag."
+        assert etcd.is_forced(), "etcd is running without the flag."
     with postcondition("the survivor is the only voting member"):
         wait_for(etcd.voter_names, [etcd.surveyed.conf.name], timeout=60)
 

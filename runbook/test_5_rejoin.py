@@ -65,7 +65,9 @@ def test_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
         otherwise=otherwise,
         rollback=partial(roll_back_join, etcd, cluster),
     ) as executor:
-        if etcd.surveyed.machine.kept_log:  # It was an earlier run's survivor. Step 50 has moved a new member's WAL.
+        if (
+            etcd.surveyed.machine.saved_segment
+        ):  # It was an earlier run's survivor. Step 50 has moved a new member's WAL.
             executor.apply(operations.etcd.restore_wal_for_rejoin(etcd.read_facts("machine")))
         executor.apply(operations.membership.add_learner(survivor.surveyed, etcd.surveyed, members))
         executor.apply(operations.etcd.clear_leftover_force(etcd.surveyed))
@@ -77,7 +79,7 @@ def test_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
         executor.apply(operations.marker.remove_force_marker(etcd.surveyed, listed))
         executor.apply(operations.etcd.start_joiner(etcd.surveyed, survivor.surveyed))
         # Some services count as started before etcd is serving.
-        wait_for(learner.lacks, [], timeout=30 + seconds_to_load(survivor.surveyed))
+        wait_for(learner.check_ready, [], timeout=30 + seconds_to_load(survivor.surveyed))
         executor.apply(operations.membership.promote(survivor.surveyed, etcd.surveyed, members))
     with postcondition("the member serves a linearizable read", otherwise=otherwise):
         wait_until(etcd.is_healthy, timeout=60)
@@ -115,7 +117,7 @@ def finish_removal(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> st
     """Verify writes and fence the removed joiner. A member that was a voter before this run stays one."""
     survivor = cluster.survivor
     wait_until_writable(survivor)
-    if cluster.lists(etcd):
+    if cluster.is_member(etcd):
         return f"{etcd.name} stays a member, as it was before this run. {survivor.name} accepts writes."
     fence_error = executor.attempt(operations.fence.fence_host(etcd.surveyed))
     return f"{survivor.name} accepts writes. {describe_removal(etcd, fence_error)}"
@@ -137,7 +139,7 @@ def force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
     data = survivor.data
     expected = cluster.expected_state(data)
     executor.apply(operations.etcd.commit_wal(facts, data, backup, whole=cluster.keeps_tail, proof=expected))
-    require(cluster.survivor_refusal())
+    require(cluster.check_survivor_data())
     executor.apply(operations.etcd.force_new_cluster(survivor.read_facts("unit"), seconds_to_load(facts)))
     wait_for(survivor.voter_names, [facts.conf.name], timeout=60)
     executor.apply(operations.membership.remove_all_but_itself(survivor.read_facts("api")))

@@ -74,7 +74,7 @@ def test_verify_member(etcd: EtcdMember) -> None:
     with postcondition("etcd starts at boot, without a fence and without --force-new-cluster"):
         if executor.began:
             facts = etcd.read_facts("unit")
-        assert not etcd.forced(), "etcd is running with --force-new-cluster."
+        assert not etcd.is_forced(), "etcd is running with --force-new-cluster."
         assert not facts.unit.forced, "etcd would start with --force-new-cluster."
         assert not facts.unit.fenced, "The host is still fenced."
         require(check_starts_at_boot(facts))

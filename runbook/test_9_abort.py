@@ -54,7 +54,7 @@ def test_can_be_restored(former: HostBaseline) -> None:
 def test_remove_force_flag(etcd: EtcdMember) -> None:
     """Undo step 42 if it was interrupted before etcd started."""
     with precondition("etcd is not running with --force-new-cluster"):
-        assert not etcd.forced()
+        assert not etcd.is_forced()
     with action("remove --force-new-cluster") as executor:
         executor.apply(operations.etcd.clear_start_path(etcd.surveyed))
     with postcondition("etcd would start without --force-new-cluster"):
@@ -77,24 +77,24 @@ def test_restore_configuration(etcd: EtcdMember, former: HostBaseline, client: C
     """
     facts, original = etcd.surveyed, former.conf
     with action("restore etcd's settings, client settings, certificates, manifest and boot state") as executor:
-        executor.apply(operations.backup.restore_configuration(facts, former.place, original))
+        executor.apply(operations.backup.restore_configuration(facts, former.backup, original))
         executor.apply(client.roll_back())
         executor.apply(operations.certificates.roll_back(facts))
         executor.apply(liveness_probe.stop_to_restore_probe(facts))
         executor.apply(liveness_probe.restore_probe_while_parked(etcd.read_facts("unit")))
         executor.apply(operations.etcd.restore_boot_state(facts))
     with postcondition("etcd's configuration is the original one"):
-        assert etcd.conf.sha256 == former.found.conf
+        assert etcd.conf.sha256 == former.original.conf
 
 
 @step(95, "Start the survivor again", on=Role.ABORT_SURVIVOR, when=ABORT)
 def test_start_survivor(etcd: EtcdMember, former: HostBaseline) -> None:
-    """Undo steps 23 and 40 before any other fence is removed. Wiped peers bootstrap a cluster if no member responds."""
+    """Undo steps 23 and 40 before any other fence is removed. Emptied peers bootstrap a cluster if no member responds."""
     with action("start etcd if it was running before the recovery") as executor:
         executor.apply(operations.fence.restore_fence(etcd.read_facts("unit")))
         executor.apply(operations.etcd.restore_run_state(etcd.surveyed))
     with postcondition("one etcd is listening on the peer port, if it was running before the recovery"):
-        if former.found.starts:
+        if former.original.starts:
             wait_for(lambda: len(etcd.listeners()), 1, timeout=60)
 
 
@@ -118,7 +118,7 @@ def test_move_data_back(etcd: EtcdMember, former: HostBaseline) -> None:
         executor.apply(operations.etcd.restore_data(etcd.read_facts("unit", "process")))
     with postcondition("the data directory contains its original data, or data that was restored since"):
         facts = etcd.read_facts("machine")
-        assert facts.has_data == former.data
+        assert facts.has_data == former.should_have_data
         assert not facts.moved_aside
 
 

@@ -37,10 +37,10 @@ def test_back_up_ansible_inventory(ansible: AnsibleGroup) -> None:
         "copy the Ansible inventory",
         otherwise="Check the file and the free space on the control node, correct the fault, and rerun.",
     ) as executor:
-        executor.apply(ansible.keep())
+        executor.apply(ansible.back_up())
     with postcondition("the copy is identical to the file"):
-        if not ansible.aside:
-            assert ansible.kept()
+        if not ansible.manual_reason:
+            assert ansible.is_backed_up()
             record_backup(PurePosixPath(ansible.surveyed.path), ansible.copy, "the original Ansible inventory")
 
 
@@ -50,7 +50,7 @@ def test_leave_group(ansible: AnsibleGroup) -> None:
     with precondition("the file has not changed since the survey"):
         require(ansible.check_unchanged())
     with action("edit the group [etcd]") as executor:
-        executor.apply(ansible.take_out())
+        executor.apply(ansible.remove_hosts())
     with postcondition("none of these hosts is in the group"):
         assert ansible.still_in() == []
 
@@ -59,7 +59,7 @@ def test_leave_group(ansible: AnsibleGroup) -> None:
 def test_rejoin_group(ansible: AnsibleGroup, cluster: Cluster) -> None:
     """Restore the hosts that are members again. Once all are back, the file is identical to the original."""
     with action("edit the group [etcd]") as executor:
-        executor.apply(ansible.put_back(cluster))
+        executor.apply(ansible.restore_hosts(cluster))
     with postcondition("every member that was removed from the group is back in it"):
         assert ansible.still_out(cluster) == []
     note_each(ansible.first_without_ca())
@@ -70,4 +70,4 @@ def test_rejoin_group(ansible: AnsibleGroup, cluster: Cluster) -> None:
 def test_restore_group(ansible: AnsibleGroup) -> None:
     """Undo step 34 before the markers are removed, so that an abort that is interrupted here can be resumed."""
     with action("restore the original group [etcd]") as executor:
-        executor.apply(ansible.undo())
+        executor.apply(ansible.roll_back())

@@ -39,7 +39,7 @@ def test_flannel_remaining_members(client: ClientHost, cluster: Cluster, flannel
     ) as executor:
         executor.apply(flannel.set_endpoints(client, flannel.remaining, restart=restart))
     with postcondition("flanneld's endpoints are exactly the remaining members"):
-        assert flannel.named(client) == set(flannel.remaining)
+        assert flannel.endpoint_hosts(client) == set(flannel.remaining)
 
 
 @step(70, "Point Flannel at all members", on=Role.FLANNEL, when=ACTS, parallel=True)
@@ -61,10 +61,10 @@ def test_restart_flannel(client: ClientHost, flannel: FlannelHosts) -> None:
     with action("restart flanneld and find its lease in etcd", otherwise=otherwise) as executor:
         executor.apply(flannel.restart(client))
     with postcondition("the cluster has quorum, including this host's member if it has one", otherwise=otherwise):
-        wait_until(flannel.member_beside(client).is_healthy, timeout=60)
+        wait_until(flannel.nearest_member(client).is_healthy, timeout=60)
     with postcondition("every recorded lease still exists or has expired"):
         wait_for(lambda: flannel.lost_leases(client), [], timeout=15)
-        note_each(flannel.ended_leases(client))
+        note_each(flannel.expired_leases(client))
 
 
 @step(72, "Remove Flannel's saved state", on=Role.FLANNEL, when=ACTS, parallel=True)

@@ -40,7 +40,7 @@ def test_master_remaining_members(client: ClientHost, cluster: Cluster, masters:
     ) as executor:
         executor.apply(masters.set_endpoints(client, masters.remaining, restart=restart))
     with postcondition("master-config.yaml lists exactly the remaining members"):
-        assert masters.named(client) == set(masters.remaining)
+        assert masters.endpoint_hosts(client) == set(masters.remaining)
 
 
 @step(48, "Restart the API server", on=Role.MASTERS, when=ACTS, blocks=False)
@@ -81,7 +81,7 @@ def test_restart_api_again(client: ClientHost, masters: Masters) -> None:
     """Make the API server use all members. Masters go one at a time, each verified by a write."""
     restart(client, masters, "api")
     with postcondition("the API server can write, read, watch and delete, whether or not it was restarted"):
-        wait_for(lambda: masters.writes(client), [], timeout=30)
+        wait_for(lambda: masters.check_writes(client), [], timeout=30)
     verify_watch_cache(client, masters)
 
 
@@ -117,7 +117,7 @@ def restart(client: ClientHost, masters: Masters, component: Literal["api", "con
 def verify_watch_cache(client: ClientHost, masters: Masters) -> None:
     """Verify that the API server does not serve objects from before the recovery."""
     with postcondition("the API server's watch cache agrees with etcd"):
-        wait_for(lambda: masters.stale(client), [], timeout=30)
+        wait_for(lambda: masters.check_watch_cache(client), [], timeout=30)
 
 
 def verify_restarted(client: ClientHost, masters: Masters) -> None:

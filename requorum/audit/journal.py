@@ -25,7 +25,7 @@ START = "0" * 64
 _CHAIN = ',"previous":"'
 """Marks the end of the record within its line. It cannot occur in a JSON string, where quotes are escaped."""
 
-MAKE_ROOM = "Free space in the reports directory, then repeat the command."
+JOURNAL_REMEDY = "Free space in the reports directory, then repeat the command."
 """The remedy when the journal cannot be written."""
 
 

@@ -90,7 +90,7 @@ for part in $(passes {to} | grep part); do mv -nT {to}/"$part" {to}/"${{part%.pa
 sync {data_dir}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        machine = replace(facts.machine, data_entries=(), data_has_wal=False, data_used=0, led_away="")
+        machine = replace(facts.machine, data_entries=(), data_has_wal=False, data_used=0, dangling_link="")
         return replace(facts, machine=machine, data=None)
 
 

@@ -37,7 +37,7 @@ class Model:
     """The etcd hosts."""
     written: dict[str, str | None] = field(default_factory=dict)
     """The files on the control node, by path; None for a removed file."""
-    beside: dict[str, ClientHostFacts] = field(default_factory=dict)
+    client_hosts: dict[str, ClientHostFacts] = field(default_factory=dict)
     """The client-only hosts."""
 
 
@@ -117,10 +117,10 @@ class Executor:
     def _simulate(self, change: Change, model: Model) -> None:
         if change.host in model.facts:
             model.facts[change.host] = change.after(model.facts[change.host])
-        elif change.host in model.beside:
+        elif change.host in model.client_hosts:
             if not isinstance(change, ClientChange):
                 raise RuntimeError(f"{change.host} does not run etcd, but this change needs it: {change.describe()}")
-            model.beside[change.host] = change.after(model.beside[change.host])
+            model.client_hosts[change.host] = change.after(model.client_hosts[change.host])
         elif isinstance(change, WriteFile):
             model.written[change.path] = change.content
         elif isinstance(change, RemoveFile):

@@ -85,7 +85,7 @@ rmdir {aside} && {{ rmdir "$(dirname {aside})" 2>/dev/null; return 0; }}"""
         return 120
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return replace(facts, machine=replace(facts.machine, kept_log=""))
+        return replace(facts, machine=replace(facts.machine, saved_segment=""))
 
 
 @dataclass(frozen=True)

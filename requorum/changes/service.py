@@ -158,7 +158,7 @@ class StartEtcd(Change):
 
     patience: float = 60
     unit: str = SERVICE
-    asked: bool = False
+    poll: bool = False
     """Poll etcd for readiness, because it runs in a container and cannot notify systemd."""
 
     def describe(self) -> str:
@@ -166,7 +166,7 @@ class StartEtcd(Change):
 
     def test(self) -> str:
         active = f'state=$(systemctl show {self.unit} -p ActiveState); [ "$state" = ActiveState=active ]'
-        return f"{SERVES}{active} && serves" if self.asked else active
+        return f"{SERVES}{active} && serves" if self.poll else active
 
     def act(self) -> str:
         seconds = int(self.patience)
@@ -185,7 +185,7 @@ until holds; do
     return 1
   fi
   sleep 0.1
-done{force_only_once(self.host) if self.asked else ""}
+done{force_only_once(self.host) if self.poll else ""}
 left=$(ls -d {FORCE_ENVIRONMENT} {FORCE} {runtime.guard} {runtime.fence} 2>/dev/null)
 [ -z "$left" ] || {{  # sync, so that a power loss cannot bring the fence back
   rm -f $left && sync $(dirname $left)

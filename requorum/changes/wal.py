@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from requorum.changes import sandbox
 from requorum.changes.base import LABELLED, Change, ChangeFailedError, Shell, quote
-from requorum.etcd.storage.expected_state import PACKED, Prediction, read_answer, unpacked
+from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_keys, unpacked
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import COMMITTED, RAN
 from requorum.facts.process import IS_RUNNING
@@ -186,7 +186,7 @@ cat "$scratch/answer" | {PACKED}"""
         if result.exit != 0:
             raise ChangeFailedError(f"exit {result.exit}: {result.stderr.strip()[-2000:]}\n{untouched}")
         try:
-            revision, keys = read_answer(unpacked(result.stdout))
+            revision, keys = parse_keys(unpacked(result.stdout))
         except ValueError as error:
             raise ChangeFailedError(f"The sandbox etcd's response cannot be parsed: {error}\n{untouched}") from None
         differences = self.prediction.differences(revision, keys)

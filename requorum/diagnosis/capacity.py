@@ -89,7 +89,7 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
 
 
 def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
-    if facts.flagged(QUOTA) or _configured_flag(facts):
+    if facts.has_flag(QUOTA) or _configured_flag(facts):
         return (
             f"Set --{QUOTA}={quota} on etcd's command line. Do not restart etcd. Then run:\n  systemctl daemon-reload"
         )

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.preflight import CLOCK_SECONDS
+from requorum.diagnosis.preflight import MAX_CLOCK_SKEW_SECONDS
 from requorum.facts import ca
 from requorum.facts.certificates import PAIRS, CertificateFile, is_address, trust_mismatch
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -103,7 +103,7 @@ def _order(
     names, common_name = _san_entries(host, client_names), _common_name(host)
     if not signer:
         problems = [_no_signer_problem(host.name, kinds, faults), *problems]
-    elif (ahead := reached[signer].machine.clock - host.machine.clock) and abs(ahead) > CLOCK_SECONDS:
+    elif (ahead := reached[signer].machine.clock - host.machine.clock) and abs(ahead) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"The clock of {signer}, which signs its certificates, differs from its own by {ahead:+.0f} s."
         problems.append(Problem("ca-clock-skew", host.name, summary, "Synchronize the two clocks."))
     if not names or not all(map(_SAFE_NAME.fullmatch, names)) or len(common_name) > MAX_COMMON_NAME:
@@ -184,7 +184,7 @@ def _san_entries(host: HostFacts, client_names: Collection[str]) -> tuple[str, .
 
 def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
     """Return the hosts that have the key of the CA that the survivor trusts, or a key that cannot be identified."""
-    trusted = survivor.certificates.held(PAIRS["peer"].ca)
+    trusted = survivor.certificates.certificates_in(PAIRS["peer"].ca)
     return {
         name
         for name, facts in reached.items()
@@ -194,7 +194,7 @@ def ca_hosts(reached: Mapping[str, HostFacts], survivor: HostFacts) -> set[str]:
 
 def _find_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple[str, list[str]]:
     """Return a host that can sign with the CA that the survivor trusts, or "" and the faults of each CA found."""
-    trusted = survivor.certificates.held(PAIRS["peer"].ca)
+    trusted = survivor.certificates.certificates_in(PAIRS["peer"].ca)
     all_faults = []
     for facts in reached.values():
         if not facts.ca.has_key:
@@ -238,7 +238,7 @@ def _ca_bundles(
     bundles, problems = dict[str, str](), list[Problem]()
     for kind in kinds:
         file = _file(host, PAIRS[kind].ca)
-        trusts_signer = signer is not None and signer.own in host.certificates.held(PAIRS[kind].ca)
+        trusts_signer = signer is not None and signer.own in host.certificates.certificates_in(PAIRS[kind].ca)
         if file.there and (trusts_signer or signer is None):
             continue
         if file.there and not reissue:

@@ -10,7 +10,7 @@ from requorum.facts.api import Member, MemberList
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState, EndpointConfig
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.inventory import Inventory, owner_of
+from requorum.inventory import Inventory, match_host_name
 from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.problems import Problem
 
@@ -45,7 +45,9 @@ def _unreachable_addresses(inventory: Inventory, survey: Mapping[str, HostFacts 
     to two hosts is left out.
     """
     reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
-    pairs = {(host_of(url), owner_of(name, inventory.host_names)) for facts in reached for name, url in _peers(facts)}
+    pairs = {
+        (host_of(url), match_host_name(name, inventory.host_names)) for facts in reached for name, url in _peers(facts)
+    }
     pairs = {(address, host) for address, host in pairs if address and isinstance(survey.get(host), UnreachableHost)}
     counts = Counter(address for address, _ in pairs)
     return {address: host for address, host in pairs if counts[address] == 1}

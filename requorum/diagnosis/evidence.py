@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.diagnosis.hazards.deleted_data import deleted_data_warning
+from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.members import ClassifiedMember, Hosts, HostState, MemberState, Outage, Quorum
 from requorum.diagnosis.start_failures import describe_unusable_data
@@ -19,7 +19,7 @@ def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
     count = f"{len(healthy)} of {len(quorum.listed.voters)} voting members"
     found = [f"{count} respond to a linearizable read: {names_of(healthy)}."]
     found += [f"{f.name}: {as_sentence(text)}" for f in healthy for text in f.v2.differences(f.api.members)]
-    found += [str(problem) for f in healthy for problem in deleted_data_warning(f)]
+    found += [str(problem) for f in healthy for problem in check_data_directory(f)]
     if not quorum.is_written:
         found.append("Nothing was ever written to this cluster through the v3 API. Its members may have been emptied.")
     return tuple(found)

@@ -40,7 +40,7 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
         "If it should not be a member any more, remove it from etcd.hosts."
     )
     if facts.alive:
-        summary += f" It {facts.answers}, but could not be surveyed."
+        summary += f" It {facts.responder}, but could not be surveyed."
         remedy = f"{facts.advice}\n{remedy}"
     return [Problem("check-host-lost", facts.name, summary, remedy)]
 
@@ -97,7 +97,9 @@ def check_no_leftovers(facts: HostFacts) -> list[Problem]:
     if facts.issuing.there:
         summaries.append(f"A recovery has left keys and certificate requests in {certificate_requests.FOLDER}.")
     if unit.probe_removed:
-        summaries.append(f"A recovery has removed etcd's liveness probe. The original manifest is {manifest.KEPT}.")
+        summaries.append(
+            f"A recovery has removed etcd's liveness probe. The original manifest is {manifest.SAVED_MANIFEST}."
+        )
     remedy = f"{_FINISH_RECOVERY}\nUndo manual changes by hand."
     leftovers = [Problem("recovery-leftover", facts.name, summary, remedy) for summary in summaries]
     return leftovers + check_no_pending_restarts(facts)

@@ -22,7 +22,7 @@ from requorum.facts.api import Member, MemberList
 from requorum.facts.certificates import is_address
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, id_of
-from requorum.inventory import Inventory, owner_of
+from requorum.inventory import Inventory, match_host_name
 from requorum.problems import Problem
 
 # Which member is on which host
@@ -43,7 +43,10 @@ def host_of(member: Member | DbMember, inventory: Inventory, survey: Survey) -> 
     for reached in reached_hosts(survey):
         if member.id == own_id(reached):
             return reached.name
-    by_name, peers = owner_of(member.name, inventory.host_names), {urlsplit(url).hostname for url in member.peer_urls}
+    by_name, peers = (
+        match_host_name(member.name, inventory.host_names),
+        {urlsplit(url).hostname for url in member.peer_urls},
+    )
     for host in inventory.etcd.hosts:
         facts = survey[host.name]
         if isinstance(facts, HostFacts):
@@ -86,7 +89,7 @@ def last_committed(facts: HostFacts, data: DataDir) -> int:
 
     Entries that a recovery committed in this WAL alone, to prepare a forced start, do not count.
     """
-    return (data.consistent_index or 0) if facts.machine.kept_log else data.settled
+    return (data.consistent_index or 0) if facts.machine.saved_segment else data.last_committed
 
 
 def is_half_forced(facts: HostFacts) -> bool:
@@ -148,11 +151,11 @@ def can_follow(facts: HostFacts, member: Member, listed: MemberList, *, written:
     data = facts.data
     if data is None or data.error or data.node_id != member.id or (data.unwritten and written):
         return False
-    alone = data.elects_itself and len(listed.voters) > 1
+    alone = data.is_only_voter and len(listed.voters) > 1
     return not (alone or is_half_forced(facts) or facts.ran_committed)
 
 
-def describe_wal_growth(before: DataDir | None, now: DataDir, host: str = "") -> list[Problem]:
+def check_wal_unchanged(before: DataDir | None, now: DataDir, host: str = "") -> list[Problem]:
     """Check that a WAL still ends with the entry that the survey found.
 
     Without a leader nothing is appended or truncated. But emptied hosts that bootstrap a cluster under the old IDs can
@@ -220,7 +223,7 @@ def has_advanced(remover: HostFacts, old: HostFacts) -> bool:
     data, old_data = remover.data, old.data
     if data is None or data.log is None or old_data is None:
         return False
-    if old_data.unwritten or old_data.list_is_old or is_half_forced(old):
+    if old_data.unwritten or old_data.has_outdated_members or is_half_forced(old):
         return False
     if old_data.node_id not in removals(remover) & {member.id for member in old_data.members}:
         return False
@@ -360,7 +363,7 @@ def unfinished_join_rollback(reached: Sequence[HostFacts]) -> JoinRollback | Non
         data = facts.data
         if facts.marker is None or facts.marker.survivor != facts.name or data is None or data.error:
             continue
-        voters = {m.id for m in (*data.members_to_be, *data.members) if not m.is_learner}
+        voters = {m.id for m in (*data.eventual_members, *data.members) if not m.is_learner}
         dropped = [m for m in data.members if not m.is_learner and f"{m.id:x}" == facts.marker.way_back]
         if dropped and voters == {data.node_id, dropped[0].id}:
             return JoinRollback(facts.name, dropped[0])

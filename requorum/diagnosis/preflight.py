@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from requorum.diagnosis.hazards.deleted_data import deleted_data_warning, has_wal_elsewhere
+from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
 from requorum.diagnosis.runtime import runtime_obstacles
 from requorum.diagnosis.start_failures import (
     check_not_masked,
@@ -23,13 +23,13 @@ from requorum.facts.machine import BACKUP_STEM, numbers_of, release_of
 from requorum.facts.process import FORCE_FLAG, Process
 from requorum.problems import Problem
 
-LEARNERS_FORCED = (3, 4, 14)
+FIRST_FORCEABLE_WITH_LEARNER = (3, 4, 14)
 """The first etcd version that survives `--force-new-cluster` when its WAL adds a learner."""
 
-CLOCK_SECONDS = 5.0
+MAX_CLOCK_SKEW_SECONDS = 5.0
 """The largest clock difference between a joining host and the survivor. Certificates and leases need it; Raft does not."""
 
-SCRATCH_ROOM = 128 << 20
+SANDBOX_BYTES = 128 << 20
 """The bytes that a sandbox etcd preallocates in addition to its data: a new WAL segment and the next one."""
 
 LEAVE_OUT = "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
@@ -68,7 +68,7 @@ def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "") -
         problems += port_conflicts(facts)
     problems += _check_no_yaml_config(facts)
     if will_start:
-        problems += deleted_data_warning(facts)
+        problems += check_data_directory(facts)
     problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
     if facts.name == survivor:
         problems += _check_member_name(facts)
@@ -88,8 +88,8 @@ def _check_not_system_directory(facts: HostFacts) -> list[Problem]:
     Other files in a directory that is dedicated to etcd are harmless: they are moved aside with the data.
     """
     directories = (
-        ("data directory", "data-dir", facts.conf.data_dir, facts.machine.data_needed),
-        ("WAL directory", "wal-dir", facts.conf.own_wal_dir, facts.machine.wal_needed),
+        ("data directory", "data-dir", facts.conf.data_dir, facts.machine.system_dirs_in_data),
+        ("WAL directory", "wal-dir", facts.conf.own_wal_dir, facts.machine.system_dirs_in_wal),
     )
     return [
         Problem(
@@ -157,7 +157,7 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
                 "Remove the setting, run `systemctl daemon-reload`, and restart etcd.",
             )
         ]
-    if will_start and facts.flagged(FORCE_FLAG):
+    if will_start and facts.has_flag(FORCE_FLAG):
         return [
             Problem(
                 "force-flag-disabled",
@@ -233,11 +233,11 @@ def _check_backup_space(facts: HostFacts) -> list[Problem]:
             Problem("data-no-space", facts.name, summary, "Free space there without touching etcd's files.")
         )
     if facts.has_data and facts.enables_v2:
-        needed += machine.data_used + SCRATCH_ROOM
+        needed += machine.data_used + SANDBOX_BYTES
         purpose = f"A backup, a backup of the v2 data, and a sandbox etcd to read them need {needed} bytes."
         problems += _check_sandbox_tools(facts, "reads the backup of the v2 data")
     elif facts.data is not None and facts.data.has_tail:
-        needed += SCRATCH_ROOM
+        needed += SANDBOX_BYTES
         purpose = f"A backup and a sandbox etcd that runs on a second copy need {needed} bytes."
         problems += _check_sandbox_tools(facts, "verifies the uncommitted WAL entries")
     if machine.backup_free < needed:
@@ -276,7 +276,7 @@ def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], ba
 def check_forceable(facts: HostFacts) -> list[Problem]:
     """Return a problem if the survivor's etcd would crash under `--force-new-cluster` (etcd issue 12285)."""
     version, log = facts.machine.etcd_version, facts.data.log if facts.data else None
-    if log is None or not (3, 4) <= numbers_of(version) < LEARNERS_FORCED:
+    if log is None or not (3, 4) <= numbers_of(version) < FIRST_FORCEABLE_WITH_LEARNER:
         return []
     if not any(change.kind == "add-learner" and change.index > log.snapshot_index for change in log.conf_changes):
         return []
@@ -317,7 +317,7 @@ def check_binaries(facts: HostFacts) -> list[Problem]:
     elif not (3, 2) <= release_of(machine.etcd_version) <= (3, 5):
         summary = f"etcd is {machine.etcd_version}. This version of Requorum supports etcd 3.2 to 3.5."
         return [Problem("etcd-version-unsupported", name, summary, "Follow etcd's own disaster recovery guide.")]
-    elif facts.enables_v2 and facts.v2.there and not facts.v2.speaks:
+    elif facts.enables_v2 and facts.v2.there and not facts.v2.supports_v2:
         remedy = f"{own_etcdctl} Remove it." if in_image else "Install the etcdctl of this etcd release."
         summary = "etcd serves the v2 API, but the etcdctl on this host does not support it."
         problems.append(Problem("etcdctl-lacks-v2", name, summary, remedy))
@@ -328,7 +328,7 @@ def unknown_version_notes(facts: HostFacts) -> list[str]:
     """Return a note if the version of etcd in the host's image is not known yet."""
     if not facts.version_unconfirmed:
         return []
-    fallback = f"The host's own etcd is {facts.machine.etcd_version}. " if facts.machine.etcd_of_host else ""
+    fallback = f"The host's own etcd is {facts.machine.etcd_version}. " if facts.machine.uses_host_binary else ""
     return [
         f"The etcd version in the image {facts.image} is not known yet. Neither its binary nor its log is available on "
         f"{facts.name}: the kubelet removes both a minute after a pod exits. {fallback}This is not a fault. "
@@ -338,7 +338,7 @@ def unknown_version_notes(facts: HostFacts) -> list[str]:
 
 def host_binary_note(read: HostFacts) -> str:
     """Return a note if the version is that of the host's etcd instead of the image's; otherwise empty."""
-    if not read.machine.etcd_of_host:
+    if not read.machine.uses_host_binary:
         return ""
     return (
         f"Version {read.machine.etcd_version} is the host's own etcd. The one in the image {read.image} could not be "
@@ -421,10 +421,10 @@ def check_joinable(
     if conf.name == survivor.conf.name:
         summary = f"{conf.spell('name')} is {conf.name}, the same as on {survivor.name}."
         problems.append(Problem("member-name-duplicate", name, summary, f"Set a unique {conf.locate('name')}."))
-    if abs(skew := joiner.machine.clock - survivor.machine.clock) > CLOCK_SECONDS:
+    if abs(skew := joiner.machine.clock - survivor.machine.clock) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."
         problems.append(Problem("clock-skew", name, summary, "Synchronize the clocks of both hosts."))
-    if not joiner.machine.data_there:
+    if not joiner.machine.data_exists:
         summary = f"The data directory {conf.data_dir} does not exist."
         problems.append(Problem("data-dir-missing", name, summary, "Create it, owned by etcd's user."))
     return problems + _check_no_unrelated_files(joiner)
@@ -445,12 +445,12 @@ def _check_no_unrelated_files(facts: HostFacts) -> list[Problem]:
     A directory owned by a dedicated etcd user is etcd's. If etcd runs as root, as in a container, the owner proves nothing.
     """
     machine, problems = facts.machine, []
-    owned = facts.unit.user not in ("", "root") and machine.data_foreign != facts.conf.data_dir
+    owned = facts.unit.user not in ("", "root") and machine.wrong_owner != facts.conf.data_dir
     unrelated = [name for name in machine.data_entries if not _DATA_ENTRY.fullmatch(name)]
-    if unrelated and not owned and "member" not in machine.data_entries and not machine.data_needed:
+    if unrelated and not owned and "member" not in machine.data_entries and not machine.system_dirs_in_data:
         problems.append(_unrelated_files(facts, f"data directory {facts.conf.data_dir}", "data-dir", unrelated))
     unrelated = [name for name in machine.wal_entries if not _WAL_ENTRY.fullmatch(name)]
-    if unrelated and not machine.data_has_wal and not machine.wal_needed:
+    if unrelated and not machine.data_has_wal and not machine.system_dirs_in_wal:
         problems.append(_unrelated_files(facts, f"WAL directory {facts.conf.wal_dir}", "wal-dir", unrelated))
     return problems
 

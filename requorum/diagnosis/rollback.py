@@ -19,7 +19,7 @@ from requorum.diagnosis.unreachable import Survey, login_advice
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import ASIDE_PREFIX
-from requorum.facts.marker import PATH, WRITE_AGAIN, Marker, id_of, line_of, urls_of
+from requorum.facts.marker import PATH, REWRITE_ADVICE, Marker, id_of, line_of, urls_of
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
@@ -36,13 +36,13 @@ class RollbackPlan:
     operator: str = ""
     hosts: tuple[str, ...] = ()
     """The hosts that have a recovery marker, in inventory order."""
-    words: tuple[str, ...] = ()
+    actions: tuple[str, ...] = ()
     """What will be rolled back, with one entry for each host."""
     problems: tuple[Problem, ...] = ()
     """What prevents the rollback."""
     left: tuple[str, ...] = ()
     """What the rollback will leave as it is."""
-    lifts: bool = False
+    restores_hosts: bool = False
     """There is more to do on some host than removing its marker."""
     restarts: bool = False
     """Clients may be restarted after their configuration is restored."""
@@ -74,7 +74,7 @@ def member_lines(facts: HostFacts) -> tuple[str, ...]:
     data = facts.data
     if data is None or data.error or data.log is None:
         return ()
-    return tuple(sorted(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in data.members_to_be))
+    return tuple(sorted(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in data.eventual_members))
 
 
 def plan_rollback(
@@ -118,13 +118,13 @@ def plan_rollback(
         survivor=newest.survivor,
         operator=newest.operator,
         hosts=tuple(name for name in inventory.host_names if name in markers),
-        words=(
+        actions=(
             *(f"{facts.name}: {' '.join(rollback_actions(facts)) or 'Only remove the marker.'}" for facts in marked),
             *(f"{facts.name}: {' '.join(actions)}" for facts in clients if (actions := _client_actions(facts))),
         ),
         problems=tuple(problems),
         left=tuple(left),
-        lifts=bool(left_to_undo(newest, survey)),
+        restores_hosts=bool(left_to_undo(newest, survey)),
         restarts=restarts,
     )
 
@@ -271,7 +271,7 @@ def _check_all_inspected(unreachable: Sequence[UnreachableHost], inventory: Inve
             "abort-host-unreachable",
             host.name,
             f"The host is unreachable: {host.reason.rstrip('.')}. An unfinished recovery may have fenced it.",
-            f"{host.name} {host.answers}, but the login failed.\n{login_advice(host)}\nThen abort again."
+            f"{host.name} {host.responder}, but the login failed.\n{login_advice(host)}\nThen abort again."
             if host.alive
             else f"Bring up {host.name}, then abort again.\n"
             "If it will not come back, set `lost: true` for it under etcd.hosts.\n"
@@ -309,7 +309,7 @@ def _check_survivor_marked(marker: Marker, survey: Survey) -> list[Problem]:
 
 
 def _missing_marker_advice(survivor: str, recovery: str) -> str:
-    return f"{_FINISH}\nOr restore {PATH} on {survivor} (recovery {recovery}), then abort again.\n{WRITE_AGAIN}"
+    return f"{_FINISH}\nOr restore {PATH} on {survivor} (recovery {recovery}), then abort again.\n{REWRITE_ADVICE}"
 
 
 def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Problem]:

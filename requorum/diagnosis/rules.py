@@ -373,7 +373,7 @@ def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
     if not isinstance(facts, HostFacts) or facts.data is None:
         return {}
     listed = {voter.member.id for voter in outage.voters}
-    added = [member for member in facts.data.members_to_be if not member.is_learner and member.id not in listed]
+    added = [member for member in facts.data.eventual_members if not member.is_learner and member.id not in listed]
     located = [(member, host_of(member, inventory, survey)) for member in added]
     return {
         host or f"{member.id:x}": member

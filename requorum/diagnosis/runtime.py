@@ -14,7 +14,7 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
     problems = []
     for facts in reached:
         runtime = facts.unit.runtime
-        if runtime.astray:
+        if runtime.manifest_missing:
             # A host without data can only rejoin, and `runtime_obstacles` reports this before it does.
             if facts.has_data and not facts.processes:
                 problems += runtime_obstacles(facts)
@@ -36,7 +36,7 @@ def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Probl
                 f"A host must have only one etcd. Remove the one that does not run your cluster. If that is {other}, run:\n"
                 f"  systemctl disable --now {other} && systemctl mask {other}",
             )
-            for other in runtime.beside
+            for other in runtime.other_units
         ]
     return problems + duplicate_manifests(reached)
 
@@ -72,6 +72,6 @@ def probe_needs_all_members(facts: HostFacts) -> bool:
     healthy member is enough.
     """
     pod = facts.unit.pod
-    if pod is None or not pod.manifest.of_cluster:
+    if pod is None or not pod.manifest.probes_cluster:
         return False
-    return release_of(pod.probing or facts.machine.etcd_version) >= (3, 3)
+    return release_of(pod.etcdctl_version or facts.machine.etcd_version) >= (3, 3)

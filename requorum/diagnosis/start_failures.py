@@ -72,12 +72,12 @@ def stray_processes(facts: HostFacts) -> list[Process]:
     process without arguments is starting or exiting, and is usually the survey's own `etcd --version`.
     """
     runtime = facts.unit.runtime
-    if runtime.uses_image or runtime.astray or facts.unit.main_pid:
+    if runtime.uses_image or runtime.manifest_missing or facts.unit.main_pid:
         return []
-    return [process for process in facts.processes if process.told and not process.belongs_to(runtime.unit)]
+    return [process for process in facts.processes if process.has_arguments and not process.belongs_to(runtime.unit)]
 
 
-def stop_advice(stray: Process) -> str:
+def stop_command(stray: Process) -> str:
     """Return the command that stops a stray etcd permanently and waits until it has exited.
 
     An etcd started by hand may be inside sshd.service, which must keep running. A transient unit cannot be disabled.
@@ -91,17 +91,17 @@ def start_command(facts: HostFacts) -> str:
     """Return how to start etcd by hand on a host that has usable data. The last line is the command."""
     unit = facts.unit
     first = [  # a stray process holds the ports and the data
-        ManualStep(stop_advice(stray), f"{stray} outside {unit.runtime.unit} and must stop first.")
+        ManualStep(stop_command(stray), f"{stray} outside {unit.runtime.unit} and must stop first.")
         for stray in stray_processes(facts)
     ]
-    if facts.machine.kept_log and not unit.is_running:
+    if facts.machine.saved_segment and not unit.is_running:
         first.append(_restore_wal_step(facts))
     return unit.advisor.start_advice(facts, first)
 
 
 def _restore_wal_step(facts: HostFacts) -> ManualStep:
     """Return the step that restores the WAL segment that a recovery saved before it appended a commit record."""
-    saved, wal_dir = PurePosixPath(facts.machine.kept_log), facts.conf.wal_dir
+    saved, wal_dir = PurePosixPath(facts.machine.saved_segment), facts.conf.wal_dir
     segment, temporary = saved.name.rpartition(".")[0], f"{wal_dir}/requorum.tmp"
     # Copy and rename, as the WAL may be on another file system. Delete every saved version: a longer one that remained
     # would look like a segment on which etcd has run.
@@ -140,7 +140,7 @@ def check_not_masked(facts: HostFacts) -> list[Problem]:
     """Return a problem if etcd's unit is masked. Requorum's own fence is never a mask."""
     runtime = facts.unit.runtime
     # If a pod's manifest is missing, the unit must stay masked; `runtime_obstacles` reports that case.
-    if runtime.astray or not facts.unit.masked:
+    if runtime.manifest_missing or not facts.unit.masked:
         return []
     summary = f"{runtime.unit} is masked. Requorum did not mask it."
     return [Problem("unit-masked", facts.name, summary, f"Run:\n  systemctl unmask {runtime.short}")]
@@ -164,8 +164,8 @@ def start_obstacles(facts: HostFacts) -> list[Problem]:
 
 
 def _check_ownership(facts: HostFacts) -> list[Problem]:
-    loaded, path = facts.unit.load == "loaded", facts.machine.data_foreign
-    runs_as_root = facts.unit.runtime.astray or (loaded and facts.unit.user in ("", "root"))
+    loaded, path = facts.unit.load == "loaded", facts.machine.wrong_owner
+    runs_as_root = facts.unit.runtime.manifest_missing or (loaded and facts.unit.user in ("", "root"))
     if not path or runs_as_root:
         return []
     user = facts.unit.user

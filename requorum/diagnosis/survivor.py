@@ -128,7 +128,7 @@ def candidates(reached: Sequence[HostFacts], *, keep_tail: bool) -> list[Candida
         last = data.before_force if half_forced else data.last
         if last is None:
             continue
-        committed = data.log.commit if half_forced else data.settled
+        committed = data.log.commit if half_forced else data.last_committed
         disputed = not half_forced and _may_lack_committed_entries(data, reached)
         candidate = Candidate(
             name=facts.name,
@@ -141,7 +141,7 @@ def candidates(reached: Sequence[HostFacts], *, keep_tail: bool) -> list[Candida
             revision=data.db.revision,
             committed=committed,
             committed_by_cluster=last_committed(facts, data) if disputed else committed,
-            last_keepable=last if half_forced else (data.term_of_tail, data.end_of_tail),
+            last_keepable=last if half_forced else (data.last_keepable_term, data.last_keepable_index),
             keep_tail=keep_tail,
             half_forced=half_forced,
             has_stale_entries=data.log.stale,
@@ -159,7 +159,7 @@ def _may_lack_committed_entries(data: DataDir, reached: Sequence[HostFacts]) -> 
     alone cannot show that, because v2 writes do not advance its consistent index.
     """
     read = [(f.data, f.data.log) for f in reached if f.data is not None and not f.data.error and f.data.log is not None]
-    terms = [wal.commit_term if other.settled == wal.commit else wal.last_term for other, wal in read]
+    terms = [wal.commit_term if other.last_committed == wal.commit else wal.last_term for other, wal in read]
     return any(term is None or term > data.last_term for term in terms)
 
 

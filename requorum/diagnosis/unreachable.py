@@ -10,7 +10,7 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import urls_of
-from requorum.inventory import Inventory, owner_of
+from requorum.inventory import Inventory, match_host_name
 from requorum.parsing.urls import THIS_MACHINE
 from requorum.problems import Problem
 
@@ -58,14 +58,16 @@ def describe_listeners(addresses: Collection[str], survey: Survey) -> str:
     return " ".join(
         f"{url} accepts connections from {facts.name}."
         for facts in reached_hosts(survey)
-        for url in facts.heard
+        for url in facts.listening_peer_urls
         if urlsplit(url).hostname in addresses
     )
 
 
 def is_listening(addresses: Collection[str], survey: Survey) -> bool:
     """Return whether a reached host could connect to an etcd URL at one of these addresses."""
-    return any(urlsplit(url).hostname in addresses for facts in reached_hosts(survey) for url in facts.heard)
+    return any(
+        urlsplit(url).hostname in addresses for facts in reached_hosts(survey) for url in facts.listening_peer_urls
+    )
 
 
 def addresses_of_member(member: Member | DbMember) -> set[str]:
@@ -85,7 +87,7 @@ def addresses_of_host(name: str, inventory: Inventory, survey: Survey) -> set[st
     found = {name, inventory.host(name).address}
     for facts in reached_hosts(survey):
         for member in facts.data.members if facts.data else ():
-            if owner_of(member.name, inventory.host_names) == name or addresses_of_member(member) & found:
+            if match_host_name(member.name, inventory.host_names) == name or addresses_of_member(member) & found:
                 found |= addresses_of_member(member)
     return found
 

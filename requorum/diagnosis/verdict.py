@@ -86,11 +86,11 @@ class Diagnosis:
     """The hosts that are to join the cluster."""
     missing: tuple[str, ...] = ()
     """The hosts that are not members and cannot join in this run."""
-    strangers: tuple[str, ...] = ()
+    unknown_members: tuple[str, ...] = ()
     """The names of failed members whose hosts are not in the inventory."""
     removals: tuple[Member, ...] = ()
     """The members that the running cluster is to remove."""
-    path: bool = True
+    may_continue: bool = True
     """Whether the runbook may continue. If not, `problems` says why."""
     settling: bool = False
     """Enough members are running to elect a leader by themselves, so a later survey may find a quorum."""
@@ -104,7 +104,7 @@ class Diagnosis:
     @property
     def acts(self) -> bool:
         """Whether there is something to do, and it may be done."""
-        return self.path and self.verdict in (Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED)
+        return self.may_continue and self.verdict in (Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED)
 
     def refused(self, problems: Iterable[Problem], *, first: bool = False) -> Diagnosis:
         """Return this diagnosis as a refusal, with more problems. `proof` and `advice` get each new text once.
@@ -119,7 +119,7 @@ class Diagnosis:
         remedies = tuple(f"{p.host}: {p.remedy}" if p.host else p.remedy for p in new if p.remedy)
         return replace(
             self,
-            path=False,
+            may_continue=False,
             problems=new + self.problems if first else self.problems + new,
             proof=tuple(dict.fromkeys((*self.proof, *(problem.headline for problem in new)))),
             advice=tuple(dict.fromkeys(remedies + self.advice if first else self.advice + remedies)),
@@ -218,7 +218,7 @@ def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
         loss=lines(*losses, f"Further loss: {found.loss}" if losses and found.loss else found.loss),
     )
     # A run that continues fences the stale members itself.
-    return found if found.path else found.refused(stale_member_problems(stale), first=True)
+    return found if found.may_continue else found.refused(stale_member_problems(stale), first=True)
 
 
 def _pending_work(quorum: Quorum, *, is_complete: bool) -> list[str]:
@@ -267,7 +267,7 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
         others=_in_order(inventory, quorum.outsiders),
         joiners=_in_order(inventory, joiners),
         missing=_in_order(inventory, set(inventory.host_names) - healthy - joiners),
-        strangers=tuple(member_name(one.member) for one in quorum.failed if not one.host),
+        unknown_members=tuple(member_name(one.member) for one in quorum.failed if not one.host),
         removals=removals,
         never_written=not quorum.is_written,
     )
@@ -292,7 +292,7 @@ def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: str, proof
 
 
 def _unproven(proof: tuple[str, ...], problems: Sequence[Problem]) -> Diagnosis:
-    return Diagnosis(Verdict.UNPROVEN, proof, path=False).refused(problems)
+    return Diagnosis(Verdict.UNPROVEN, proof, may_continue=False).refused(problems)
 
 
 def _in_order(inventory: Inventory, names: Collection[str]) -> tuple[str, ...]:

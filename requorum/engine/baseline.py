@@ -16,7 +16,7 @@ from requorum.engine.run import Run
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.manifest import KEPT
+from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.marker import Baseline
 from requorum.operations.backup import BackupPaths
 from requorum.problems import Problem
@@ -31,11 +31,11 @@ class HostBaseline:
         self._member, self._client = EtcdMember(run, name), ClientHost(run, name)
         self._facts = self._member.surveyed
         self._recovery = self._facts.marker.recovery if self._facts.marker else ""
-        self.place = BackupPaths(run.inventory.backup.directory, self._recovery, None)
+        self.backup = BackupPaths(run.inventory.backup.directory, self._recovery, None)
         """The backups of the recovery that is rolled back."""
 
     @property
-    def found(self) -> Baseline:
+    def original(self) -> Baseline:
         """The baseline in the host's marker. Raises MissingFactError if there is none."""
         if self._facts.marker is None or self._facts.marker.found is None:
             raise MissingFactError(self._facts.name, "a recovery marker that records the host's original state", "")
@@ -44,17 +44,17 @@ class HostBaseline:
     @property
     def conf(self) -> EtcdConfig:
         """The original settings: the current ones if they are unchanged, otherwise the backup's. Raises RemoteError."""
-        if self._facts.conf.sha256 == self.found.conf:
+        if self._facts.conf.sha256 == self.original.conf:
             return self._facts.conf
-        return self._member.conf_in(self.place.configuration)
+        return self._member.conf_in(self.backup.configuration)
 
     @property
-    def data(self) -> bool:
+    def should_have_data(self) -> bool:
         """Whether the host should have data after the abort.
 
         It should if it had data originally, or has gained some since: a disk was mounted, or its etcd created a new WAL.
         """
-        return self.found.data or (self._facts.has_data and not self._facts.moved_aside)
+        return self.original.data or (self._facts.has_data and not self._facts.moved_aside)
 
     def problems(self) -> list[Problem]:
         """Return why the host cannot be rolled back without guessing or without overwriting other changes."""
@@ -62,7 +62,7 @@ class HostBaseline:
 
     def _check_wal(self) -> list[Problem]:
         originals = operations.etcd.replaced_wal_directory(self._facts)
-        segments = self._member.log_written_since(originals) if originals else []
+        segments = self._member.wal_written_since(originals) if originals else []
         if not segments:
             return []
         summary = (
@@ -74,15 +74,15 @@ class HostBaseline:
 
     def _check_settings(self) -> list[Problem]:
         conf = self._facts.conf
-        if conf.sha256 == self.found.conf:
+        if conf.sha256 == self.original.conf:
             return []
-        copy = self.place.configuration / PurePosixPath(conf.path).name
+        copy = self.backup.configuration / PurePosixPath(conf.path).name
         try:
-            damaged = self._member.damaged_files_in(self.place.configuration)
+            damaged = self._member.damaged_files_in(self.backup.configuration)
             original = self.conf
         except RemoteError as error:
             return [self._unusable_backup(f"Its backup {copy} cannot be read: {error.found}")]
-        if damaged or original.sha256 != self.found.conf:
+        if damaged or original.sha256 != self.original.conf:
             return [self._unusable_backup("\n".join([f"Its backup {copy} is not the original either.", *damaged]))]
         if operations.etcd.has_only_our_edits(conf, original):
             return []
@@ -90,9 +90,9 @@ class HostBaseline:
 
     def _check_manifest(self) -> list[Problem]:
         pod = self._facts.unit.pod
-        if pod is None or pod.kept is None or pod_probe.with_probe(self._facts) is not None:
+        if pod is None or pod.original is None or pod_probe.with_probe(self._facts) is not None:
             return []
-        return [self._edited_externally(self._facts.unit.runtime.manifest, KEPT)]
+        return [self._edited_externally(self._facts.unit.runtime.manifest, SAVED_MANIFEST)]
 
     def _unusable_backup(self, detail: str) -> Problem:
         path = self._facts.conf.path
@@ -112,13 +112,13 @@ class HostBaseline:
     def differences(self) -> list[Problem]:
         """Read the host again, and return each way in which it differs from its original state."""
         now = self._member.read_facts("conf", "unit", "process", "machine", "issuing", "clients")
-        original = self.found
+        original = self.original
         comparisons: list[tuple[str, str | bool, str | bool]] = [
             (f"The checksum of {now.conf.path}", original.conf, now.conf.sha256),
             ("The boot state of etcd", self._expected_boot_state(now), now.unit.file_state),
             ("A fence", self._expects_fence(now), now.unit.fenced),
             ("The flag --force-new-cluster", False, now.unit.forced),
-            ("Member data", self.data, now.has_data),
+            ("Member data", self.should_have_data, now.has_data),
             ("Data that was moved aside", False, now.moved_aside),
             ("A manifest without its liveness probe", False, now.unit.probe_removed),
             *([("An etcd process", True, bool(now.processes))] if original.starts else []),
@@ -142,19 +142,19 @@ class HostBaseline:
         """
         if self._facts.started_since:
             return self._facts.unit.file_state
-        is_restored = self.found.starts or now.unit.pod is None or now.unit.runtime.runs_at_boot
-        return self.found.enabled if is_restored else "disabled"
+        is_restored = self.original.starts or now.unit.pod is None or now.unit.runtime.runs_at_boot
+        return self.original.enabled if is_restored else "disabled"
 
     def _expects_fence(self, now: HostFacts) -> bool:
         """Return whether the original fence should be there. It is not put back under a running member."""
-        return self.found.fenced and (now.unit.fenced or now.fence_lifted)
+        return self.original.fenced and (now.unit.fenced or now.fence_lifted)
 
     def _is_wal_committed(self, now: HostFacts) -> bool:
         """Return whether a replaced segment's original is still saved.
 
         A record without a saved original does not count: it commits only what the database contains anyway.
         """
-        return bool(now.machine.kept_log) or self._recovery in now.machine.ran_logs
+        return bool(now.machine.saved_segment) or self._recovery in now.machine.ran_after_commit
 
 
 def _state(value: str | bool) -> str:
@@ -181,9 +181,9 @@ def check_unmarked_survivor(run: Run) -> list[Problem]:
         if original.sha256 != facts.conf.sha256 and operations.etcd.has_only_our_edits(facts.conf, original):
             copy = backup / PurePosixPath(facts.conf.path).name
             findings.append(f"{facts.conf.path} still has the recovery's edits. The original is {copy}.")
-    if facts.machine.kept_log or plan.recovery in facts.machine.ran_logs:
+    if facts.machine.saved_segment or plan.recovery in facts.machine.ran_after_commit:
         findings.append("Its WAL still has the commit record that the recovery appended.")
-    if plan.lifts and not member.listeners():
+    if plan.restores_hosts and not member.listeners():
         findings.append("Its etcd is not listening for its peers, which the abort would start.")
     summary = "\n".join(["The survivor has no recovery marker, so it cannot be rolled back.", *findings])
     return [Problem("abort-survivor-unmarked", facts.name, summary, plan.missing_marker_advice)] if findings else []
@@ -197,7 +197,7 @@ class ClientBaselines:
 
     def problems(self) -> list[Problem]:
         """Return the client settings that cannot be rolled back, because they have edits that Requorum did not make."""
-        reached = [name for name, facts in self._run.beside.items() if isinstance(facts, ClientHostFacts)]
+        reached = [name for name, facts in self._run.client_hosts.items() if isinstance(facts, ClientHostFacts)]
         return [problem for name in reached for problem in ClientHost(self._run, name).external_edits()]
 
     def differences(self, client: ClientHost) -> list[Problem]:

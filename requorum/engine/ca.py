@@ -33,7 +33,7 @@ class Authority:
     # Before anything is changed
 
     @property
-    def lost(self) -> list[str]:
+    def missing_ca_notes(self) -> list[str]:
         """A note if the installer's CA is lost or unreachable; empty if it is available, or if there never was one."""
         return describe_missing_ca(self._run.survey, self._run.current_diagnosis.survivor)
 
@@ -64,14 +64,14 @@ class Authority:
                 f"CN={order.common_name}, {', '.join(order.names)}."
             ]
         else:
-            lines = [problem.summary for problem in etcd.certificates_ending(CERTIFICATE_DAYS)]
+            lines = [problem.summary for problem in etcd.check_certificate_expiry(CERTIFICATE_DAYS)]
         if order and "server" in order.kinds:  # the new certificate includes every name that clients use
             return lines
         addresses = host_addresses(self._run.inventory, self._run.survey)
         used_names = names_used_by_clients(addresses, self._run.all_reached.values()).get(etcd.name, ())
         return lines + [
             f"The server certificate does not include {name}. Clients that use this name cannot connect to this member."
-            for name in etcd.surveyed.certificates.unnamed(used_names)
+            for name in etcd.surveyed.certificates.uncovered_names(used_names)
         ]
 
     # Issuing certificates
@@ -149,7 +149,7 @@ def _handshake_script(url: str, certificates: Certificates) -> str:
     target = f"-connect {shlex.quote(address)} -verify_{name_kind} {shlex.quote(name)} -verify_return_error -verify 8"
     cert, key, trusted = paths
     identity = f"-cert {cert} -key {key}"
-    if len(certificates.held(peer.cert)) > 1:  # `-cert` would send only the first certificate of the chain
+    if len(certificates.certificates_in(peer.cert)) > 1:  # `-cert` would send only the first certificate of the chain
         identity = f"-xcert {cert} -xkey {key} -xchain {cert}"
     # s_client does not always exit when its connection closes, so it is killed once the response has been read.
     # `2>&1` covers the whole substitution: an open stderr would keep SSH waiting for s_client.

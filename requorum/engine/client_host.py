@@ -32,7 +32,7 @@ class ClientHost:
         return facts
 
     @property
-    def unfit(self) -> list[Problem]:
+    def problems(self) -> list[Problem]:
         """What prevents changes on a client-only host. Empty for an etcd host, which has its own preflight checks."""
         facts = self.surveyed
         if not isinstance(facts, ClientHostFacts):
@@ -56,7 +56,9 @@ class ClientHost:
         """
         model, facts = self._run.model, self.surveyed
         if isinstance(facts, ClientHostFacts):
-            return self._run.client_host_surveyor.again(facts, *names) if model is None else model.beside[self.name]
+            return (
+                self._run.client_host_surveyor.again(facts, *names) if model is None else model.client_hosts[self.name]
+            )
         return self._run.surveyor.again(facts, *names) if model is None else model.facts[self.name]
 
     def external_edits(self) -> list[Problem]:

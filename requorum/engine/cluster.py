@@ -171,7 +171,7 @@ class EtcdMember:
         """The contents of the data directory, read from disk."""
         return self._run.surveyor.data(self.surveyed)
 
-    def forced(self) -> bool:
+    def is_forced(self) -> bool:
         """Return whether a running etcd process has `--force-new-cluster`."""
         return any(p.forced for p in self.processes)
 
@@ -190,7 +190,7 @@ class EtcdMember:
         entries = self._read("\n".join(f"! [ -d {path} ] || ls -A {path}" for path in directories), str.splitlines)
         return [name for name in entries if not name.startswith(machine.BACKUP_STEM)]
 
-    def log_written_since(self, aside: str) -> list[str]:
+    def wal_written_since(self, aside: str) -> list[str]:
         """Return the WAL segments that etcd has written to since their originals were saved in `aside`."""
         return self._read(wal_written_since(self.surveyed.conf.wal_dir, aside), str.splitlines, seconds=120)
 
@@ -243,7 +243,7 @@ class EtcdMember:
         """Return whether the member responds to a linearizable read."""
         return self._read(members.API_COMMAND, lambda output: members.parse_api(output, "")).is_healthy
 
-    def writes(self) -> str:
+    def write_test_key(self) -> str:
         """Write the host's name to a test key, read it back, delete the key, and return the value that was read.
 
         This is the only write that bypasses the executor. Raises RuntimeError unless the run is a recovery.
@@ -321,11 +321,11 @@ ctl del "$key" >&2
         now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
         return facts.certificates.problems(facts.conf, now, host=self.name) + facts.certificates.exposed_keys(self.name)
 
-    def certificates_ending(self, days: float) -> list[Problem]:
+    def check_certificate_expiry(self, days: float) -> list[Problem]:
         """Return a problem for each configured certificate that expires within `days`, by this host's clock."""
         facts = self.surveyed
         now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
-        return facts.certificates.ending(now, now + timedelta(days=days), host=self.name)
+        return facts.certificates.expiring(now, now + timedelta(days=days), host=self.name)
 
 
 class Cluster:
@@ -390,7 +390,9 @@ class Cluster:
         healthy = [name for name, is_healthy in health.items() if is_healthy]
         has_survivor, stale = self.diagnosis.survivor in healthy, self.diagnosis.stale_members
         # Removed members may be healthy in a quorum of their own. They count only once they have rejoined.
-        return self.differing([n for n in healthy if n not in stale or (has_survivor and self.lists(self.member(n)))])
+        return self.differing(
+            [n for n in healthy if n not in stale or (has_survivor and self.is_member(self.member(n)))]
+        )
 
     def differing(self, names: Sequence[str]) -> list[str]:
         """Compare these members with the survivor at a common revision, and describe those whose hash differs.
@@ -417,7 +419,9 @@ class Cluster:
         if self.run.mode != "recovery" or not self.keeps_tail or not data.has_tail:
             return None
         try:
-            return compute_expected_state(self.run.remotes[survivor.name], survivor.surveyed, data, data.end_of_tail)
+            return compute_expected_state(
+                self.run.remotes[survivor.name], survivor.surveyed, data, data.last_keepable_index
+            )
         except DataError as error:
             raise UnexpectedOutputError(
                 survivor.name,
@@ -426,11 +430,11 @@ class Cluster:
                 advice=commit_wal_advice(),
             ) from None
 
-    def lists(self, member: EtcdMember) -> bool:
+    def is_member(self, member: EtcdMember) -> bool:
         """Return whether the survivor's member list contains this host."""
         return self.survivor.members.of(member.surveyed.conf.peer_urls) is not None
 
-    def survivor_refusal(self) -> list[Problem]:
+    def check_survivor_data(self) -> list[Problem]:
         """Return why a new cluster must not be forced from the data that is on the survivor's disk now."""
         facts = replace(self.survivor.surveyed, data=self.survivor.data)
         usable = candidates([facts], keep_tail=self.keeps_tail)

@@ -48,7 +48,7 @@ def _is_force_pending(facts: HostFacts) -> bool:
     if facts.api.members:
         now = {member.id for member in facts.api.members.members}
     else:
-        now = {member.id for member in facts.data.members_to_be} if facts.data and not facts.data.error else set()
+        now = {member.id for member in facts.data.eventual_members} if facts.data and not facts.data.error else set()
     return len(before) > 1 and before <= now and not facts.forced
 
 
@@ -62,7 +62,7 @@ def _describe_v2(facts: HostFacts) -> str:
         return "; ".join(("served", *(facts.v2.differences(facts.api.members))))
     if not facts.enables_v2:
         return f"disabled (from etcd 3.4 on, it needs {facts.conf.spell('enable-v2')})"
-    if facts.v2.there and not facts.v2.speaks:
+    if facts.v2.there and not facts.v2.supports_v2:
         return "enabled, but the etcdctl on this host does not support it; install the etcdctl of this etcd release"
     if facts.v2.asked:
         return f"enabled, but not responding: {facts.v2.error}"

@@ -72,9 +72,9 @@ def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError) -> DataDi
         with _fetch_wal(remote, wal, newest) as segments:
             data = inspect_data(segments, db)
             is_exhausted = len(segments) < newest or sum(len(content) for _, content in segments) >= LIMIT
-        if data.log is not None and data.db is not None and not data.begins_at_founders:
-            data = replace(data, raft=_raft_membership(remote, snap, data.settled))
-        if is_exhausted or data.log is None or not (data.log.needs_more or data.unseen or data.lacks_changes):
+        if data.log is not None and data.db is not None and not data.has_bootstrap_entries:
+            data = replace(data, raft=_raft_membership(remote, snap, data.last_committed))
+        if is_exhausted or data.log is None or not (data.log.needs_more or data.unread_entries or data.lacks_changes):
             return replace(data, error=data.error or _describe_missing_snapshot(remote, snap, data))
         newest *= 2
 

@@ -27,7 +27,7 @@ class Learner:
         self._revision = 0
         """The survivor's revision after a test write, which the learner has to reach; 0 before that write."""
 
-    def lacks(self) -> list[Problem]:
+    def check_ready(self) -> list[Problem]:
         """Return why the learner must not be promoted yet. Empty also if it is a voter already, and under `--plan`."""
         reason = self._obstacle() if self._cluster.run.mode == "recovery" else ""
         if not reason:
@@ -43,7 +43,7 @@ class Learner:
         if not listed.is_learner:
             return ""
         if not self._revision:
-            survivor.writes()
+            survivor.write_test_key()
             self._revision = survivor.revision()
         status = self._etcd.status
         if status.member_id != listed.id:

@@ -52,7 +52,7 @@ def more_voters(data: DataDir, dropped: Member) -> list[str]:
     """
     if data.error or data.log is None:
         return []
-    voters = (m for m in data.members_to_be if not m.is_learner and m.id not in (data.node_id, dropped.id))
+    voters = (m for m in data.eventual_members if not m.is_learner and m.id not in (data.node_id, dropped.id))
     return sorted(m.name or f"{m.id:x}" for m in voters)
 
 

@@ -37,7 +37,7 @@ from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, marker_test
 from requorum.inventory import Inventory
-from requorum.inventory.ssh_config import own_name
+from requorum.inventory.ssh_config import current_user
 from requorum.problems import Problem
 from requorum.remote import CommandEnded, LocalRunner, Remote
 from requorum.remote import lock as hostlock
@@ -80,7 +80,7 @@ class Run:
     since: str = field(default_factory=lambda: f"{utc_now()[:19]}Z")
     step: str = field(default="", compare=False)
     """The step that this process is running. Commands are journaled under it."""
-    beside: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
+    client_hosts: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the client-only hosts."""
     platforms: Sequence[Platform] = ()
     local_state: dict[str, object] = field(default_factory=dict)
@@ -91,7 +91,7 @@ class Run:
 
     def _connect(self) -> None:
         self.journal = Journal(self.folder / "journal.jsonl")
-        hosts = (*self.inventory.etcd.hosts, *self.inventory.beside)
+        hosts = (*self.inventory.etcd.hosts, *self.inventory.client_hosts)
         self.remotes = {h.name: Remote(h, on_command=self._record_command, owner=self.token) for h in hosts}
         members = {name: self.remotes[name] for name in self.inventory.host_names}
         lost = frozenset(host.name for host in self.inventory.etcd.hosts if host.lost)
@@ -100,7 +100,7 @@ class Run:
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
         self.model: Model | None = None
         self.lock: IO[str] | None = None
-        self.looked = time.monotonic()
+        self.surveyed_at = time.monotonic()
 
     def __getstate__(self) -> dict[str, object]:
         """Return what a worker needs. It opens its own connections, journal and lock."""
@@ -114,8 +114,8 @@ class Run:
             self._make_model()
 
     def _make_model(self) -> None:
-        beside = {name: facts for name, facts in self.beside.items() if isinstance(facts, ClientHostFacts)}
-        self.model = Model(self.reached, beside=beside)
+        beside = {name: facts for name, facts in self.client_hosts.items() if isinstance(facts, ClientHostFacts)}
+        self.model = Model(self.reached, client_hosts=beside)
 
     @property
     def reached(self) -> dict[str, HostFacts]:
@@ -125,7 +125,7 @@ class Run:
     @property
     def all_hosts(self) -> dict[str, AnyFacts | UnreachableHost]:
         """The survey of all hosts, with the client-only hosts last."""
-        return {**self.survey, **self.beside}
+        return {**self.survey, **self.client_hosts}
 
     @property
     def all_reached(self) -> dict[str, AnyFacts]:
@@ -133,15 +133,17 @@ class Run:
         return {name: facts for name, facts in self.all_hosts.items() if not isinstance(facts, UnreachableHost)}
 
     @property
-    def unseen(self) -> tuple[str, ...]:
+    def unreachable_client_hosts(self) -> tuple[str, ...]:
         """The client-only hosts that were unreachable during the survey."""
-        return unreachable_client_hosts(self.beside)
+        return unreachable_client_hosts(self.client_hosts)
 
     @property
     def _unreachable_since_force(self) -> tuple[str, ...]:
         """The client-only hosts that are unreachable now, or have been since an earlier forced start."""
         before = (name for facts in self.reached.values() for name in facts.unreachable_at_force)
-        return tuple(dict.fromkeys((*self.unseen, *(name for name in before if name not in self.all_reached))))
+        return tuple(
+            dict.fromkeys((*self.unreachable_client_hosts, *(name for name in before if name not in self.all_reached)))
+        )
 
     @property
     def current_diagnosis(self) -> Diagnosis:
@@ -226,17 +228,17 @@ class Run:
             with ThreadPoolExecutor(max_workers=1) as pool:
                 client_hosts = pool.submit(self.client_host_surveyor.all)
                 self.survey = self.surveyor.all()
-                self.beside = client_hosts.result()
+                self.client_hosts = client_hosts.result()
             self.diagnosis = add_client_hosts(
-                self.inventory, self.survey, self.beside, diagnose(self.inventory, self.survey)
+                self.inventory, self.survey, self.client_hosts, diagnose(self.inventory, self.survey)
             )
             timeout = SETTLE_SECONDS if self.diagnosis.settling else 0.0
             if self.changes:
                 locks = [facts.lock for facts in self.all_reached.values()]
                 timeout = max(timeout, LOCKED_SECONDS if self.holders(breaking) else 0.0)
                 timeout = max(timeout, BUSY_SECONDS if any(lock.busy for lock in locks) else 0.0)
-            self.looked = time.monotonic()
-            if self.looked - began >= timeout:
+            self.surveyed_at = time.monotonic()
+            if self.surveyed_at - began >= timeout:
                 break
             time.sleep(0.5)
         for one in self.platforms:
@@ -245,7 +247,7 @@ class Run:
             self.diagnosis = one.amend_diagnosis(self, self.diagnosis)
         self.recovery = max((m.recovery for m in self._markers()), default=self.name)
         if self.mode == "abort":
-            self.rollback_plan = plan_rollback(self.inventory, self.survey, self.beside)
+            self.rollback_plan = plan_rollback(self.inventory, self.survey, self.client_hosts)
         if self.mode == "plan":
             self._make_model()
 
@@ -420,6 +422,6 @@ def new_run(
             (parent / name).mkdir(parents=True, mode=0o700)
         except FileExistsError:
             continue
-        operator = f"{os.environ.get('SUDO_USER') or own_name()}@{socket.gethostname()}"
+        operator = f"{os.environ.get('SUDO_USER') or current_user()}@{socket.gethostname()}"
         return Run(mode, inventory, parent / name, name, operator, os.getpid(), argv, platforms=platforms)
     raise FileExistsError(f"{parent / stamp} already exists, as do all its numbered variants")

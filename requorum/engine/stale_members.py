@@ -244,7 +244,7 @@ def _probe_ssh(host: EtcdHost, surveyor: Surveyor) -> list[str]:
         failure = as_unreachable(host.name, error)
         if not failure.alive:
             return []
-        sign = f"{host.name} {failure.answers} SSH: {failure.reason}"  # a login may take longer than the probe allows
+        sign = f"{host.name} {failure.responder} SSH: {failure.reason}"  # a login may take longer than the probe allows
     return [] if host.lost and _is_reprovisioned(host.name, surveyor) else [sign]
 
 

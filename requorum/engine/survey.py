@@ -139,7 +139,7 @@ class Surveyor:
         left out.
         """
         before, each = known or {}, self._readers.each
-        found = each(self.remotes, "facts", lambda name: self.one_or_silent(name, before.get(name)))
+        found = each(self.remotes, "facts", lambda name: self.one_or_unreachable(name, before.get(name)))
         reached = {name: facts for name, facts in found.items() if isinstance(facts, HostFacts)}
         unhealthy = [name for name, facts in reached.items() if facts.has_data and not facts.api.is_healthy]
         db_only = [name for name, facts in reached.items() if not facts.has_data and facts.machine.has_database]
@@ -147,7 +147,7 @@ class Surveyor:
         reached |= each(readers, "data", lambda name: readers[name](reached[name]))
         found |= reached
         if not any(facts.api.is_healthy for facts in reached.values()):  # with quorum, old copies do not matter
-            nearby = [name for name, facts in reached.items() if facts.machine.near_by and is_empty_host(facts)]
+            nearby = [name for name, facts in reached.items() if facts.machine.nearby_data and is_empty_host(facts)]
             with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
             reached |= find_unrelated(self.remotes, with_data)
             reached |= each(nearby, "data", lambda name: self._with_nearby_data(reached[name], with_data))
@@ -165,7 +165,7 @@ class Surveyor:
 
         def probe(name: str) -> HostFacts:
             result = self.remotes[name].run(ports.command(urls), seconds=30)
-            return replace(reached[name], heard=ports.parse(result.stdout))
+            return replace(reached[name], listening_peer_urls=ports.parse(result.stdout))
 
         return self._readers.each(reached, "ports", probe)
 
@@ -197,7 +197,9 @@ class Surveyor:
                 return replace(facts, machine=replace(facts.machine, bound=f"{source} {target}"))
         return facts
 
-    def one_or_silent(self, name: str, known: HostFacts | UnreachableHost | None = None) -> HostFacts | UnreachableHost:
+    def one_or_unreachable(
+        self, name: str, known: HostFacts | UnreachableHost | None = None
+    ) -> HostFacts | UnreachableHost:
         """Return the facts of one host, or why it is unreachable. Raises UnexpectedOutputError."""
         try:
             return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
@@ -241,9 +243,11 @@ class Surveyor:
 
         Data that was never written to is dropped: some packages start etcd when they are installed.
         """
-        read = [self._read_nearby(self.remotes[facts.name], path, with_data) for path in facts.machine.near_by]
+        read = [self._read_nearby(self.remotes[facts.name], path, with_data) for path in facts.machine.nearby_data]
         near = tuple(one for one in read if not one.data.unwritten)
-        return replace(facts, near=near, machine=replace(facts.machine, near_by=tuple(one.folder for one in near)))
+        return replace(
+            facts, nearby_data=near, machine=replace(facts.machine, nearby_data=tuple(one.folder for one in near))
+        )
 
     def _read_nearby(self, remote: Remote, path: str, with_data: Sequence[HostFacts]) -> NearbyData:
         # If the path is a WAL directory that is no longer configured, its database is next to it.

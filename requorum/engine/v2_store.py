@@ -53,24 +53,24 @@ class V2Store:
     def __repr__(self) -> str:
         return f"the v2 store of {self._cluster}"
 
-    def place(self, etcd: EtcdMember) -> PurePosixPath:
+    def backup_directory(self, etcd: EtcdMember) -> PurePosixPath:
         """Return the directory of the backup of a member's v2 store."""
         return self._cluster.backup.v2(etcd.surveyed)
 
     @property
-    def used(self) -> bool:
+    def is_enabled(self) -> bool:
         """Whether the survivor has the v2 API enabled."""
         return self._cluster.survivor.surveyed.enables_v2
 
     @property
-    def lost(self) -> bool:
+    def is_quorum_lost(self) -> bool:
         """Whether quorum is lost. Keys are then read from the copied data, and from etcd only if it has had a leader."""
         return self._cluster.diagnosis.verdict is Verdict.LOST
 
     def notes(self) -> list[str]:
         """Return a note if the coming backup will lack the output of `etcdctl backup`."""
         facts = self._cluster.survivor.surveyed
-        if facts.v2.backs_up:
+        if facts.v2.supports_backup:
             return []
         return [f"etcdctl on {facts.name} has no `backup` command. The v2 keys are still listed and compared."]
 
@@ -78,14 +78,14 @@ class V2Store:
         """Return what to do if the copied data differs from what the member serves."""
         return (
             f"The member's disk and its memory differ. Do not restart it yet; its keys are saved in {AFTER}.\n"
-            f"{discard_advice(self.place(etcd))}\n"
+            f"{discard_advice(self.backup_directory(etcd))}\n"
             "If the difference remains, restart etcd there, move the new copy aside in the same way, and rerun.\n"
             "The recovery then uses what is on the disk. Write the differing keys again afterwards."
         )
 
-    def damaged(self, etcd: EtcdMember) -> list[Problem]:
+    def check_backup(self, etcd: EtcdMember) -> list[Problem]:
         """Return a problem if the copied data differs from what the member served."""
-        lists = self._saved_lists(etcd, self.place(etcd))
+        lists = self._saved_lists(etcd, self.backup_directory(etcd))
         differences: list[str] = []
         if {LIVE_COPY, BEFORE, AFTER} <= lists.keys():
             differences = diff_with_running(lists[LIVE_COPY], lists[BEFORE], lists[AFTER])
@@ -100,8 +100,8 @@ class V2Store:
 
     def skipped_parts(self, etcd: EtcdMember) -> list[str]:
         """Return a note for each part of the backup that is missing or wrong, with what to use instead."""
-        place = self.place(etcd)
-        instead = "The copy of the data directory" if self.lost else "The list of keys"
+        place = self.backup_directory(etcd)
+        instead = "The copy of the data directory" if self.is_quorum_lost else "The list of keys"
         notes = [f"A comparison of v2 keys was skipped: {reason}" for reason in self._reasons(etcd, place / UNREAD)]
         notes += [
             f"The output of `etcdctl backup` was discarded: {reason}"
@@ -115,7 +115,7 @@ class V2Store:
 
     def describe_contents(self, etcd: EtcdMember) -> str:
         """Describe how many keys the backup contains."""
-        lists = self._saved_lists(etcd, self.place(etcd))
+        lists = self._saved_lists(etcd, self.backup_directory(etcd))
         keys = lists.get(COPY) or lists.get(LIVE_COPY) or lists.get(AFTER)
         if keys is None:
             return "no list of keys; the v2 data is in the copy of the data directory"
@@ -146,12 +146,16 @@ class V2Store:
         Returns:
             A problem if keys differ, and a note on what could not be compared (otherwise empty).
         """
-        if not self.used:
+        if not self.is_enabled:
             return [], ""
-        copy = str(self.place(etcd) / COPY) if self.lost else find_in_last_copy(self._cluster, "v2", COPY)
+        copy = (
+            str(self.backup_directory(etcd) / COPY)
+            if self.is_quorum_lost
+            else find_in_last_copy(self._cluster, "v2", COPY)
+        )
         saved = self._saved_lists(etcd, PurePosixPath(copy).parent).get(COPY) if copy else None
-        if saved is None and self.lost:
-            if skipped := self._reasons(etcd, self.place(etcd) / UNREAD):
+        if saved is None and self.is_quorum_lost:
+            if skipped := self._reasons(etcd, self.backup_directory(etcd) / UNREAD):
                 return [], not_compared_note(skipped[0])
             summary = f"The list of v2 keys {copy} does not exist."
             return [Problem("survivor-differs-from-backup", etcd.name, summary, inspect_copy_advice())], ""
@@ -164,11 +168,11 @@ class V2Store:
             if not is_from_etcdctl or not etcd.is_healthy():
                 raise
             return [], not_compared_note(f"etcdctl could not list the survivor's v2 keys: {error.found}")
-        if self.lost:
+        if self.is_quorum_lost:
             differing, uncertain = self._differences_since(saved, served, etcd)
         else:
-            differing = saved.lost_in(served)
-            uncertain, _ = self._unexplained(etcd, saved.gone_in(served), saved.newest)
+            differing = saved.regressions_in(served)
+            uncertain, _ = self._unexplained(etcd, saved.missing_in(served), saved.newest)
         problems = difference_problems(etcd.name, copy, first_differences(differing))
         if not uncertain:
             return problems, ""
@@ -179,7 +183,7 @@ class V2Store:
 
     def differing(self) -> list[str]:
         """Describe the v2 keys in which healthy members with the v2 API enabled differ from the survivor."""
-        if not self.used:
+        if not self.is_enabled:
             return []
         members = [self._cluster.member(name) for name in self._run.hosts(Role.FINAL_MEMBERS)]
         members = [member for member in members if member.surveyed.enables_v2]
@@ -205,10 +209,10 @@ class V2Store:
 
     def _differences_since(self, saved: V2Keys, served: V2Keys, etcd: EtcdMember) -> tuple[list[str], list[str]]:
         """Return the differences that no later write explains, and the missing keys that etcd's history cannot judge."""
-        gone, history_start = self._unexplained(etcd, saved.gone_in(served), saved.newest)
+        gone, history_start = self._unexplained(etcd, saved.missing_in(served), saved.newest)
         if history_start > saved.first:
-            return saved.lost_in(served), gone
-        return saved.lost_in(served) + [f"{path}: the key is missing" for path in gone], []
+            return saved.regressions_in(served), gone
+        return saved.regressions_in(served) + [f"{path}: the key is missing" for path in gone], []
 
     def _unexplained(self, etcd: EtcdMember, paths: list[str], since: int) -> tuple[list[str], int]:
         """Return the keys for which the member knows no event after an index, and the index at which its history begins.

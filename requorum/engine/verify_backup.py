@@ -41,7 +41,7 @@ def has_database(sums: str) -> bool:
 def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[Problem]:
     """Return a problem if the member has a WAL or a database that is missing from this recovery's backup."""
     facts, paths = etcd.surveyed, cluster.backup
-    wal_copy = paths.log(facts) if facts.conf.own_wal_dir else paths.data(facts)
+    wal_copy = paths.wal(facts) if facts.conf.own_wal_dir else paths.data(facts)
     required = [(wal_copy, has_wal, "WAL")] if facts.machine.data_has_wal else []
     if cluster.surveyed_revision(etcd):
         required.append((paths.data(facts), has_database, "database"))

@@ -9,7 +9,7 @@ from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import FIND
 from requorum.facts.shell import CTL
 
-DEAF = r"""
+NOT_ACCEPTING = r"""
 deaf() {  # succeeds if connections to the client port stay queued for `$1` tenths of a second and none is accepted
   # etcd accepts no connection until it has had a leader. After that it accepts at once, even if it is slow to respond.
   local url ca cert key port left
@@ -35,7 +35,7 @@ API_COMMAND = (
     + CTL
     + FIND
     + IS_RUNNING
-    + DEAF
+    + NOT_ACCEPTING
     + r"""
 find_runtime
 if [ $kind = service ]; then

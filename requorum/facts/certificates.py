@@ -130,7 +130,7 @@ class Certificates:
         """Return the file of a setting; None if the setting is not set."""
         return next((f for f in self.files if f.setting == setting), None)
 
-    def held(self, setting: str) -> list[x509.Certificate]:
+    def certificates_in(self, setting: str) -> list[x509.Certificate]:
         """Return the certificates in the file of a setting; none if it cannot be read."""
         file = self.file(setting)
         try:
@@ -171,11 +171,11 @@ class Certificates:
         """Check that the member accepts the certificate with which Requorum queries it (see `requorum.facts.shell`)."""
         server = PAIRS["server"]
         client, ca = self.file(PAIRS["peer"].cert) or self.file(server.cert), self.file(server.ca)
-        chain = self.held(client.setting) if client else []
+        chain = self.certificates_in(client.setting) if client else []
         if client is None or ca is None or not chain or not server.urls_in(conf):
             return []
         use = f"Requorum queries this member with {client.path} ({conf.spell(client.setting)})."
-        if not trusted_by(chain, self.held(ca.setting)):
+        if not trusted_by(chain, self.certificates_in(ca.setting)):
             summary = f"{use} No CA in {ca.path} ({conf.spell(ca.setting)}) has signed that certificate."
             return [Problem("certificate-untrusted", host, summary, f"Add its CA to {ca.path}.")]
         if _missing_usages(chain[0], (ExtendedKeyUsageOID.CLIENT_AUTH,)):
@@ -228,14 +228,14 @@ class Certificates:
             if f.exposed
         ]
 
-    def unnamed(self, names: Iterable[str]) -> tuple[str, ...]:
+    def uncovered_names(self, names: Iterable[str]) -> tuple[str, ...]:
         """Return those of the given host names and addresses that the server certificate does not cover."""
-        chain = self.held(PAIRS["server"].cert)
+        chain = self.certificates_in(PAIRS["server"].cert)
         if not chain:
             return ()
         return tuple(sorted(name for name in set(names) if not matches_name(name, names_in(chain[0]))))
 
-    def ending(self, now: datetime, before: datetime, *, host: str = "") -> list[Problem]:
+    def expiring(self, now: datetime, before: datetime, *, host: str = "") -> list[Problem]:
         """Return a problem for each certificate or CA that expires between `now` and `before`.
 
         Those that have already expired are left to `problems`, because a bundle may keep a replaced CA for good.
@@ -258,7 +258,7 @@ def trust_mismatch(one: Certificates, one_name: str, other: Certificates, other_
     """
     problems = []
     for mine, my_name, theirs, their_name in ((one, one_name, other, other_name), (other, other_name, one, one_name)):
-        chain, bundle = mine.held(PAIRS["peer"].cert), theirs.held(PAIRS["peer"].ca)
+        chain, bundle = mine.certificates_in(PAIRS["peer"].cert), theirs.certificates_in(PAIRS["peer"].ca)
         if chain and bundle and not trusted_by(chain, bundle):
             summary = f"The peer certificate of {my_name} is not signed by a CA that {their_name} trusts."
             remedy = f"Install a peer certificate and CA bundle from the cluster's CA on {one_name}."
@@ -320,11 +320,11 @@ def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certific
     """
     links = list(chain[:1])
     for link in links:  # also visits the links that the loop appends
-        links += [one for one in chain[1:] if one not in links and issued(one, link)]
-    return [ca for ca in bundle if any(issued(ca, link) for link in links)]
+        links += [one for one in chain[1:] if one not in links and has_issued(one, link)]
+    return [ca for ca in bundle if any(has_issued(ca, link) for link in links)]
 
 
-def issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
+def has_issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
     """Return whether a CA has signed a certificate directly."""
     try:
         leaf.verify_directly_issued_by(ca)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 
-LEAST_BYTES = 1 << 20
+MIN_FREE_BYTES = 1 << 20
 """A disk with less free space counts as full, because etcd would fill it at once."""
-SAID = ("No space left on device", "no space left on device", "Disk quota exceeded", "disk quota exceeded")
+FULL_DISK_ERRORS = ("No space left on device", "no space left on device", "Disk quota exceeded", "disk quota exceeded")
 """The error messages with which commands and etcd report a full disk."""
 
 
@@ -33,4 +33,4 @@ def _parse_line(line: str) -> tuple[str, bool]:
 
 def is_full(free: int, inodes: int, free_inodes: int) -> bool:
     """Return whether a disk is full, given its free bytes and its total and free inodes."""
-    return free < LEAST_BYTES or (inodes > 0 and free_inodes == 0)
+    return free < MIN_FREE_BYTES or (inodes > 0 and free_inodes == 0)

@@ -47,7 +47,7 @@ class UnreachableHost:
     """It was a jump host that responded, so nothing is known about the host itself."""
 
     @property
-    def answers(self) -> str:
+    def responder(self) -> str:
         """What responded, as a phrase that follows the host's name."""
         return "is behind a jump host that responds" if self.jump else "responds"
 
@@ -67,7 +67,7 @@ class HostFacts:
     marker: Marker | None
     data: DataDir | None = None
     """The member's data as read from disk; None if the member is healthy."""
-    heard: tuple[str, ...] = ()
+    listening_peer_urls: tuple[str, ...] = ()
     """The URLs of members on unreachable hosts that accept connections from this host."""
     lock: HostLock = FREE
     forced_by: Marker | None = None
@@ -82,7 +82,7 @@ class HostFacts:
     """What the v2 API and its health command reported when the host was first surveyed."""
     db_only_revision: int = 0
     """The revision of a database that has no WAL; 0 if there is none, or if it was never written to."""
-    near: tuple[NearbyData, ...] = ()
+    nearby_data: tuple[NearbyData, ...] = ()
     """The data found in `machine.near_by`. It is read only if the configured data directory has no usable data."""
     unrelated_to: frozenset[str] = frozenset()
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
@@ -100,7 +100,7 @@ class HostFacts:
     @property
     def version_unconfirmed(self) -> bool:
         """The version of the image's etcd is unknown, although that of the host's own binary may be known."""
-        return self.version_unknown or self.machine.etcd_of_host
+        return self.version_unknown or self.machine.uses_host_binary
 
     @property
     def image(self) -> str:
@@ -119,7 +119,7 @@ class HostFacts:
         known = [release_of(v) for v in (running, self.machine.etcd_version, self.machine.etcdctl_version) if v]
         return min(known, default=(3, 3)) >= (3, 3)
 
-    def flagged(self, flag: str) -> bool:
+    def has_flag(self, flag: str) -> bool:
         """Return whether a flag, given without dashes, is on the command line of the unit or of a running etcd.
 
         From 3.4 on, etcd refuses to start if the flag's environment variable is also set. In earlier releases the flag wins.
@@ -189,7 +189,7 @@ class HostFacts:
 
         It must not contact those peers with that WAL: they may not have the entries that it considers committed.
         """
-        if self.data is None or self.marker is None or self.marker.recovery not in self.machine.ran_logs:
+        if self.data is None or self.marker is None or self.marker.recovery not in self.machine.ran_after_commit:
             return False
         # Markers written by early versions also list members whose addition etcd had rejected.
         original = self.marker.member_ids - self.data.rejected

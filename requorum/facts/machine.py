@@ -270,7 +270,7 @@ class Machine:
     etcdctl_version: str
     data_free: int
     data_used: int
-    data_there: bool
+    data_exists: bool
     """The data directory exists."""
     data_entries: tuple[str, ...]
     """The names in the data directory."""
@@ -280,15 +280,15 @@ class Machine:
     """The paths that a recovery must write to but cannot: read-only, not a directory, or immutable."""
     missing: tuple[str, ...] = ()
     """The required commands of util-linux and iproute2 that are not installed."""
-    kept_log: str = ""
+    saved_segment: str = ""
     """The WAL segment that a recovery saved before its first commit record, if etcd has not run since."""
-    ran_logs: tuple[str, ...] = ()
+    ran_after_commit: tuple[str, ...] = ()
     """The recoveries after whose commit record etcd has run."""
     unmounted: tuple[str, ...] = ()
     """Configured mount points at or above the data directory with nothing mounted. What is there is not the member's data."""
     data_error: str = ""
     """Why the data directory cannot be listed, although it may exist."""
-    data_foreign: str = ""
+    wrong_owner: str = ""
     """A path in the data directory that etcd's user does not own, or cannot read and write; else empty."""
     backup_inside: str = ""
     """The etcd directory that contains the backup directory, after resolving links; else empty."""
@@ -296,23 +296,23 @@ class Machine:
     """The remote location of the backup directory, such as `nas:/export/dir`; empty if it is local."""
     partial_copies: tuple[str, ...] = ()
     """What interrupted copies and sandbox runs have left in the backup directory."""
-    data_needed: tuple[str, ...] = ()
+    system_dirs_in_data: tuple[str, ...] = ()
     """The system directories that the data directory is or contains. If there are any, `data_used` is 0."""
-    wal_needed: tuple[str, ...] = ()
+    system_dirs_in_wal: tuple[str, ...] = ()
     """The same for a WAL directory outside the data directory."""
     wal_entries: tuple[str, ...] = ()
     """The names in a WAL directory outside the data directory."""
     data_aside: frozenset[str] = frozenset()
     """The recoveries whose moved-aside data is still in the data directory. `ID/log` stands for a separate WAL directory."""
-    etcd_of_host: bool = False
+    uses_host_binary: bool = False
     """`etcd_version` is that of the host's own etcd, because the image's could not be extracted."""
     bound: str = ""
     """A host directory that only etcd sees as its data directory, a space, and etcd's path for it."""
-    led_away: str = ""
+    dangling_link: str = ""
     """If there is no WAL: a dangling symlink on the path to it, and its target."""
-    near_by: tuple[str, ...] = ()
+    nearby_data: tuple[str, ...] = ()
     """If the WAL has at most one segment: nearby directories that contain etcd data."""
-    near_cut: bool = False
+    nearby_search_timed_out: bool = False
     """The search for `near_by` timed out, so there may be more."""
     has_database: bool = False
     """There is a database file, with or without a WAL."""
@@ -324,11 +324,9 @@ class Machine:
     @property
     def data_hidden(self) -> str:
         """Why the member's data may exist but cannot be seen; empty if it is visible or gone."""
-        if self.out_of_reach or not self.led_away:
+        if self.out_of_reach or not self.dangling_link:
             return self.out_of_reach
-        return (
-            f"A symlink points to a path without the member's data ({self.led_away}). A disk may not be mounted there"
-        )
+        return f"A symlink points to a path without the member's data ({self.dangling_link}). A disk may not be mounted there"
 
     @property
     def out_of_reach(self) -> str:
@@ -373,7 +371,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     if known is not None:
         tools = {"etcd": known.etcd_version, "etcdctl": known.etcdctl_version}
-        tools["etcd_from"] = "host" if known.etcd_of_host else ""
+        tools["etcd_from"] = "host" if known.uses_host_binary else ""
         values = tools | values
     try:
         return Machine(
@@ -387,28 +385,28 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             etcdctl_version=values["etcdctl"],
             data_free=int(values["data_free"]),
             data_used=int(values["data_used"] or 0),
-            data_there=values["data_there"] == "yes",
+            data_exists=values["data_there"] == "yes",
             data_entries=_split(values["data_entries"], "/"),
             data_has_wal=int(values["data_wal"] or 0) > 0,
             backup_free=int(values["backup_free"]),
             unwritable=_split(values["unwritable"], "//"),
-            kept_log=values.get("kept_log", ""),
-            ran_logs=tuple(values.get("ran_logs", "").split()),
+            saved_segment=values.get("kept_log", ""),
+            ran_after_commit=tuple(values.get("ran_logs", "").split()),
             missing=tuple(values.get("missing", "").split()),
             data_error=values["data_error"],
             unmounted=_split(values["unmounted"], "//"),
-            data_foreign=values["data_foreign"],
+            wrong_owner=values["data_foreign"],
             backup_inside=values.get("backup_inside", ""),
             backup_remote=values.get("backup_remote", ""),
             partial_copies=_split(values.get("half_copies", ""), "//"),
-            data_needed=_split(values.get("data_needed", ""), "//"),
-            wal_needed=_split(values.get("wal_needed", ""), "//"),
+            system_dirs_in_data=_split(values.get("data_needed", ""), "//"),
+            system_dirs_in_wal=_split(values.get("wal_needed", ""), "//"),
             wal_entries=_split(values.get("wal_entries", ""), "/"),
             data_aside=frozenset(_split(values.get("data_aside", ""), "//")),
-            etcd_of_host=values.get("etcd_from") == "host",
-            led_away=values.get("led_away", ""),
-            near_by=_split(values.get("near_by", ""), "//"),
-            near_cut=values.get("near_cut") == "yes",
+            uses_host_binary=values.get("etcd_from") == "host",
+            dangling_link=values.get("led_away", ""),
+            nearby_data=_split(values.get("near_by", ""), "//"),
+            nearby_search_timed_out=values.get("near_cut") == "yes",
             has_database=values.get("database") == "yes",
             mounted_within=_split(values.get("mounted_within", ""), "//"),
             is_master=values.get("master") == "yes",
@@ -422,6 +420,6 @@ def parse_versions(output: str, known: Machine) -> Machine:
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     try:
         of_host = values.get("etcd_from") == "host"
-        return replace(known, etcd_version=values["etcd"], etcdctl_version=values["etcdctl"], etcd_of_host=of_host)
+        return replace(known, etcd_version=values["etcd"], etcdctl_version=values["etcdctl"], uses_host_binary=of_host)
     except KeyError as error:
         raise ValueError(f"expected the versions of etcd and etcdctl, found {output[:300]!r} ({error!r})") from None

@@ -17,7 +17,7 @@ from requorum.facts.mounts import Volumes
 from requorum.parsing.tabs import without_tabs
 from requorum.parsing.yaml_errors import NO_YAML, locate_error
 
-KEPT = "/var/lib/requorum/etcd.yaml"
+SAVED_MANIFEST = "/var/lib/requorum/etcd.yaml"
 """Where a recovery saves the original manifest until the liveness probe is restored."""
 PROBE = "livenessProbe"
 
@@ -36,7 +36,7 @@ class Manifest:
     probed: bool
     """The container has a liveness probe."""
     image: str
-    of_cluster: bool = False
+    probes_cluster: bool = False
     """The probe checks the health of the whole cluster, not only of this member."""
     volumes: Volumes = ()
 
@@ -110,7 +110,7 @@ def parse(text: str, path: str) -> Manifest:
         command,
         PROBE in keys,
         image,
-        of_cluster="cluster-health" in probe_command,
+        probes_cluster="cluster-health" in probe_command,
         volumes=_volumes(root, container, path),
     )
 

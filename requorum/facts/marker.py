@@ -21,7 +21,7 @@ _SEPARATOR = "\n--- forced ---\n"
 BOTH_COMMAND = f"{COMMAND}; printf '\\n%s\\n' '{_SEPARATOR.strip()}'; {COMMAND.replace(PATH, FORCED_PATH)}"
 """Reads both markers. An empty file yields an empty line, so that it counts as damaged and not as absent."""
 
-WRITE_AGAIN = "Write the file again on that host. Its content is in the report of the run that wrote it."
+REWRITE_ADVICE = "Write the file again on that host. Its content is in the report of the run that wrote it."
 
 
 class DamagedMarkerError(ValueError):
@@ -35,7 +35,7 @@ class DamagedMarkerError(ValueError):
             )
         else:
             fallback = "If that report is lost, remove the file once no host that the forced start removed can return."
-        self.advice = f"{WRITE_AGAIN}\n{fallback}\nrm {path}"
+        self.advice = f"{REWRITE_ADVICE}\n{fallback}\nrm {path}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from requorum.etcd.config.env_file import PATH
 from requorum.facts import manifest
-from requorum.facts.manifest import KEPT, Manifest
+from requorum.facts.manifest import SAVED_MANIFEST, Manifest
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 
 _MAYBE_ETCD = r"""
@@ -54,7 +54,7 @@ static_pod() {{  # uses unit states: active, activating (starting or in back-off
   printf '%s\\n' LoadState=loaded "ActiveState=$active" "SubState=$sub" "UnitFileState=$boot" "FragmentPath=$at" \\
     DropInPaths= 'EnvironmentFiles={PATH} (ignore_errors=no)' "Manifest=$at" "Node=$node" "NodeBoot=$node_boot"
   echo "Text=$(base64 -w0 < $at)"
-  [ ! -f {KEPT} ] || echo "Kept=$(base64 -w0 < {KEPT})"
+  [ ! -f {SAVED_MANIFEST} ] || echo "Kept=$(base64 -w0 < {SAVED_MANIFEST})"
   for file in {MANIFEST} {PARKED} {ASIDE}; do
     [ "$file" = $at ] || [ ! -f "$file" ] || echo "Further=$file"
   done
@@ -73,16 +73,16 @@ class Pod:
     """The details of a static pod."""
 
     manifest: Manifest
-    kept: Manifest | None = None
+    original: Manifest | None = None
     """The original manifest, saved while a recovery has removed the liveness probe."""
-    probing: str = ""
+    etcdctl_version: str = ""
     """The version of the etcdctl that a `cluster-health` probe runs; empty if no container is running."""
 
 
 def parse(output: str) -> Pod:
     """Parse the output of `FUNCTION`. Raises ValueError, with file and line, if a manifest cannot be read."""
     values = dict(line.partition("=")[::2] for line in output.splitlines())
-    kept = manifest.parse(_decode(values["Kept"], KEPT), KEPT) if "Kept" in values else None
+    kept = manifest.parse(_decode(values["Kept"], SAVED_MANIFEST), SAVED_MANIFEST) if "Kept" in values else None
     path = values.get("Manifest", "")
     found = manifest.parse(_decode(values.get("Text", ""), path), path)
     return Pod(found, kept, values.get("Probing", ""))

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from requorum.facts import open_files
 from requorum.facts.open_files import ONLY_OPEN, OpenFile
-from requorum.facts.runtime import ASKED, PROXIES
+from requorum.facts.runtime import FIRST_ARGUMENT, PROXIES
 
 COMMAND = (
     f"""#: list the running etcd processes{ONLY_OPEN}"""
@@ -37,7 +37,7 @@ TRUE = ("1", "t", "T", "TRUE", "true", "True")
 
 
 IS_RUNNING = (
-    ASKED
+    FIRST_ARGUMENT
     + f"""
 etcd_lives() {{  # with $1: for at least that many seconds
   local comm name asked stat up
@@ -77,7 +77,7 @@ class Process:
         return f"etcd is running as process {self.pid}{f' of {self.unit}' if self.unit else ''}"
 
     @property
-    def told(self) -> bool:
+    def has_arguments(self) -> bool:
         """Whether its arguments could be read. The kernel shows neither them nor the environment during start and exit."""
         return bool(self.argv)
 

@@ -28,7 +28,7 @@ MASTER_CONFIG = "/etc/origin/master/master-config.yaml"
 """A host with this file and the manifest directory is an OpenShift master that runs etcd as a static pod."""
 TOOLS = "/var/lib/requorum/tools"
 """Where a recovery extracts an image's etcd and etcdctl, for use while no container is running."""
-OF_IMAGE = f"{TOOLS}/image"
+TOOLS_IMAGE = f"{TOOLS}/image"
 """Contains the name of the image that the tools were extracted from."""
 NO_TOOLS = f"{TOOLS}/none"
 """Exists if extraction failed and the host's own binaries are used. Contains the ID of the process that tried."""
@@ -58,7 +58,7 @@ find_runtime() {{  # sets kind and unit from files alone, without starting a pro
 
 PROXIES = "gateway|grpc-proxy"
 """Subcommands with which etcd only forwards connections. Such a process has no data and may run next to a member."""
-ASKED = """
+FIRST_ARGUMENT = """
 asked_for() {  # sets `asked` to the first argument of the process whose `comm` file is $1
   asked=
   { IFS= read -rd '' asked && IFS= read -rd '' asked; } 2>/dev/null < "${1%comm}cmdline"
@@ -66,7 +66,7 @@ asked_for() {  # sets `asked` to the first argument of the process whose `comm` 
 """
 """Shell: `asked_for /proc/PID/comm` sets `asked` to the first argument of that process."""
 
-TOOL = f"""{ASKED}
+TOOL = f"""{FIRST_ARGUMENT}
 beside_etcd() {{  # prints the path of program $1 in the root of a running etcd; with $2, only in a container
   local comm name asked folder
   for comm in /proc/[0-9]*/comm; do
@@ -96,7 +96,7 @@ ETCD = f"""
 of_image() {{ [ $kind != service ] || [[ $1 =~ (docker|podman)' 'run' ' ]]; }}  # after find_runtime; $1: ExecStart
 extracted_is_current() {{  # succeeds if the extracted etcd is from the currently configured image; $1: ExecStart
   local of at text=$1 separators=$'["\\',{{}}[:space:]]'
-  [ -x {TOOLS}/etcd ] && {{ read -r of < {OF_IMAGE}; }} 2>/dev/null || return 1
+  [ -x {TOOLS}/etcd ] && {{ read -r of < {TOOLS_IMAGE}; }} 2>/dev/null || return 1
   [ -n "$of" ] || return 0  # the image was unknown at extraction, so there is nothing to compare
   for at in {MANIFEST} {PARKED} {ASIDE}; do
     [ $kind != static-pod ] || [ ! -f $at ] || {{ text=$(sed -E 's/(^|[[:space:]])#.*//' $at); break; }}
@@ -154,11 +154,11 @@ class RuntimeFacts:
     kind: Kind = "service"
     unit: str = SERVICE
     """The systemd unit that runs etcd. For a static pod, the node service."""
-    beside: tuple[str, ...] = ()
+    other_units: tuple[str, ...] = ()
     """Other units that would run etcd and are active or enabled."""
     manifest: str = ""
     """The current path of the static pod's manifest."""
-    further: tuple[str, ...] = ()
+    other_manifests: tuple[str, ...] = ()
     """Which others of `MANIFEST`, `PARKED` and `ASIDE` also exist."""
     node: str = ""
     """The ActiveState of the node service."""
@@ -170,7 +170,7 @@ class RuntimeFacts:
     """The container's name in `docker run`."""
     image: str = ""
     """The image in `docker run`."""
-    astray: bool = False
+    manifest_missing: bool = False
     """This master should run etcd as a static pod, but the manifest is in none of the known places."""
 
     @property
@@ -190,7 +190,7 @@ class RuntimeFacts:
     @property
     def over_fence(self) -> bool:
         """Whether the manifest was recreated while a recovery had it parked, so that neither copy can be moved."""
-        return self.manifest == MANIFEST and PARKED in self.further
+        return self.manifest == MANIFEST and PARKED in self.other_manifests
 
     @property
     def short(self) -> str:

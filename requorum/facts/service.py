@@ -10,7 +10,7 @@ from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.facts import marker, mounts
 from requorum.facts import pod as pod_facts
 from requorum.facts.advisor import RuntimeAdvisor
-from requorum.facts.manifest import KEPT
+from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.mounts import Volumes
 from requorum.facts.pod import Pod
 from requorum.facts.process import IS_RUNNING
@@ -200,7 +200,7 @@ class Unit:
     @property
     def probe_removed(self) -> bool:
         """Whether a recovery has removed the liveness probe and not yet restored it."""
-        return self.pod is not None and self.pod.kept is not None
+        return self.pod is not None and self.pod.original is not None
 
     @property
     def overriding_flags(self) -> tuple[str, ...]:
@@ -224,8 +224,8 @@ class Unit:
             return replace(self, force_file=False)
         if path == self.runtime.fence:
             return replace(self, fence_file=False)
-        if path == KEPT and self.pod is not None:
-            return replace(self, pod=replace(self.pod, kept=None))
+        if path == SAVED_MANIFEST and self.pod is not None:
+            return replace(self, pod=replace(self.pod, original=None))
         return self
 
 
@@ -271,15 +271,15 @@ def _runtime(output: str) -> RuntimeFacts:
     return RuntimeFacts(
         kind="static-pod" if kind == "static-pod" else "container" if kind == "container" or image else "service",
         unit=unit,
-        beside=tuple(dict.fromkeys(_values_of(output, "Beside"))),  # printed once if active and once if enabled
+        other_units=tuple(dict.fromkeys(_values_of(output, "Beside"))),  # printed once if active and once if enabled
         manifest=(_values_of(output, "Manifest") or ("",))[0],
         node=(_values_of(output, "Node") or ("",))[0],
-        further=_values_of(output, "Further"),
+        other_manifests=_values_of(output, "Further"),
         node_at_boot="disabled" not in _values_of(output, "NodeBoot"),
         strays=pod_facts.strays(output),
         container=container,
         image=image,
-        astray="Astray=yes" in output.splitlines(),
+        manifest_missing="Astray=yes" in output.splitlines(),
     )
 
 

@@ -87,9 +87,9 @@ class V2:
 
     there: bool = False
     """The host has an etcdctl at the moment."""
-    speaks: bool = False
+    supports_v2: bool = False
     """That etcdctl supports the v2 API."""
-    backs_up: bool = False
+    supports_backup: bool = False
     """That etcdctl has the v2 `backup` command."""
     asked: bool = False
     """The member was running, so it was queried."""
@@ -144,7 +144,7 @@ def is_enabled(conf: EtcdConfig, unit: Unit, processes: tuple[Process, ...], ver
     if not release or release >= (3, 6):
         return False
     for process in processes:
-        if process.told:
+        if process.has_arguments:
             return _enabled(" ".join(process.argv), process.environ, release)
     return _enabled(unit.exec_start, conf.environment, release)
 
@@ -167,8 +167,8 @@ def parse(output: str) -> V2:
         found.setdefault(key, []).append(value.strip())
     return V2(
         there="there" in found,
-        speaks="cluster-health" in found.get("knows", []),
-        backs_up="backup" in found.get("knows", []),
+        supports_v2="cluster-health" in found.get("knows", []),
+        supports_backup="backup" in found.get("knows", []),
         asked="asked" in found,
         served="served" in found,
         members=tuple(_member(line) for line in found.get("member", []) if line),

@@ -22,7 +22,7 @@ from requorum.inventory.model import (
     Nodes,
     Runtime,
     Ssh,
-    owner_of,
+    match_host_name,
 )
 from requorum.inventory.problem import InventoryError, InventoryProblem
 from requorum.inventory.resolve import unresolvable
@@ -42,7 +42,7 @@ __all__ = [
     "Runtime",
     "Ssh",
     "load",
-    "owner_of",
+    "match_host_name",
     "unresolvable",
 ]
 

@@ -116,7 +116,7 @@ class Inventory:
     nodes: Nodes | None = None
 
     @property
-    def beside(self) -> tuple[MasterHost | NodeHost, ...]:
+    def client_hosts(self) -> tuple[MasterHost | NodeHost, ...]:
         """The client-only hosts, which run no etcd: masters first, then nodes."""
         members = set(self.host_names)
         separate = tuple(host for host in (self.masters.hosts if self.masters else ()) if host.name not in members)
@@ -125,7 +125,7 @@ class Inventory:
     @property
     def client_host_names(self) -> tuple[str, ...]:
         """The names of the client-only hosts."""
-        return tuple(host.name for host in self.beside)
+        return tuple(host.name for host in self.client_hosts)
 
     @property
     def all_names(self) -> tuple[str, ...]:
@@ -150,7 +150,7 @@ class Inventory:
         raise KeyError(f"no etcd host {name!r} in {self.path}; the etcd hosts are {', '.join(self.host_names)}")
 
 
-def owner_of(host_name: str, names: Sequence[str]) -> str:
+def match_host_name(host_name: str, names: Sequence[str]) -> str:
     """Return the one entry of `names` that matches `host_name`, with or without its domain, or "" if there is none."""
     if host_name in names:
         return host_name

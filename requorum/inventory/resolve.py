@@ -59,7 +59,7 @@ def unresolvable(
     lookups = _resolve_all(sorted({target.name for target in targets.values()}), deadline, resolver)
     problems: list[InventoryProblem] = []
     earlier: list[_Host] = []
-    for host in (*inventory.etcd.hosts, *inventory.beside):
+    for host in (*inventory.etcd.hosts, *inventory.client_hosts):
         target = targets.get(host.name)
         if target is None:
             continue
@@ -104,7 +104,7 @@ def _field(host: _Host) -> str:
 
 def _targets(inventory: Inventory) -> dict[str, _Target]:
     """Return what the control node must resolve for each host, leaving out the hosts behind a proxy."""
-    hosts = (*inventory.etcd.hosts, *inventory.beside)
+    hosts = (*inventory.etcd.hosts, *inventory.client_hosts)
     targets: dict[str, _Target] = {}
     try:
         config = read_config()

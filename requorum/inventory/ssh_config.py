@@ -44,7 +44,7 @@ class _Shell:
 paramiko.config.invoke = _Shell  # type: ignore[attr-defined]
 
 
-def own_name() -> str:
+def current_user() -> str:
     """Return the current user's name.
 
     A uid without a name (`docker run -u 1234`) is used as the name, by paramiko too.
@@ -125,7 +125,7 @@ def read_config(*first: str) -> paramiko.SSHConfig:
 
     Raises OSError, ValueError or paramiko.SSHException. `lookup` raises the same for an invalid value.
     """
-    own_name()
+    current_user()
     texts = list(first)
     for file in (USER_CONFIG.expanduser(), SYSTEM_CONFIG):
         if os.access(file, os.R_OK) and file.is_file():  # ssh also skips an unreadable file

@@ -35,7 +35,7 @@ class BackupPaths:
         """Return the copy of a member's data directory. It is named for the surveyed state, so newer data gets a new copy."""
         return self.directory / f"etcd-data-{_raft_position(facts)}{self.recovery}"
 
-    def log(self, facts: HostFacts) -> PurePosixPath:
+    def wal(self, facts: HostFacts) -> PurePosixPath:
         """Return the copy of a member's WAL: inside the data copy, or separate if the WAL is outside the data directory."""
         if facts.conf.own_wal_dir:
             return self.directory / f"etcd-wal-{_raft_position(facts)}{self.recovery}"
@@ -50,7 +50,7 @@ class BackupPaths:
         return self.directory / f"etcd-v2-{_wal_position(facts)}{self.recovery}"
 
     @property
-    def scratch(self) -> PurePosixPath:
+    def sandbox(self) -> PurePosixPath:
         """The temporary directory in which a sandbox etcd runs. It is here because this disk's free space is checked."""
         return self.directory / f"etcd-scratch-{self.recovery}"
 
@@ -110,7 +110,7 @@ def back_up_data(facts: HostFacts, paths: BackupPaths) -> list[Change]:
         return []
     copies = [("data", facts.conf.data_dir, paths.data(facts))]
     if facts.conf.own_wal_dir:
-        copies.append(("wal", facts.conf.own_wal_dir, paths.log(facts)))
+        copies.append(("wal", facts.conf.own_wal_dir, paths.wal(facts)))
     changes: list[Change] = []
     for label, source, copy in copies:
         changes += [CopyTree(facts.name, source, str(copy)), *_fetch(facts, copy, label, paths)]
@@ -143,18 +143,18 @@ def back_up_v2(facts: HostFacts, paths: BackupPaths, *, running: bool) -> list[C
     if not facts.enables_v2 or not facts.has_data:
         return []
     data_dir, wal_dir = facts.conf.data_dir, facts.conf.wal_dir
-    source, wal = (data_dir, wal_dir) if running else (str(paths.data(facts)), str(paths.log(facts)))
+    source, wal = (data_dir, wal_dir) if running else (str(paths.data(facts)), str(paths.wal(facts)))
     backup = BackUpV2(
         facts.name,
         source,
         "" if wal_dir == f"{data_dir}/member/wal" else wal,
         data_dir,
         str(paths.v2(facts)),
-        str(paths.scratch),
+        str(paths.sandbox),
         facts.machine.etcd_version,
         running=running,
         serves=facts.v2.served,
-        by_etcdctl=facts.v2.backs_up,
+        by_etcdctl=facts.v2.supports_backup,
         loading=seconds_to_load(facts),
         database=str(paths.snapshot("before", facts) / "snapshot.db") if running else "",
     )

@@ -62,7 +62,7 @@ def commit_wal(
     if data.error or data.log is None:
         raise MissingFactError(facts.name, "a readable WAL and database", data.error)
     log, conf = data.log, facts.conf
-    commit = data.end_of_tail if whole else data.settled
+    commit = data.last_keepable_index if whole else data.last_committed
     if commit <= log.commit:
         return []
     # A forced start appends its entries in the hard state's term. That term is too old if a power loss tore off the hard
@@ -77,7 +77,7 @@ def commit_wal(
     if not whole:
         return changes
     prediction = proof.prediction if proof else None
-    scratch, version = str(paths.scratch), facts.machine.etcd_version
+    scratch, version = str(paths.sandbox), facts.machine.etcd_version
     load = seconds_to_load(facts)
     return [VerifyOnCopy(facts.name, conf.data_dir, conf.wal_dir, append, scratch, version, prediction, load), *changes]
 
@@ -212,7 +212,7 @@ def restore_wal(facts: HostFacts) -> list[Change]:
 
 def restore_wal_for_rejoin(facts: HostFacts) -> list[Change]:
     """Undo `commit_wal` for a member that rejoins its old peers, provided that etcd has not run on the committed WAL."""
-    return restore_wal(facts) if facts.machine.kept_log else []
+    return restore_wal(facts) if facts.machine.saved_segment else []
 
 
 def replaced_wal_directory(facts: HostFacts) -> str:

@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.changes import AddMember, Change, PromoteMember, RemoveMember, UpdatePeerUrls
-from requorum.diagnosis.preflight import LEARNERS_FORCED
+from requorum.diagnosis.preflight import FIRST_FORCEABLE_WITH_LEARNER
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import numbers_of
 from requorum.parsing.urls import THIS_MACHINE, host_of
 
 
-def has_learners(through: HostFacts, members: Iterable[HostFacts], since: tuple[int, ...] = LEARNERS_FORCED) -> bool:
+def has_learners(
+    through: HostFacts, members: Iterable[HostFacts], since: tuple[int, ...] = FIRST_FORCEABLE_WITH_LEARNER
+) -> bool:
     """Return whether learners can be used: etcdctl and every member's etcd must be at least version `since`.
 
     An older etcd that is asked to add a learner silently adds a voter. One that replicates the addition of a learner panics,

@@ -53,7 +53,7 @@ def assignments(text: str, path: str) -> tuple[Assignment, ...]:
     return tuple(found)
 
 
-def refuse_unlike_shell(text: str, path: str) -> None:
+def require_shell_compatible(text: str, path: str) -> None:
     """Raise EnvFileError for a line that a shell would read differently from systemd."""
     for number, line in enumerate(text.split("\n"), start=1):
         if line.lstrip()[:1] in ("", "#"):

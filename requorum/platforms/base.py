@@ -58,16 +58,20 @@ class ClientFixture(ABC, Generic[State]):
         return self._set_endpoints(self.facts(client), self.listed(), restart=False)
 
     @property
-    def places(self) -> HostAddresses:
+    def addresses(self) -> HostAddresses:
         """The names and addresses of the etcd hosts."""
         return host_addresses(self._run.inventory, self._run.survey)
 
     @property
-    def all_places(self) -> HostAddresses:
+    def all_addresses(self) -> HostAddresses:
         """The names and addresses of all hosts, including client-only hosts."""
-        reached = [facts for facts in self._run.beside.values() if isinstance(facts, ClientHostFacts)]
+        reached = [facts for facts in self._run.client_hosts.values() if isinstance(facts, ClientHostFacts)]
         reported = {address: facts.name for facts in reached for address in facts.machine.addresses}
-        return {**self.places, **reported, **{host.address.lower(): host.name for host in self._run.inventory.beside}}
+        return {
+            **self.addresses,
+            **reported,
+            **{host.address.lower(): host.name for host in self._run.inventory.client_hosts},
+        }
 
     @property
     def urls(self) -> dict[str, str]:
@@ -81,7 +85,7 @@ class ClientFixture(ABC, Generic[State]):
 
     def listed(self) -> tuple[str, ...]:
         """Return the hosts in the survivor's current member list, which is simulated under `--plan`."""
-        hosts = hosts_of(self._cluster.survivor.read_facts("members").members, self.places)
+        hosts = hosts_of(self._cluster.survivor.read_facts("members").members, self.addresses)
         return tuple(name for name in self._run.inventory.host_names if name in hosts)
 
     def surveyed(self, name: str) -> State:
@@ -92,18 +96,18 @@ class ClientFixture(ABC, Generic[State]):
         """Read the client's current state on a host. Raises MissingFactError."""
         return self._state(client.read_facts(self.fact))
 
-    def named(self, client: ClientHost) -> set[str]:
+    def endpoint_hosts(self, client: ClientHost) -> set[str]:
         """Return the etcd hosts that a client lists now. An endpoint of no known host is returned as its URL."""
-        return {host_of_url(url, client.name, self.places) or url for url in self.now(client).config.urls}
+        return {host_of_url(url, client.name, self.addresses) or url for url in self.now(client).config.urls}
 
     def disagreements(self, client: ClientHost) -> list[Problem]:
         """Return how a client's current endpoints differ from the member list."""
-        return disagreements(client.name, self.now(client), frozenset(self.listed()), self.places)
+        return disagreements(client.name, self.now(client), frozenset(self.listed()), self.addresses)
 
     def unserved(self, client: ClientHost | str) -> list[Problem]:
         """Return the endpoints of a client whose scheme or port their member does not serve."""
         name = client if isinstance(client, str) else client.name
-        return unserved_urls(name, self.surveyed(name), self._cluster.reached, self.places)
+        return unserved_urls(name, self.surveyed(name), self._cluster.reached, self.addresses)
 
     def remove_original(self, client: ClientHost, *, complete: bool) -> list[Change]:
         """Return the change that removes the saved original, provided that the cluster is at full membership."""

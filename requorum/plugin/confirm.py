@@ -36,7 +36,7 @@ class NotConfirmedError(Exception):
         """How to confirm."""
 
 
-def asked(run: Run) -> str:
+def confirmation_text(run: Run) -> str:
     """Return the text that the operator confirms: what will happen and what may be lost."""
     return _render([*_consequences(run), *_broken_locks(run)])
 
@@ -95,7 +95,11 @@ def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
         "No SSH",
         "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
     )
-    yield from _about(run.unseen, "No SSH", "A later run will update the etcd endpoints there once the host is back.")
+    yield from _about(
+        run.unreachable_client_hosts,
+        "No SSH",
+        "A later run will update the etcd endpoints there once the host is back.",
+    )
     removed = [member.name or member.hex_id for member in diagnosis.removals]
     yield from _about(removed, "Remove", "These entries will be removed from the member list.")
 
@@ -184,7 +188,7 @@ def confirm(run: Run, config: pytest.Config, write: Write) -> None:
         NotConfirmedError: the operator typed something else, or there is no terminal.
     """
     cluster = run.inventory.cluster
-    write(f"\n{asked(run)}", "")
+    write(f"\n{confirmation_text(run)}", "")
     if not run.inventory.confirm or config.option.confirm == cluster:
         how = f"--confirm {cluster}" if run.inventory.confirm else "`confirm: false` in the inventory"
         write(f"\nConfirmed by {how}.", "")
@@ -219,7 +223,7 @@ def resurvey_if_stale(run: Run, breaking: str) -> None:
         NotConfirmedError: the run would now do something other than what was confirmed.
         RemoteError: the survey failed.
     """
-    is_fresh = time.monotonic() - run.looked <= FRESH_SECONDS
+    is_fresh = time.monotonic() - run.surveyed_at <= FRESH_SECONDS
     if is_fresh and not any(facts.lock.run for facts in run.all_reached.values()):
         return
     confirmed, recovery = _consequences(run), run.recovery

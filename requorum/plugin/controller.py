@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import pytest
 
-from requorum.audit.journal import MAKE_ROOM, JournalError
+from requorum.audit.journal import JOURNAL_REMEDY, JournalError
 from requorum.audit.records import Mode, StepOutcome
 from requorum.audit.text import visible
 from requorum.diagnosis.verdict import Diagnosis
@@ -25,7 +25,7 @@ from requorum.plugin import barriers, last_block, options, signals
 from requorum.plugin.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
 from requorum.plugin.failure import failure_block
 from requorum.plugin.layout import labelled, sentence
-from requorum.plugin.other_runs import refuse_beside_another
+from requorum.plugin.other_runs import refuse_if_locked
 from requorum.plugin.outcome import RERUN, UNCHANGED, end_of, has_begun, outcome, tally
 from requorum.plugin.runner import StepRunner, failure_of, step_id
 from requorum.plugin.screen import Screen
@@ -95,7 +95,7 @@ class Controller(StepRunner):
         except (NotConfirmedError, LockedError) as error:
             self._refuse(session, str(error), error.advice)
         except JournalError as error:
-            self._refuse(session, str(error), MAKE_ROOM)
+            self._refuse(session, str(error), JOURNAL_REMEDY)
         self._write("")
         option = self._config.option
         if not option.collectonly:  # otherwise no step runs, and the journal would be deleted while it is followed
@@ -133,7 +133,7 @@ class Controller(StepRunner):
             for holder, hosts in run.holders().items():
                 self._write(labelled("locked", f"{', '.join(hosts)}: {holder}"))
         elif run.acts or breaking or self.mode == "abort":  # a run that has only just started has no marker yet
-            refuse_beside_another(run, breaking)
+            refuse_if_locked(run, breaking)
             if breaking and not run.locked_by(breaking):
                 unlocked = f"No reachable host is locked, by run {breaking} or any other."
                 self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")

@@ -12,7 +12,7 @@ from requorum.audit.journal import JournalError
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts import disk
-from requorum.remote import THIS_NODE, RemoteError
+from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 
 STATE_PATHS = ("/run", "/var/lib")
 """Where a recovery keeps its own files on every host."""
@@ -38,11 +38,11 @@ def find(run: Run, host: str, error_text: str) -> FullDisks:
         results = pool.map(lambda name: _full_paths(run, name, paths[name]), paths)
         full = {name: result for name, result in zip(paths, results, strict=True) if result}
     if _is_full_locally(run):
-        full[THIS_NODE] = [str(run.folder)]
+        full[CONTROL_NODE_LABEL] = [str(run.folder)]
     if full:
         lines = [f"The disk for {', '.join(result)} on {name} is full." for name, result in full.items()]
         return FullDisks("\n".join(lines), _advice(full))
-    if any(message in error_text for message in disk.SAID):
+    if any(message in error_text for message in disk.FULL_DISK_ERRORS):
         return FullDisks(f"A disk on {host} was full.", _advice([host]))
     return FullDisks()
 

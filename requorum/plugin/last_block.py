@@ -25,7 +25,7 @@ def blocking_problems(run: Run) -> tuple[Problem, ...]:
     """Return the problems that keep this run from acting."""
     if run.mode == "abort":
         return run.rollback_plan.problems
-    return () if run.diagnosis is None or run.diagnosis.path else run.diagnosis.problems
+    return () if run.diagnosis is None or run.diagnosis.may_continue else run.diagnosis.problems
 
 
 def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
@@ -33,7 +33,7 @@ def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
     advice: Sequence[str] = ()
     if run.mode == "abort":
         advice = run.rollback_plan.advice
-    elif run.diagnosis is not None and not run.diagnosis.path:
+    elif run.diagnosis is not None and not run.diagnosis.may_continue:
         advice = run.diagnosis.advice
     problems = [f"[{p.code}] {p.headline}" for p in blocking_problems(run) if not is_shown(p.headline)]
     advice = [message for message in unique(advice) if not is_shown(message)]

@@ -7,7 +7,7 @@ from requorum.engine.run import Run
 from requorum.remote import lock as hostlock
 
 
-def refuse_beside_another(run: Run, breaking: str) -> None:
+def refuse_if_locked(run: Run, breaking: str) -> None:
     """Raise LockedError if another run holds a host's lock or is applying a change there.
 
     Args:

@@ -138,7 +138,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
     healthy = final.members if final is not None and _is_serving(final) else ()
     missing: tuple[str, ...] = ()
     if final is not None:
-        missing = (*(name for name in run.inventory.host_names if name not in healthy), *final.strangers)
+        missing = (*(name for name in run.inventory.host_names if name not in healthy), *final.unknown_members)
     count = [f"{len(healthy)} of {len(healthy) + len(missing)} members are healthy."] if healthy else []
     awaits: list[str] = []
     if refused:
@@ -236,7 +236,7 @@ def _unfenced_warning(run: Run, final: Diagnosis) -> list[str]:
     late = [name for name in final.unfenced if name not in run.reached]
     if not late or run.mode != "recovery":
         return []
-    advice = ["Run the same command again at once. It starts by fencing."] if final.path else final.advice
+    advice = ["Run the same command again at once. It starts by fencing."] if final.may_continue else final.advice
     return [f"Back with old data and NOT FENCED: {_short_names(late, run)}.", *advice]
 
 
@@ -253,7 +253,7 @@ def _awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list[str]:
     rejoin = run.inventory.etcd.rejoin
     excluded = [name for name in missing if rejoin is not None and name not in rejoin]
     lines, away = [], []
-    for name in (*(name for name in missing if name not in excluded), *run.unseen):
+    for name in (*(name for name in missing if name not in excluded), *run.unreachable_client_hosts):
         host = run.all_hosts.get(name)
         if isinstance(host, UnreachableHost) and host.alive:
             who = f"The jump host of {_short_names([name], run)}" if host.jump else _short_names([name], run)

@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 from types import TracebackType
 from typing import TypeVar
 
-from requorum.audit.journal import MAKE_ROOM, JournalError
+from requorum.audit.journal import JOURNAL_REMEDY, JournalError
 from requorum.audit.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
 from requorum.changes.backup import sha256_of
 from requorum.changes.executor import ChangeStoppedError, Executor
@@ -25,7 +25,7 @@ from requorum.plugin.assertions import ProblemsFoundError, assertion_message
 from requorum.plugin.failure import Effect, Failure, StepFailedError
 from requorum.plugin.layout import sentence, unique
 from requorum.problems import Problem
-from requorum.remote import THIS_NODE, RemoteError
+from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 
 Function = TypeVar("Function", bound=Callable[..., None])
 Rollback = Callable[[Executor], str]
@@ -164,7 +164,7 @@ def journal_failure(error: JournalError, context: StepContext) -> Failure:
     """Return the failure for an unwritable journal. It stops a step at any point: no change is made unrecorded."""
     effect: Effect = "state unknown" if context.action_began else "nothing changed"
     phase = context.phase or "precondition"
-    failure = Failure(phase, effect, THIS_NODE, "the journal is writable", (str(error),), (MAKE_ROOM,))
+    failure = Failure(phase, effect, CONTROL_NODE_LABEL, "the journal is writable", (str(error),), (JOURNAL_REMEDY,))
     return _with_full_disks(failure, context.run)
 
 
@@ -254,7 +254,7 @@ class _Phase:
     def _failure(self, error: BaseException, effect: Effect) -> Failure:
         """Turn an expected error into a failure."""
         context = current_step()
-        host = context.host if context.host != CONTROL_NODE else THIS_NODE
+        host = context.host if context.host != CONTROL_NODE else CONTROL_NODE_LABEL
         advice = (self.otherwise or self.default_advice,)
         if isinstance(error, RemoteError):
             return Failure(self.phase, effect, error.host, error.expected, (error.found,), (error.advice,))

@@ -91,7 +91,7 @@ def describe_abort(run: Run) -> str:
         heading = "No reachable host has a recovery marker."
     else:
         heading = "No host has a recovery marker."
-    return labelled("abort", heading, *(() if plan.problems else plan.words))
+    return labelled("abort", heading, *(() if plan.problems else plan.actions))
 
 
 def members_table(run: Run) -> str:

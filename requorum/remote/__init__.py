@@ -14,11 +14,11 @@ from requorum.remote.errors import (
 from requorum.remote.local import LocalRunner
 from requorum.remote.redact import redact
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_file
-from requorum.remote.temp_dir import THIS_NODE, LocalDiskFullError, temp_directory
+from requorum.remote.temp_dir import CONTROL_NODE_LABEL, LocalDiskFullError, temp_directory
 from requorum.remote.testinfra import Backend, testinfra_host
 
 __all__ = [
-    "THIS_NODE",
+    "CONTROL_NODE_LABEL",
     "Backend",
     "ChangedHostKeyError",
     "CommandEnded",

@@ -11,7 +11,7 @@ from typing import Protocol
 import paramiko
 
 from requorum.inventory.model import Ssh
-from requorum.inventory.ssh_config import SYSTEM_CONFIG, USER_CONFIG, own_name, read_config
+from requorum.inventory.ssh_config import SYSTEM_CONFIG, USER_CONFIG, current_user, read_config
 from requorum.remote.errors import RemoteError
 from requorum.remote.known_hosts import DEFAULT_FILES
 
@@ -120,7 +120,7 @@ def _jump(config: paramiko.SSHConfig, jump: str, depth: int) -> tuple[Endpoint, 
         host=name,
         address=address,
         port=port or settings.port() or 22,
-        user=user or settings.get("user") or own_name(),
+        user=user or settings.get("user") or current_user(),
         names=tuple(filter(None, dict.fromkeys((settings.get("hostkeyalias"), name, address)))),
         known_hosts=settings.known_hosts(),
         identities=settings.identities(),

@@ -12,7 +12,7 @@ from shutil import rmtree
 
 from requorum.remote.errors import RemoteError
 
-THIS_NODE = "the control node"
+CONTROL_NODE_LABEL = "the control node"
 # The host name is included because a lock on a directory of a network file system is visible only on this machine.
 _PREFIX = f"requorum-{os.uname().nodename}-read-"
 
@@ -32,7 +32,7 @@ def temp_directory() -> Iterator[Path]:
             yield Path(directory)
     except OSError as error:
         raise LocalDiskFullError(
-            THIS_NODE,
+            CONTROL_NODE_LABEL,
             expected=f"free space in {parent} for data fetched from the hosts",
             found=error.strerror or str(error),
             advice=f"Free space in {parent}, or set TMPDIR to a directory on a larger disk. Then repeat the command.",

@@ -29,7 +29,7 @@ class Container(UnitRuntime):
 
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         """Start the unit and poll etcd until it serves, because systemd only sees the Docker client."""
-        return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, asked=True)]
+        return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, poll=True)]
 
     def force(self, facts: HostFacts) -> list[Change]:
         """Set the variable in the configuration file, as the unit's flags and environment would only reach Docker.

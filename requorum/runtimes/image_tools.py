@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from requorum.changes.base import Change, quote
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import BIN_DIRECTORIES, MANIFEST, NO_TOOLS, OF_IMAGE, TOOL, TOOLS
+from requorum.facts.runtime import BIN_DIRECTORIES, MANIFEST, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
 
 _NAMES = ("etcd", "etcdctl")
 _CONTAINER = "requorum-tools"
@@ -32,7 +32,7 @@ class ExtractTools(Change):
 
     def test(self) -> str:
         extracted = " && ".join(f"[ -x {TOOLS}/{name} ]" for name in _NAMES)
-        return f"""{{ {extracted} && [ "$(cat {OF_IMAGE} 2>/dev/null)" = {quote(self.image)} ]; }} ||
+        return f"""{{ {extracted} && [ "$(cat {TOOLS_IMAGE} 2>/dev/null)" = {quote(self.image)} ]; }} ||
   [ "$(cat {NO_TOOLS} 2>/dev/null)" = $$ ]  # a later run tries again"""
 
     def act(self) -> str:
@@ -48,7 +48,7 @@ for name in {names}; do
   exit 1
 done"""
         return f"""{TOOL}
-mkdir -p -m 0755 {TOOLS} && rm -f {OF_IMAGE} {NO_TOOLS} || return 1
+mkdir -p -m 0755 {TOOLS} && rm -f {TOOLS_IMAGE} {NO_TOOLS} || return 1
 copy_from_running() {{  # copies from the running etcd's root
   local name from
   for name in {names}; do
@@ -76,7 +76,7 @@ output=$({TOOLS}/etcd --version 2>&1 && ETCDCTL_API=3 {TOOLS}/etcdctl version 2>
   [[ $output != *'Permission denied'* ]] ||
     output+=". If the file system is mounted noexec, run: mount -o remount,exec $(stat -c %m {TOOLS})"
   use_host_binaries "The image's etcd and etcdctl do not run on this host: $output"; return; }}
-echo {quote(self.image)} > {OF_IMAGE}.part && sync {OF_IMAGE}.part && mv -fT {OF_IMAGE}.part {OF_IMAGE}"""
+echo {quote(self.image)} > {TOOLS_IMAGE}.part && sync {TOOLS_IMAGE}.part && mv -fT {TOOLS_IMAGE}.part {TOOLS_IMAGE}"""
 
     @property
     def seconds(self) -> float:

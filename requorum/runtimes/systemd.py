@@ -36,7 +36,7 @@ class Systemd(UnitRuntime):
         later refuse to start if both a flag and its variable are set.
         """
         lines = ["ETCD_FORCE_NEW_CLUSTER=true"]
-        if not any(facts.flagged(flag) for flag in _TIMER_FLAGS):
+        if not any(facts.has_flag(flag) for flag in _TIMER_FLAGS):
             lines += ["ETCD_HEARTBEAT_INTERVAL=20", "ETCD_ELECTION_TIMEOUT=100"]
         environment = "\n".join(lines) + "\n"
         # This text is compared with the file on the host, which an earlier release may have written: do not reword it.
@@ -66,7 +66,7 @@ class Systemd(UnitRuntime):
 
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         unit = facts.unit
-        if unit.runtime.astray:  # without its manifest, a static pod is detected as a service
+        if unit.runtime.manifest_missing:  # without its manifest, a static pod is detected as a service
             return [manifest_missing(facts)]
         problems = [*check_unit_loaded(facts), *_check_not_containerized(facts)]
         if facts.conf.path not in unit.environment_files and not unit.masked:

@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
 from requorum.changes import Change, EnableEtcd, ReloadUnits, RemoveFile, RunEtcd, StopEtcd, WriteFile
-from requorum.diagnosis.start_failures import start_command, stop_advice, stray_processes
+from requorum.diagnosis.start_failures import start_command, stop_command, stray_processes
 from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.advisor import ManualStep
@@ -74,7 +74,9 @@ class UnitRuntime(ABC):
 
     def boot_problems(self, facts: HostFacts) -> list[Problem]:
         unit, short = facts.unit, facts.unit.runtime.short
-        if unit.file_state not in NOT_AT_BOOT or unit.runtime.astray:  # the verdict reports a missing manifest
+        if (
+            unit.file_state not in NOT_AT_BOOT or unit.runtime.manifest_missing
+        ):  # the verdict reports a missing manifest
             return []
         unmask = f"systemctl unmask {short} && " if unit.file_state.startswith("masked") else ""
         remedy = f"Run:\n  {unmask}systemctl enable {short}"
@@ -116,7 +118,7 @@ class UnitRuntime(ABC):
             command = f"systemctl disable --now {short}"
         elif unit.fragment.startswith("/etc/systemd/system/"):  # masking a unit there fails with "File exists"
             command = f"systemctl stop {short} && mv {unit.fragment} /root/ && systemctl daemon-reload"
-        return " && ".join((command, *map(stop_advice, stray_processes(facts))))
+        return " && ".join((command, *map(stop_command, stray_processes(facts))))
 
     def log_command(self, facts: HostFacts) -> str:
         return f"journalctl -u {facts.unit.runtime.short}"

@@ -18,7 +18,7 @@ from requorum.inventory import load
 from requorum.plugin import full_disks, postcondition, precondition
 from requorum.plugin.failure import StepFailedError
 from requorum.plugin.step import StepContext, journal_failure, set_current_step
-from requorum.remote import THIS_NODE, temp_directory
+from requorum.remote import CONTROL_NODE_LABEL, temp_directory
 
 
 @dataclass
@@ -69,7 +69,7 @@ def test_disks_with_free_space_are_not_mentioned(run: Run, monkeypatch: pytest.M
 def test_the_disk_of_the_reports_is_checked_too(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(full_disks, "_paths", lambda run: {})
     monkeypatch.setattr(disk, "is_full", lambda *numbers: True)
-    assert full_disks.find(run, "a", "x").found == f"The disk for {run.folder} on {THIS_NODE} is full."
+    assert full_disks.find(run, "a", "x").found == f"The disk for {run.folder} on {CONTROL_NODE_LABEL} is full."
 
 
 def test_a_failed_phase_shows_and_journals_the_full_disk(run: Run) -> None:
@@ -99,8 +99,8 @@ def test_a_full_temporary_directory_is_blamed_on_the_control_node(run: Run, monk
     finally:
         set_current_step(None)
     assert (failed.value.failure.host, failed.value.failure.found.splitlines()[1:]) == (
-        THIS_NODE,
-        [f"A disk on {THIS_NODE} was full."],
+        CONTROL_NODE_LABEL,
+        [f"A disk on {CONTROL_NODE_LABEL} was full."],
     )
     assert "TMPDIR" in failed.value.failure.advice
     assert "tail" not in failed.value.failure.advice

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from lab import Lab
 from tests.rehearsal.hazards import firewall, put
-from tests.rehearsal.meetings import mend_firewall
+from tests.rehearsal.meetings import remove_firewall
 
 JOINER = "etcd-1"
 DATA = "/var/lib/etcd"
@@ -36,13 +36,13 @@ class Cause:
     """Whether etcd gets far enough to create its database."""
 
 
-def spoil(lab: Lab) -> None:
+def break_binary(lab: Lab) -> None:
     """Replace the joiner's etcd with a script that reports its version but does not start."""
     lab.run(JOINER, "systemctl stop etcd; cp -a /usr/bin/etcd /usr/bin/etcd.good; rm /usr/bin/etcd")
     put(lab, JOINER, "/usr/bin/etcd", BAD_BINARY, mode="0755")
 
 
-def mend(lab: Lab) -> None:
+def restore_etcd_binary(lab: Lab) -> None:
     """Restore the joiner's etcd binary."""
     lab.run(JOINER, "mv /usr/bin/etcd.good /usr/bin/etcd")
 
@@ -74,8 +74,8 @@ def _stop_killing(lab: Lab) -> None:
 
 
 CAUSES = {
-    "bad binary": Cause(spoil, mend, says=("etcd: cannot start",)),
+    "bad binary": Cause(break_binary, restore_etcd_binary, says=("etcd: cannot start",)),
     "no room on its disk": Cause(_fill, _free_space, _small_disk, says=("no space left on device",)),
-    "the network is cut": Cause(_cut_off, lambda lab: mend_firewall(lab, JOINER), data=True),
+    "the network is cut": Cause(_cut_off, lambda lab: remove_firewall(lab, JOINER), data=True),
 }
 EACH_START_KILLED = Cause(_kill_starts, _stop_killing, data=True)

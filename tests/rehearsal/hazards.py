@@ -20,7 +20,7 @@ from lab import Lab, checksums, machine, network, shell, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
-from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, left_behind, run, state, written
+from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, state, written
 
 LOST = ["etcd-1", "etcd-2"]
 """The hosts that are lost in a three-member cluster. etcd-0 survives."""
@@ -68,7 +68,7 @@ def refused(
     done = run(lab, inventory=inventory)
     changes = checksums.changes(before, lab.checksums())
     assert [line for line in changes if not any(f".com: {name}" in line for name in by_itself)] == []
-    assert_told(done, exit=6, outcome="refused", verdict=verdict, says=[*says, CHANGED_NOTHING])
+    assert_outcome(done, exit=6, outcome="refused", verdict=verdict, says=[*says, CHANGED_NOTHING])
     assert done.summary["changes_made"] == 0
     assert_says_where_and_what_next(lab, done, of_all=of_all)
     return done
@@ -84,12 +84,12 @@ def assert_says_where_and_what_next(lab: Lab, done: Done, *, of_all: bool = Fals
         assert of_all or any(host.name in reason for host in lab.machines), f"no host is named:\n{reason}"
 
 
-def may_go_on(lab: Lab, says: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
+def assert_preconditions_pass(lab: Lab, says: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
     """Assert that `--preconditions` reports lost quorum, passes, prints the phrases in `says` and changes nothing."""
     before = lab.checksums()
     done = run(lab, "--preconditions", inventory=inventory)
     assert checksums.changes(before, lab.checksums()) == []
-    assert_told(done, exit=0, outcome="preconditions", verdict="lost", says=[*says, CHANGED_NOTHING])
+    assert_outcome(done, exit=0, outcome="preconditions", verdict="lost", says=[*says, CHANGED_NOTHING])
     return done
 
 
@@ -97,8 +97,8 @@ def recovers(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventor
     """Assert that a run recovers from lost quorum and prints `says`, with every member back and no write lost."""
     done, members = run(lab, inventory=inventory), len(lab.hosts)
     says = [*says, f"{members} of {members} members are healthy"]
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     return done
 
@@ -108,7 +108,7 @@ def healthy(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> 
     before = lab.checksums()
     done = run(lab, inventory=inventory)
     assert checksums.changes(before, lab.checksums()) == []
-    assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=says)
+    assert_outcome(done, exit=0, outcome="healthy", verdict="healthy", says=says)
     return done
 
 
@@ -133,7 +133,7 @@ def assert_never_forced(done: Done) -> None:
     assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
 
 
-def holding(lab: Lab, name: str, then: Callable[[], None]) -> list[Write]:
+def with_saved_writes(lab: Lab, name: str, then: Callable[[], None]) -> list[Write]:
     """Write 200 acknowledged keys, call `then`, and save the result as the state `name`. Return the writes."""
 
     def make() -> list[Write]:
@@ -144,9 +144,9 @@ def holding(lab: Lab, name: str, then: Callable[[], None]) -> list[Write]:
     return state(lab, f"hazard-{name}", make)
 
 
-def whole(lab: Lab) -> list[Write]:
+def healthy_with_writes(lab: Lab) -> list[Write]:
     """Bring up a healthy cluster with 200 keys, and return the writes."""
-    return holding(lab, "whole", lambda: None)
+    return with_saved_writes(lab, "whole", lambda: None)
 
 
 def edited(lab: Lab, to: Path, *changes: tuple[str, str]) -> Path:
@@ -159,7 +159,7 @@ def edited(lab: Lab, to: Path, *changes: tuple[str, str]) -> Path:
     return to
 
 
-def naming_survivor(lab: Lab, to: Path, survivor: str, more: str = "") -> Path:
+def inventory_with_survivor(lab: Lab, to: Path, survivor: str, more: str = "") -> Path:
     """Write a copy of the lab's inventory that sets the survivor and adds the lines in `more`. Return its path."""
     return edited(lab, to, ("  survivor: auto\n", f"  survivor: {lab.host(survivor).name}\n{more}"))
 
@@ -191,7 +191,7 @@ def empty(lab: Lab, hosts: Sequence[str | Host]) -> None:
     in_parallel(lambda host: lab.run(host, f"find {data} -mindepth 1 -delete"), hosts)
 
 
-def found_a_cluster(lab: Lab, hosts: Sequence[str | Host]) -> None:
+def bootstrap_cluster(lab: Lab, hosts: Sequence[str | Host]) -> None:
     """Stop etcd everywhere, then empty these hosts and let them bootstrap a new cluster with the old IDs."""
     stop(lab, lab.hosts)
     empty(lab, hosts)
@@ -199,7 +199,7 @@ def found_a_cluster(lab: Lab, hosts: Sequence[str | Host]) -> None:
     lab.wait_healthy([lab.host(one) for one in hosts])
 
 
-def stale_runs(lab: Lab) -> list[Write]:
+def stale_member_running(lab: Lab) -> list[Write]:
     """Leave etcd-0 stopped with the newest data, etcd-4 running with older data, and the other three emptied.
 
     Return every write. The last `LATER` of them are the ones that etcd-4 lacks.
@@ -282,7 +282,7 @@ def _filter(lab: Lab, host: str, chains: Iterable[str]) -> None:
     shell.run(["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", table])
 
 
-def certified(
+def reissue_certificates(
     lab: Lab,
     host: str,
     kinds: Sequence[str] = ("server", "peer"),

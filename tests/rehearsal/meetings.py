@@ -13,16 +13,18 @@ from requorum.audit.records import ChangeIntended
 from tests.rehearsal.runbook_runs import Done, for_saboteur, run
 
 
-def met(lab: Lab, point: str, act: Callable[[], object], folder: Path, *, inventory: Path | None = None) -> Done:
+def run_with_pause(
+    lab: Lab, point: str, act: Callable[[], object], folder: Path, *, inventory: Path | None = None
+) -> Done:
     """Run the runbook, pausing it right before the command `point` (as in points.txt) to call `act`."""
-    with meeting(point, act, folder) as variables:
+    with pause_at(point, act, folder) as variables:
         ended = run(lab, "-p", "saboteur", inventory=inventory, beside=variables)
         assert (folder / "reached").exists(), f"the run did not reach {point}:\n{ended.output}"
     return ended
 
 
 @contextmanager
-def meeting(point: str, act: Callable[[], object], folder: Path) -> Iterator[dict[str, str]]:
+def pause_at(point: str, act: Callable[[], object], folder: Path) -> Iterator[dict[str, str]]:
     """Call `act` once a run is waiting at `point`. Yield the extra environment variables for that run."""
     folder.mkdir(exist_ok=True)
 
@@ -39,7 +41,7 @@ def meeting(point: str, act: Callable[[], object], folder: Path) -> Iterator[dic
     done.result()
 
 
-class Then:
+class ActThenStop:
     """A condition for `stopped`: call `act` at change `first` of a step, and stop the run at change `second`.
 
     `step` is a step ID, which includes the host.
@@ -59,7 +61,7 @@ class Then:
         return self._acted and begun >= self._second
 
 
-def mend_firewall(lab: Lab, host: str) -> None:
+def remove_firewall(lab: Lab, host: str) -> None:
     """Remove the rules that `hazards.firewall` or `hazards.partition` added."""
     table = ["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", "delete table inet hazard"]
     shell.run(table)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import timedelta
 
 from lab import Lab, wait
-from tests.rehearsal.hazards import certified, stop, take_port, write_conf
+from tests.rehearsal.hazards import reissue_certificates, stop, take_port, write_conf
 
 PAST = timedelta(days=-1)
 
@@ -45,21 +45,21 @@ def _full_disk(lab: Lab) -> None:
 
 def _expired_server(lab: Lab) -> None:
     for host in lab.hosts:  # etcd rereads the certificate for each connection
-        certified(lab, host.short, ["server"], ends=PAST)
+        reissue_certificates(lab, host.short, ["server"], ends=PAST)
 
 
 def _expired_peer(lab: Lab) -> None:
-    certified(lab, "etcd-1", ["peer"], ends=PAST)
+    reissue_certificates(lab, "etcd-1", ["peer"], ends=PAST)
     lab.run("etcd-1", "systemctl restart --no-block etcd")
 
 
 def _expired_ca(lab: Lab) -> None:
-    certified(lab, "etcd-1", ["ca"], ends=PAST)
+    reissue_certificates(lab, "etcd-1", ["ca"], ends=PAST)
     lab.run("etcd-1", "systemctl restart --no-block etcd")
 
 
 def _an_hour_behind(lab: Lab) -> None:
-    certified(lab, "etcd-1", begins=timedelta(hours=1))
+    reissue_certificates(lab, "etcd-1", begins=timedelta(hours=1))
     lab.run("etcd-1", "systemctl restart --no-block etcd")
 
 

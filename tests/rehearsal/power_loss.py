@@ -122,8 +122,8 @@ def oracle(lab: Lab, host: Host, folder: Path) -> Oracle:
         data = read(local, facts)
         if data.error:
             return False
-        expected = compute_expected_state(local, facts, data, data.end_of_tail)  # type: ignore[arg-type]
-        found.append(Oracle(_keys_in(copy), expected.prediction, data.end_of_tail - (data.commit or 0)))
+        expected = compute_expected_state(local, facts, data, data.last_keepable_index)  # type: ignore[arg-type]
+        found.append(Oracle(_keys_in(copy), expected.prediction, data.last_keepable_index - (data.commit or 0)))
         return True
 
     wait.until(is_readable, f"readable data of {host.name}", 30)

@@ -137,11 +137,11 @@ def run(
     )
     new = sorted(folders(lab, reports) - before)
     assert len(new) <= 1, f"one run created several directories: {new}"
-    assert new == [] or values_told(lab, new[0]) == []
+    assert new == [] or leaked_values(lab, new[0]) == []
     return Done(done.returncode, done.stdout, new[0] if new else None, time.monotonic() - began)
 
 
-def values_told(lab: Lab, folder: Path) -> list[str]:
+def leaked_values(lab: Lab, folder: Path) -> list[str]:
     """Return the client values that appear in a run's directory, plain or in base64. Only its backup may contain them."""
     written = (writer.read(path) for path in lab.record.directory.glob("writes*.jsonl"))
     values = {one.value.encode() for writes in written for one in writes[:: max(1, len(writes) // 4)]}
@@ -167,7 +167,7 @@ _HEADINGS = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 """The first word of the last block, where it is not the result class in capitals."""
 
 
-def assert_told(done: Done, *, exit: int, outcome: str, verdict: str, says: Iterable[str] = ()) -> None:
+def assert_outcome(done: Done, *, exit: int, outcome: str, verdict: str, says: Iterable[str] = ()) -> None:
     """Assert that the exit code, summary.json, report.html and the terminal all show this outcome, with no traceback.
 
     Args:
@@ -209,14 +209,14 @@ def not_undone(
 def assert_undone(lab: Lab, before: dict[str, dict[str, str]]) -> Done:
     """Run `--abort` and assert that every host's checksums match `before`. The backups stay."""
     done = run(lab, "--abort")
-    assert_told(
+    assert_outcome(
         done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["back in its original state"]
     )
     assert not_undone(before, lab.checksums()) == []
     return done
 
 
-def assert_whole(lab: Lab, writes: Iterable[Write], hosts: Sequence[str | Host] | None = None) -> None:
+def assert_cluster_complete(lab: Lab, writes: Iterable[Write], hosts: Sequence[str | Host] | None = None) -> None:
     """Assert that all members (or those on `hosts`) are healthy, have the same data and have every acknowledged write."""
     wanted = list(lab.hosts) if hosts is None else [lab.host(one) for one in hosts]
     lab.wait_healthy(wanted, within=15)

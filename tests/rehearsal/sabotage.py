@@ -21,8 +21,8 @@ from requorum.plugin.layout import flatten
 from tests.rehearsal.runbook_runs import (
     PROJECT,
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     broken_name,
     command,
@@ -162,7 +162,7 @@ def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callabl
         _assert_full_disk_reported(lab, first, point.host if how == "disk-full" else "the control node")
     again = run(lab, reports=folder / "elsewhere" if how == "elsewhere" else reports)
     _assert_rerun_succeeded(first, again)
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     return timing
 
@@ -172,7 +172,7 @@ def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done
     assert again.exit == 0, details
     verdict = str(again.summary["verdict"])
     assert verdict in ("lost", "unfinished", "healthy", "degraded"), details
-    assert_told(again, exit=0, outcome="healthy" if verdict == "healthy" else "recovered", verdict=verdict)
+    assert_outcome(again, exit=0, outcome="healthy" if verdict == "healthy" else "recovered", verdict=verdict)
     if verdict != "healthy":
         assert again.summary["survivor"] == "etcd-0.example.com", details
 

@@ -30,7 +30,7 @@ def with_hosts(lab: Lab, to: Path, lines: dict[str, str], **ssh: object) -> Path
     return to
 
 
-def mark_text(lab: Lab, recovery: str, survivor: str) -> str:
+def marker_text(lab: Lab, recovery: str, survivor: str) -> str:
     """Return the content of a recovery marker written by another operator's run."""
     at = "2026-11-05T03:00:00Z"
     return marker.Marker(recovery, lab.record.spec.name, lab.host(survivor).name, "ada@desk", at).text()

@@ -12,8 +12,8 @@ from lab import Lab, checksums
 from tests.rehearsal.hazards import edited, line_of
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     declared_lost,
     left_behind,
@@ -46,7 +46,7 @@ def killed(lab: Lab, point: str, how: str = "after", *arguments: str) -> None:
 
 def assert_undone(done: Done, before: State, lab: Lab) -> None:
     """Assert that the abort succeeded, and that the hosts match the checksums in `before`."""
-    assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=UNDONE)
+    assert_outcome(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=UNDONE)
     assert not_undone(before, lab.checksums()) == []
     left = lab.run("etcd-0", f"ls -d {lab.record.spec.data_dir}/openshift-backup* || true").stdout
     assert left == "", "the survivor's original WAL segment was not restored"
@@ -58,7 +58,7 @@ def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
     done = run(lab, "--abort", inventory=inventory)
     verdict = str(done.summary["verdict"])
     phrases = [*says, "It is not safe to continue. Nothing was changed."]
-    assert_told(done, exit=6, outcome="refused", verdict=verdict, says=phrases)
+    assert_outcome(done, exit=6, outcome="refused", verdict=verdict, says=phrases)
     assert checksums.changes(before, lab.checksums()) == []
 
 
@@ -79,7 +79,7 @@ def test_abort_restores_the_original_state(lab3: Lab, tmp_path: Path, point: str
     reports = tmp_path / "elsewhere" if elsewhere else None
     assert_undone(run(lab3, "--abort", reports=reports), before, lab3)
     again = run(lab3, "--abort", reports=reports)
-    assert_told(
+    assert_outcome(
         again, exit=0, outcome="aborted", verdict="lost", says=["There is nothing to roll back. Nothing was changed."]
     )
 
@@ -89,8 +89,8 @@ def test_new_recovery_succeeds_after_an_abort(lab3: Lab) -> None:
     writes = lost(lab3)
     killed(lab3, BEFORE_FORCED_START)
     assert run(lab3, "--abort").exit == 0
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -130,7 +130,7 @@ def test_abort_restarts_a_survivor_that_had_kept_running(lab3: Lab) -> None:
     before = lab3.checksums()
     killed(lab3, STOPPED)
     done = run(lab3, "--abort")
-    assert_told(done, exit=0, outcome="aborted", verdict="lost", says=UNDONE)
+    assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=UNDONE)
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
     assert lab3.run("etcd-0", "systemctl show etcd -p ActiveState").stdout == "ActiveState=activating\n"
 
@@ -162,7 +162,7 @@ def test_with_a_quorum_a_removal_is_the_point_of_no_return(lab3: Lab) -> None:
     gone = lab3.host("etcd-2").peer_url
     assert_refused(lab3, "[abort-too-late] The point of no return has passed.", "Removed: ", gone, FINISH)
     assert run(lab3).exit == 0
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 @full
@@ -186,7 +186,7 @@ def test_abort_is_refused_if_the_survivors_marker_is_lost(lab3: Lab) -> None:
     for mode in (["--abort"], []):
         done = run(lab3, *mode)
         says = [f"{marker} is empty or damaged", f"rm {marker}", "Nothing was changed."]
-        assert_told(done, exit=6, outcome="refused", verdict="", says=says)
+        assert_outcome(done, exit=6, outcome="refused", verdict="", says=says)
     assert checksums.changes(before, lab3.checksums()) == []
     lab3.run("etcd-0", f"rm {marker}")
     assert_refused(
@@ -197,8 +197,8 @@ def test_abort_is_refused_if_the_survivors_marker_is_lost(lab3: Lab) -> None:
     )
     killed(lab3, BEFORE_FORCED_START)
     assert_refused(lab3, "[abort-baseline-unknown]", FINISH)
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -223,8 +223,8 @@ systemctl start --no-block etcd
     assert re.search(r"^./etcd-config-[^/]*/etcd.conf$", backed_up, re.MULTILINE), backed_up
     assert_undone(run(lab3, "--abort"), before, lab3)
     lab3.run("etcd-0", "test -L /etc/etcd/etcd.conf -a -L /var/lib/etcd/member/wal")
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
 
 
 @full
@@ -237,10 +237,10 @@ def test_abort_is_refused_while_a_host_is_unreachable(lab3: Lab, tmp_path: Path)
     assert_refused(lab3, "[abort-host-unreachable] etcd-2.example.com", "`lost: true`")
     inventory = declared_lost(lab3, ["etcd-2"], tmp_path / "inventory.yaml")
     done = run(lab3, "--abort", inventory=inventory)
-    assert_told(done, exit=0, outcome="aborted", verdict="lost", says=[*UNDONE, "Unchanged: etcd-2.example.com"])
+    assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=[*UNDONE, "Unchanged: etcd-2.example.com"])
     lab3.boot("etcd-2")
     done = run(lab3, "--abort")
-    assert_told(done, exit=0, outcome="aborted", verdict="lost", says=UNDONE)
+    assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=UNDONE)
     changed = not_undone(before, lab3.checksums())
     assert [line for line in changed if ": boot:" not in line and ": process sshd:" not in line] == []
 

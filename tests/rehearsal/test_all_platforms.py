@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, flannel, masters
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, left_behind, run
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
 from tests.rehearsal.test_ansible_inventory import Inventories
 from tests.rehearsal.test_flannel import assert_flannel_serves, flannel_checksums, lost_hosts, state_files
 from tests.rehearsal.test_masters import assert_masters_serve, config_checksums
@@ -27,15 +27,15 @@ def test_lists_agree_after_recovery_and_checks_report_each_mismatch(labs: Callab
     before, leases = (config_checksums(lab), flannel_checksums(lab)), flannel.leases(lab, first)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     done = run(lab, inventory=inventories.requorum)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert (config_checksums(lab), flannel_checksums(lab)) == before
     assert state_files(lab) == ["", "", ""]
     inventories.assert_unchanged()
     assert_masters_serve(lab, list(lab.hosts), [], "after")
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
-    assert_told(run(lab, "checks/", inventory=inventories.requorum), exit=0, outcome="checks", verdict="healthy")
+    assert_outcome(run(lab, "checks/", inventory=inventories.requorum), exit=0, outcome="checks", verdict="healthy")
 
     # Break every list except etcd's own, on different hosts. A single run of the checks must report them all.
     masters.edit_config(lab, first, f"c['etcdClientInfo']['urls'].remove('https://{second.name}:2379')")
@@ -46,7 +46,7 @@ def test_lists_agree_after_recovery_and_checks_report_each_mismatch(labs: Callab
     incomplete = "".join(f"{host.name}\n" for host in (first, second))
     inventories.ansible.write_text(f"[masters]\n{names}\n[etcd]\n{incomplete}", encoding="utf-8")
     checked = run(lab, "checks/", inventory=inventories.requorum)
-    assert_told(checked, exit=1, outcome="failed", verdict="unfinished", says=[
+    assert_outcome(checked, exit=1, outcome="failed", verdict="unfinished", says=[
         "FAILED   30", f"{third.name} is a member but is not in [etcd]",
         f"FAILED   31  {first.name}", f"{first.name}: etcdClientInfo.urls does not list the member on {second.name}",
         f"ok       31  {second.name}",

@@ -13,8 +13,8 @@ from lab.spec import ON_MASTERS
 from tests.ansible_core import Ansible, assert_left
 from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.runbook_runs import (
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     declared_lost,
     left_behind,
@@ -119,21 +119,21 @@ def test_two_hosts_lose_their_data(lab3: Lab, tmp_path: Path) -> None:
     inventories.assert_survivor_alone()
     aborted = run(lab3, "--abort", inventory=inventories.requorum)
     restored = f"The group [etcd] in {inventories.ansible} will be restored."
-    assert_told(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]), says=[restored])
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]), says=[restored])
     inventories.assert_unchanged()
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 
     planned = run(lab3, "--plan", "-v", inventory=inventories.requorum)
-    assert_told(planned, exit=0, outcome="plan", verdict="lost", says=[f"+{SURVIVOR}   openshift_master=no"])
+    assert_outcome(planned, exit=0, outcome="plan", verdict="lost", says=[f"+{SURVIVOR}   openshift_master=no"])
     inventories.assert_unchanged()
     done = run(lab3, inventory=inventories.requorum)
     first = f"etcd-0.example.com, the first host of [etcd], is removed until it is a member again. {SURVIVOR}"
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", first])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", first])
     assert f"etcd-0.example.com, etcd-1.example.com will be removed from [etcd] in {inventories.ansible}" in done.flat
     inventories.assert_unchanged()
     assert (done.journal.parent / "backup/ansible-inventory").read_bytes() == INI
     assert b"hush" not in done.journal.read_bytes()
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -165,9 +165,9 @@ def test_other_topologies(labs: Callable[..., Lab], tmp_path: Path, topology: st
     done = run(lab, inventory=inventories.requorum)
     gone = ", ".join(host.name for host in lab.hosts[:2])
     removal = f"{gone} will be removed from [etcd] in {inventories.ansible}"
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", removal])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", removal])
     inventories.assert_unchanged()
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -189,7 +189,7 @@ def test_killed_run_resumes(lab3: Lab, tmp_path: Path, point: Point) -> None:
     stopped(lab3, "kill-group", point.reached, output=tmp_path / "killed.log", inventory=inventories.requorum)
     assert run(lab3, inventory=inventories.requorum).exit == 0
     inventories.assert_unchanged()
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -199,23 +199,23 @@ def test_two_hosts_are_declared_lost_and_return_later(lab3: Lab, tmp_path: Path)
     """With a YAML file: the group lists only the survivor for as long as it is the only member."""
     inventories = Inventories(lab3, tmp_path, "hosts.yml", YAML, lost=True)
     writes = broken(lab3, LOST, "dead")
-    assert_told(
+    assert_outcome(
         run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"]
     )
     inventories.assert_survivor_alone()
     alone = inventories.ansible.read_bytes()
 
     again = run(lab3, inventory=inventories.requorum)
-    assert_told(again, exit=0, outcome="healthy", verdict="healthy")
+    assert_outcome(again, exit=0, outcome="healthy", verdict="healthy")
     assert inventories.ansible.read_bytes() == alone
     checked = run(lab3, "checks/", inventory=inventories.requorum)
     assert "[etcd]" not in checked.output, checked.output
 
     lab3.boot(*LOST, wipe=True)
     done = run(lab3, inventory=inventories.requorum)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     inventories.assert_unchanged()
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert run(lab3, "checks/", inventory=inventories.requorum).exit == 0
 
 
@@ -235,7 +235,7 @@ def test_abort_killed_while_restoring_the_group_resumes(lab3: Lab, tmp_path: Pat
     point = Point("test_restore_group", change).reached
     stopped(lab3, "kill-group", point, "--abort", output=tmp_path / "abort.log", inventory=inventories.requorum)
     aborted = run(lab3, "--abort", inventory=inventories.requorum)
-    assert_told(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
     inventories.assert_unchanged()
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 
@@ -248,12 +248,12 @@ def test_degraded_cluster(lab3: Lab, tmp_path: Path) -> None:
     with inventories.requorum.open("a", encoding="utf-8") as file:
         file.write(f"ansible_inventory: {inventories.ansible}\n")
     writes = broken(lab3, ["etcd-1"], "dead")
-    assert_told(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="degraded")
+    assert_outcome(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="degraded")
     assert_left(inventories.before, Ansible(inventories.ansible), {"etcd-1.example.com"})
     lab3.boot("etcd-1", wipe=True)
-    assert_told(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="unfinished")
+    assert_outcome(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="unfinished")
     inventories.assert_unchanged()
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 @pytest.mark.full
@@ -268,7 +268,7 @@ def test_host_with_a_ca_copy_replaces_the_lost_first_host(lab3: Lab, tmp_path: P
     lab3.break_hosts(["etcd-0"], "dead")
     done = run(lab3, inventory=inventories.requorum)
     note = "etcd-2.example.com becomes the first. It also has the CA's key."
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=[note])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=[note])
     after = Ansible(inventories.ansible)
     assert after.direct["etcd"] == ["etcd-2.example.com", "etcd-1.example.com"]
     assert (after.direct["masters"], after.variables["etcd-2.example.com"]) == (
@@ -278,7 +278,7 @@ def test_host_with_a_ca_copy_replaces_the_lost_first_host(lab3: Lab, tmp_path: P
     checked = run(lab3, "checks/", inventory=inventories.requorum)
     assert "first host of [etcd]" not in checked.flat, checked.output
     lab3.boot("etcd-0", wipe=True)
-    assert_told(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="unfinished")
+    assert_outcome(run(lab3, inventory=inventories.requorum), exit=0, outcome="recovered", verdict="unfinished")
     inventories.assert_unchanged()
 
 
@@ -295,7 +295,7 @@ def test_pending_group_edit_is_found_later(lab3: Lab, tmp_path: Path) -> None:
     assert checked.exit == 1
     assert "etcd-0.example.com is a member but is not in [etcd]. A recovery removed it." in checked.flat
     done = run(lab3, inventory=inventories.requorum)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["has yet to be restored to [etcd]"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["has yet to be restored to [etcd]"])
     inventories.assert_unchanged()
     assert left_behind(lab3) == []
 
@@ -316,6 +316,6 @@ def test_bad_ansible_inventory_is_refused(lab3: Lab, tmp_path: Path, name: str, 
     broken(lab3, LOST, "destroyed")
     before = lab3.checksums()
     done = run(lab3, inventory=inventories.requorum)
-    assert_told(done, exit=6, outcome="refused", verdict="lost", says=[says, "Nothing was changed."])
+    assert_outcome(done, exit=6, outcome="refused", verdict="lost", says=[says, "Nothing was changed."])
     assert checksums.changes(before, lab3.checksums()) == []
     assert inventories.ansible.read_bytes() == content

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from lab import Lab, masters, pods
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, left_behind, run, written
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, left_behind, run, written
 
 Labs = Callable[..., Lab]
 
@@ -36,8 +36,8 @@ def test_disabled_survivor_is_enabled(labs: Labs, topology: str, unit: str) -> N
         "3 of 3 members",
         *(["`oc exec` cannot save a snapshot without quorum"] if topology == "static-pod" else []),
     ]
-    assert_told(run(lab), exit=0, outcome="recovered", verdict="lost", says=says)
-    assert_whole(lab, writes)
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -52,5 +52,5 @@ def test_unclear_boot_state_is_only_a_warning(labs: Labs) -> None:
     assert warning in checked.flat
     writes = written(lab)
     lab.break_hosts(["etcd-1", "etcd-2"], "destroyed")
-    assert_told(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", warning])
-    assert_whole(lab, writes)
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", warning])
+    assert_cluster_complete(lab, writes)

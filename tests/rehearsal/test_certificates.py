@@ -16,8 +16,8 @@ from lab.writer import Write
 from tests.rehearsal.hazards import edited, line_of
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     declared_lost,
     left_behind,
     not_undone,
@@ -117,8 +117,8 @@ def assert_no_stray_keys(lab: Lab, done: Done) -> None:
 
 def assert_recovered(lab: Lab, done: Done, writes: Sequence[Write], *extra_names: str) -> None:
     verdict = str(done.summary["verdict"])
-    assert_told(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert_as_installed(lab, lab.hosts[2], *extra_names)
 
@@ -192,7 +192,7 @@ def test_interrupted_installation_or_cleanup_resumes(lab3: Lab, point: str) -> N
         shim = '#!/bin/bash\ncase $1 in /etc/etcd/ca.crt.*) kill -9 $PPID;; esac\nexec /usr/bin/mktemp "$@"\n'
         lab3.run(NEW, "cat > /usr/local/bin/mktemp && chmod 755 /usr/local/bin/mktemp", stdin=shim)
         done = run(lab3)
-        assert_told(done, exit=1, outcome="failed", verdict="lost", says=[f"FAILED   39  {NEW}.example.com"])
+        assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[f"FAILED   39  {NEW}.example.com"])
         placed = lab3.run(NEW, "cd /etc/etcd && echo *.crt *.key").stdout.split()
         assert placed == ["peer.crt", "server.crt", "peer.key", "server.key"]
         lab3.run(NEW, "rm /usr/local/bin/mktemp")
@@ -217,7 +217,7 @@ def test_abort_removes_the_new_certificates(lab3: Lab) -> None:
     first = sabotaged(lab3, {"point": "test_stop_survivor[etcd-0.example.com] change 1", "how": "after"})
     assert first.returncode == -9, first.stdout
     done = run(lab3, "--abort")
-    assert_told(done, exit=0, outcome="aborted", verdict="lost", says=["Every host is back in its original state."])
+    assert_outcome(done, exit=0, outcome="aborted", verdict="lost", says=["Every host is back in its original state."])
     changed = not_undone(before, lab3.checksums(), ran_on=True)
     assert [line for line in changed if "/etc/etcd/ca/" not in line] == []
     assert lab3.run(NEW, "ls /etc/etcd").stdout.split() == ["etcd.conf"]
@@ -245,7 +245,7 @@ def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
     before = lab.checksums()
     done = run(lab, inventory=inventory)
     assert checksums.changes(before, lab.checksums()) == []
-    assert_told(done, exit=6, outcome="refused", verdict="lost", says=[*says, "Nothing was changed."])
+    assert_outcome(done, exit=6, outcome="refused", verdict="lost", says=[*says, "Nothing was changed."])
 
 
 @full
@@ -282,8 +282,8 @@ def test_lost_ca_host_is_only_a_warning(lab3: Lab, tmp_path: Path) -> None:
     )
     done = run(lab3, inventory=inventory)
     says = [warning, "would silently create a new CA", "2 of 3 members"]
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
-    assert_whole(lab3, writes, [OTHER, NEW])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_cluster_complete(lab3, writes, [OTHER, NEW])
 
 
 @full
@@ -298,8 +298,8 @@ def test_new_host_without_a_ca_is_refused(lab3: Lab, tmp_path: Path) -> None:
     assert_refused(lab3, "[ca-unavailable]", needs, "Bring the CA's host back", "`rejoin:`")
     inventory = edited(lab3, tmp_path / "inventory.yaml", ("  hosts:\n", f"  rejoin: [{NEW}.example.com]\n  hosts:\n"))
     done = run(lab3, inventory=inventory)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members"])
-    assert_whole(lab3, writes, [OTHER, NEW])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members"])
+    assert_cluster_complete(lab3, writes, [OTHER, NEW])
 
 
 @full

@@ -11,7 +11,7 @@ from lab import Lab, checksums
 from requorum.audit.journal import Entry
 from requorum.audit.records import StepEnded
 from tests.rehearsal.killed_runs import Point, stopped
-from tests.rehearsal.runbook_runs import Done, assert_told, broken, chance, folders, run
+from tests.rehearsal.runbook_runs import Done, assert_outcome, broken, chance, folders, run
 from tests.rehearsal.test_stale_members import advised_start
 
 READ_ONLY_MODES = (("--preconditions",), ("--plan",), ("checks/",), ("--collect-only", "-q"))
@@ -109,7 +109,7 @@ def test_a_healthy_cluster_is_left_alone(lab3: Lab) -> None:
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
     says = ["3 of 3 members are healthy. There is nothing to do. Nothing was changed."]
-    assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=says)
+    assert_outcome(done, exit=0, outcome="healthy", verdict="healthy", says=says)
     assert done.summary["changes_made"] == 0
 
 
@@ -120,7 +120,7 @@ def test_unreachable_hosts_that_are_not_declared_lost_are_refused(lab3: Lab) -> 
     assert checksums.changes(before, lab3.checksums()) == []
     advice = [f"set `lost: true` for {lab3.host(one).name} in the inventory" for one in lost]
     says = [*advice, "[host-not-declared-lost]", "The member may be running.", "Nothing was changed."]
-    assert_told(done, exit=6, outcome="refused", verdict="unproven", says=says)
+    assert_outcome(done, exit=6, outcome="refused", verdict="unproven", says=says)
 
 
 @pytest.mark.parametrize(("how", "start"), [("stopped", "systemctl start etcd"), ("masked", "systemctl unmask etcd")])
@@ -130,7 +130,7 @@ def test_members_that_could_be_started_are_listed(lab3: Lab, how: str, start: st
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
     says = ["[members-stopped]", "Nothing was changed."]
-    assert_told(done, exit=6, outcome="refused", verdict="restartable", says=says)
+    assert_outcome(done, exit=6, outcome="refused", verdict="restartable", says=says)
     for one in lost_hosts(lab3):
         assert advised_start(done, one).startswith(start), done.output
     assert len(folders(lab3) - runs) == 1

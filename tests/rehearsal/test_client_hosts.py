@@ -12,9 +12,9 @@ from lab.parallel import in_parallel
 from lab.spec import Host
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
+    assert_cluster_complete,
+    assert_outcome,
     assert_undone,
-    assert_whole,
     broken,
     chance,
     declared_lost,
@@ -87,9 +87,9 @@ def test_two_of_three_etcd_hosts_lose_power_and_data(external: Lab) -> None:
     assert preconditions.exit == 0, preconditions.output
 
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert "no reached master has that address" not in done.flat
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert_restored(lab, done, before)
     assert_masters_serve(lab, list(lab.record.masters), expected, "after")
     flannel.wait_ready(lab, within=15)
@@ -100,7 +100,7 @@ def test_two_of_three_etcd_hosts_lose_power_and_data(external: Lab) -> None:
 
     recovered_state = lab.checksums()
     again = run(lab)
-    assert_told(
+    assert_outcome(
         again, exit=0, outcome="healthy", verdict="healthy", says=["There is nothing to do. Nothing was changed."]
     )
     checked = run(lab, "checks/")
@@ -119,7 +119,7 @@ def test_two_etcd_hosts_are_declared_lost_and_return_later(external: Lab, tmp_pa
     writes = written(lab)
     lab.break_hosts(lost, "dead")
     alone = run(lab, inventory=inventory)
-    assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
+    assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     for host in lab.record.masters:
         assert configured_urls(lab, host) == [f"https://{survivor.name}:2379"]
     for host in lab.record.beside:
@@ -128,12 +128,12 @@ def test_two_etcd_hosts_are_declared_lost_and_return_later(external: Lab, tmp_pa
     writes += written(lab, 20, [survivor.short])
 
     again = run(lab, inventory=inventory)  # the lost hosts are still down
-    assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
+    assert_outcome(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
 
     lab.boot(*lost, wipe=True)
     done = run(lab, "-n", "3", inventory=inventory, reports=tmp_path / "another machine")
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert_restored(lab, done, before)
     assert_masters_serve(lab, list(lab.record.masters), expected, "back")
 
@@ -161,7 +161,7 @@ def test_unreachable_client_hosts_are_updated_when_they_return(external: Lab, tm
         in_parallel(lambda host: lab.run(host, no_ssh, check=False), unreachable)
     done = run(lab, inventory=inventory)
     count = "1" if etcd == "dead" else "3"
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=[
         f"{count} of 3 members",
         *(f"The client-only host {host.name} is unreachable" for host in unreachable),
         "Rerun this command when the host is back, to update its etcd endpoints.",
@@ -169,7 +169,7 @@ def test_unreachable_client_hosts_are_updated_when_they_return(external: Lab, tm
     ])  # fmt: skip
     assert_masters_serve(lab, [reachable], expected, "alone")
     waiting = run(lab, inventory=inventory)
-    assert_told(waiting, exit=0, outcome="healthy", verdict="healthy", says=[f"{count} of 3 members", "are back"])
+    assert_outcome(waiting, exit=0, outcome="healthy", verdict="healthy", says=[f"{count} of 3 members", "are back"])
 
     if etcd == "dead":
         lab.boot(*unreachable)
@@ -177,7 +177,7 @@ def test_unreachable_client_hosts_are_updated_when_they_return(external: Lab, tm
         in_parallel(lambda host: lab.run(host, "systemctl unmask --runtime ssh && systemctl start ssh"), unreachable)
     assert len(configured_urls(lab, unreachable[0])) == 3
     back = run(lab, inventory=inventory)
-    assert_told(back, exit=0, outcome="recovered", verdict="unfinished", says=[f"{count} of 3 members"])
+    assert_outcome(back, exit=0, outcome="recovered", verdict="unfinished", says=[f"{count} of 3 members"])
     for host in unreachable:
         assert f"{host.name} is unreachable" not in back.flat
     now = in_parallel(lambda host: lab.run(host, FLANNEL_START_TIME + API_START_TIME).stdout, unreachable)
@@ -191,8 +191,8 @@ def test_unreachable_client_hosts_are_updated_when_they_return(external: Lab, tm
         assert_masters_serve(lab, list(lab.record.masters), expected, "seen")
         lab.boot(*lost, wipe=True)
         back = run(lab, inventory=inventory)
-        assert_told(back, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+        assert_outcome(back, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert_restored(lab, back, before)
     assert_masters_serve(lab, list(lab.record.masters), expected, "back")
 
@@ -238,7 +238,7 @@ def test_resumed_run_finishes_every_client_host(external: Lab, tmp_path: Path, p
     assert killed.returncode == -9, killed.stdout
     done = run(lab, reports=tmp_path / "another machine" if how == "after" else None)
     assert done.exit == 0, done.output
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert_restored(lab, done, before)
     masters.wait_ready(lab, within=15)
     flannel.wait_ready(lab, within=15)

@@ -14,9 +14,9 @@ from lab import Lab
 from tests.rehearsal.runbook_runs import (
     HANGS,
     PROJECT,
-    assert_told,
+    assert_cluster_complete,
+    assert_outcome,
     assert_undone,
-    assert_whole,
     broken,
     command,
     environment,
@@ -88,7 +88,7 @@ def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, rel
         done = run_in(released, lab3, *arguments)
         assert done.returncode == 0, done.stdout
         assert done.stdout.count("DeprecationWarning") <= 1, done.stdout
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -109,9 +109,9 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, released: Path)
     assert killed.returncode == -9, killed.stdout
     [folder] = folders(lab3) - earlier
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished")
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
     assert done.summary["recovery"] == folder.name
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
     assert_fully_readable(folder, released)
 

@@ -10,10 +10,10 @@ import pytest
 from lab import Lab
 from lab.writer import Write
 from tests.rehearsal.hazards import assert_never_forced, force_without_election, put, wait_state
-from tests.rehearsal.meetings import met
+from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import (
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     declared_lost,
     left_behind,
@@ -21,8 +21,8 @@ from tests.rehearsal.runbook_runs import (
     state,
     written,
 )
-from tests.rehearsal.test_runtimes import FORCED
-from tests.rehearsal.test_stale_members import TOLD_APART, killed
+from tests.rehearsal.test_runtimes import FORCE_FLAG_CHANGE
+from tests.rehearsal.test_stale_members import REVISIONS_NOTE, killed
 
 Labs = Callable[..., Lab]
 LOST = ["etcd-1", "etcd-2"]
@@ -47,7 +47,7 @@ def _one_lags(lab: Lab) -> list[Write]:
     return state(lab, "one-lags", make)
 
 
-@pytest.mark.parametrize(("topology", "start"), [("external", 8), ("container", FORCED["container"] + 1)])
+@pytest.mark.parametrize(("topology", "start"), [("external", 8), ("container", FORCE_FLAG_CHANGE["container"] + 1)])
 def test_only_the_new_survivor_is_forced_after_a_kill(labs: Labs, tmp_path: Path, topology: str, start: int) -> None:
     """The run is killed right before the forced start, with no reboot. A host returns with more data and is forced instead.
 
@@ -64,10 +64,10 @@ def test_only_the_new_survivor_is_forced_after_a_kill(labs: Labs, tmp_path: Path
         lab.run(first, f"{lab.runtime.start.replace('--no-block ', '')}; ! pidof etcd")
 
     point = f"test_force_new_cluster[{lab.host(better).name}] read 1"
-    done = met(lab, point, start_the_first, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab, point, start_the_first, tmp_path / "meet", inventory=inventory)
     says = [f"The survivor is {lab.host(better).name}", "2 of 5 members"]
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
-    assert_whole(lab, writes, [first, better])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_cluster_complete(lab, writes, [first, better])
 
 
 def _interrupt_manual_force(lab: Lab) -> None:
@@ -100,7 +100,7 @@ def test_removed_members_return_after_an_interrupted_manual_force_and_a_recovery
     _interrupt_manual_force(lab)
     inventory = declared_lost(lab, LOST, tmp_path / "inventory.yaml")
     alone = run(lab, inventory=inventory)
-    assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
+    assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     writes += written(lab, 20, ["etcd-0"])
     lab.boot(*LOST)
     for host in LOST:
@@ -111,12 +111,12 @@ def test_removed_members_return_after_an_interrupted_manual_force_and_a_recovery
         "Rolled back: etcd-0.example.com accepts writes. etcd-1.example.com is no longer a member.",
         "docs/incident-guide.md",
     ]
-    assert_told(first, exit=1, outcome="failed", verdict="unfinished", says=says)
-    assert sorted(TOLD_APART.findall(first.output)) == [f"{host}.example.com" for host in LOST], first.output
+    assert_outcome(first, exit=1, outcome="failed", verdict="unfinished", says=says)
+    assert sorted(REVISIONS_NOTE.findall(first.output)) == [f"{host}.example.com" for host in LOST], first.output
     _take_raft_snapshot(lab)
     done = run(lab, inventory=inventory)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -130,7 +130,7 @@ def test_peers_regain_quorum_after_an_interrupted_manual_force(labs: Labs, relea
     lab.wait_healthy(LOST)
     writes += written(lab, 20, LOST)
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_never_forced(done)
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []

@@ -19,8 +19,8 @@ from tests.rehearsal.hazards import refused, remove_member, start, wait_state
 from tests.rehearsal.killed_runs import Point, changes, stopped
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     declared_lost,
     left_behind,
@@ -96,7 +96,7 @@ class Clients:
             f"\n{verdict}: {done.seconds:.0f} s, {len(during)} writes, {len(failed)} errors, the slowest took "
             f"{longest_wait(during):.2f} s, {'an election' if elected else 'no election'}"
         )
-        assert_told(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+        assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
         assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
         if elected:
             assert unexpected_errors(during) == []
@@ -212,9 +212,9 @@ def test_one_of_three_is_back_empty_in_the_middle_of_an_upgrade(labs: Labs) -> N
     lab.lead("etcd-0")
     writes = broken(lab, ["etcd-2"], "destroyed")
     pids = processes(lab, ["etcd-0", "etcd-1"])
-    assert_told(run(lab), exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_not_restarted(lab, pids)
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -295,11 +295,11 @@ def test_a_strict_probe_kills_no_member_while_a_host_joins(labs: Labs) -> None:
     lab.wait_healthy(left, within=60)  # until the probe kills them again, a minute later
     already = kills()
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert kills() == already
     journal = done.journal.read_text(encoding="utf-8")
     assert all(f"test_remove_member_probe[{lab.host(host).name}]" in journal for host in left)
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert {host.short: lab.run(host, f"sha256sum {manifest}").stdout for host in lab.hosts} == before
 
@@ -322,13 +322,13 @@ def test_an_abort_restores_the_removed_probes(labs: Labs, tmp_path: Path) -> Non
     first = stopped(lab, "kill-group", Point("test_remove_member_probe", 2).reached, output=tmp_path / "first")
     assert "test_remove_member_probe" in first.journal.read_text(encoding="utf-8")
     done = run(lab, "--abort")
-    assert_told(
+    assert_outcome(
         done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=["back in its original state"]
     )
     assert "test_restore_running_probe" in done.journal.read_text(encoding="utf-8")
     lab.wait_healthy(left)
     assert [one for one in not_undone(before, lab.checksums()) if "/etc/" in one and not one.startswith(gone)] == []
-    assert_whole(lab, writes, left)
+    assert_cluster_complete(lab, writes, left)
     assert [one for one in left_behind(lab) if not one.startswith(gone)] == []
 
 
@@ -342,8 +342,8 @@ def test_oc_exec_fails_and_the_host_saves_the_snapshot(labs: Labs) -> None:
         lab.run(host, "cd /usr/local/bin && mv oc oc.real && cat > oc && chmod 755 oc", stdin=OC_WITHOUT_EXEC)
     lab.break_hosts([gone], "destroyed")
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     (saver,) = [host for host in lab.hosts if lab.run(host, "ls /backup/*/saved-on-the-host.txt", check=False).stdout]
     note = f"oc exec in the pod master-etcd-{saver.name} saved nothing ({UNAUTHORIZED}), so etcdctl was run on the host instead"

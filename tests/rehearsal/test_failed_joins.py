@@ -11,14 +11,22 @@ from lab import Lab
 from lab.writer import Write
 from requorum.audit.records import BackupVerified
 from requorum.facts.service import FENCE
-from tests.rehearsal.failed_starts import CAUSES, EACH_START_KILLED, JOINER, KILLER, Cause, mend, spoil
+from tests.rehearsal.failed_starts import (
+    CAUSES,
+    EACH_START_KILLED,
+    JOINER,
+    KILLER,
+    Cause,
+    break_binary,
+    restore_etcd_binary,
+)
 from tests.rehearsal.hazards import empty, firewall, leave, put, refused, start, tree, wait_state
 from tests.rehearsal.killed_runs import Point, changes, entries, stopped
-from tests.rehearsal.meetings import Then, mend_firewall, met
+from tests.rehearsal.meetings import ActThenStop, remove_firewall, run_with_pause
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     declared_lost,
     left_behind,
@@ -30,7 +38,7 @@ from tests.rehearsal.sabotage import sabotaged
 SURVIVOR = "etcd-0"
 THIRD = "etcd-2"
 LOST = [JOINER, THIRD]
-TAKEN = "Rolled back: "
+ROLLED_BACK = "Rolled back: "
 JOIN = f"test_join[{JOINER}.example.com]"
 START = f"{JOIN} change 6"
 """The change that starts etcd. Its number is the same whether the host joins as a learner or as a voter (etcd 3.3)."""
@@ -44,8 +52,8 @@ def lost(lab: Lab) -> list[Write]:
 def assert_rolled_back(lab: Lab, done: Done, writes: list[Write], cause: Cause) -> None:
     """Assert that step 51 failed, the cluster accepts writes without the joiner, and the joiner is fenced with its data."""
     removed = f"{JOINER}.example.com is no longer a member. It is fenced. Its data is kept."
-    says = [TAKEN, removed, f"{SURVIVOR}.example.com accepts writes", *cause.says]
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
+    says = [ROLLED_BACK, removed, f"{SURVIVOR}.example.com accepts writes", *cause.says]
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert_alone(lab, writes)
     assert_fenced(lab, JOINER, data=cause.data)
 
@@ -53,7 +61,7 @@ def assert_rolled_back(lab: Lab, done: Done, writes: list[Write], cause: Cause) 
 def assert_alone(lab: Lab, writes: list[Write]) -> None:
     """Assert that the survivor is the only member and accepts writes. The new writes are appended to `writes`."""
     writes += written(lab, 5, [SURVIVOR])
-    assert_whole(lab, writes, [SURVIVOR])
+    assert_cluster_complete(lab, writes, [SURVIVOR])
 
 
 def assert_fenced(lab: Lab, host: str, *, data: bool) -> None:
@@ -70,11 +78,11 @@ def state(lab: Lab, host: str) -> str:
     return lab.run(host, "systemctl show etcd -p ActiveState").stdout
 
 
-def assert_whole_again(lab: Lab, writes: list[Write]) -> None:
+def assert_rerun_recovers(lab: Lab, writes: list[Write]) -> None:
     """Assert that a rerun restores full membership. The fault must have been removed."""
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -92,10 +100,10 @@ def test_learner_that_does_not_start_is_removed(lab3: Lab, tmp_path: Path, cause
     """The fault occurs after the host was inspected and its member added, right before the start."""
     writes = lost(lab3)
     cause.before(lab3)
-    done = met(lab3, START, lambda: cause.act(lab3), tmp_path / "meet")
+    done = run_with_pause(lab3, START, lambda: cause.act(lab3), tmp_path / "meet")
     assert_rolled_back(lab3, done, writes, cause)
     cause.mend(lab3)
-    assert_whole_again(lab3, writes)
+    assert_rerun_recovers(lab3, writes)
 
 
 @pytest.mark.full
@@ -109,8 +117,8 @@ def test_joiner_start_may_exceed_the_systemd_timeout(lab3: Lab) -> None:
     put(lab3, JOINER, KILLER, "[Service]\nTimeoutStartSec=4\nExecStartPre=/bin/sleep 8\n")
     lab3.run(JOINER, "systemctl daemon-reload")
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
     assert lab3.run(JOINER, "systemctl show etcd -p TimeoutStartUSec").stdout == "TimeoutStartUSec=4s\n"
 
@@ -120,8 +128,8 @@ def test_quorum_is_lost_again_during_an_unfinished_recovery(lab3: Lab, tmp_path:
     """The markers belong to a recovery whose last join failed. Its backup is out of date, so a new one is taken."""
     writes = lost(lab3)
     remove_binary = lambda: lab3.run(THIRD, "mv /usr/bin/etcd /usr/bin/etcd.good")  # noqa: E731
-    first = met(lab3, f"test_join[{THIRD}.example.com] change 1", remove_binary, tmp_path / "meet")
-    assert TAKEN in first.flat, first.output
+    first = run_with_pause(lab3, f"test_join[{THIRD}.example.com] change 1", remove_binary, tmp_path / "meet")
+    assert ROLLED_BACK in first.flat, first.output
     restore_binary = "mv /usr/bin/etcd.good /usr/bin/etcd"
     lab3.run(THIRD, restore_binary)
     writes += written(lab3, 100, [SURVIVOR, JOINER])
@@ -129,7 +137,7 @@ def test_quorum_is_lost_again_during_an_unfinished_recovery(lab3: Lab, tmp_path:
     lab3.etcdctl(SURVIVOR, "compact", str(revision))
     empty(lab3, [JOINER])
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert first.summary["recovery"] == done.summary["recovery"]
     found = [e.record for e in entries(done) if isinstance(e.record, BackupVerified)]
     (copy,) = [one for one in found if one.step == f"test_back_up_data[{SURVIVOR}.example.com]"]
@@ -137,7 +145,7 @@ def test_quorum_is_lost_again_during_an_unfinished_recovery(lab3: Lab, tmp_path:
     backups = lab3.run(SURVIVOR, "ls -d /backup/etcd-data-*").stdout.split()
     assert len(backups) == 2, "the older backup is kept"
     assert copy.place in backups
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -153,12 +161,12 @@ def _revision(lab: Lab) -> int:
 def test_joiner_host_goes_down_during_the_start(lab3: Lab, tmp_path: Path) -> None:
     """Its member is still removed. The host is fenced once it is reachable again."""
     writes = lost(lab3)
-    done = met(lab3, START, lambda: lab3.power_off(JOINER), tmp_path / "meet")
-    says = [TAKEN, f"{JOINER}.example.com is no longer a member", "could not be fenced"]
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
+    done = run_with_pause(lab3, START, lambda: lab3.power_off(JOINER), tmp_path / "meet")
+    says = [ROLLED_BACK, f"{JOINER}.example.com is no longer a member", "could not be fenced"]
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert_alone(lab3, writes)
     lab3.boot(JOINER)
-    assert_whole_again(lab3, writes)
+    assert_rerun_recovers(lab3, writes)
 
 
 @pytest.mark.full
@@ -166,10 +174,10 @@ def test_joiner_host_goes_down_during_the_start(lab3: Lab, tmp_path: Path) -> No
 def test_killed_during_the_rollback_of_a_learner(lab3: Lab, tmp_path: Path, change: int) -> None:
     """The rollback's changes follow those of the join: remove the member, then fence (write a file, reload, stop)."""
     writes = lost(lab3)
-    spoil(lab3)
+    break_binary(lab3)
     stopped(lab3, "kill-group", Point("test_join", change).reached, output=tmp_path / "first")
-    mend(lab3)
-    assert_whole_again(lab3, writes)
+    restore_etcd_binary(lab3)
+    assert_rerun_recovers(lab3, writes)
 
 
 @pytest.mark.full
@@ -184,8 +192,8 @@ def test_killed_before_the_promotion_and_an_earlier_host_is_back(lab3: Lab, tmp_
     assert ", true" in lab3.etcdctl(SURVIVOR, "member list").stdout, "the member list has a learner"
     lab3.boot(JOINER)
     done = run(lab3, inventory=inventory)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -197,8 +205,8 @@ def test_abort_restores_the_data_from_before_a_failed_join(lab3: Lab, tmp_path: 
     data = "/var/lib/etcd"
     before = tree(lab3, JOINER, data)
     for promotion in (7, 6):  # the second time, etcd.conf needs no change
-        done = met(lab3, f"{JOIN} change {promotion}", voter_dies(lab3, "etcd"), tmp_path / str(promotion))
-        voter_mended(lab3, "etcd")
+        done = run_with_pause(lab3, f"{JOIN} change {promotion}", voter_dies(lab3, "etcd"), tmp_path / str(promotion))
+        revive_voter(lab3, "etcd")
         lab3.run(JOINER, f"ls {data}/member/snap/db")
         assert f"{JOINER}.example.com is no longer a member" in done.flat, done.output
     lab3.run(JOINER, f"ls -d {data}/openshift-backup-requorum-*/2/member")
@@ -207,12 +215,12 @@ def test_abort_restores_the_data_from_before_a_failed_join(lab3: Lab, tmp_path: 
         "Move the data back. Keep the data from the unfinished join in openshift-backup",
         "back in its original state",
     ]
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=says)
+    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=says)
     assert tree(lab3, JOINER, data) == before
     assert len(lab3.run(JOINER, f"ls -d {data}/openshift-backup-requorum-*-after/*/member").stdout.split()) == 2
     assert_fenced(lab3, JOINER, data=True)
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -231,7 +239,7 @@ def voter_dies(lab: Lab, how: str, voter: str = JOINER) -> Callable[[], object]:
     return lambda: lab.run(voter, "chmod a-x /usr/bin/etcd; pkill -9 -x etcd; true")
 
 
-def voter_mended(lab: Lab, how: str, voter: str = JOINER) -> None:
+def revive_voter(lab: Lab, how: str, voter: str = JOINER) -> None:
     """Undo `voter_dies`."""
     if how == "host":
         lab.boot(voter)
@@ -249,20 +257,20 @@ def test_the_first_voter_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Pat
         writes.extend(written(lab3, 20, [SURVIVOR, JOINER]))
         voter_dies(lab3, how)()
 
-    done = met(lab3, f"test_join[{THIRD}.example.com] change 1", die, tmp_path / "meet")
+    done = run_with_pause(lab3, f"test_join[{THIRD}.example.com] change 1", die, tmp_path / "meet")
     says = [
-        TAKEN,
+        ROLLED_BACK,
         f"{SURVIVOR}.example.com was forced once more and accepts writes",
         f"{JOINER}.example.com is no longer a member",
     ]
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert forces(done) == 2, "once for the recovery, once for the rollback"
     assert_alone(lab3, writes)
     assert_fenced(lab3, THIRD, data=False)
     if how == "etcd":
         assert_fenced(lab3, JOINER, data=True)
-    voter_mended(lab3, how)
-    assert_whole_again(lab3, writes)
+    revive_voter(lab3, how)
+    assert_rerun_recovers(lab3, writes)
 
 
 @pytest.mark.full
@@ -279,22 +287,22 @@ def test_the_survivor_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, 
         writes.extend(written(lab3, 20, [SURVIVOR, JOINER]))
         voter_dies(lab3, how, SURVIVOR)()
 
-    done = met(lab3, f"test_join[{THIRD}.example.com] change 1", die, tmp_path / "meet")
-    assert_told(
+    done = run_with_pause(lab3, f"test_join[{THIRD}.example.com] change 1", die, tmp_path / "meet")
+    assert_outcome(
         done,
         exit=1,
         outcome="failed",
         verdict="lost",
         says=["THE ROLLBACK DID NOT FINISH.", "then rerun", "run the same command"],
     )
-    voter_mended(lab3, how, SURVIVOR)
+    revive_voter(lab3, how, SURVIVOR)
     if how == "host":
         lab3.wait_healthy([SURVIVOR, JOINER])
     done = run(lab3)
     verdict = {"host": "unfinished", "etcd": "lost"}[how]
-    assert_told(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
     assert done.summary["survivor"] == f"{SURVIVOR}.example.com"
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -303,18 +311,18 @@ def test_a_recovery_forces_again_only_once(lab3: Lab, tmp_path: Path) -> None:
     """When the voter dies a second time, the run stops and reports which member to start."""
     writes = lost(lab3)
     point = f"test_join[{THIRD}.example.com] change 1"
-    assert TAKEN in met(lab3, point, voter_dies(lab3, "etcd"), tmp_path / "one").flat
-    voter_mended(lab3, "etcd")
-    again = met(lab3, point, voter_dies(lab3, "etcd"), tmp_path / "two")
+    assert ROLLED_BACK in run_with_pause(lab3, point, voter_dies(lab3, "etcd"), tmp_path / "one").flat
+    revive_voter(lab3, "etcd")
+    again = run_with_pause(lab3, point, voter_dies(lab3, "etcd"), tmp_path / "two")
     says = ["THE ROLLBACK DID NOT FINISH.", "this recovery has already forced it a second time"]
-    assert_told(again, exit=1, outcome="failed", verdict="unfinished", says=says)
+    assert_outcome(again, exit=1, outcome="failed", verdict="unfinished", says=says)
     assert forces(again) == 0
     refused = run(lab3)
-    assert_told(refused, exit=6, outcome="refused", verdict="restartable", says=[f"{JOINER}.example.com: "])
-    voter_mended(lab3, "etcd")
+    assert_outcome(refused, exit=6, outcome="refused", verdict="restartable", says=[f"{JOINER}.example.com: "])
+    revive_voter(lab3, "etcd")
     lab3.run(JOINER, "systemctl reset-failed etcd; systemctl start --no-block etcd")
     lab3.wait_healthy([SURVIVOR, JOINER])
-    assert_whole_again(lab3, writes)
+    assert_rerun_recovers(lab3, writes)
 
 
 @pytest.mark.full
@@ -322,12 +330,12 @@ def test_a_recovery_forces_again_only_once(lab3: Lab, tmp_path: Path) -> None:
 def test_killed_during_the_rollback_of_a_voter(lab3: Lab, tmp_path: Path, change: int) -> None:
     """Wherever the kill comes, a rerun finishes the rollback and restores full membership."""
     writes = lost(lab3)
-    moment = Then(f"test_join[{THIRD}.example.com]", 1, voter_dies(lab3, "etcd"), change)
+    moment = ActThenStop(f"test_join[{THIRD}.example.com]", 1, voter_dies(lab3, "etcd"), change)
     stopped(lab3, "kill-group", moment.reached, output=tmp_path / "first")
-    voter_mended(lab3, "etcd")
+    revive_voter(lab3, "etcd")
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -335,19 +343,19 @@ def test_killed_during_the_rollback_of_a_voter(lab3: Lab, tmp_path: Path, change
 def test_obsolete_rollback_is_never_resumed(lab3: Lab, tmp_path: Path) -> None:
     """The run is killed right after recording the rollback. The voter then returns, so no later run may drop it."""
     writes = lost(lab3)
-    moment = Then(f"test_join[{THIRD}.example.com]", 1, voter_dies(lab3, "etcd"), 3)
+    moment = ActThenStop(f"test_join[{THIRD}.example.com]", 1, voter_dies(lab3, "etcd"), 3)
     stopped(lab3, "kill-group", moment.reached, output=tmp_path / "first")
     read_marker = "cat /var/lib/requorum/recovery.json"
     assert '"way_back": "' in lab3.run(SURVIVOR, read_marker).stdout
     # The voter may have been fenced before the kill. That is not the subject of this test.
     lab3.run(JOINER, f"rm -f {FENCE}; systemctl daemon-reload")
-    voter_mended(lab3, "etcd")
+    revive_voter(lab3, "etcd")
     start(lab3, [SURVIVOR, JOINER])
     lab3.wait_healthy([SURVIVOR, JOINER])
     killed = sabotaged(lab3, {"point": f"test_remove_marker[{SURVIVOR}.example.com] change 1", "how": "before"})
     assert killed.returncode == -9, killed.stdout
     assert '"way_back"' not in lab3.run(SURVIVOR, read_marker).stdout
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
     firewall(lab3, SURVIVOR, both_ways=True)
     for host in LOST:
@@ -358,6 +366,6 @@ def test_obsolete_rollback_is_never_resumed(lab3: Lab, tmp_path: Path) -> None:
     assert "had begun to roll back the join" not in done.flat
     for host in LOST:
         lab3.run(host, "systemctl start ssh")
-    mend_firewall(lab3, SURVIVOR)
+    remove_firewall(lab3, SURVIVOR)
     lab3.wait_healthy()
-    assert_whole_again(lab3, writes)
+    assert_rerun_recovers(lab3, writes)

@@ -13,9 +13,9 @@ from lab.spec import ON_MASTERS, Host
 from requorum.plugin.layout import flatten
 from tests.rehearsal.hazards import refused
 from tests.rehearsal.runbook_runs import (
-    assert_told,
+    assert_cluster_complete,
+    assert_outcome,
     assert_undone,
-    assert_whole,
     broken,
     chance,
     declared_lost,
@@ -93,8 +93,8 @@ def test_two_of_three_lose_power_and_data(flannel3: Lab) -> None:
     for text in ("-FLANNEL_ETCD", "systemctl restart flanneld.service"):
         assert text in planned.report.read_text(encoding="utf-8")
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert flannel_checksums(lab) == before
     assert state_files(lab) == ["", "", ""]
@@ -116,11 +116,11 @@ def test_unused_flannel_package_is_ignored(labs: Labs) -> None:
         lab.run(host, f"{files}\nprintf %s '{unit}' > /etc/systemd/system/{flannel.UNIT}\nsystemctl daemon-reload")
     checked = run(lab, "checks/")
     assert checked.exit == 0, checked.output
-    assert_told(run(lab), exit=0, outcome="healthy", verdict="healthy")
+    assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy")
     before, writes = flannel_checksums(lab), written(lab)  # not `broken`: its saved state lacks these files
     lab.break_hosts(lost_hosts(lab), "destroyed")
-    assert_told(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert flannel_checksums(lab) == before
     assert run(lab, "checks/").exit == 0
 
@@ -142,19 +142,19 @@ def test_two_hosts_are_declared_lost_and_return_later(labs: Labs, topology: str,
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
     writes = broken(lab, lost, "dead")
     alone = run(lab, inventory=inventory)
-    assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
+    assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     assert_flannel_serves(lab, [survivor], leases, [survivor])
     assert lab.run(survivor, DOCKER_START_TIME).stdout == docker, "the subnet is the same, so Docker needs no restart"
     writes += written(lab, 20, [survivor.short])
 
     again = run(lab, inventory=inventory)  # the lost hosts are still down
-    assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
+    assert_outcome(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
 
     lab.run(survivor, f"sed -i '1i # ticket 4711' {flannel.CONF}")  # an edit made outside Requorum
     lab.boot(*lost, wipe=True)
     done = run(lab, "-n", "3", inventory=inventory)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert lab.run(survivor, f"head -n 1 {flannel.CONF}").stdout == "# ticket 4711\n"
     lab.run(survivor, f"sed -i 1d {flannel.CONF}")
     assert flannel_checksums(lab) == before
@@ -173,7 +173,7 @@ def test_docker_is_restarted_for_a_new_subnet(labs: Labs, tmp_path: Path) -> Non
     lab.break_hosts(lost, "dead")
     docker = lab.run(survivor, DOCKER_START_TIME).stdout
     done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "inventory.yaml"))
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     assert lab.run(survivor, DOCKER_START_TIME).stdout != docker
     assert_flannel_serves(lab, [survivor], flannel.leases(lab, survivor), [survivor])
     written(lab, 20, [survivor.short])
@@ -195,7 +195,7 @@ def test_docker_flanneld_deadlock_after_reboot_is_refused(labs: Labs, tmp_path: 
     refused(lab, "lost", ["FAILED   17", "[flannel-docker-deadlock]", remedy], inventory=inventory)
     lab.run(survivor, remedy)
     done = run(lab, inventory=inventory)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     lab.run(survivor, "systemctl start flanneld && systemctl enable flanneld && systemctl restart docker")
     lab.wait_healthy([survivor], within=30)
     written(lab, 20, [survivor.short])
@@ -240,7 +240,7 @@ def test_resumed_run_restarts_every_flanneld(flannel3: Lab, point: str, how: str
     done = run(lab)
     assert done.exit == 0, done.output
     assert "is not responding to v2 requests" in flatten(killed.stdout + done.output), done.output
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert flannel_checksums(lab) == before
     assert left_behind(lab) == []
     assert state_files(lab) == ["", "", ""]
@@ -283,14 +283,14 @@ def test_flanneld_is_not_restarted_without_its_v2_data(flannel3: Lab) -> None:
     assert done.exit == 1, done.output
     why = f"etcd on {survivor.name} has no Flannel network under /openshift.com/network"
     says = ["FAILED   71", why, "flanneld was not restarted"]
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     lab.wait_healthy(within=15)
     assert flannel_checksums(lab) == before
     assert lab.run(survivor, FLANNEL_START_TIME).stdout == started
 
     flannel.write_network(lab)
     again = run(lab)
-    assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     flannel.wait_ready(lab)
     assert left_behind(lab) == []
     assert lab.run(survivor, FLANNEL_START_TIME).stdout != started
@@ -305,7 +305,7 @@ def test_missing_endpoint_is_reported_and_added(flannel3: Lab) -> None:
     assert checked.exit == 1, checked.output
     assert f"{host.name}: FLANNEL_ETCD does not list the member on {host.name}" in checked.flat
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert flannel_checksums(lab) == before
     assert left_behind(lab) == []
     assert host.client_url in running_endpoints(lab, host)
@@ -317,8 +317,8 @@ def test_a_member_is_replaced_with_quorum(flannel3: Lab) -> None:
     leases = flannel.leases(lab, lab.hosts[0])
     writes = broken(lab, ["etcd-1"], "destroyed")
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert flannel_checksums(lab) == before
     assert state_files(lab) == ["", "", ""]
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
@@ -335,8 +335,8 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
     before, leases = flannel_checksums(lab), flannel.leases(lab, lab.hosts[0])
     writes = broken(lab, lost_hosts(lab), "destroyed")
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert flannel_checksums(lab) == before
     assert left_behind(lab) == []
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
@@ -351,7 +351,7 @@ def test_other_etcd_releases(labs: Labs, release: str) -> None:
     before, leases = flannel_checksums(lab), flannel.leases(lab, lab.hosts[0])
     writes = broken(lab, lost_hosts(lab), "destroyed")
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert flannel_checksums(lab) == before
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)

@@ -9,14 +9,14 @@ import pytest
 
 from lab import Lab
 from lab.writer import Write
-from tests.rehearsal.failed_starts import CAUSES, EACH_START_KILLED, Cause, mend, spoil
+from tests.rehearsal.failed_starts import CAUSES, EACH_START_KILLED, Cause, break_binary, restore_etcd_binary
 from tests.rehearsal.hazards import LOST, empty, force_by_hand
 from tests.rehearsal.killed_runs import Point, stopped
-from tests.rehearsal.meetings import met
+from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     chance,
     left_behind,
@@ -26,17 +26,17 @@ from tests.rehearsal.runbook_runs import (
 )
 from tests.rehearsal.test_failed_joins import (
     JOINER,
+    ROLLED_BACK,
     START,
     SURVIVOR,
-    TAKEN,
     THIRD,
     assert_alone,
     assert_fenced,
-    assert_whole_again,
+    assert_rerun_recovers,
     forces,
     lost,
+    revive_voter,
     voter_dies,
-    voter_mended,
 )
 
 Labs = Callable[..., Lab]
@@ -47,9 +47,9 @@ def lost_hosts(lab: Lab) -> list[str]:
 
 
 def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert done.summary["unknown_changes"] == []
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -59,8 +59,8 @@ def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
         lab.run(host, "systemctl restart etcd")
         lab.wait_healthy()
     lab.reboot(*lab.hosts)
-    assert_whole(lab, writes)
-    assert_told(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
+    assert_cluster_complete(lab, writes)
+    assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
 
 
 @pytest.mark.full
@@ -119,7 +119,7 @@ def assert_forced_again(lab: Lab, done: Done, writes: list[Write], *says: str) -
     forced = (
         f"{SURVIVOR}.example.com was forced once more and accepts writes. {JOINER}.example.com is no longer a member"
     )
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=[TAKEN, forced, *says])
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[ROLLED_BACK, forced, *says])
     assert forces(done) == 2, "one for the recovery and one for the rollback"
     assert_alone(lab, writes)
 
@@ -131,11 +131,11 @@ def test_a_voter_that_does_not_start(labs: Labs, tmp_path: Path, cause: Cause) -
     lab = labs(release="bullseye")
     writes = lost(lab)
     cause.before(lab)
-    done = met(lab, START, lambda: cause.act(lab), tmp_path / "meet")
+    done = run_with_pause(lab, START, lambda: cause.act(lab), tmp_path / "meet")
     assert_forced_again(lab, done, writes, *cause.says)
     assert_fenced(lab, JOINER, data=cause.data)
     cause.mend(lab)
-    assert_whole_again(lab, writes)
+    assert_rerun_recovers(lab, writes)
 
 
 @pytest.mark.full
@@ -145,16 +145,16 @@ def test_a_voter_that_does_not_start_after_a_manual_force(labs: Labs) -> None:
     writes = written(lab)
     empty(lab, LOST)  # no power loss: after one, a manual forced start can discard a write from the WAL
     force_by_hand(lab)
-    spoil(lab)
+    break_binary(lab)
     done = run(lab)
     forced = (
         f"{SURVIVOR}.example.com was forced once more and accepts writes. {JOINER}.example.com is no longer a member"
     )
-    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[TAKEN, forced])
+    assert_outcome(done, exit=1, outcome="failed", verdict="unfinished", says=[ROLLED_BACK, forced])
     assert forces(done) == 1, "only the rollback forces"
     assert_alone(lab, writes)
-    mend(lab)
-    assert_whole_again(lab, writes)
+    restore_etcd_binary(lab)
+    assert_rerun_recovers(lab, writes)
 
 
 @pytest.mark.full
@@ -162,15 +162,15 @@ def test_a_voter_that_does_not_start_twice(labs: Labs) -> None:
     """A recovery forces a rollback only once. The second run stops without quorum, and the third is a normal recovery."""
     lab = labs(release="bullseye")
     writes = lost(lab)
-    spoil(lab)
-    assert TAKEN in run(lab).flat
+    break_binary(lab)
+    assert ROLLED_BACK in run(lab).flat
     again = run(lab)
     says = ["THE ROLLBACK DID NOT FINISH.", "this recovery has already forced it a second time"]
-    assert_told(again, exit=1, outcome="failed", verdict="unfinished", says=says)
-    mend(lab)
+    assert_outcome(again, exit=1, outcome="failed", verdict="unfinished", says=says)
+    restore_etcd_binary(lab)
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -182,8 +182,8 @@ def test_killed_around_adding_a_voter(labs: Labs, tmp_path: Path, change: int) -
     writes = lost(lab)
     stopped(lab, "kill-group", Point("test_join", change).reached, output=tmp_path / "first")
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -198,9 +198,9 @@ def test_the_first_voter_dies_while_the_next_host_joins(labs: Labs, tmp_path: Pa
         writes.extend(written(lab, 20, [SURVIVOR, JOINER]))
         voter_dies(lab, "etcd")()
 
-    done = met(lab, f"test_join[{THIRD}.example.com] change 1", die, tmp_path / "meet")
+    done = run_with_pause(lab, f"test_join[{THIRD}.example.com] change 1", die, tmp_path / "meet")
     assert_forced_again(lab, done, writes)
     assert_fenced(lab, THIRD, data=False)
     assert_fenced(lab, JOINER, data=True)
-    voter_mended(lab, "etcd")
-    assert_whole_again(lab, writes)
+    revive_voter(lab, "etcd")
+    assert_rerun_recovers(lab, writes)

@@ -8,8 +8,8 @@ from __future__ import annotations
 import pytest
 
 from lab import Lab, checksums, wait
-from tests.rehearsal.hazards import empty, put, refused, start, start_advice, stop, whole
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
+from tests.rehearsal.hazards import empty, healthy_with_writes, put, refused, start, start_advice, stop
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
 
 full = pytest.mark.full
 
@@ -28,7 +28,7 @@ def _replace_data(lab: Lab, host: str, data: str) -> None:
 @pytest.mark.full
 def test_old_copy_of_a_member_on_another_host_is_refused(lab3: Lab) -> None:
     """An old backup of etcd-0 was restored on etcd-1. Taking it for the member would lose 100 writes."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
     old = _archive_data(lab3, "etcd-0")
     start(lab3, lab3.hosts)
@@ -46,13 +46,13 @@ def test_old_copy_of_a_member_on_another_host_is_refused(lab3: Lab) -> None:
     at = lab3.record.spec.data_dir
     lab3.run("etcd-1", f"mv {at}/member /root/copy")
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
 
 
 @full
 def test_member_running_on_two_hosts_is_refused(lab3: Lab) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
     _replace_data(lab3, "etcd-2", _archive_data(lab3, "etcd-0"))
     start(lab3, lab3.hosts)
@@ -64,7 +64,7 @@ def test_member_running_on_two_hosts_is_refused(lab3: Lab) -> None:
 
 
 def test_swapped_data_of_two_hosts_is_reported(lab3: Lab) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, lab3.hosts)
     one, other = _archive_data(lab3, "etcd-1"), _archive_data(lab3, "etcd-2")
     _replace_data(lab3, "etcd-1", other)
@@ -81,7 +81,7 @@ def test_swapped_data_of_two_hosts_is_reported(lab3: Lab) -> None:
 @full
 def test_unrelated_etcd_next_to_a_member_is_refused(lab3: Lab) -> None:
     """A developer's etcd runs on other ports. The advice must not be to copy its settings into the member's."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     urls = "http://127.0.0.1:12379", "http://127.0.0.1:12380"
     script = (
         "#!/bin/sh\nexec /usr/bin/etcd --name dev --data-dir /var/tmp/dev.etcd "

@@ -12,7 +12,7 @@ import pytest
 from lab import Lab, wait
 from lab.writer import Write
 from tests.rehearsal.hazards import LATER, LOST, command_after, empty, refused, remove_member, start, stop
-from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, run, state, written
+from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, run, state, written
 
 pytestmark = pytest.mark.full
 
@@ -58,16 +58,16 @@ def test_data_deleted_under_a_running_member_is_recovered(lab3: Lab) -> None:
     successor = re.search(r"etcdctl move-leader (\w+)", done.output)
     assert successor, done.output
     lab3.etcdctl("etcd-1", "move-leader", successor[1])
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=[warning, "3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=[warning, "3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     checked = run(lab3, "checks/")
-    assert_told(
+    assert_outcome(
         checked, exit=1, outcome="failed", verdict="healthy", says=[warning, "let the host rejoin: pytest runbook/"]
     )
     empty(lab3, ["etcd-1"])
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
-    assert_told(run(lab3, "checks/"), exit=0, outcome="checks", verdict="healthy")
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
+    assert_outcome(run(lab3, "checks/"), exit=0, outcome="checks", verdict="healthy")
 
 
 def test_data_replaced_by_an_older_copy_is_recovered(lab3: Lab) -> None:
@@ -90,8 +90,8 @@ def test_data_replaced_by_an_older_copy_is_recovered(lab3: Lab) -> None:
     stop(lab3, ["etcd-0"])
     script = f"cd {data}/member; mv /root/etcd-*/db snap/ && mv /root/etcd-*/*.wal wal/ && chown -R etcd: ."
     lab3.run("etcd-0", script)
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
 
 
 def test_data_deleted_under_the_only_member_is_recovered(lab3: Lab) -> None:
@@ -109,5 +109,5 @@ def test_data_deleted_under_the_only_member_is_recovered(lab3: Lab) -> None:
     lab3.run("etcd-0", f"cd {data}/member; mv /root/etcd-*/db snap/ && mv /root/etcd-*/*.wal wal/ && chown -R etcd: .")
     _follow_advice(lab3, "etcd-0", done, "Then kill the frozen process:")
     lab3.wait_healthy(["etcd-0"])
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)

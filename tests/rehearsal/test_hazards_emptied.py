@@ -20,12 +20,12 @@ from requorum.audit.records import StepBegan, StepEnded
 from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
+    bootstrap_cluster,
     change_a_value,
     command_after,
     empty,
-    found_a_cluster,
     healthy,
-    holding,
+    healthy_with_writes,
     recovers,
     refused,
     refused_for_other_data,
@@ -33,10 +33,18 @@ from tests.rehearsal.hazards import (
     start_advice,
     stop,
     wait_state,
-    whole,
+    with_saved_writes,
     write_conf,
 )
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, run, state, written
+from tests.rehearsal.runbook_runs import (
+    assert_cluster_complete,
+    assert_outcome,
+    broken,
+    declared_lost,
+    run,
+    state,
+    written,
+)
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full
@@ -44,7 +52,7 @@ DROP_INS = "/etc/systemd/system/etcd.service.d"
 
 
 def _bootstrapped(lab: Lab) -> list[Write]:
-    return holding(lab, "founded", lambda: found_a_cluster(lab, LOST))
+    return with_saved_writes(lab, "founded", lambda: bootstrap_cluster(lab, LOST))
 
 
 def _ids(lab: Lab, host: str) -> tuple[int, set[int]]:
@@ -95,13 +103,13 @@ def test_crash_looping_emptied_hosts_are_fenced_before_the_survivor_stops(lab3: 
     writes = broken(lab3, LOST, "destroyed")
     in_parallel(lambda host: _wait_for_restart(lab3, host), LOST)
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     records = [entry.record for entry in Journal(done.journal).entries()]
     began = [r.step.partition("[")[0] if isinstance(r, StepBegan) else "" for r in records]
     before = records[: began.index("test_stop_survivor")]
     passed = {r.host for r in before if isinstance(r, StepEnded) and "test_fence[" in r.step and r.outcome == "passed"}
     assert passed == {lab3.host(host).name for host in LOST}
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 @full
@@ -139,10 +147,10 @@ def _grow_wal(lab: Lab, hosts: Sequence[str]) -> None:
 @full
 def test_bootstrapped_cluster_with_writes_is_refused_next_to_a_long_wal(lab3: Lab) -> None:
     """Any cluster in real use has a long WAL. No entry is in both WALs, so the new members merely seem to be behind."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     written(lab3)
     _grow_wal(lab3, ["etcd-0"])
-    found_a_cluster(lab3, LOST)
+    bootstrap_cluster(lab3, LOST)
     written(lab3, 50, LOST)
     stop(lab3, LOST)
     says = [
@@ -156,19 +164,19 @@ def test_bootstrapped_cluster_with_writes_is_refused_next_to_a_long_wal(lab3: La
 @full
 def test_member_far_behind_a_long_wal_is_restartable(lab3: Lab) -> None:
     """It shares no WAL entry with the others, but belongs to the same cluster and catches up when started."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     writes = written(lab3)
     stop(lab3, ["etcd-0"])
     _grow_wal(lab3, LOST)
     stop(lab3, LOST)
     refused(lab3, "restartable", [start_advice(f"etcd-{n}") for n in range(3)])
     start(lab3, lab3.hosts)
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 def test_emptied_host_is_never_the_survivor(lab3: Lab, tmp_path: Path) -> None:
     """It has bootstrapped by itself. Forcing it would produce an empty cluster."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     empty(lab3, ["etcd-0"])
     lab3.power_off(*LOST)
     start(lab3, ["etcd-0"])
@@ -183,7 +191,7 @@ def test_emptied_host_is_never_the_survivor(lab3: Lab, tmp_path: Path) -> None:
 
 @full
 def test_cluster_with_every_member_emptied_is_refused(lab3: Lab) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     empty(lab3, lab3.hosts)
     says = ["[no-usable-data]", "restore the cluster from a snapshot"]
     refused(lab3, "unproven", says, of_all=True)
@@ -198,7 +206,7 @@ def _assert_reported_as_empty(lab: Lab) -> None:
     before = lab.checksums()
     for arguments, outcome in ((), "healthy"), (("--preconditions",), "preconditions"), (("checks/",), "checks"):
         done = run(lab, *arguments)
-        assert_told(done, exit=0, outcome=outcome, verdict="healthy", says=says)
+        assert_outcome(done, exit=0, outcome=outcome, verdict="healthy", says=says)
         assert "HEALTHY BUT EMPTY" in done.report.read_text(encoding="utf-8")
     assert checksums.changes(before, lab.checksums()) == []
 
@@ -206,15 +214,15 @@ def _assert_reported_as_empty(lab: Lab) -> None:
 @full
 def test_cluster_bootstrapped_by_all_emptied_members_is_reported_as_empty(lab3: Lab) -> None:
     """The cluster is healthy, but the operator must learn that it has no data."""
-    whole(lab3)
-    found_a_cluster(lab3, lab3.hosts)
+    healthy_with_writes(lab3)
+    bootstrap_cluster(lab3, lab3.hosts)
     _assert_reported_as_empty(lab3)
 
 
 @full
 def test_only_member_emptied_and_rebooted_is_reported_as_empty(labs: Labs) -> None:
     lab1 = labs(members=1)
-    whole(lab1)
+    healthy_with_writes(lab1)
     lab1.power_off("etcd-0")
     lab1.destroy_data("etcd-0")
     lab1.boot("etcd-0")
@@ -259,13 +267,13 @@ def test_emptied_voter_must_be_stopped_before_members_are_started(lab3: Lab) -> 
     lab3.wait_healthy([lab3.host(host) for host in ("etcd-0", "etcd-1")])
     assert writer.missing(writes, writer.read_all(lab3, "etcd-0")) == []
     again = run(lab3)
-    assert_told(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
 
 
 def _emptied_to_rejoin(lab: Lab) -> list[Write]:
     """Leave etcd-2 emptied, stopped and configured to join an existing cluster. Return the writes."""
-    writes = whole(lab)
+    writes = healthy_with_writes(lab)
     empty(lab, ["etcd-2"])
     write_conf(lab, "etcd-2", "ETCD_INITIAL_CLUSTER_STATE", "existing")
     return writes
@@ -281,7 +289,7 @@ def test_emptied_member_that_rejoined_under_its_old_id_is_compared(lab3: Lab) ->
     lab3.wait_healthy()
     done = healthy(lab3, ["3 of 3 members", "Compare the healthy members"])
     assert done.journal.read_text(encoding="utf-8").count("hashkv") >= 3
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     change_a_value(lab3, "etcd-2")
     refused_for_other_data(lab3, "etcd-2")
 
@@ -293,7 +301,7 @@ def test_emptied_member_that_cannot_rejoin_under_its_old_id_is_replaced(lab3: La
     start(lab3, ["etcd-2"])
     wait_state(lab3, "etcd-2", "failed")
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_never_forced(done)
     assert "etcdctl member remove" in done.journal.read_text(encoding="utf-8")
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)

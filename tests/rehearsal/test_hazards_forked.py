@@ -10,7 +10,7 @@ import pytest
 from lab import Lab
 from lab.writer import Write
 from tests.rehearsal.hazards import ASIDE, LOST, command_after, force_by_hand, refused, start, stop
-from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, run, state, written
+from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, run, state, written
 
 
 def _forced_by_hand(lab: Lab) -> list[Write]:
@@ -57,8 +57,8 @@ def test_stopped_forced_member_next_to_the_old_quorum_is_refused(lab3: Lab) -> N
     assert command_after(done, "On etcd-0.example.com, move the data aside and keep it:") == ASIDE
     lab3.run("etcd-0", ASIDE)
     again = run(lab3)
-    assert_told(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
 
 
 def test_split_history_is_refused_when_all_members_are_stopped(lab3: Lab) -> None:
@@ -91,5 +91,5 @@ def test_lagging_member_forced_by_hand_is_refused(lab3: Lab) -> None:
     start(lab3, LOST)
     lab3.wait_healthy(LOST)
     again = run(lab3)
-    assert_told(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)

@@ -21,7 +21,7 @@ from tests.rehearsal.hazards import (
     empty,
     firewall,
     healthy,
-    holding,
+    healthy_with_writes,
     line_of,
     put,
     recovers,
@@ -32,11 +32,18 @@ from tests.rehearsal.hazards import (
     start_advice,
     stop,
     wait_state,
-    whole,
+    with_saved_writes,
     write_conf,
 )
 from tests.rehearsal.not_running import CAUSES
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
+from tests.rehearsal.runbook_runs import (
+    assert_cluster_complete,
+    assert_outcome,
+    broken,
+    declared_lost,
+    left_behind,
+    run,
+)
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full
@@ -48,7 +55,7 @@ def test_unmounted_data_disk_is_refused(lab3: Lab, tmp_path: Path, declared: boo
 
     Declaring the hosts lost gives up the unreadable data. The verdict is then *lost*, but no host may join.
     """
-    whole(lab3)
+    healthy_with_writes(lab3)
     data = lab3.record.spec.data_dir
     script = f"""systemctl stop etcd; mv {data} /srv/disk
 mkdir {data} && chown etcd: {data} && chmod 700 {data}
@@ -69,7 +76,7 @@ echo "/srv/disk {data} none bind,nofail 0 0" >> /etc/fstab; systemctl daemon-rel
 )
 def test_overridden_data_directory_is_refused(lab3: Lab, drop_in: str, phrase: str) -> None:
     """Two members are only stopped. The empty directory in their etcd.conf must not count as lost data."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     data = lab3.record.spec.data_dir
     script = f"""systemctl stop etcd; mv {data} /srv/real; mkdir {data} && chown etcd: {data} && chmod 700 {data}
 echo ETCD_DATA_DIR=/srv/real > /etc/etcd/local.conf
@@ -82,7 +89,7 @@ printf '[Service]\n{drop_in}\n' > /etc/systemd/system/etcd.service.d/local.conf;
 @full
 def test_healthy_members_with_different_data_are_refused(lab3: Lab) -> None:
     """All members are healthy and at the same revision, but one value differs on etcd-2."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     change_a_value(lab3, "etcd-2")
     refused_for_other_data(lab3, "etcd-2")
 
@@ -98,7 +105,7 @@ def _listening_phrases(lab: Lab) -> list[str]:
 
 def test_host_declared_lost_whose_etcd_is_running_is_refused(lab3: Lab, tmp_path: Path) -> None:
     """The other two accept writes but are unreachable over SSH. Forcing etcd-0 would create a second cluster."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, ["etcd-0"])
     _stop_sshd(lab3, LOST)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
@@ -114,7 +121,7 @@ def test_host_declared_lost_whose_etcd_is_running_is_refused(lab3: Lab, tmp_path
 
 def test_host_declared_lost_whose_sshd_drops_connections_is_refused(lab3: Lab, tmp_path: Path) -> None:
     """These hosts have every write, so forcing the third member could lose some."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, LOST)
     for host in LOST:
         lab3.run(host, "echo 'sshd: ALL' >> /etc/hosts.deny")
@@ -130,13 +137,13 @@ def test_reprovisioned_host_declared_lost_does_not_block_the_recovery(lab3: Lab,
     stop(lab3, LOST)
     lab3.run("etcd-2", f"rm -rf /etc/etcd/etcd.conf {lab3.record.spec.data_dir}/*")
     done = run(lab3, inventory=declared_lost(lab3, ["etcd-2"], tmp_path / "inventory.yaml"))
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["2 of 3 members"])
 
 
 @full
 def test_unreachable_host_whose_etcd_is_running_is_refused(lab3: Lab) -> None:
     """The hosts are not declared lost, and the advice must not suggest it."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, ["etcd-0"])
     _stop_sshd(lab3, LOST)
     says = ["[host-still-running] etcd-1.example.com", *_listening_phrases(lab3), "Fix SSH", "Or power the host off"]
@@ -146,7 +153,7 @@ def test_unreachable_host_whose_etcd_is_running_is_refused(lab3: Lab) -> None:
 
 @full
 def test_healthy_cluster_without_ssh_is_refused(lab3: Lab) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     _stop_sshd(lab3, [host.short for host in lab3.hosts])
     each = [
         f"{host.name}: It is unreachable over SSH ({host.address} port 22 refuses connections" for host in lab3.hosts
@@ -156,7 +163,7 @@ def test_healthy_cluster_without_ssh_is_refused(lab3: Lab) -> None:
 
 
 def test_partitioned_member_is_not_replaced(lab3: Lab) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     firewall(lab3, "etcd-0", both_ways=True)
     wait.until(lambda: not lab3.healthy("etcd-0"), "etcd-0 has lost its leader", 30)
     lab3.wait_healthy(LOST)
@@ -166,7 +173,7 @@ def test_partitioned_member_is_not_replaced(lab3: Lab) -> None:
 
 @full
 def test_partition_of_all_members_is_restartable(lab3: Lab) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     for host in lab3.hosts:
         firewall(lab3, host.short, both_ways=True)
     wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "no member has a leader", 30)
@@ -179,7 +186,7 @@ QUICK_CAUSES = ("foreign-data",)
 @pytest.mark.parametrize("cause", [c if c in QUICK_CAUSES else pytest.param(c, marks=full) for c in CAUSES])
 def test_cause_is_reported_when_a_member_with_data_does_not_run(lab3: Lab, cause: str) -> None:
     break_it, phrases = CAUSES[cause]
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, ["etcd-2"])
     break_it(lab3)
     wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "the quorum is lost", 30)
@@ -190,7 +197,7 @@ def test_cause_is_reported_when_a_member_with_data_does_not_run(lab3: Lab, cause
 @full
 def test_rejected_member_addition_is_not_counted(lab3: Lab) -> None:
     """etcd commits the addition before rejecting it, so it is in every WAL. Two of four voters would be no quorum."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     add = f"member add another --peer-urls={lab3.host('etcd-1').peer_url}"
 
     def is_rejected() -> bool:  # for 5 s after its members connect, etcd refuses membership changes as unhealthy
@@ -208,7 +215,7 @@ def test_rejected_member_addition_is_not_counted(lab3: Lab) -> None:
 def test_nospace_alarm_is_reported_with_its_remedy(labs: Labs, release: str) -> None:
     """The quorum serves reads and refuses writes. etcd 3.3 does not list the alarm in its status."""
     lab = labs(release=release)
-    whole(lab)
+    healthy_with_writes(lab)
     for host in lab.hosts:
         write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", "16384")
     in_parallel(lambda host: lab.run(host, "systemctl restart etcd"), lab.hosts)
@@ -221,9 +228,9 @@ def test_nospace_alarm_is_reported_with_its_remedy(labs: Labs, release: str) -> 
 def test_one_emptied_member_of_three_is_replaced_without_forcing(lab3: Lab) -> None:
     writes = broken(lab3, ["etcd-1"], "destroyed")
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_never_forced(done)
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -232,9 +239,9 @@ def test_two_emptied_members_of_five_are_replaced_without_forcing(labs: Labs) ->
     lab5 = labs(members=5)
     writes = broken(lab5, ["etcd-1", "etcd-3"], "destroyed")
     done = run(lab5)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["5 of 5 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["5 of 5 members"])
     assert_never_forced(done)
-    assert_whole(lab5, writes)
+    assert_cluster_complete(lab5, writes)
 
 
 @full
@@ -250,7 +257,7 @@ def test_unreachable_host_that_may_have_the_newest_data_is_refused(labs: Labs) -
 
 @full
 def test_reachable_host_declared_lost_counts_with_its_data(lab3: Lab, tmp_path: Path) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, LOST)
     empty(lab3, ["etcd-2"])
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
@@ -261,7 +268,7 @@ def test_reachable_host_declared_lost_counts_with_its_data(lab3: Lab, tmp_path: 
 @pytest.mark.parametrize("quorum", [True, pytest.param(False, marks=full)])
 def test_connection_lost_while_reading_the_wal_is_refused(lab3: Lab, tmp_path: Path, quorum: bool) -> None:
     """The stopped member is declared lost, but its data is unknown. It is not removed, and no other member is forced."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     stop(lab3, ["etcd-1"] if quorum else LOST)
     if not quorum:
         empty(lab3, ["etcd-2"])
@@ -273,7 +280,7 @@ def test_connection_lost_while_reading_the_wal_is_refused(lab3: Lab, tmp_path: P
 
 @full
 def test_healthy_host_declared_lost_stays_a_member(lab3: Lab, tmp_path: Path) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     inventory = declared_lost(lab3, LOST, tmp_path / "inventory.yaml")
     healthy(lab3, ["3 of 3 members"], inventory=inventory)
 
@@ -290,7 +297,7 @@ def test_reachable_host_declared_lost_without_data_rejoins(lab3: Lab, tmp_path: 
 @full
 def test_two_member_cluster_that_lost_one_is_recovered(lab3: Lab) -> None:
     """With two members, a quorum needs both."""
-    writes = whole(lab3)
+    writes = healthy_with_writes(lab3)
     remove_member(lab3, "etcd-2")
     wait_state(lab3, "etcd-2", "inactive")
     empty(lab3, ["etcd-1"])
@@ -310,13 +317,13 @@ def test_member_missing_from_the_inventory_is_refused(lab3: Lab, tmp_path: Path)
 @full
 def test_host_without_a_member_joins_without_forcing(lab3: Lab) -> None:
     """Its member was removed and its data deleted. The join is pending, and uses the existing quorum."""
-    writes = whole(lab3)
+    writes = healthy_with_writes(lab3)
     remove_member(lab3, "etcd-2")
     empty(lab3, ["etcd-2"])
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_never_forced(done)
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 def _second_cluster(lab: Lab) -> None:
@@ -331,7 +338,7 @@ def _second_cluster(lab: Lab) -> None:
 
 @full
 def test_two_healthy_clusters_are_refused(lab3: Lab) -> None:
-    holding(lab3, "two-clusters", lambda: _second_cluster(lab3))
+    with_saved_writes(lab3, "two-clusters", lambda: _second_cluster(lab3))
     says = [
         "[member-lists-differ]",
         *(f"{host.name} reports cluster " for host in lab3.hosts),
@@ -343,7 +350,7 @@ def test_two_healthy_clusters_are_refused(lab3: Lab) -> None:
 @full
 @pytest.mark.parametrize("stopped", [["etcd-2"], ["etcd-0", "etcd-1", "etcd-2"]], ids=["one", "both"])
 def test_two_clusters_are_refused_when_one_or_both_are_stopped(lab3: Lab, stopped: list[str]) -> None:
-    holding(lab3, "two-clusters", lambda: _second_cluster(lab3))
+    with_saved_writes(lab3, "two-clusters", lambda: _second_cluster(lab3))
     stop(lab3, stopped)
     says = ["etcd-2.example.com has data of cluster", "give each its own inventory"]
     refused(lab3, "unproven", says)

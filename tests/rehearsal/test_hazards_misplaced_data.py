@@ -14,8 +14,16 @@ import pytest
 from lab import Lab, docker, pods, wait
 from lab.parallel import in_parallel
 from lab.writer import Write
-from tests.rehearsal.hazards import LATER, LOST, may_go_on, recovers, refused, start, stop
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, run, state, written
+from tests.rehearsal.hazards import LATER, LOST, assert_preconditions_pass, recovers, refused, start, stop
+from tests.rehearsal.runbook_runs import (
+    assert_cluster_complete,
+    assert_outcome,
+    broken,
+    declared_lost,
+    run,
+    state,
+    written,
+)
 
 full = pytest.mark.full
 
@@ -48,12 +56,12 @@ def test_data_moved_aside_by_hand_is_refused_until_resolved(lab3: Lab, is_needed
     assert sorted(commands) == LOST, done.output
     in_parallel(lambda host: lab3.run(host, commands[host]), LOST)
     if not is_needed:
-        may_go_on(lab3)
+        assert_preconditions_pass(lab3)
         return
     refused(lab3, "restartable", ["3 members have their data"])
     start(lab3, lab3.hosts)
     lab3.wait_healthy()
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 @full
@@ -150,8 +158,8 @@ def test_data_in_a_volume_with_another_host_path_is_not_lost(
     in_parallel(lambda host: lab.run(host, lab.runtime.start), [behind, newest])
     lab.wait_healthy([lab.host(behind), lab.host(newest)])
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
 
 
 LINK = "mkdir /srv/disk /fast; mv /var/lib/etcd/member/wal /srv/disk/; ln -s /fast/wal /var/lib/etcd/member/wal"
@@ -197,7 +205,7 @@ def test_unwritten_data_from_a_package_install_is_ignored(lab3: Lab) -> None:
     script = """timeout 5 setpriv --reuid=etcd --regid=etcd --clear-groups /usr/bin/etcd --data-dir /var/lib/etcd/default || true
 ls /var/lib/etcd/default/member/wal/*.wal"""
     in_parallel(lambda host: lab3.run(host, script), LOST)
-    may_go_on(lab3)
+    assert_preconditions_pass(lab3)
 
 
 @full
@@ -208,4 +216,4 @@ def test_wal_symlink_owned_by_root_is_accepted(lab3: Lab) -> None:
     stop(lab3, ["etcd-0"])
     lab3.run("etcd-0", "install -d -o etcd -g etcd -m 700 /fast && mv /var/lib/etcd/member/wal /fast/")
     lab3.run("etcd-0", "ln -s /fast/wal /var/lib/etcd/member/wal")
-    may_go_on(lab3)
+    assert_preconditions_pass(lab3)

@@ -16,7 +16,7 @@ from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
 from tests.rehearsal.hazards import ASIDE, empty, refused, start, start_advice, stop
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, state, written
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, state, written
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full
@@ -71,7 +71,7 @@ def test_members_from_before_a_restore_are_not_counted(labs: Labs, release: str,
             assert run(lab).exit == 0
         _restore_everywhere(lab, "etcd-cluster-1" if replaced else "etcd-cluster-2")
         writes += written(lab, 20)
-        assert_whole(lab, writes)
+        assert_cluster_complete(lab, writes)
         empty(lab, ["etcd-0"])
         stop(lab, ["etcd-1", "etcd-2"])
         return writes
@@ -119,5 +119,7 @@ def test_snapshot_restored_on_one_host_is_refused(lab3: Lab, quorum: bool) -> No
     assert "systemctl start" not in done.flat
     lab3.run("etcd-1", ASIDE)
     again = run(lab3)
-    assert_told(again, exit=0, outcome="recovered", verdict="degraded" if quorum else "lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(
+        again, exit=0, outcome="recovered", verdict="degraded" if quorum else "lost", says=["3 of 3 members"]
+    )
+    assert_cluster_complete(lab3, writes)

@@ -16,8 +16,19 @@ import pytest
 from lab import Lab, machine, wait
 from lab.parallel import in_parallel
 from lab.writer import Write
-from tests.rehearsal.hazards import LOST, certified, empty, put, recovers, refused, stop, take_port, whole, write_conf
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, left_behind, run
+from tests.rehearsal.hazards import (
+    LOST,
+    empty,
+    healthy_with_writes,
+    put,
+    recovers,
+    refused,
+    reissue_certificates,
+    stop,
+    take_port,
+    write_conf,
+)
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
 from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
@@ -27,7 +38,7 @@ FORCED = "A new cluster is already forced here, and not by Requorum: in "
 
 
 def _expired(lab: Lab) -> None:
-    certified(lab, "etcd-0", ends=timedelta(days=-1))
+    reissue_certificates(lab, "etcd-0", ends=timedelta(days=-1))
 
 
 def _no_key(lab: Lab) -> None:
@@ -119,7 +130,7 @@ def test_survivor_that_could_not_restart_is_refused(lab3: Lab, cause: str, runs:
 
 def _quota_reached(lab: Lab) -> list[Write]:
     """Exceed the quota on every host, then empty two of them. Return the writes."""
-    writes = whole(lab)
+    writes = healthy_with_writes(lab)
     for host in lab.hosts:
         write_conf(lab, host, "ETCD_QUOTA_BACKEND_BYTES", "16384")
     in_parallel(lambda host: lab.run(host, "systemctl restart etcd"), lab.hosts)
@@ -158,8 +169,8 @@ def test_rerun_clears_the_alarm_after_a_killed_run(lab3: Lab) -> None:
     assert first.returncode == -9, first.stdout
     assert "NOSPACE" in lab3.etcdctl("etcd-0", "alarm list").stdout
     says = ["the NOSPACE alarm is now cleared", "3 of 3 members"]
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=says)
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=says)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -181,7 +192,7 @@ def test_unit_that_keeps_starting_the_survivor_stops_the_run(lab3: Lab) -> None:
     lab3.run("etcd-0", "systemctl daemon-reload; systemctl start other")
     done = run(lab3)
     says = ["something else starts it", "list-dependencies --reverse etcd"]
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert "Process(" not in done.output
     lab3.run("etcd-0", "systemctl stop other; rm /etc/systemd/system/other.service; systemctl daemon-reload")
     recovers(lab3, writes, [])

@@ -16,10 +16,20 @@ import pytest
 
 from lab import Lab, pki
 from requorum.facts import marker, service
-from tests.rehearsal.hazards import LOST, certified, firewall, may_go_on, put, put_other_etcd, refused, stop, write_conf
+from tests.rehearsal.hazards import (
+    LOST,
+    assert_preconditions_pass,
+    firewall,
+    put,
+    put_other_etcd,
+    refused,
+    reissue_certificates,
+    stop,
+    write_conf,
+)
 from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
-from tests.rehearsal.runbook_runs import assert_told, broken, run
-from tests.rehearsal.surroundings import fingerprint, known_as, mark_text, user_with, with_hosts
+from tests.rehearsal.runbook_runs import assert_outcome, broken, run
+from tests.rehearsal.surroundings import fingerprint, known_as, marker_text, user_with, with_hosts
 
 FULL = pytest.mark.full
 DROP_IN = "/etc/systemd/system/etcd.service.d/temp.conf"
@@ -89,7 +99,7 @@ def test_unreachable_survivor_of_an_unfinished_run_is_refused(lab3: Lab) -> None
     """It may have been forced and accepted writes. The old members must not be started, though they are a quorum."""
     broken(lab3, LOST, "stopped")
     for host in ("etcd-1", "etcd-2"):
-        put(lab3, host, marker.PATH, mark_text(lab3, "20261105T030000Z", "etcd-0"), mode="0600")
+        put(lab3, host, marker.PATH, marker_text(lab3, "20261105T030000Z", "etcd-0"), mode="0600")
         put(lab3, host, service.FENCE, "[Unit]\nAssertPathExists=/this-host-is-fenced-by-requorum\n")
         lab3.run(host, "systemctl daemon-reload")
     lab3.power_off("etcd-0")
@@ -105,8 +115,8 @@ def test_unreachable_survivor_of_an_unfinished_run_is_refused(lab3: Lab) -> None
 @pytest.mark.full
 def test_unfinished_runs_with_different_survivors_are_refused(lost: Lab) -> None:
     """Two operators used two control nodes. The hosts do not show which of them forced a cluster."""
-    put(lost, "etcd-0", marker.PATH, mark_text(lost, "20261105T030000Z", "etcd-0"), mode="0600")
-    put(lost, "etcd-1", marker.PATH, mark_text(lost, "20261105T040000Z", "etcd-1"), mode="0600")
+    put(lost, "etcd-0", marker.PATH, marker_text(lost, "20261105T030000Z", "etcd-0"), mode="0600")
+    put(lost, "etcd-1", marker.PATH, marker_text(lost, "20261105T040000Z", "etcd-1"), mode="0600")
     line = "recovery 20261105T0{}0000Z by ada@desk, survivor {}.example.com"
     says = [f"etcd-{n}.example.com: {line.format(3 + n, f'etcd-{n}')}" for n in (0, 1)]
     says.append(f"On the hosts with the other marker, run: rm {marker.PATH}")
@@ -147,7 +157,7 @@ def test_swapped_addresses_are_refused(lost: Lab, tmp_path: Path) -> None:
 def test_unrelated_hostname_is_accepted(lost: Lab) -> None:
     """No other inventory host has this name, and the host key shows that it is the right machine."""
     lost.run("etcd-0", "hostname node-7.internal")
-    done = may_go_on(lost)
+    done = assert_preconditions_pass(lost)
     assert "node-7.internal" in done.report.read_text(encoding="utf-8")
 
 
@@ -157,7 +167,7 @@ def test_unrelated_hostname_is_accepted(lost: Lab) -> None:
 def test_joiner_with_another_ca_is_refused(lost: Lab, tmp_path: Path) -> None:
     """Its files are consistent with each other. Only a comparison with the survivor's shows the fault."""
     pki.make_ca(tmp_path / "ca")
-    certified(lost, "etcd-2", ca=tmp_path / "ca")
+    reissue_certificates(lost, "etcd-2", ca=tmp_path / "ca")
     put(lost, "etcd-2", "/etc/etcd/ca.crt", (tmp_path / "ca/ca.crt").read_text(), owner="etcd:etcd", mode="0600")
     says = [
         "The peer certificate of etcd-2.example.com is not signed by a CA that etcd-0.example.com trusts",
@@ -168,7 +178,7 @@ def test_joiner_with_another_ca_is_refused(lost: Lab, tmp_path: Path) -> None:
 
 @pytest.mark.full
 def test_joiner_with_expired_certificates_is_refused(lost: Lab) -> None:
-    certified(lost, "etcd-2", ends=timedelta(days=-1))
+    reissue_certificates(lost, "etcd-2", ends=timedelta(days=-1))
     done = refused(lost, "lost", ["etcd-2.example.com"])
     dates = r"/etc/etcd/peer\.crt expired on \d{4}-\d\d-\d\d\. The host's time is \d{4}-\d\d-\d\d"
     assert re.search(dates, done.flat), done.output
@@ -176,7 +186,7 @@ def test_joiner_with_expired_certificates_is_refused(lost: Lab) -> None:
 
 @pytest.mark.full
 def test_joiner_whose_certificate_lacks_its_address_is_refused(lost: Lab) -> None:
-    certified(lost, "etcd-2", names="old-name.example.com")
+    reissue_certificates(lost, "etcd-2", names="old-name.example.com")
     address = lost.host("etcd-2").address
     refused(lost, "lost", [f"/etc/etcd/peer.crt is not valid for {address}. Its SAN lists old-name.example.com"])
 
@@ -197,7 +207,7 @@ def test_version_comes_from_the_binary_of_the_unit(lost: Lab) -> None:
     put_other_etcd(lost, ["etcd-0", "etcd-2"])
     grow_tail(lost, "etcd-0")
     done = run(lost)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_tail_kept(done)
 
 
@@ -223,7 +233,7 @@ def test_firewall_between_peers_is_refused(lost: Lab, behind: str, verdict: str)
 def test_rejecting_firewall_on_a_joiner_is_found_by_the_checks(lost: Lab) -> None:
     """Without a listener it looks like a closed port. The joiner's outgoing connections work, so the recovery does."""
     firewall(lost, "etcd-2", "reject with tcp reset")
-    assert_told(run(lost), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(run(lost), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     done = run(lost, "checks/")
     assert (done.exit, done.summary["class"]) == (1, "failed"), done.output
     blocked = lost.host("etcd-2")
@@ -385,7 +395,7 @@ def test_output_of_banners_and_profiles_is_ignored(lost: Lab) -> None:
         for profile in ("/root/.bashrc", "/root/.profile", "/etc/profile.d/shout.sh", "/etc/bash.bashrc"):
             put(lost, host.short, profile, "echo LoadState=nonsense; echo uid=9; echo oops >&2\n")
         lost.run(host, "systemctl reload ssh")
-    done = may_go_on(lost)
+    done = assert_preconditions_pass(lost)
     assert done.folder is not None
     files = {path.name: path.read_text(encoding="utf-8") for path in (done.journal, done.report)}
     for where, text in {"terminal": done.flat, **files}.items():

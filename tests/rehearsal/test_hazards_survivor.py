@@ -22,18 +22,26 @@ from tests.rehearsal.hazards import (
     LOST,
     assert_never_forced,
     empty,
-    naming_survivor,
+    healthy_with_writes,
+    inventory_with_survivor,
     recovers,
     refused,
     remove_member,
-    stale_runs,
+    stale_member_running,
     start,
     start_advice,
     stop,
-    whole,
     write_conf,
 )
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run, written
+from tests.rehearsal.runbook_runs import (
+    assert_cluster_complete,
+    assert_outcome,
+    broken,
+    declared_lost,
+    left_behind,
+    run,
+    written,
+)
 
 Labs = Callable[..., Lab]
 full = pytest.mark.full
@@ -42,7 +50,7 @@ full = pytest.mark.full
 @full
 def test_stopped_newest_member_is_preferred_to_a_running_stale_one(labs: Labs) -> None:
     lab5 = labs(members=5)
-    writes = stale_runs(lab5)
+    writes = stale_member_running(lab5)
     says = [
         "Candidate etcd-4.example.com",
         "Candidate etcd-0.example.com",
@@ -54,14 +62,14 @@ def test_stopped_newest_member_is_preferred_to_a_running_stale_one(labs: Labs) -
 @full
 def test_stale_survivor_in_the_inventory_is_refused(labs: Labs, tmp_path: Path) -> None:
     lab5 = labs(members=5)
-    stale_runs(lab5)
+    stale_member_running(lab5)
     says = [
         f"etcd-4.example.com lacks {LATER} revisions",
         "etcd-0.example.com has more data",
         "accept_loss: true",
         "survivor: auto",
     ]
-    done = refused(lab5, "unproven", says, inventory=naming_survivor(lab5, tmp_path / "i.yaml", "etcd-4"))
+    done = refused(lab5, "unproven", says, inventory=inventory_with_survivor(lab5, tmp_path / "i.yaml", "etcd-4"))
     entries = re.search(r"and (\d+) WAL entries that etcd-0\.example\.com has", done.flat)
     assert entries, done.output
     assert int(entries[1]) >= LATER
@@ -71,11 +79,11 @@ def test_stale_survivor_in_the_inventory_is_refused(labs: Labs, tmp_path: Path) 
 def test_stale_survivor_is_used_with_accept_loss(labs: Labs, tmp_path: Path) -> None:
     """The recovery proceeds and loses exactly the writes that it reports."""
     lab5 = labs(members=5)
-    writes = stale_runs(lab5)[:-LATER]
-    done = run(lab5, inventory=naming_survivor(lab5, tmp_path / "i.yaml", "etcd-4", "  accept_loss: true\n"))
+    writes = stale_member_running(lab5)[:-LATER]
+    done = run(lab5, inventory=inventory_with_survivor(lab5, tmp_path / "i.yaml", "etcd-4", "  accept_loss: true\n"))
     says = [f"etcd-4.example.com lacks {LATER} revisions", "accepts the loss", "5 of 5 members"]
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
-    assert_whole(lab5, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_cluster_complete(lab5, writes)
     assert len(writer.read_all(lab5, "etcd-4")) == len(writes)
 
 
@@ -161,16 +169,16 @@ def test_damaged_data_is_never_forced(lab3: Lab, damage: str) -> None:
 def test_damaged_member_is_replaced_once_declared_lost(lab3: Lab, tmp_path: Path, damage: str) -> None:
     """It must not be started. Once the others have quorum and it is declared lost, it rejoins as a new member."""
     kind, change, says = DAMAGES[damage]
-    writes = whole(lab3)
+    writes = healthy_with_writes(lab3)
     _change(lab3, kind, change)
     refused(lab3, "restartable", [start_advice("etcd-1"), "Do not start etcd on this data", *says])
     start(lab3, LOST)
     lab3.wait_healthy(LOST)
     refused(lab3, "degraded", ["Do not start etcd on this data", "set `lost: true` for etcd-0.example.com", *says])
     done = run(lab3, inventory=declared_lost(lab3, ["etcd-0"], tmp_path / "i.yaml"))
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_never_forced(done)
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -180,11 +188,11 @@ def test_database_ahead_of_the_commit_index_loses_no_write(lab3: Lab) -> None:
     writes = broken(lab3, LOST, "destroyed")
     _change(lab3, "log", lambda log: _cut_after_entry(log, 1))
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     ahead = re.search(r"is at index (\d+), ahead of its commit index (\d+)", done.flat)
     assert ahead, done.output
     assert int(ahead[1]) > int(ahead[2])
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 def test_database_without_a_wal_is_refused(lab3: Lab) -> None:
@@ -224,7 +232,7 @@ def _add_learner(lab: Lab) -> None:
 
 
 def test_learner_is_never_the_survivor(lab3: Lab) -> None:
-    whole(lab3)
+    healthy_with_writes(lab3)
     _add_learner(lab3)
     stop(lab3, ["etcd-2"])
     empty(lab3, ["etcd-0", "etcd-1"])
@@ -238,7 +246,7 @@ def test_learner_that_outlasts_the_forced_start_is_replaced(lab3: Lab) -> None:
 
     A forced start removes the learners that were added in the WAL, but keeps those in the Raft snapshot.
     """
-    writes = whole(lab3)
+    writes = healthy_with_writes(lab3)
     for host in lab3.hosts:
         lab3.run(host, "echo ETCD_SNAPSHOT_COUNT=50 >> /etc/etcd/etcd.conf; systemctl restart etcd")
         lab3.wait_healthy()
@@ -246,15 +254,15 @@ def test_learner_that_outlasts_the_forced_start_is_replaced(lab3: Lab) -> None:
     writes += written(lab3, 100, ["etcd-0", "etcd-1"])
     empty(lab3, ["etcd-1"])
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert "etcdctl member remove" in done.journal.read_text(encoding="utf-8"), "the learner was not removed"
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
 def test_removed_member_is_never_the_survivor(lab3: Lab) -> None:
     """The leader is removed, because a follower may exit before it learns that its removal is committed."""
-    whole(lab3)
+    healthy_with_writes(lab3)
     lab3.lead("etcd-2")
     remove_member(lab3, "etcd-2")
     show = "systemctl show --property=ActiveState --value etcd"

@@ -19,9 +19,9 @@ from tests.rehearsal.hazards import (
     LOST,
     edited,
     empty,
-    naming_survivor,
+    inventory_with_survivor,
     refused,
-    stale_runs,
+    stale_member_running,
     start,
     stop,
     wait_state,
@@ -29,8 +29,8 @@ from tests.rehearsal.hazards import (
 )
 from tests.rehearsal.killed_runs import SIGNALS, Point, assert_no_overlap, assert_reported, entries, stopped
 from tests.rehearsal.runbook_runs import (
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     chance,
     declared_lost,
@@ -77,12 +77,12 @@ def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, worke
     assert again.exit == 0, again.output
     verdict = str(again.summary["verdict"])
     assert verdict in ("lost", "unfinished")
-    assert_told(again, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
+    assert_outcome(again, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
     assert_no_overlap(first, again)
     interrupted = assert_reported(first)
     if how in ("ctrl-c", "kill-group") or workers == 0:  # other workers may finish the step that they are in
         assert any(step.startswith(f"{point.step}[") for step in interrupted), first.output
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -109,11 +109,11 @@ def test_killed_before_the_comparison_with_the_backup(lab3: Lab, point: str, gon
     if gone:
         lab3.run("etcd-0", "rm -r /backup/etcd-data-*")
     again = run(lab3)
-    assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     commands = [e.record for e in entries(again) if isinstance(e.record, CommandRan) and e.record.step == COMPARISON]
     assert any("--keys-only --rev=" in one.command for one in commands) is not gone, commands
     assert (NOT_COMPARED in again.flat) is gone, again.output
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -138,8 +138,8 @@ def test_voter_added_manually_after_the_forced_start(lab3: Lab) -> None:
     _crash(lab3, writes, both)
 
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
     _crash(lab3, writes, [host.short for host in lab3.hosts])
 
@@ -196,8 +196,8 @@ def test_the_survivor_is_emptied_after_a_host_has_joined(lab3: Lab) -> None:
     stop(lab3, ["etcd-0"])
     lab3.run("etcd-0", ASIDE)
     again = run(lab3)
-    assert_told(again, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(again, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
 
 
 @pytest.mark.full
@@ -235,7 +235,7 @@ def test_leftover_fence_on_a_healthy_member_is_removed(lab3: Lab, reloaded: bool
     lab3.run("etcd-2", f"{'systemctl daemon-reload; ' if reloaded else ''}systemctl is-active etcd")
     done = run(lab3)
     assert done.exit == 0, done.output
-    assert_told(
+    assert_outcome(
         done, exit=0, outcome="recovered", verdict="unfinished", says=["etcd-2.example.com: It is still fenced."]
     )
     assert left_behind(lab3) == []
@@ -264,26 +264,26 @@ def test_inventory_selects_another_survivor_than_the_killed_run(
     new choice is then refused, and a run with the first inventory resumes.
     """
     lab5 = labs(members=5)
-    writes = stale_runs(lab5)
-    stale = naming_survivor(lab5, tmp_path / "stale.yaml", "etcd-4", "  accept_loss: true\n")
+    writes = stale_member_running(lab5)
+    stale = inventory_with_survivor(lab5, tmp_path / "stale.yaml", "etcd-4", "  accept_loss: true\n")
     step = "test_restart_without_force" if forced else "test_stop_survivor"
     killed = sabotaged(lab5, {"point": f"{step}[etcd-4.example.com] change 1", "how": "before"}, inventory=stale)
     assert killed.returncode == -9, killed.stdout
     for host in lab5.hosts:
         assert '"survivor": "etcd-4.example.com"' in lab5.run(host, "cat /var/lib/requorum/recovery.json").stdout
 
-    fresh = naming_survivor(lab5, tmp_path / "fresh.yaml", "etcd-0")
+    fresh = inventory_with_survivor(lab5, tmp_path / "fresh.yaml", "etcd-0")
     if forced:
         says = ["[survivor-not-member]", "`survivor: etcd-0.example.com`, but that host is not a member"]
         says += ["If the running cluster is yours, set `survivor: auto`."]
         refused(lab5, "unproven", says, inventory=fresh)
         done, writes, verdict = run(lab5, inventory=stale), writes[:-LATER], "unfinished"
         lost = f"{LATER} with different values"
-        assert_told(done, exit=0, outcome="recovered", verdict=verdict, says=[lost, "5 of 5 members"])
+        assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=[lost, "5 of 5 members"])
     else:
         done = run(lab5, inventory=fresh)
         says = ["The survivor is etcd-0.example.com", "5 of 5 members"]
-        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
+        assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
         assert done.summary["survivor"] == "etcd-0.example.com"
-    assert_whole(lab5, writes)
+    assert_cluster_complete(lab5, writes)
     assert left_behind(lab5) == []

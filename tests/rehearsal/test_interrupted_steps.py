@@ -9,7 +9,14 @@ import pytest
 
 from lab import Lab, masters, pods
 from tests.rehearsal.hazards import wait_state
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
+from tests.rehearsal.runbook_runs import (
+    assert_cluster_complete,
+    assert_outcome,
+    broken,
+    declared_lost,
+    left_behind,
+    run,
+)
 from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
@@ -31,8 +38,8 @@ def test_killed_while_replacing_a_member(lab3: Lab, tmp_path: Path, point: str, 
     lab3.lead("etcd-0")
     killed(lab3, point, how)
     done = run(lab3, reports=tmp_path / "elsewhere" if how == "after" else None)
-    assert_told(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -45,9 +52,9 @@ def test_killed_while_backing_up_stale_data(lab3: Lab, tmp_path: Path, how: str)
     wait_state(lab3, "etcd-2", "inactive")
     killed(lab3, "test_back_up_old_data[etcd-2.example.com] change 1", how, inventory)
     done = run(lab3, inventory=inventory)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert lab3.run("etcd-2", "ls /backup/etcd-data-*/member/snap/db").stdout
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -60,7 +67,7 @@ def test_killed_while_restoring_a_liveness_probe(labs: Labs, how: str) -> None:
     writes = broken(lab, [host.short for host in lab.hosts[1:]], "destroyed")
     killed(lab, f"test_restore_probe[{lab.hosts[0].name}] change 1", how)
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert [lab.run(host, manifest).stdout for host in lab.hosts] == before

@@ -8,7 +8,7 @@ import pytest
 
 from lab import Lab, writer
 from tests.rehearsal.hazards import edited, recovers
-from tests.rehearsal.test_stale_members import LOST, SURVIVOR, with_a_tail_of_its_own
+from tests.rehearsal.test_stale_members import LOST, SURVIVOR, with_uncommitted_writes
 
 
 @pytest.mark.full
@@ -16,7 +16,7 @@ from tests.rehearsal.test_stale_members import LOST, SURVIVOR, with_a_tail_of_it
 def test_keep_tail_decides_whether_uncommitted_writes_survive(
     lab3: Lab, tmp_path: Path, keep: str, fate: str, count: int
 ) -> None:
-    writes, _ = with_a_tail_of_its_own(lab3, tmp_path)
+    writes, _ = with_uncommitted_writes(lab3, tmp_path)
     lab3.wait_peers_listen([SURVIVOR])
     lab3.boot(*LOST, wipe=True)
     inventory = edited(lab3, tmp_path / "tail.yaml", ("\netcd:\n", f"\netcd:\n  keep_tail: {keep}\n"))

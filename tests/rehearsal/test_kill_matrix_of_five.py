@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab
-from tests.rehearsal.hazards import stale_runs
+from tests.rehearsal.hazards import stale_member_running
 from tests.rehearsal.runbook_runs import chance
 from tests.rehearsal.sabotage import KILLS, Point, one_round
 
@@ -47,4 +47,4 @@ def _random_rounds() -> list[tuple[Point, str]]:
 @pytest.mark.full
 @pytest.mark.parametrize(("point", "how"), _random_rounds(), ids=lambda one: str(one).replace(".example.com", ""))
 def test_member_with_more_data_survives(labs: Callable[..., Lab], tmp_path: Path, point: Point, how: str) -> None:
-    one_round(labs(members=5), point, how, tmp_path, broken_by=stale_runs)
+    one_round(labs(members=5), point, how, tmp_path, broken_by=stale_member_running)

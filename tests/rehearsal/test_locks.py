@@ -20,13 +20,13 @@ from requorum.audit.journal import Journal
 from requorum.audit.records import StepBegan
 from requorum.plugin.confirm import FRESH_SECONDS
 from requorum.plugin.layout import flatten
-from tests.rehearsal.hazards import LOST, edited, start, stop, whole
+from tests.rehearsal.hazards import LOST, edited, healthy_with_writes, start, stop
 from tests.rehearsal.killed_runs import started
 from tests.rehearsal.runbook_runs import (
     PROJECT,
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     command,
     environment,
     folders,
@@ -116,7 +116,7 @@ def test_run_on_another_control_node_is_refused(lab3: Lab, tmp_path: Path) -> No
         assert checksums.changes(unchanged, lab3.checksums()) == []
         os.killpg(first.pid, signal.SIGCONT)
         assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -129,7 +129,7 @@ def test_break_lock_takes_over_from_a_hung_run(lab3: Lab, tmp_path: Path) -> Non
         assert_refused(wrong, [f"run {name} by "])
         done = run(lab3, "--break-lock", name, reports=tmp_path / "elsewhere")
         says = ["3 of 3 members", f"Unlock: {ALL_HOSTS}. The lock of run {name} by "]
-        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
+        assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
         unchanged = lab3.checksums()
         os.killpg(first.pid, signal.SIGCONT)
         assert first.wait(120) == 1, (tmp_path / "first").read_text(encoding="utf-8")
@@ -137,7 +137,7 @@ def test_break_lock_takes_over_from_a_hung_run(lab3: Lab, tmp_path: Path) -> Non
         lock_lost = f"expected this run to hold the host lock; found run {done.summary['run']} by "
         assert lock_lost in flatten(first_output), first_output
         assert checksums.changes(unchanged, lab3.checksums()) == []
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 @contextmanager
@@ -182,14 +182,14 @@ def test_run_is_refused_if_another_reconnects_during_its_prompt(lab3: Lab, tmp_p
             os.killpg(first.pid, signal.SIGCONT)
             assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
             assert_refused(confirm(), ["has changed since the survey", f"It belongs to run {name} by "])
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
 @pytest.mark.full
 def test_run_is_refused_if_members_return_during_its_prompt(lab3: Lab, tmp_path: Path) -> None:
     """The members get their data back before the operator confirms. Fencing them then would take a healthy cluster down."""
-    writes = whole(lab3)
+    writes = healthy_with_writes(lab3)
     data, aside = lab3.record.spec.data_dir, "/srv/aside"
     stop(lab3, LOST)
     in_parallel(lambda host: lab3.run(host, f"mkdir {aside} && mv {data}/* {aside}/"), LOST)
@@ -202,7 +202,7 @@ def test_run_is_refused_if_members_return_during_its_prompt(lab3: Lab, tmp_path:
         says = ["The cluster has changed since you confirmed. The verdict is now healthy."]
         assert_refused(confirm(), [*says, "Run the same command again. It will survey the hosts and ask again."])
     assert checksums.changes(unchanged, lab3.checksums()) == []
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 @pytest.mark.full
@@ -213,7 +213,7 @@ def test_killed_run_does_not_block_the_next(lab3: Lab, tmp_path: Path) -> None:
         os.killpg(first.pid, signal.SIGKILL)
         done = run(lab3, reports=tmp_path / "elsewhere")
     assert done.exit == 0, done.output
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 @pytest.mark.full

@@ -12,9 +12,9 @@ from lab import Lab, checksums, masters
 from lab.parallel import in_parallel
 from lab.spec import Host
 from tests.rehearsal.runbook_runs import (
-    assert_told,
+    assert_cluster_complete,
+    assert_outcome,
     assert_undone,
-    assert_whole,
     broken,
     chance,
     declared_lost,
@@ -108,14 +108,14 @@ def test_two_of_three_masters_lose_power_and_data(colocated: Lab) -> None:
     for text in (f"-    - {servers}", f"systemctl restart {masters.API}", f"systemctl restart {masters.CONTROLLERS}"):
         assert text in planned.report.read_text(encoding="utf-8")
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=[
         "3 of 3 members", "Restart the node service on every node",
         f"Nuage (ConfigMap kube-system/nuage-master-config). It does not list the member on {lab.hosts[2].name}",
         "An API server at 10.99.0.1 has a lease in etcd, but no reached master has that address",
     ])  # fmt: skip
     assert "Calico" not in done.output
     assert f"An API server at {lab.hosts[0].address}" not in done.flat
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert config_checksums(lab) == before
     assert_masters_serve(lab, list(lab.hosts), expected, "after")
@@ -137,8 +137,8 @@ def test_masters_with_short_host_names_recover(colocated: Lab) -> None:
     writes = written(lab)
     lab.break_hosts(lost, "destroyed")
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -154,7 +154,7 @@ def test_api_certificate_for_another_name_is_refused(colocated: Lab) -> None:
     )
     before = lab.checksums()
     done = run(lab)
-    assert_told(done, exit=6, outcome="refused", verdict="lost", says=[
+    assert_outcome(done, exit=6, outcome="refused", verdict="lost", says=[
         f"[master-certificate-names] {lab.hosts[0].name}", "is for other.example.com",
         f"none of this host's names ({lab.hosts[0].name}, {lab.hosts[0].address}", "Nothing was changed.",
     ])  # fmt: skip
@@ -188,19 +188,19 @@ def test_two_masters_are_declared_lost_and_return_later(colocated: Lab, tmp_path
     writes = broken(lab, lost, "dead")
     alone = run(lab, inventory=inventory)
     unreachable = [f"The master {lab.host(one).name} is unreachable" for one in lost]
-    assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members", *unreachable])
+    assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members", *unreachable])
     assert configured_urls(lab, survivor) == [f"https://{survivor.name}:2379"]
     assert_masters_serve(lab, [survivor], expected, "alone")
     writes += written(lab, 20, [survivor.short])
 
     again = run(lab, inventory=inventory)  # the lost hosts are still down
-    assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
+    assert_outcome(again, exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
 
     lab.run(survivor, f"echo '{TICKET}' >> {masters.CONFIG}")  # an edit made outside Requorum
     lab.boot(*lost, wipe=True)
     done = run(lab, "-n", "3", inventory=inventory)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert lab.run(survivor, f"tail -n 1 {masters.CONFIG}").stdout == f"{TICKET}\n"
     lab.run(survivor, f"sed -i '$d' {masters.CONFIG}")
     assert config_checksums(lab) == before
@@ -249,7 +249,7 @@ def test_resumed_run_finishes_every_master(colocated: Lab, point: str, how: str)
     assert killed.returncode == -9, killed.stdout
     done = run(lab)
     assert done.exit == 0, done.output
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert config_checksums(lab) == before
     assert left_behind(lab) == []
     assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]
@@ -291,7 +291,7 @@ def test_stale_watch_cache_is_detected_by_a_watch(colocated: Lab) -> None:
     rewind_revision(lab)
     assert [cached_config_maps(lab, host) for host in lab.hosts] == [expected] * 3
     done = run(lab)
-    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[
+    assert_outcome(done, exit=1, outcome="failed", verdict="unfinished", says=[
         f"as ADDED in a watch through the API of {lab.hosts[0].name}, within 5 s; found no event",
         "the watch cache is stale", f"Run on that master: systemctl restart {masters.API}",
     ])  # fmt: skip
@@ -300,8 +300,8 @@ def test_stale_watch_cache_is_detected_by_a_watch(colocated: Lab) -> None:
         lab.run(host, f"systemctl restart {masters.API}")
     masters.wait_ready(lab)
     again = run(lab)
-    assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert_masters_serve(lab, list(lab.hosts), expected, "after")
 
@@ -327,18 +327,18 @@ def test_master_that_fails_to_restart_does_not_block_etcd(colocated: Lab, unit: 
         "systemctl daemon-reload",
     )
     done = run(lab)
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=[f"systemctl restart {unit}"])
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[f"systemctl restart {unit}"])
     assert [host for host in lab.hosts if f"FAILED   {first}  {host.name}" in done.output] == [*lab.hosts]
     assert f"ok       51  {lab.host(lost[0]).name}" in done.output
     assert f"FAILED   {again}  {faulty.name}" in done.output
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert (
         f"restart-{unit.removeprefix('origin-').removesuffix('.service')}" in lab.run(faulty, LIST_STATE_FILES).stdout
     )
 
     lab.run(faulty, f"rm {drop_in} && systemctl daemon-reload")
     fixed = run(lab)
-    assert_told(fixed, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(fixed, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert config_checksums(lab) == before
     assert_masters_serve(lab, list(lab.hosts), expected, "after")
     assert in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts) == ["", "", ""]

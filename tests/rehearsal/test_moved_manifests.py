@@ -9,16 +9,16 @@ import pytest
 from lab import Lab, masters, pods
 from requorum.facts.runtime import ASIDE
 from tests.rehearsal.hazards import put
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, left_behind, run
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
 from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.test_masters import assert_masters_serve
 from tests.rehearsal.test_runtimes import (
     MANIFEST,
     assert_recovered,
     files,
-    forget_containers,
     given,
     lost_hosts,
+    remove_exited_containers,
     survivor_of,
 )
 
@@ -37,14 +37,14 @@ def test_all_manifests_were_moved_out_beforehand(labs: Labs) -> None:
     writes = broken(lab, lost_hosts(lab), "destroyed")
     for host in (*lost_hosts(lab), survivor_of(lab)):  # without the survivor, emptied hosts would bootstrap a cluster
         lab.run(host, lab.runtime.stop, timeout=120)
-    forget_containers(lab, [host.short for host in lab.hosts])
+    remove_exited_containers(lab, [host.short for host in lab.hosts])
     for mode in ("--preconditions", "--plan"):
         dry_run = run(lab, mode)
         assert dry_run.exit == 0, dry_run.output
         assert "is not known yet" in dry_run.report.read_text(encoding="utf-8")
     first = run(lab)
     says = ["[version-found-late]", "Run the same command again to make a new plan."]
-    assert_told(first, exit=1, outcome="failed", verdict="lost", says=says)
+    assert_outcome(first, exit=1, outcome="failed", verdict="lost", says=says)
     done = run(lab)
     assert_recovered(lab, done, writes, before)
 
@@ -64,7 +64,7 @@ def test_missing_manifest_is_refused_despite_a_packaged_unit(labs: Labs) -> None
     lab.run(survivor, "systemctl daemon-reload")
     done = run(lab)
     says = ["[manifest-missing]", "It was moved elsewhere", "Do not unmask or start etcd.service."]
-    assert_told(done, exit=6, outcome="refused", verdict="unproven", says=says)
+    assert_outcome(done, exit=6, outcome="refused", verdict="unproven", says=says)
     lab.run(survivor, f"mkdir -p $(dirname {ASIDE}) && mv /root/etcd.yaml {ASIDE}")
     lab.run(survivor, "rm /usr/lib/systemd/system/etcd.service; systemctl mask etcd")
     first = run(lab)  # may stop to plan again, because no container shows the survivor's etcd version
@@ -82,16 +82,16 @@ def test_api_and_controllers_were_moved_out_with_etcd(labs: Labs) -> None:
         lab.run(host, f"mkdir -p /{pods.STOPPED}; mv {' '.join(moved)} /{pods.STOPPED}/")
     first = run(lab)
     move_back = [f"mv {one.replace(pods.FOLDER, pods.STOPPED)} /{pods.FOLDER}/" for one in moved]
-    assert_told(first, exit=1, outcome="failed", verdict="lost", says=move_back)
-    assert_whole(lab, writes)
+    assert_outcome(first, exit=1, outcome="failed", verdict="lost", says=move_back)
+    assert_cluster_complete(lab, writes)
     for host in lab.hosts:
         lab.run(host, f"{'; '.join(move_back)}; rmdir /{pods.STOPPED}")
     masters.wait_ready(lab)
     # On a busy machine, the restored liveness probes may kill the pods, which then wait in back-off.
     lab.wait_healthy(within=300)
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert_masters_serve(lab, list(lab.hosts), [], "after")
 
@@ -117,5 +117,5 @@ def test_manifest_recreated_on_a_fenced_host_is_refused(labs: Labs) -> None:
         assert f"A playbook has probably recreated {MANIFEST}" in done.flat
         assert files(lab) == found
     lab.run(lost[0], f"mv {MANIFEST} /root/")
-    forget_containers(lab, lost)
+    remove_exited_containers(lab, lost)
     assert_recovered(lab, run(lab), writes, before)

@@ -12,8 +12,8 @@ from lab import Lab, writer
 from requorum.audit.journal import Entry
 from tests.rehearsal.hazards import firewall, partition
 from tests.rehearsal.killed_runs import Point, changes, stopped
-from tests.rehearsal.meetings import mend_firewall, met
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
+from tests.rehearsal.meetings import remove_firewall, run_with_pause
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
 from tests.rehearsal.test_stale_members import (
     LOST,
     RESTORED,
@@ -47,7 +47,7 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
         """Keep the firewall until the survey has seen the old quorum, then remove it: step 13 needs the peer ports."""
         if not is_open and begun.reached(found):
             is_open.append(True)
-            mend_firewall(lab3, SURVIVOR)
+            remove_firewall(lab3, SURVIVOR)
         return marked.reached(found)
 
     stopped(lab3, "kill-group", reached, output=tmp_path / "first", inventory=inventory)
@@ -55,14 +55,14 @@ def test_an_abort_leaves_them_fenced(lab3: Lab, tmp_path: Path, survivor: str) -
     stays = [f"{host}.example.com stays fenced, {reason}" for host in LOST]
     stays.append(f"forced a new cluster on {SURVIVOR}.example.com. That is not rolled back")
     undone = run(lab3, "--abort", inventory=inventory)
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED, *stays])
+    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED, *stays])
     for host in LOST:
         assert not lab3.run(host, "pidof etcd", check=False).stdout
         assert "AssertPathExists" in lab3.run(host, "systemctl cat etcd").stdout
     if survivor == "is stopped":
         assert not lab3.run(SURVIVOR, "pidof etcd", check=False).stdout
         lab3.run(SURVIVOR, "systemctl start etcd")
-    assert_whole(lab3, writes, [SURVIVOR])
+    assert_cluster_complete(lab3, writes, [SURVIVOR])
     assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)
 
 
@@ -83,7 +83,7 @@ def write_to_old_quorum(lab: Lab, hosts: list[str]) -> None:
 def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: str) -> None:
     """Assert that a run fences the removed members first, then stops at the firewall that keeps them from joining."""
     done = run(lab, inventory=inventory)
-    assert_told(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "[peer-port-blocked]"])
+    assert_outcome(done, exit=1, outcome="failed", verdict="unfinished", says=[*says, "[peer-port-blocked]"])
     assert {change.step.partition("[")[0] for change in changes(done)} == {"test_fence_stale_member"}
     for host in old:
         assert not lab.run(host, "pidof etcd", check=False).stdout
@@ -111,14 +111,16 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
     else:
         point = f"test_restart_without_force[{SURVIVOR}.example.com] change 1"
         act = lambda: start_old_quorum(lab, lost)  # noqa: E731
-        done = met(lab, point, act, tmp_path / "meet", inventory=inventory)
-        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["are back. Run the same command again."])
+        done = run_with_pause(lab, point, act, tmp_path / "meet", inventory=inventory)
+        assert_outcome(
+            done, exit=0, outcome="recovered", verdict="lost", says=["are back. Run the same command again."]
+        )
         assert_fenced_last(lab, done, lost)
 
-    mend_firewall(lab, SURVIVOR)
+    remove_firewall(lab, SURVIVOR)
     if when != "after the end":
         planned = run(lab, "--plan", inventory=inventory)
-        assert_told(planned, exit=0, outcome="plan", verdict="unfinished", says=["Fence the removed member"])
+        assert_outcome(planned, exit=0, outcome="plan", verdict="unfinished", says=["Fence the removed member"])
     done = run(lab, inventory=inventory)
     assert_rejoined(lab, done, writes, lost, THIRTY_OLD_KEYS, "Nothing is merged")
     kept = lab.run(lost[0], "find /var/lib/etcd/openshift-backup-requorum-*/1/member/snap/db").stdout
@@ -143,11 +145,13 @@ def test_partitioned_while_another_host_joins(labs: Labs, tmp_path: Path, member
         if len(old) > members // 2:
             write_to_old_quorum(lab, old)
 
-    done = met(lab, f"test_join[{joiner}.example.com] change 3", back, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(
+        lab, f"test_join[{joiner}.example.com] change 3", back, tmp_path / "meet", inventory=inventory
+    )
     says = [f"2 of {members} members", "back. Run the same command again."]
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert_fenced_last(lab, done, old)
     for host in (SURVIVOR, joiner):
-        mend_firewall(lab, host)
+        remove_firewall(lab, host)
     assert_rejoined(lab, run(lab, inventory=inventory), writes, old, says_of_keys)
     assert [key for key in writer.read_all(lab, SURVIVOR) if key.startswith(b"old/")] == []

@@ -12,11 +12,11 @@ from lab import Lab, checksums
 from lab.spec import Host
 from lab.writer import Write
 from tests.rehearsal.hazards import firewall
-from tests.rehearsal.meetings import mend_firewall, met
+from tests.rehearsal.meetings import remove_firewall, run_with_pause
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     chance,
     declared_lost,
@@ -38,14 +38,14 @@ def lost_hosts(lab: Lab) -> list[str]:
 
 def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
     number = len(lab.hosts)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[f"{number} of {number} members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=[f"{number} of {number} members"])
     summary = done.summary
     assert summary["healthy"] == [host.name for host in lab.hosts]
     assert summary["missing"] == []
     assert summary["unknown_changes"] == []
     assert set(summary["steps"]) <= {"passed"}  # type: ignore[call-overload]
     assert summary["writable_at"]
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -118,7 +118,7 @@ def test_no_member_reaches_the_client_port_of_another(lab3: Lab) -> None:
         firewall(lab3, host.short, port=2379)
     done = run(lab3)
     for host in lab3.hosts:
-        mend_firewall(lab3, host.short)
+        remove_firewall(lab3, host.short)
     assert_recovered(lab3, done, writes)
 
 
@@ -134,7 +134,7 @@ def test_the_store_is_compacted_while_hosts_join(lab3: Lab, tmp_path: Path) -> N
     put = f"{ctl} --key /etc/etcd/peer.key put compactor x -w json | grep -o '\"revision\":[0-9]*' | cut -d: -f2"
     compact = f"while :; do {ctl} --key /etc/etcd/peer.key compact $(($({put}) - 3)); sleep 0.3; done"
     begin = lambda: lab3.run(survivor, f"systemd-run --unit=compactor bash -c {shlex.quote(compact)}")  # noqa: E731
-    done = met(lab3, f"test_join[{lab3.host(lost[0]).name}] change 6", begin, tmp_path / "meet")
+    done = run_with_pause(lab3, f"test_join[{lab3.host(lost[0]).name}] change 6", begin, tmp_path / "meet")
     lab3.run(survivor, "systemctl stop compactor")
     assert lab3.etcdctl(survivor, "get compactor").stdout
     assert_recovered(lab3, done, writes)
@@ -156,23 +156,23 @@ def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path, back: str)
     writes = broken(lab3, lost, "dead")
     alone = run(lab3, inventory=inventory)
     sentence = f"1 of 3 members are healthy. Run the same command when {', '.join(lost)} are back."
-    assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
+    assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
     assert alone.summary["missing"] == [lab3.host(one).name for one in lost]
-    assert_whole(lab3, writes, [survivor])
+    assert_cluster_complete(lab3, writes, [survivor])
     writes += written(lab3, 20, [survivor])
 
     again = run(lab3, inventory=inventory)  # the lost hosts are still off
-    assert_told(again, exit=0, outcome="healthy", verdict="healthy", says=[sentence])
+    assert_outcome(again, exit=0, outcome="healthy", verdict="healthy", says=[sentence])
 
     checked = run(lab3, "checks/", inventory=inventory)
-    assert_told(
+    assert_outcome(
         checked, exit=1, outcome="failed", verdict="healthy", says=["declared lost", "remove it from etcd.hosts"]
     )
 
     lab3.boot(*lost, wipe=back == "wiped", new=back == "new")
     done = run(lab3, inventory=inventory)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -187,7 +187,7 @@ def test_restarts_and_reboots_after_a_recovery(lab3: Lab) -> None:
         lab3.reboot(host)
         lab3.wait_healthy()
     lab3.reboot(*lab3.hosts)
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
@@ -197,9 +197,9 @@ def test_run_again_on_the_recovered_cluster(lab3: Lab) -> None:
     done = run(lab3)
     assert checksums.changes(before, lab3.checksums()) == []
     says = ["3 of 3 members are healthy. There is nothing to do. Nothing was changed."]
-    assert_told(done, exit=0, outcome="healthy", verdict="healthy", says=says)
+    assert_outcome(done, exit=0, outcome="healthy", verdict="healthy", says=says)
     assert done.summary["changes_made"] == 0
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 def test_initial_cluster_differs_from_the_member_list(lab3: Lab) -> None:
@@ -211,7 +211,7 @@ def test_initial_cluster_differs_from_the_member_list(lab3: Lab) -> None:
         last, f"sed -i '/^ETCD_INITIAL_CLUSTER=/s|=.*|={last.name}=https://{last.address}:2380|' /etc/etcd/etcd.conf"
     )
     checked = run(lab3, "checks/")
-    assert_told(checked, exit=1, outcome="failed", verdict="healthy", says=[
+    assert_outcome(checked, exit=1, outcome="failed", verdict="healthy", says=[
         f"FAILED   33  {first.name}", "lists old (https://192.0.2.9:2380), which is not a member",
         f"does not list the member {first.name}", f"ok       33  {last.name}",
     ])  # fmt: skip

@@ -10,8 +10,8 @@ import pytest
 
 from lab import Lab, writer
 from tests.rehearsal.killed_runs import Point, frozen
-from tests.rehearsal.meetings import meeting, mend_firewall, met
-from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, for_saboteur, run
+from tests.rehearsal.meetings import pause_at, remove_firewall, run_with_pause
+from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, for_saboteur, run
 from tests.rehearsal.test_old_quorum import THIRTY_OLD_KEYS, assert_fences_and_stops, start_old_quorum
 from tests.rehearsal.test_runtimes import RUNTIMES, given
 from tests.rehearsal.test_stale_members import (
@@ -49,7 +49,7 @@ def test_killed_while_it_fences_an_old_quorum(lab3: Lab, tmp_path: Path, change:
     assert killed.exit == -9, killed.output
     if change < CHANGES:
         assert_fences_and_stops(lab3, inventory, LOST)
-    mend_firewall(lab3, SURVIVOR)
+    remove_firewall(lab3, SURVIVOR)
     assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)
 
 
@@ -57,7 +57,7 @@ def test_a_host_that_returns_during_the_fencing(lab3: Lab, tmp_path: Path) -> No
     """It boots while the other host is being fenced, so only the final survey sees it."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     early, late = LOST
-    with meeting(f"{FENCE} 1", lambda: boot_until_rejected(lab3, [late]), tmp_path / "meet") as beside:
+    with pause_at(f"{FENCE} 1", lambda: boot_until_rejected(lab3, [late]), tmp_path / "meet") as beside:
         back = lambda: boot_until_rejected(lab3, [early])  # noqa: E731
         done = frozen(lab3, AFTER_THE_FORCE, back, output=tmp_path / "first", inventory=inventory, beside=beside)
     assert f"{early}.example.com came back and is now fenced" in done.flat
@@ -73,7 +73,7 @@ def test_a_run_that_fails_before_the_fencing(lab3: Lab, tmp_path: Path) -> None:
         boot_until_rejected(lab3, LOST)
         lab3.run(SURVIVOR, "mount --bind -o ro /backup /backup")
 
-    done = met(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
     lab3.run(SURVIVOR, "umount /backup")
     assert_not_fenced(done, LOST)
     assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, "No key differs")
@@ -88,12 +88,12 @@ def test_a_container_or_a_pod(labs: Callable[..., Lab], tmp_path: Path, runtime:
     survivor, *lost = (host.short for host in lab.hosts)
     writes, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
     back = lambda: start_old_quorum(lab, lost)  # noqa: E731
-    done = met(lab, SNAPSHOT.format(survivor), back, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab, SNAPSHOT.format(survivor), back, tmp_path / "meet", inventory=inventory)
     says = [f"{host}.example.com came back and is now fenced" for host in lost]
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
     assert [host for host in lost if lab.run(host, "pidof etcd", check=False).stdout] == []
-    assert_whole(lab, writes, [survivor])
-    mend_firewall(lab, survivor)
+    assert_cluster_complete(lab, writes, [survivor])
+    remove_firewall(lab, survivor)
     again = run(lab, inventory=inventory)
     assert_rejoined(lab, again, writes, lost, "Nothing is merged")
     counted = re.findall(r"keys differ: (\d+) only on", again.flat)
@@ -120,12 +120,14 @@ def test_an_old_quorum_that_ssh_does_not_reach(lab3: Lab, tmp_path: Path, how: s
 
     says = [NONE_LISTENING, *(f"{host}.example.com: {lab3.host(host).peer_url} accepts connections" for host in LOST)]
     says += ["power the host off", *(f"{host}.example.com cannot be inspected: " for host in LOST)]
-    done = met(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
-    assert_told(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="healthy", says=says)
+    done = run_with_pause(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
+    assert_outcome(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="healthy", says=says)
     lab3.power_off(*LOST)
-    assert_told(run(lab3, inventory=inventory), exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"])
-    assert_whole(lab3, writes, [SURVIVOR])
+    assert_outcome(
+        run(lab3, inventory=inventory), exit=0, outcome="healthy", verdict="healthy", says=["1 of 3 members"]
+    )
+    assert_cluster_complete(lab3, writes, [SURVIVOR])
 
 
 def test_an_old_quorum_at_addresses_that_are_not_in_the_inventory(lab3: Lab, tmp_path: Path) -> None:
@@ -142,7 +144,7 @@ def test_an_old_quorum_at_addresses_that_are_not_in_the_inventory(lab3: Lab, tmp
         NONE_LISTENING,
         *(f"Former address of a removed member: {lab3.host(host).peer_url} accepts connections" for host in LOST),
     ]
-    assert_told(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="healthy", says=says)
+    assert_outcome(run(lab3, inventory=inventory), exit=6, outcome="refused", verdict="healthy", says=says)
 
 
 def test_an_unreadable_host_does_not_prevent_fencing_the_other(lab3: Lab, tmp_path: Path) -> None:
@@ -154,15 +156,15 @@ def test_an_unreadable_host_does_not_prevent_fencing_the_other(lab3: Lab, tmp_pa
         start_old_quorum(lab3, LOST)
         lab3.run(unreadable, "mv /etc/etcd/etcd.conf /root/")
 
-    done = met(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
     says = [
         f"{readable}.example.com came back and is now fenced",
         NONE_LISTENING,
         f"{lab3.host(unreadable).peer_url} accepts connections",
     ]
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert not lab3.healthy(unreadable)
     lab3.run(unreadable, "mv /root/etcd.conf /etc/etcd/")
     assert_fences_and_stops(lab3, inventory, LOST)
-    mend_firewall(lab3, SURVIVOR)
+    remove_firewall(lab3, SURVIVOR)
     assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, THIRTY_OLD_KEYS)

@@ -16,8 +16,8 @@ from tests.rehearsal.hazards import put_other_etcd
 from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     chance,
     declared_lost,
@@ -44,7 +44,7 @@ ls -A /etc/origin/node 2> /dev/null || true
 NOT_BY_OC = "cat /backup/*/saved-on-the-host.txt; find /var/lib/etcd -name 'requorum-snapshot.db*'"
 """Prints the note of a snapshot that was not saved by `oc exec`, and any partial snapshot in the pod's data."""
 
-FORCED = {"container": 8, "static-pod": 3}
+FORCE_FLAG_CHANGE = {"container": 8, "static-pod": 3}
 """The number of the change in step 42 that writes the force flag to etcd.conf. The next change starts etcd."""
 
 MANIFEST = f"/{pods.FOLDER}/etcd.yaml"
@@ -107,9 +107,9 @@ def with_parked_manifest(lines: set[str]) -> set[str]:
 
 def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str, list[str]]) -> None:
     all_of_them = f"{len(lab.hosts)} of {len(lab.hosts)} members"
-    assert_told(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=[all_of_them])
+    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=[all_of_them])
     assert done.summary["unknown_changes"] == []
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     changed = {line for host, lines in files(lab).items() for line in set(lines) ^ set(before[host])}
     assert {line.split()[0] for line in changed} <= {"/etc/etcd/etcd.conf"}
@@ -127,7 +127,7 @@ def assert_saved_by_oc(lab: Lab, done: Done) -> None:
     assert leftovers == [""] * len(lab.hosts)
 
 
-def forget_containers(lab: Lab, hosts: list[str]) -> None:
+def remove_exited_containers(lab: Lab, hosts: list[str]) -> None:
     """Remove exited containers and their logs, as the kubelet does after a minute."""
     forget = "docker ps -aq --filter status=exited | xargs -r docker rm > /dev/null; docker ps -a --format '{{.Names}}'"
     for one in hosts:  # The pause container may stay: the node service stops no pod until it has reached an API server.
@@ -148,8 +148,8 @@ def assert_survives_restarts(lab: Lab, writes: list[Write]) -> None:
         lab.wait_healthy(within=300)
     lab.reboot(*lab.hosts)
     lab.wait_healthy(within=300)
-    assert_whole(lab, writes)
-    assert_told(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
+    assert_cluster_complete(lab, writes)
+    assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
 
 
 @pytest.mark.system
@@ -180,8 +180,8 @@ def test_hosts_unreachable_and_back_later(labs: Labs, tmp_path: Path, topology: 
     with cell(lab, "later") as counted:
         alone = counted(run(lab, inventory=inventory))
         sentence = f"1 of 3 members are healthy. Run the same command when {', '.join(lost)} are back."
-        assert_told(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
-        assert_whole(lab, writes, [survivor_of(lab)])
+        assert_outcome(alone, exit=0, outcome="recovered", verdict="lost", says=[sentence])
+        assert_cluster_complete(lab, writes, [survivor_of(lab)])
         writes += written(lab, 20, [survivor_of(lab)])
 
         lab.boot(*lost, wipe=True)
@@ -226,20 +226,20 @@ def test_abort_before_the_forced_start(labs: Labs, runtime: str) -> None:
     writes = broken(lab, lost_hosts(lab), "destroyed")
     before, survivor = files(lab), lab.host(survivor_of(lab))
     killed = sabotaged(
-        lab, {"point": f"test_force_new_cluster[{survivor.name}] change {FORCED[runtime]}", "how": "after"}
+        lab, {"point": f"test_force_new_cluster[{survivor.name}] change {FORCE_FLAG_CHANGE[runtime]}", "how": "after"}
     )
     assert killed.returncode == -9, killed.stdout
     assert "ETCD_FORCE_NEW_CLUSTER=true\n" in lab.run(survivor, "cat /etc/etcd/etcd.conf").stdout
     done = run(lab, "--abort")
     verdict = str(done.summary["verdict"])
-    assert_told(done, exit=0, outcome="aborted", verdict=verdict, says=["Every host is back in its original state."])
+    assert_outcome(done, exit=0, outcome="aborted", verdict=verdict, says=["Every host is back in its original state."])
     for host, lines in files(lab).items():
         emptied_pod = runtime == "static-pod" and host != survivor.short
         assert set(lines) == (with_parked_manifest(set(before[host])) if emptied_pod else set(before[host])), host
 
     # No manual step is needed: the next run finds each manifest where the abort left it, and etcd in its image.
     if runtime == "static-pod":
-        forget_containers(lab, lost_hosts(lab))
+        remove_exited_containers(lab, lost_hosts(lab))
     again = run(lab)
     assert_recovered(lab, again, writes, before)
     assert again.summary["verdict"] == "lost"
@@ -260,7 +260,7 @@ def test_no_probe_kills_the_survivor_while_its_data_is_copied(labs: Labs) -> Non
     pid = lab.run(survivor, "pidof etcd").stdout
     done = run(lab, "--abort")
     says = ["Every host is back in its original state."]
-    assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
+    assert_outcome(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
     assert pid not in lab.run(survivor, "pidof etcd", check=False).stdout, (
         "etcd still runs from the manifest without the probe"
     )
@@ -289,7 +289,7 @@ def test_killed_and_rerun(labs: Labs, runtime: str, point: str) -> None:
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     names = {"lost": lab.host(lost_hosts(lab)[0]).name, "survivor": lab.host(survivor_of(lab)).name}
-    number = FORCED[runtime]
+    number = FORCE_FLAG_CHANGE[runtime]
     killed = sabotaged(lab, {"point": point.format(**names, forced=number, started=number + 1), "how": "after"})
     assert killed.returncode == -9, killed.stdout
     done = run(lab)
@@ -320,7 +320,7 @@ def test_killed_and_the_fenced_host_boots(labs: Labs) -> None:
     killed = sabotaged(lab, {"point": f"test_fence_emptied[{lab.host(fenced).name}] change 1", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     lab.reboot(fenced)
-    forget_containers(lab, [fenced])
+    remove_exited_containers(lab, [fenced])
     done = run(lab)
     assert_recovered(lab, done, writes, before)
 
@@ -335,7 +335,7 @@ def test_another_runtime_is_declared(labs: Labs, tmp_path: Path, runtime: str) -
     before = files(lab)
     done = run(lab, inventory=inventory)
     says = ["[runtime-mismatch]", f"sets etcd.runtime to service, but etcd runs as a {runtime}"]
-    assert_told(done, exit=6, outcome="refused", verdict="unproven", says=says)
+    assert_outcome(done, exit=6, outcome="refused", verdict="unproven", says=says)
     assert files(lab) == before
 
 

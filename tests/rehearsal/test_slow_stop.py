@@ -11,7 +11,7 @@ from lab import Lab, wait
 from lab.writer import Write
 from requorum.audit.records import ChangeEnded, ChangeIntended
 from tests.rehearsal.killed_runs import entries
-from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, declared_lost, run, written
+from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, declared_lost, run, written
 
 SURVIVOR = "etcd-0"
 LOST = ("etcd-1", "etcd-2")
@@ -58,8 +58,8 @@ def test_former_leader_that_waits_for_dead_peers_is_stopped_in_time(lab3: Lab, t
     if not has_ss:
         lab3.run(SURVIVOR, "chmod a-x $(command -v ss)")
     done = run(lab3, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
     service_log = lab3.run(SURVIVOR, "journalctl -u etcd --no-pager -o cat").stdout
     assert ("code=killed, status=9/KILL" in service_log) is not has_ss
     assert seconds_to_stop(done) < (15 if has_ss else 30)
-    assert_whole(lab3, writes, [SURVIVOR])
+    assert_cluster_complete(lab3, writes, [SURVIVOR])

@@ -14,11 +14,11 @@ from lab.writer import Write
 from requorum.facts.service import FORCE_ENVIRONMENT
 from tests.rehearsal.hazards import assert_never_forced, force_without_election, refused, wait_state
 from tests.rehearsal.killed_runs import changes
-from tests.rehearsal.meetings import met
+from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import (
     Done,
-    assert_told,
-    assert_whole,
+    assert_cluster_complete,
+    assert_outcome,
     broken,
     declared_lost,
     left_behind,
@@ -37,7 +37,7 @@ FORCE_IS_SET = f"{FORCE} change 7"
 """After this change, etcd's next start uses --force-new-cluster. The next change starts it."""
 FORCED_START = f"{FORCE} change 8"
 DO_NOT_FORCE = "Do not force a new cluster manually. To undo the changes so far, rerun with `--abort`."
-TOLD_APART = re.compile(
+REVISIONS_NOTE = re.compile(
     r"note 47 (\S+): The removed member is at revision \d+, the survivor at \d+\.".replace(" ", r"\s+")
 )
 """Matches the note of step 47, however it is wrapped, and captures the host."""
@@ -58,7 +58,7 @@ def power_off_and_declare_lost(lab: Lab, folder: Path, lost: list[str] = LOST) -
 
 def assert_not_forced(lab: Lab, writes: list[Write], hosts: list[str] = LOST) -> None:
     """Assert that the old cluster is at full membership, and that these hosts still use their old data."""
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     for host in hosts:
         assert not lab.run(host, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
     assert left_behind(lab) == []
@@ -66,7 +66,7 @@ def assert_not_forced(lab: Lab, writes: list[Write], hosts: list[str] = LOST) ->
 
 def assert_refuses_to_force(done: Done, *says: str) -> None:
     """Assert that the run stopped before the forced start, and said what to do."""
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=[*says, DO_NOT_FORCE])
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=[*says, DO_NOT_FORCE])
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
 
 
@@ -117,19 +117,19 @@ def test_between_an_interrupted_run_and_the_next(
     if again.exit == 6:
         if again.summary["verdict"] == "restartable":
             says = ["[members-stopped]", "Do not force a new cluster.", "systemctl start etcd"]
-            assert_told(again, exit=6, outcome="refused", verdict="restartable", says=says)
+            assert_outcome(again, exit=6, outcome="refused", verdict="restartable", says=says)
             start_as_advised(lab3, again)
         else:  # enough members are running, and they elected a leader during the survey
             assert back == LOST or "test_write_marker" in point
             assert changes(again) == []
         lab3.wait_healthy([SURVIVOR, *back])
         again = run(lab3, inventory=inventory)
-    assert_told(again, exit=0, outcome="recovered", verdict=str(again.summary["verdict"]))
+    assert_outcome(again, exit=0, outcome="recovered", verdict=str(again.summary["verdict"]))
     assert not [c for c in changes(again) if "FORCE_NEW_CLUSTER" in c.shown]
     if back == LOST:
         assert_not_forced(lab3, writes)
     else:
-        assert_whole(lab3, writes, [SURVIVOR, *back])
+        assert_cluster_complete(lab3, writes, [SURVIVOR, *back])
 
 
 STILL_LOST = "quorum is still lost, and the survivor is still the best choice"
@@ -147,10 +147,10 @@ def test_during_the_first_stage(lab3: Lab, tmp_path: Path) -> None:
         lab3.wait_healthy([SURVIVOR, back])
 
     at = f"test_can_join[{emptied}.example.com] read 1"
-    done = met(lab3, at, boot, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab3, at, boot, tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, STILL_LOST)
     again = run(lab3, inventory=inventory)
-    assert_told(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert_outcome(again, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
     assert_never_forced(again)
     assert_not_forced(lab3, writes, [SURVIVOR, back])
 
@@ -165,10 +165,10 @@ def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
         lab3.wait_healthy()
 
     at = f"{step}[{SURVIVOR}.example.com] change 1"
-    done = met(lab3, at, back, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab3, at, back, tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, STILL_LOST)
     again = run(lab3, inventory=inventory)
-    assert_told(again, exit=0, outcome="recovered", verdict="unfinished")
+    assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished")
     assert_never_forced(again)
     assert_not_forced(lab3, writes)
 
@@ -177,7 +177,7 @@ def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     """The survivor is already stopped. One returning host is enough for a quorum with it."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
     back = LOST[0]
-    done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(back), tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab3, f"{FORCE} read 1", lambda: lab3.boot(back), tmp_path / "meet", inventory=inventory)
     seen = f"{back}.example.com is reachable over SSH"
     assert_refuses_to_force(done, "no unreachable host has come back", seen, "The verdict is now: restartable")
     start_as_advised(lab3, done)
@@ -190,11 +190,11 @@ def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
 def test_both_come_back_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     """They form a quorum without the survivor, which is stopped and may already have had its WAL committed."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)
-    done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST), tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST), tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "no unreachable host has come back", f"{LOST[0]}.example.com is reachable over SSH")
     lab3.wait_healthy(LOST)
     again = run(lab3, inventory=inventory)
-    assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert_not_forced(lab3, writes)
 
 
@@ -208,7 +208,7 @@ def test_right_before_the_force_without_ssh(lab3: Lab, tmp_path: Path) -> None:
         lab3.run("etcd-1", "systemctl stop ssh")
         lab3.wait_peers_listen(["etcd-1"])
 
-    done = met(lab3, f"{FORCE} read 1", boot_without_ssh, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab3, f"{FORCE} read 1", boot_without_ssh, tmp_path / "meet", inventory=inventory)
     url = lab3.host("etcd-1").peer_url
     assert_refuses_to_force(done, *(f"{url} accepts connections from {one}" for one in ("the control node", SURVIVOR)))
 
@@ -218,7 +218,7 @@ def test_two_of_five_right_before_the_force(labs: Labs, tmp_path: Path) -> None:
     lab, lost = lab_and_lost(labs, 5)
     _, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
     back = lambda: lab.boot("etcd-3", "etcd-4")  # noqa: E731
-    done = met(lab, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "etcd-3.example.com is reachable over SSH", "The verdict is now: restartable")
 
 
@@ -232,18 +232,18 @@ def test_one_of_five_makes_a_quorum_before_another_is_fenced(labs: Labs, tmp_pat
         lab.boot("etcd-2")
         lab.wait_healthy(["etcd-0", "etcd-1", "etcd-2"])
 
-    done = met(lab, "test_fence[etcd-1.example.com] read 1", back, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab, "test_fence[etcd-1.example.com] read 1", back, tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "FAILED   30", "quorum has not returned since the survey")
     lab.wait_healthy(["etcd-0", "etcd-1", "etcd-2"])
     lab.boot("etcd-3", "etcd-4")
-    assert_told(run(lab, "--abort"), exit=0, outcome="aborted", verdict="unfinished", says=[RESTORED])
+    assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="unfinished", says=[RESTORED])
     assert_not_forced(lab, writes, lost)
 
 
 # Between step 41 and the forced start. The survivor's WAL marks entries as committed that no other member has.
 
 
-def with_a_tail_of_its_own(lab: Lab, folder: Path) -> tuple[list[Write], Path]:
+def with_uncommitted_writes(lab: Lab, folder: Path) -> tuple[list[Write], Path]:
     """Give the survivor 12 uncommitted writes that no other member has, power all hosts off, and boot it alone."""
 
     def make() -> list[Write]:
@@ -267,18 +267,18 @@ def is_down(lab: Lab) -> bool:
 @pytest.mark.full
 def test_the_survivor_rejoins_its_old_peers_with_its_original_wal(lab3: Lab, tmp_path: Path, later: int) -> None:
     """Their quorum has different entries, and its WAL is shorter or longer than the survivor's."""
-    writes, inventory = with_a_tail_of_its_own(lab3, tmp_path)
+    writes, inventory = with_uncommitted_writes(lab3, tmp_path)
 
     def back() -> None:
         lab3.boot(*LOST)
         lab3.wait_healthy(LOST)
         writes.extend(written(lab3, later, LOST) if later else ())
 
-    done = met(lab3, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab3, f"{FORCE} read 1", back, tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "no unreachable host has come back", "The verdict is now: unfinished")
     assert is_down(lab3)
     again = run(lab3, inventory=inventory)
-    assert_told(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     assert [c for c in changes(again) if c.step.startswith("test_join") and ".wal." in c.shown], "the WAL is restored"
     assert_not_forced(lab3, writes)
     assert not lab3.run(SURVIVOR, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
@@ -287,15 +287,15 @@ def test_the_survivor_rejoins_its_old_peers_with_its_original_wal(lab3: Lab, tmp
 @pytest.mark.full
 def test_abort_after_the_survivor_was_started_as_advised(lab3: Lab, tmp_path: Path) -> None:
     """The advised command has already restored the WAL. `--abort` rolls back the rest."""
-    writes, inventory = with_a_tail_of_its_own(lab3, tmp_path)
-    done = met(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST[:1]), tmp_path / "meet", inventory=inventory)
+    writes, inventory = with_uncommitted_writes(lab3, tmp_path)
+    done = run_with_pause(lab3, f"{FORCE} read 1", lambda: lab3.boot(*LOST[:1]), tmp_path / "meet", inventory=inventory)
     assert_refuses_to_force(done, "no unreachable host has come back", "The verdict is now: restartable")
     assert is_down(lab3)
     assert advised_start(done, SURVIVOR).startswith("cp -a ")
     start_as_advised(lab3, done)
     lab3.wait_healthy([SURVIVOR, *LOST[:1]])
     undone = run(lab3, "--abort", inventory=inventory)
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
+    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
     assert [writer.missing(writes, writer.read_all(lab3, host)) for host in (SURVIVOR, *LOST[:1])] == [[], []]
     assert not lab3.run(SURVIVOR, "ls -d /var/lib/etcd/openshift-backup*", check=False).stdout
 
@@ -304,7 +304,7 @@ def test_abort_after_the_survivor_was_started_as_advised(lab3: Lab, tmp_path: Pa
 @pytest.mark.parametrize("point", [f"{FORCE} change 1", FORCED_START], ids=["before the force", "before the start"])
 def test_a_reboot_does_not_start_the_survivor(lab3: Lab, tmp_path: Path, point: str) -> None:
     """A run is killed between step 41 and the forced start, and the survivor reboots. A rollback is still possible."""
-    writes, inventory = with_a_tail_of_its_own(lab3, tmp_path)
+    writes, inventory = with_uncommitted_writes(lab3, tmp_path)
     killed(lab3, point, inventory)
     lab3.power_off(SURVIVOR)
     lab3.boot(SURVIVOR)
@@ -312,7 +312,7 @@ def test_a_reboot_does_not_start_the_survivor(lab3: Lab, tmp_path: Path, point: 
     lab3.boot(*LOST)
     lab3.wait_healthy(LOST)
     undone = run(lab3, "--abort", inventory=inventory)
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
+    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]), says=[RESTORED])
     assert_not_forced(lab3, writes)
 
 
@@ -336,8 +336,8 @@ def test_an_interrupted_forced_start_loses_to_newer_data(lab3: Lab, tmp_path: Pa
     assert is_down(lab3)
     done = run(lab3, inventory=inventory)
     says = ["(ignoring an interrupted forced start)", "The survivor is etcd-1.example.com"]
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[*says, "2 of 3 members"])
-    assert_whole(lab3, writes, [SURVIVOR, LOST[0]])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=[*says, "2 of 3 members"])
+    assert_cluster_complete(lab3, writes, [SURVIVOR, LOST[0]])
 
 
 # After the forced start
@@ -360,9 +360,11 @@ def assert_fenced_last(lab: Lab, done: Done, old: list[str]) -> None:
 def assert_rejoined(lab: Lab, done: Done, writes: list[Write], old: list[str], *says: str) -> None:
     """Assert that all hosts are members, and that the run reported both revisions for each host in `old`."""
     number = len(lab.hosts)
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=[f"{number} of {number} members", *says])
-    assert sorted(TOLD_APART.findall(done.output)) == [f"{host}.example.com" for host in old], done.output
-    assert_whole(lab, writes)
+    assert_outcome(
+        done, exit=0, outcome="recovered", verdict="unfinished", says=[f"{number} of {number} members", *says]
+    )
+    assert sorted(REVISIONS_NOTE.findall(done.output)) == [f"{host}.example.com" for host in old], done.output
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -374,11 +376,11 @@ def test_during_the_rest_of_the_run(labs: Labs, tmp_path: Path, members: int, at
     lab, lost = lab_and_lost(labs, members)
     writes, inventory = power_off_and_declare_lost(lab, tmp_path, lost)
     point = f"{at}[{SURVIVOR}.example.com] change 1"
-    done = met(lab, point, lambda: boot_until_rejected(lab, lost), tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab, point, lambda: boot_until_rejected(lab, lost), tmp_path / "meet", inventory=inventory)
     awaited = f"1 of {members} members are healthy. {', '.join(lost)} are back. Run the same command again."
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[awaited])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=[awaited])
     assert_fenced_last(lab, done, lost)
-    assert_whole(lab, writes, [SURVIVOR])
+    assert_cluster_complete(lab, writes, [SURVIVOR])
     assert_rejoined(lab, run(lab, inventory=inventory), writes, lost, "No key differs")
 
 
@@ -391,11 +393,11 @@ def test_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, back
     joiner, *old = lost
     lab.boot(joiner, wipe=True)
     point = f"test_join[{joiner}.example.com] change 3"
-    done = met(lab, point, lambda: boot_until_rejected(lab, old), tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab, point, lambda: boot_until_rejected(lab, old), tmp_path / "meet", inventory=inventory)
     awaited = f"2 of {members} members are healthy. {back} back. Run the same command again."
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=[awaited])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=[awaited])
     assert_fenced_last(lab, done, old)
-    assert_whole(lab, writes, [SURVIVOR, joiner])
+    assert_cluster_complete(lab, writes, [SURVIVOR, joiner])
     assert_rejoined(lab, run(lab, inventory=inventory), writes, old, "No key differs")
 
 
@@ -409,7 +411,7 @@ def test_fenced_stale_members_while_the_survivor_is_unreachable(lab3: Lab, tmp_p
     reason = "because its member was removed or is not meant to rejoin. It has no recovery marker."
     stays = [f"{host}.example.com stays fenced, {reason}" for host in LOST]
     aborted = run(lab3, "--abort", inventory=inventory)
-    assert_told(
+    assert_outcome(
         aborted, exit=0, outcome="aborted", verdict="unfinished", says=["There is nothing to roll back.", *stays]
     )
 

@@ -10,7 +10,7 @@ from lab import Lab, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
 from tests.rehearsal.power_loss import assert_tail_kept, grow_tail
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, run, written
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
 
 Labs = Callable[..., Lab]
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
@@ -52,10 +52,10 @@ def test_data_restored_with_a_revision_bump(labs: Labs) -> None:
         lab.destroy_data(host)
     lab.boot(*LOST)
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_tail_kept(done)
     assert "not fully compared" not in done.flat
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
 
 
 def test_a_store_compacted_at_a_deletion(lab3: Lab) -> None:
@@ -71,9 +71,9 @@ def test_a_store_compacted_at_a_deletion(lab3: Lab) -> None:
     wait.until(lambda: int(lab3.run(SURVIVOR, status).stdout.split(", ")[1]) == revision - 2, "the compaction", 10)
     lab3.break_hosts(LOST, "destroyed")
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert "not fully compared" not in done.flat
-    assert_whole(lab3, writes)
+    assert_cluster_complete(lab3, writes)
 
 
 @pytest.mark.full
@@ -87,5 +87,5 @@ exec /usr/bin/etcdctl "$@"
 """
     lab3.run(SURVIVOR, "cat > /usr/local/bin/etcdctl && chmod 755 /usr/local/bin/etcdctl", stdin=fake)
     says = ["`snapshot status` failed on", "Requorum read its 20 keys instead", "3 of 3 members"]
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="lost", says=says)
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=says)
+    assert_cluster_complete(lab3, writes)

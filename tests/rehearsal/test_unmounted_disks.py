@@ -9,8 +9,15 @@ import pytest
 
 from lab import Lab, wait
 from tests.rehearsal.hazards import start
-from tests.rehearsal.meetings import met
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, declared_lost, left_behind, run
+from tests.rehearsal.meetings import run_with_pause
+from tests.rehearsal.runbook_runs import (
+    assert_cluster_complete,
+    assert_outcome,
+    broken,
+    declared_lost,
+    left_behind,
+    run,
+)
 from tests.rehearsal.test_runtimes import given, lost_hosts, survivor_of
 from tests.rehearsal.test_stale_members import DO_NOT_FORCE
 
@@ -29,7 +36,7 @@ def test_a_lone_survivor_boots_without_its_disk(labs: Labs, tmp_path: Path, topo
     lost, survivor = lost_hosts(lab), survivor_of(lab)
     writes = broken(lab, lost, "dead")
     inventory = declared_lost(lab, lost, tmp_path / "inventory.yaml")
-    assert_told(run(lab, inventory=inventory), exit=0, outcome="recovered", verdict="lost")
+    assert_outcome(run(lab, inventory=inventory), exit=0, outcome="recovered", verdict="lost")
     lab.run(survivor, UNMOUNT)
     lab.power_off(survivor)
     lab.boot(survivor)
@@ -42,7 +49,7 @@ def test_a_lone_survivor_boots_without_its_disk(labs: Labs, tmp_path: Path, topo
     lab.power_off(survivor)
     lab.boot(survivor)
     lab.wait_healthy([survivor], within=300)
-    assert_whole(lab, writes, [survivor])
+    assert_cluster_complete(lab, writes, [survivor])
 
 
 def test_a_fenced_host_gets_its_disk_back_right_before_the_force(labs: Labs, tmp_path: Path) -> None:
@@ -57,15 +64,15 @@ def test_a_fenced_host_gets_its_disk_back_right_before_the_force(labs: Labs, tmp
     lab.boot(unmounted)
     inventory = declared_lost(lab, [unreachable], tmp_path / "inventory.yaml")
     point = f"test_force_new_cluster[{lab.host(survivor).name}] read 1"
-    done = met(lab, point, lambda: lab.run(unmounted, MOUNT), tmp_path / "meet", inventory=inventory)
+    done = run_with_pause(lab, point, lambda: lab.run(unmounted, MOUNT), tmp_path / "meet", inventory=inventory)
     says = [f"{lab.host(unmounted).name} has data again", "The verdict is now: restartable", DO_NOT_FORCE]
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert "etcd is running with --force-new-cluster" not in done.journal.read_text(encoding="utf-8")
     undone = run(lab, "--abort", inventory=inventory)
-    assert_told(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]))
+    assert_outcome(undone, exit=0, outcome="aborted", verdict=str(undone.summary["verdict"]))
     start(lab, [unmounted])  # as advised; the abort leaves it stopped, because it had no data in the survey
     lab.wait_healthy([survivor, unmounted], within=60)
     lab.boot(unreachable)
     lab.wait_healthy()
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []

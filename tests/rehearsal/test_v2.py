@@ -10,10 +10,19 @@ import pytest
 from lab import Lab, checksums, masters
 from lab.spec import ON_MASTERS
 from lab.writer import Write
-from tests.rehearsal.hazards import may_go_on
+from tests.rehearsal.hazards import assert_preconditions_pass
 from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.power_loss import commit_below, index_of_last_entry_with
-from tests.rehearsal.runbook_runs import Done, assert_told, assert_whole, chance, left_behind, run, state, written
+from tests.rehearsal.runbook_runs import (
+    Done,
+    assert_cluster_complete,
+    assert_outcome,
+    chance,
+    left_behind,
+    run,
+    state,
+    written,
+)
 from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.v2_clients import V2Load, assert_served, fill, served, v2
 
@@ -42,8 +51,8 @@ def lost(lab: Lab, *, rebooted: bool = False) -> list[Write]:
 
 
 def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", "Back up the v2 data"])
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members", "Back up the v2 data"])
+    assert_cluster_complete(lab, writes)
     assert_served(lab, {})
     assert left_behind(lab) == []
 
@@ -81,7 +90,7 @@ def test_two_of_three_are_back_empty(labs: Labs, release: str, rebooted: bool) -
         lab.wait_healthy()
     assert_served(lab, {})
     checked = run(lab, "checks/")
-    assert_told(checked, exit=0, outcome="checks", verdict="healthy", says=["The members have the same v2 keys"])
+    assert_outcome(checked, exit=0, outcome="checks", verdict="healthy", says=["The members have the same v2 keys"])
 
 
 def snapshotted(lab: Lab) -> list[Write]:
@@ -119,8 +128,10 @@ def test_degraded_and_the_wal_begins_with_a_snapshot(labs: Labs) -> None:
     lab.break_hosts(LOST[:1], "destroyed")
     lab.wait_healthy([SURVIVOR, *LOST[1:]])
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members", "Back up the v2 data"])
-    assert_whole(lab, writes)
+    assert_outcome(
+        done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members", "Back up the v2 data"]
+    )
+    assert_cluster_complete(lab, writes)
     assert_served(lab, {})
     assert {"before.keys", "after.keys", "live-copy.keys", "backup.keys"} <= set(
         lab.run(SURVIVOR, "ls /backup/etcd-v2-*").stdout.split()
@@ -139,7 +150,7 @@ def test_other_topologies(labs: Labs, topology: str) -> None:
     writes = written(lab)
     lab.break_hosts(lab.hosts[1:], "destroyed")
     assert_recovered(lab, run(lab), writes)
-    assert_told(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy", says=["have the same v2 keys"])
+    assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy", says=["have the same v2 keys"])
 
 
 @pytest.mark.full
@@ -205,7 +216,7 @@ def test_a_copy_that_differs_from_the_member_stops_the_recovery(labs: Labs) -> N
     )
     done = run(lab)
     says = ["FAILED   28", "[v2-backup-differs]", "what the member serves: /app/many/01", "mv -T /backup/etcd-v2-"]
-    assert_told(done, exit=1, outcome="failed", verdict="lost", says=says)
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=says)
     assert "Point of no return: the old cluster ends here" not in done.flat
     [advised] = {line.strip() for line in done.output.splitlines() if line.strip().startswith("mv -T ")}
     lab.run(SURVIVOR, f"rm /usr/local/bin/etcdctl; {advised}")
@@ -232,11 +243,11 @@ def test_an_uncommitted_deletion_after_a_long_history(labs: Labs) -> None:
     lab.wait_peers_listen([SURVIVOR])
     lab.boot(*LOST)
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert "/deleted" in lab.run(SURVIVOR, "cat /backup/etcd-v2-*/copy.keys").stdout
     assert "no longer in etcd" not in done.flat
     assert served(lab, SURVIVOR) == {}
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
 
 
 @pytest.mark.full
@@ -258,12 +269,12 @@ def test_killed_before_the_v2_keys_are_compared_with_the_backup(labs: Labs) -> N
     assert killed.returncode == -9, killed.stdout
     lab.run(SURVIVOR, 'sed -i \'s/"value":"value 1"/"value":"another"/\' /backup/etcd-v2-*/copy.keys')
     says = ["FAILED   45", "no v2 key differs", "/app/many/01: ", "move that backup away"]
-    assert_told(run(lab), exit=1, outcome="failed", verdict="unfinished", says=says)
+    assert_outcome(run(lab), exit=1, outcome="failed", verdict="unfinished", says=says)
     lab.run(SURVIVOR, "mv /backup/etcd-v2-* /root/")
     done = run(lab)
     says = ["3 of 3 members", "contains no copy of its v2 keys from before the forced start"]
-    assert_told(done, exit=0, outcome="recovered", verdict="unfinished", says=says)
-    assert_whole(lab, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=says)
+    assert_cluster_complete(lab, writes)
     assert_served(lab, {})
 
 
@@ -283,10 +294,12 @@ def test_degraded_while_an_old_application_writes(labs: Labs, release: str) -> N
     writes = state(lab, "v2-degraded", make)
     with V2Load(lab, "etcd-1") as load:
         done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members", "Back up the v2 data"])
+    assert_outcome(
+        done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members", "Back up the v2 data"]
+    )
     assert load.failed == []
     assert len(load.written) > 20
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert_served(lab, load.written)
     assert left_behind(lab) == []
 
@@ -312,11 +325,13 @@ exec /usr/bin/etcdctl "$@"
     for host in ("etcd-0", "etcd-1"):
         shadow_etcdctl(lab, script, host)
     done = run(lab)
-    assert_told(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members", "Back up the v2 data"])
+    assert_outcome(
+        done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members", "Back up the v2 data"]
+    )
     survivor = str(done.summary["survivor"]).partition(".")[0]
     assert "/app/late" in lab.run(survivor, "cat /backup/etcd-v2-*/backup.keys").stdout
     assert [served(lab, host).get("/app/late") for host in lab.hosts] == ["y"] * 3
-    assert_whole(lab, writes)
+    assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
@@ -326,7 +341,7 @@ def test_the_v2_api_is_disabled(labs: Labs) -> None:
     lab = labs()
     before = lab.checksums()
     done = run(lab)
-    assert_told(done, exit=0, outcome="healthy", verdict="healthy")
+    assert_outcome(done, exit=0, outcome="healthy", verdict="healthy")
     assert checksums.changes(before, lab.checksums()) == []
     page = done.report.read_text(encoding="utf-8")
     assert "disabled (from etcd 3.4 on, it needs ETCD_ENABLE_V2)" in page
@@ -345,7 +360,7 @@ def test_both_health_commands_are_reported(labs: Labs) -> None:
 def test_dry_runs_change_nothing(labs: Labs) -> None:
     lab = lab_of(labs, "bookworm")
     lost(lab)
-    may_go_on(lab)
+    assert_preconditions_pass(lab)
     planned = run(lab, "--plan")
     assert planned.exit == 0, planned.output
     assert "etcdctl backup --data-dir /backup/etcd-scratch-" in planned.report.read_text(encoding="utf-8")

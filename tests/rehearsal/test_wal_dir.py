@@ -12,7 +12,7 @@ import pytest
 from lab import Lab
 from lab.parallel import in_parallel
 from tests.rehearsal.hazards import LOST, leave, recovers, refused, tree
-from tests.rehearsal.runbook_runs import assert_told, assert_whole, broken, left_behind, run, written
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run, written
 from tests.rehearsal.sabotage import sabotaged
 
 WAL_PARENT = "/var/lib/etcd-log"
@@ -38,8 +38,8 @@ def test_a_wal_in_its_own_directory(lab3: Lab) -> None:
             path.unlink()
     lab3.boot(*lost)
     done = run(lab3)
-    assert_told(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
     recovery = str(done.summary["recovery"])
     assert ".wal" in lab3.run(survivor, f"ls /backup/etcd-wal-*-{recovery}").stdout
@@ -60,10 +60,10 @@ def test_an_abort_moves_the_wal_back_to_its_own_directory(lab3: Lab) -> None:
     assert ".wal" in lab3.run(gone, "ls /var/lib/etcd/openshift-backup-requorum-*/log/1").stdout
     done = run(lab3, "--abort")
     says = [f"{gone}.example.com: Move the data back.", "Every host is back in its original state."]
-    assert_told(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
+    assert_outcome(done, exit=0, outcome="aborted", verdict=str(done.summary["verdict"]), says=says)
     assert tree(lab3, gone, "/var/lib/etcd", WAL_PARENT) == before
-    assert_told(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_whole(lab3, writes)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 

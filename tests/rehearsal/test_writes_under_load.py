@@ -13,7 +13,7 @@ from lab import Lab, writer
 from lab.spec import RELEASES
 from tests.rehearsal.client_load import LEASED, V2, Load
 from tests.rehearsal.power_loss import Pattern, lose, oracle, without_leader
-from tests.rehearsal.runbook_runs import SEED, assert_told, chance, declared_lost, left_behind, run
+from tests.rehearsal.runbook_runs import SEED, assert_outcome, chance, declared_lost, left_behind, run
 from tests.rehearsal.v2_clients import served
 
 TRIALS = 10
@@ -57,7 +57,7 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
         lost = pattern.lost if pattern.how == "dead" else ()
         done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "inventory.yaml"))
         says = ["Any write that reached only the lost members is lost. How many there were is unknown."]
-        assert_told(done, exit=0, outcome="recovered", verdict="lost", says=says)
+        assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
         load.wait_for(30)
     survivor = str(done.summary["survivor"])
     expected = oracles[survivor]

@@ -103,7 +103,7 @@ def kept(etcd: Etcd, data: Path, around: tuple[str, ...] = ()) -> Outcome:
         return Outcome(0, None, refused=candidate.refusal)
     if not found.has_tail:
         return Outcome(0, None)
-    commit = found.end_of_tail
+    commit = found.last_keepable_index
     place = BackupPaths(PurePosixPath(f"{data}.backup"), "r1", None)
     try:
         proof = compute_expected_state(host, one, found, commit)  # type: ignore[arg-type]

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from requorum.etcd.storage.expected_state import read_answer
+from requorum.etcd.storage.expected_state import parse_keys
 from requorum.etcd.storage.mvcc import Key
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 from tests.tail.tail_host import REFUSED, Outcome, kept
@@ -158,7 +158,7 @@ def forced(etcd: Etcd, data: Path, like: Member | None = None) -> Iterator[Membe
 def held(member: Member) -> tuple[int, dict[bytes, Key]]:
     """Return the member's revision and all its keys."""
     every = {"key": b64(b"\0"), "range_end": b64(b"\0"), "keys_only": True}
-    return read_answer(json.dumps(member.client(30).call("kv/range", **every)))
+    return parse_keys(json.dumps(member.client(30).call("kv/range", **every)))
 
 
 def _has_exited(member: Member) -> bool:

@@ -47,9 +47,9 @@ def test_the_backup_has_every_committed_key(
     for etcd in etcds:
         host, data = LocalHost(etcd), tmp_path / etcd.version / "data"
         write_data(etcd, data, v2_writes, flags)
-        commit_below(data, read(host, facts_of(data)).end_of_tail - uncommitted + 1)
+        commit_below(data, read(host, facts_of(data)).last_keepable_index - uncommitted + 1)
         found = read(host, facts_of(data))
-        assert found.end_of_tail - (found.commit or 0) == uncommitted
+        assert found.last_keepable_index - (found.commit or 0) == uncommitted
         assert bool(list(data.glob("member/snap/*.snap"))) == bool(flags)
         facts = facts_of(data)
         facts = replace(
@@ -58,7 +58,7 @@ def test_the_backup_has_every_committed_key(
             machine=replace(facts.machine, etcd_version=etcd.version),
             processes=(),
             data=found,
-            v2=V2(there=True, speaks=True, backs_up=True),
+            v2=V2(there=True, supports_v2=True, supports_backup=True),
         )
         place = BackupPaths(PurePosixPath(data.with_name("backup")), "r1", None)
         shutil.copytree(data, place.data(facts))

@@ -69,7 +69,7 @@ def members(*numbers: int, learners: Iterable[int] = (), unstarted: Iterable[int
     return tuple(member(n, learner=n in learning, started=n not in new) for n in numbers)
 
 
-def answers(n: int, listed: tuple[Member, ...], *, leader: int = 0, cluster: int = CLUSTER) -> Api:
+def healthy_api(n: int, listed: tuple[Member, ...], *, leader: int = 0, cluster: int = CLUSTER) -> Api:
     """Return the API facts of member n in a cluster with quorum."""
     own = next((m for m in listed if m.id == node(n)), None)
     learner = own is not None and own.is_learner
@@ -148,7 +148,7 @@ def data(
     return DataDir(log, db, error, unwritten, samples or {})
 
 
-def mark(survivor: int = 0) -> Marker:
+def recovery_marker(survivor: int = 0) -> Marker:
     return Marker("20261105-0300", "prod", name(survivor), "ada@desk", "2026-11-05T03:00:00Z")
 
 
@@ -184,7 +184,7 @@ def healthy(
 ) -> HostFacts:  # fmt: skip
     """Return a member that serves linearizable reads and lists these members."""
     listed = members(*THREE) if listed is None else listed
-    return facts(n, api=answers(n, listed, leader=leader, cluster=cluster), unit=unit, marker=marker)
+    return facts(n, api=healthy_api(n, listed, leader=leader, cluster=cluster), unit=unit, marker=marker)
 
 
 def emptied(n: int, state: str = CRASHED, *, fenced: bool = False, marker: Marker | None = None) -> HostFacts:
@@ -192,7 +192,7 @@ def emptied(n: int, state: str = CRASHED, *, fenced: bool = False, marker: Marke
     return facts(n, machine=machine(n, has_wal=False), unit=unit(state, fenced=fenced), marker=marker)
 
 
-def deaf(n: int, data: DataDir | None = None, *, marker: Marker | None = None) -> HostFacts:
+def leaderless(n: int, data: DataDir | None = None, *, marker: Marker | None = None) -> HostFacts:
     """Return a running member with data that has had no leader since it started."""
     return facts(n, unit=unit(STARTING), data=data or _data(n), marker=marker)
 
@@ -208,7 +208,7 @@ def stopped(
 _data = data
 
 
-def silent(n: int, *, alive: bool = False) -> UnreachableHost:
+def unreachable(n: int, *, alive: bool = False) -> UnreachableHost:
     if alive:
         return UnreachableHost(
             name(n), "its host key is unknown: SHA256:abc", "compare it, then add it to known_hosts", True

@@ -25,8 +25,8 @@ from tests.unit.builders import (
     name,
     node,
     peer,
-    silent,
     unit,
+    unreachable,
 )
 from tests.unit.histories import BASE, Entry, Host, State, configured, electable, number
 
@@ -107,7 +107,9 @@ def survey(here: World, quorums: Quorums) -> dict[str, HostFacts | UnreachableHo
     leaders = {n: leader for leader, group in quorums.items() for n in group}
     heard = tuple(peer(n) for n, how in enumerate(here.seen) if how == LOST_BUT_LISTENING)
     return {
-        name(n): replace(_read(here, n, leaders.get(n)), heard=heard) if n in here.reached else silent(n)
+        name(n): replace(_read(here, n, leaders.get(n)), listening_peer_urls=heard)
+        if n in here.reached
+        else unreachable(n)
         for n in range(here.size)
     }
 

@@ -20,7 +20,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import release_of
 from requorum.facts.marker import PATH as MARKER_PATH
 from requorum.facts.v2_api import MANUAL_V2_ADVICE
-from requorum.inventory import Inventory, owner_of
+from requorum.inventory import Inventory, match_host_name
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
 
@@ -60,7 +60,7 @@ def duplicate_machines(hosts: Sequence[AnyFacts], earlier: Sequence[AnyFacts], n
             f"Check whether the addresses of {facts.name} and {owner} are swapped, and correct them in the inventory.",
         )
         for facts in hosts
-        if (owner := owner_of(facts.machine.hostname, names)) not in ("", facts.name)
+        if (owner := match_host_name(facts.machine.hostname, names)) not in ("", facts.name)
     ]
 
 

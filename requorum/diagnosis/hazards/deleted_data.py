@@ -26,7 +26,7 @@ _REJOIN = lines(
 )
 
 
-def holder(facts: HostFacts) -> Process | None:
+def process_with_detached_files(facts: HostFacts) -> Process | None:
     """Return the member's etcd process if it has files open that are not in its directories; otherwise None.
 
     Two other causes are reported separately: a WAL that is configured to be elsewhere (`has_wal_elsewhere`), and a
@@ -41,7 +41,9 @@ def holder(facts: HostFacts) -> Process | None:
 
 def has_wal_elsewhere(facts: HostFacts, process: Process) -> bool:
     """Return whether a process got its WAL directory from a flag, or from settings that were edited since."""
-    differs = process.told and process.environ.get(facts.conf.spell("wal-dir"), "") != facts.conf.get("wal-dir")
+    differs = process.has_arguments and process.environ.get(facts.conf.spell("wal-dir"), "") != facts.conf.get(
+        "wal-dir"
+    )
     return process.has("wal-dir") or differs
 
 
@@ -51,7 +53,7 @@ def find_deleted_data(survey: Survey) -> list[Problem]:
     This also applies when other members have quorum: emptied hosts may have bootstrapped that cluster without the data.
     """
     reached = reached_hosts(survey)
-    affected = [(f, process) for f in reached if not f.api.is_healthy and (process := holder(f))]
+    affected = [(f, process) for f in reached if not f.api.is_healthy and (process := process_with_detached_files(f))]
     if not affected:
         return _unread_wals(reached)
     problems = [_deleted(f, p, "This may be the newest data of the cluster.", _save_steps(f, p)) for f, p in affected]
@@ -63,7 +65,7 @@ def find_deleted_data(survey: Survey) -> list[Problem]:
             f"If it is all there, stop etcd on {names}. {RERUN}",
         )
         return [*problems, Problem("open-data-not-replicated", "", summary, remedy)]
-    others = [f for f in reached if holder(f) is None]
+    others = [f for f in reached if process_with_detached_files(f) is None]
     stopped = [
         (f.data.last or (0, 0), f) for f in others if f.data and not lacks_usable_data(f) and not f.unit.is_running
     ]
@@ -88,9 +90,9 @@ def find_deleted_data(survey: Survey) -> list[Problem]:
     ]
 
 
-def deleted_data_warning(facts: HostFacts) -> list[Problem]:
+def check_data_directory(facts: HostFacts) -> list[Problem]:
     """Check that a healthy member still has its data directory."""
-    process = holder(facts) if facts.api.is_healthy else None
+    process = process_with_detached_files(facts) if facts.api.is_healthy else None
     if process is None:
         return []
     alone = facts.api.members is not None and len(facts.api.members.voters) == 1
@@ -104,11 +106,13 @@ def problems_before_join(anchor: HostFacts, leader: HostFacts, healthy: Sequence
 
     etcd reads a snapshot from the directory. Without one it never sends anything, or it sends whatever was put there.
     """
-    affected = [(f, process) for f in (leader, anchor) if (process := holder(f))]
+    affected = [(f, process) for f in (leader, anchor) if (process := process_with_detached_files(f))]
     if not affected:
         return []
     facts, process = affected[0]
-    successors = [f for f in healthy if holder(f) is None and f.api.status and not f.api.status.is_learner]
+    successors = [
+        f for f in healthy if process_with_detached_files(f) is None and f.api.status and not f.api.status.is_learner
+    ]
     if repair := _repair_steps(facts, process):
         remedy = repair
     elif facts is leader and successors and anchor in (leader, *successors):

@@ -24,7 +24,7 @@ def restored_next_to_quorum(current: Sequence[HostFacts], anchor: HostFacts, lis
         (f, f.data)
         for f in current
         if f.data is not None and not f.data.error and f.data.node_id in members and not f.api.is_healthy
-        if f.data.only_restored and f.data.settled < index
+        if f.data.is_freshly_restored and f.data.last_committed < index
     ]
     if not restored:
         return []
@@ -76,7 +76,7 @@ def _why_incompatible(
             "They have different records at the same revision."
         )
     newer_end = newer.log.last_index if newer.log else 0
-    if data.only_restored and data.log is not None and newer_end > data.log.last_index:
+    if data.is_freshly_restored and data.log is not None and newer_end > data.log.last_index:
         return (
             f"{_describe_restored(name, data)} "
             f"The WAL of {newer_name} continues to entry {newer_end} ({_position(newer)})."
@@ -87,10 +87,10 @@ def _why_incompatible(
             f"{name} has committed entry {committed}. "
             f"The WAL of {newer_name} is from a later term, but ends before that entry ({_position(newer)})."
         )
-    known, later = ({(m.id, m.is_learner) for m in one.members_to_be} for one in (data, newer))
+    known, later = ({(m.id, m.is_learner) for m in one.eventual_members} for one in (data, newer))
     # No member is added or promoted without the only voter. A member that was removed since will not be started. A copy
     # in another directory may well date from when the member was alone.
-    if may_start and data.elects_itself and later - known and data.node_id in {member_id for member_id, _ in later}:
+    if may_start and data.is_only_voter and later - known and data.node_id in {member_id for member_id, _ in later}:
         return (
             f"{name} has data from when it was the only voter ({_position(data)}), and would serve alone. "
             f"{newer_name} knows of other members."

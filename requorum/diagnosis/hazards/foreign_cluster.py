@@ -200,7 +200,9 @@ def _different_cluster_ids(readable: _Readable) -> list[Problem]:
 
 def _unknown_member_list(readable: _Readable) -> list[Problem]:
     """Find data that does not show who is a member (`DataDir.doubtful`)."""
-    reasons = [f"The database of {f.name} {data.doubtful}." for f, data in readable if data.doubtful]
+    reasons = [
+        f"The database of {f.name} {data.membership_conflict}." for f, data in readable if data.membership_conflict
+    ]
     if not reasons:
         return []
     summary = lines(
@@ -229,9 +231,9 @@ def _newest_lists_removed_members(readable: _Readable) -> list[Problem]:
     if not written:
         return []
     newest, newest_data = max(written, key=lambda pair: pair[1].last or (0, 0))
-    if newest_data.list_is_old:
+    if newest_data.has_outdated_members:
         return []
-    members = {m.id: member_name(m) for m in newest_data.members_to_be}
+    members = {m.id: member_name(m) for m in newest_data.eventual_members}
     split = [f for f, _ in written if f is not newest and removals(f) & members.keys()]
     if not split:
         return []

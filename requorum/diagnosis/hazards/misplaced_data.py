@@ -58,9 +58,9 @@ def is_empty_host(facts: HostFacts) -> bool:
 def describe_other_data(facts: HostFacts) -> str:
     """Return what was found on a host without member data, in full sentences; empty if nothing was."""
     found = [f"Its database is at revision {facts.db_only_revision}."] if facts.db_only_revision else []
-    if facts.machine.near_by:
-        found.append(f"There is etcd data in {', '.join(facts.machine.near_by)}.")
-    elif facts.machine.near_cut:
+    if facts.machine.nearby_data:
+        found.append(f"There is etcd data in {', '.join(facts.machine.nearby_data)}.")
+    elif facts.machine.nearby_search_timed_out:
         found.append(_SEARCH_TIMED_OUT)
     return " ".join(found)
 
@@ -98,13 +98,15 @@ def describe_uninspected(hosts: Iterable[HostFacts], inventory: Inventory, revis
 def _may_have_newer_data(facts: HostFacts, revision: int) -> bool:
     """Return whether an empty host may have data beyond `revision`. A database without a WAL has only its revision."""
     machine = facts.machine
-    return is_empty_host(facts) and (bool(machine.near_by) or facts.db_only_revision > revision or machine.near_cut)
+    return is_empty_host(facts) and (
+        bool(machine.nearby_data) or facts.db_only_revision > revision or machine.nearby_search_timed_out
+    )
 
 
 def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, str]:
     """Return the summary and the remedy for a host that may have newer data."""
-    if facts.machine.near_by:
-        return _explain_nearby_data(facts, facts.machine.near_by)
+    if facts.machine.nearby_data:
+        return _explain_nearby_data(facts, facts.machine.nearby_data)
     if facts.db_only_revision <= revision:
         return (
             f"{_SEARCH_TIMED_OUT} Its data may have been moved there.",
@@ -132,7 +134,7 @@ def _explain_nearby_data(facts: HostFacts, nearby: tuple[str, ...]) -> tuple[str
             f"There is a WAL in {source}, but none in {conf.wal_dir}, which {conf.path} specifies.",
             f"If it is this member's WAL, set {conf.locate('wal-dir')} to {source} before etcd starts. {RERUN}",
         )
-    if not facts.machine.data_there and source.name == "member":
+    if not facts.machine.data_exists and source.name == "member":
         source, target = source.parent, data_dir
     elif "member" in facts.machine.data_entries:
         # The test keeps a second run of the command from setting aside what the first has put back.

@@ -22,12 +22,12 @@ def drop_stale_copies(survey: Survey, newest: Candidate) -> tuple[Survey, list[s
             continue
         stale = {
             copy.folder: copy.data
-            for copy in facts.near
+            for copy in facts.nearby_data
             if newest.name in copy.shared
             and _is_stale(replace(facts, data=copy.data, marker=None), newest, newest_host)
         }
-        remaining = tuple(path for path in facts.machine.near_by if path not in stale)
-        result[name] = replace(facts, machine=replace(facts.machine, near_by=remaining))
+        remaining = tuple(path for path in facts.machine.nearby_data if path not in stale)
+        result[name] = replace(facts, machine=replace(facts.machine, nearby_data=remaining))
         descriptions += [
             f"{name}: {path} is an old copy and contains nothing new. {_compare(data, newest)}"
             for path, data in stale.items()

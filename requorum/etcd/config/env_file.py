@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Setting, is_url, split_urls
-from requorum.parsing.env_file import EnvFileError, assignments, refuse_unlike_shell
+from requorum.parsing.env_file import EnvFileError, assignments, require_shell_compatible
 
 PATH = "/etc/etcd/etcd.conf"
 """Where RHEL's package and OpenShift keep the file."""
@@ -100,7 +100,7 @@ def parse(text: str) -> EtcdConfig:
 def parse_sourced(text: str) -> EtcdConfig:
     """Like `parse`, for a file that a shell sources. Raises ConfigError if the shell would read it differently."""
     try:
-        refuse_unlike_shell(text, PATH)
+        require_shell_compatible(text, PATH)
     except EnvFileError as error:
         raise ConfigError(str(error)) from None
     return parse(text)

@@ -60,7 +60,7 @@ class EtcdConfig:
 
     def get(self, setting: str, default: str = "") -> str:
         """Return the value of a setting, or `default` if it is not set."""
-        found = self.settings.get(_flag(setting))
+        found = self.settings.get(setting)
         return found.value if found else default
 
     def spell(self, setting: str) -> str:
@@ -74,12 +74,12 @@ class EtcdConfig:
 
     def line_of(self, setting: str) -> int:
         """Return the line (from 1) on which a setting is written; 0 if it is not set."""
-        found = self.settings.get(_flag(setting))
+        found = self.settings.get(setting)
         return found.line if found else 0
 
     def edited(self, settings: Mapping[str, str]) -> str:
         """Return the content of `path` with these settings changed. Raises ConfigError."""
-        return self.source.edit(self.texts, {_flag(key): value for key, value in settings.items()})[self.path]
+        return self.source.edit(self.texts, settings)[self.path]
 
     @property
     def path(self) -> str:
@@ -154,13 +154,9 @@ class EtcdConfig:
         return tuple((name.strip(), url.strip()) for name, _, url in pairs)
 
     @property
-    def itself(self) -> frozenset[tuple[str, str]]:
+    def single_member_cluster(self) -> frozenset[tuple[str, str]]:
         """The pairs of `initial_cluster` for a cluster of this member alone."""
         return frozenset((self.name, url) for url in self.peer_urls)
-
-
-def _flag(setting: str) -> str:
-    return setting.removeprefix("ETCD_").lower().replace("_", "-")
 
 
 def split_urls(value: str) -> tuple[str, ...]:

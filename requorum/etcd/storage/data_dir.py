@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.bootstrap import BootstrapDetector
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
-from requorum.etcd.storage.membership import founders_of, membership, rejected
+from requorum.etcd.storage.membership import bootstrap_entries, membership, rejected
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail, read_tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -86,7 +86,7 @@ class DataDir:
         return (self.log.commit_term, self.log.commit) if self.log and self.log.commit_term is not None else None
 
     @property
-    def settled(self) -> int:
+    def last_committed(self) -> int:
         """The last index known to be committed: the commit index on disk, or the database's consistent index if higher.
 
         etcd does not sync a record that only advances the commit index, so the database can be ahead after a power
@@ -95,15 +95,15 @@ class DataDir:
         return max(self.commit or 0, self.consistent_index or 0)
 
     @property
-    def end_of_tail(self) -> int:
+    def last_keepable_index(self) -> int:
         """The last index that can be kept. A forced etcd panics on an entry that removes the member itself."""
         if self.log is None:
             return 0
         removal = self._own_removal
-        return max(self.settled, removal.index - 1 if removal else self.log.last_index)
+        return max(self.last_committed, removal.index - 1 if removal else self.log.last_index)
 
     @property
-    def term_of_tail(self) -> int:
+    def last_keepable_term(self) -> int:
         """The term at `end_of_tail`.
 
         A removal has the term of the entry before it, since each term starts with an empty entry.
@@ -115,13 +115,17 @@ class DataDir:
     @property
     def _own_removal(self) -> ConfChange | None:
         """The first uncommitted entry that removes this member itself."""
-        own = (c for c in self._changes if c.kind == "remove" and c.node_id == self.node_id and c.index > self.settled)
+        own = (
+            c
+            for c in self._changes
+            if c.kind == "remove" and c.node_id == self.node_id and c.index > self.last_committed
+        )
         return min(own, key=lambda change: change.index, default=None)
 
     @property
     def has_tail(self) -> bool:
         """Whether there are entries that must be kept and that `--force-new-cluster` would discard."""
-        return not self.error and self.end_of_tail > (self.commit or 0)
+        return not self.error and self.last_keepable_index > (self.commit or 0)
 
     @property
     def commit(self) -> int | None:
@@ -145,23 +149,25 @@ class DataDir:
         Changes that etcd rejected do not count (see `membership`). A change may be missing unless `unseen` is 0. Names
         and client URLs may be out of date (see `Db.members`).
         """
-        found = membership(self.db, self._changes, self.settled, self._snapshot_membership)
+        found = membership(self.db, self._changes, self.last_committed, self._snapshot_membership)
         return tuple(sorted(found.values(), key=lambda member: member.name))
 
     @property
-    def members_to_be(self) -> tuple[DbMember, ...]:
+    def eventual_members(self) -> tuple[DbMember, ...]:
         """The membership after every valid change in the WAL, committed or not."""
         if self.log is None:
             return self.members
         return replace(self, log=replace(self.log, commit=max(self.log.commit, self.log.last_index))).members
 
     @property
-    def elects_itself(self) -> bool:
+    def is_only_voter(self) -> bool:
         """Whether the member is the only voter by its complete WAL.
 
         If started, it serves alone, whatever the cluster has become.
         """
-        return not self.list_is_old and [m.id for m in self.members_to_be if not m.is_learner] == [self.node_id]
+        return not self.has_outdated_members and [m.id for m in self.eventual_members if not m.is_learner] == [
+            self.node_id
+        ]
 
     @property
     def rejected(self) -> frozenset[int]:
@@ -169,21 +175,21 @@ class DataDir:
         return rejected(self.db, self._changes, self._snapshot_membership)
 
     @property
-    def begins_at_founders(self) -> bool:
+    def has_bootstrap_entries(self) -> bool:
         """Whether the WAL reaches back to the bootstrap, and so contains every membership change."""
-        return bool(founders_of(self._changes))
+        return bool(bootstrap_entries(self._changes))
 
     @property
-    def only_restored(self) -> bool:
+    def is_freshly_restored(self) -> bool:
         """Whether `etcdctl snapshot restore` created this data and nothing was added since.
 
         The WAL then contains only the bootstrap entries, and the database has a revision that they cannot have
         produced, since an entry adds at most one revision.
         """
-        if self.log is None or self.db is None or not self.begins_at_founders:
+        if self.log is None or self.db is None or not self.has_bootstrap_entries:
             return False
         last = self.log.last_index
-        return last == len(founders_of(self._changes)) and self.db.revision > 1 + last
+        return last == len(bootstrap_entries(self._changes)) and self.db.revision > 1 + last
 
     @property
     def lacks_changes(self) -> bool:
@@ -193,23 +199,23 @@ class DataDir:
         """
         if self.raft is None or self.db is None or self._snapshot_membership is not None:
             return False
-        return {m.id for m in self.db.members} != self.raft.ids or bool(self.doubtful)
+        return {m.id for m in self.db.members} != self.raft.ids or bool(self.membership_conflict)
 
     @property
-    def list_is_old(self) -> bool:
+    def has_outdated_members(self) -> bool:
         """Whether the database's member list predates a snapshot from a leader, or entries that were not read."""
-        if self._snapshot_membership is not None or self.log is None or self.begins_at_founders:
+        if self._snapshot_membership is not None or self.log is None or self.has_bootstrap_entries:
             return False
-        return self.unseen > 0 or self.log.snapshot_index > (self.consistent_index or 0)
+        return self.unread_entries > 0 or self.log.snapshot_index > (self.consistent_index or 0)
 
     @property
-    def doubtful(self) -> str:
+    def membership_conflict(self) -> str:
         """Why the membership is uncertain, as a phrase about the database; empty if it is certain.
 
         Up to 3.4, `etcdctl snapshot restore` leaves the old cluster's members in the database. Only a complete WAL or a
         Raft snapshot can tell them from the current ones. Without either, the list contradicts itself.
         """
-        if self.db is None or self._snapshot_membership is not None or self.begins_at_founders:
+        if self.db is None or self._snapshot_membership is not None or self.has_bootstrap_entries:
             return ""
         listed = self.db.members
         urls = [url for m in listed for url in set(m.peer_urls)]
@@ -225,7 +231,7 @@ class DataDir:
     @property
     def _snapshot_membership(self) -> ConfState | None:
         """The Raft snapshot's membership, if the WAL was read from that index on."""
-        if self.raft is None or self.log is None or self.begins_at_founders:
+        if self.raft is None or self.log is None or self.has_bootstrap_entries:
             return None
         return self.raft if self.log.begins <= self.raft.index + 1 else None
 
@@ -249,7 +255,7 @@ class DataDir:
         return tuple(sorted(listed & set(self.db.removed) - {m.id for m in self.db.members}))
 
     @property
-    def unseen(self) -> int:
+    def unread_entries(self) -> int:
         """The number of entries between the database's consistent index and the segments that were read.
 
         It is above 0 if older segments are needed, or if the writes were all v2 writes, which do not advance the

@@ -143,7 +143,7 @@ def unpacked(output: str) -> str:
         raise ValueError(f"expected compressed keys in JSON, found {output[:200]!r} ({error})") from None
 
 
-def read_answer(output: str) -> tuple[int, dict[bytes, Key]]:
+def parse_keys(output: str) -> tuple[int, dict[bytes, Key]]:
     """Return the revision and keys in the output of `etcdctl get "" --prefix --keys-only -w json`. Raises ValueError."""
     try:
         answer = json.loads(output)
@@ -160,7 +160,7 @@ def read_answer(output: str) -> tuple[int, dict[bytes, Key]]:
 
 def mod_revisions(output: str) -> dict[bytes, int]:
     """Return the mod_revision of each key in the output that `read_answer` parses. Raises ValueError."""
-    return {key: state.changed for key, state in read_answer(output)[1].items()}
+    return {key: state.changed for key, state in parse_keys(output)[1].items()}
 
 
 def _text(key: bytes) -> str:

@@ -34,7 +34,7 @@ def membership(
     ignored. Up to 3.4, `etcdctl snapshot restore` leaves the old cluster's members and removals in the database: saveDB
     clears the key range `members`, not the bucket (3.2.32 to 3.4.23).
     """
-    bootstrap_indexes = frozenset() if raft else founders_of(changes)
+    bootstrap_indexes = frozenset() if raft else bootstrap_entries(changes)
     later = [change for change in changes if raft is None or change.index > raft.index]
     found = _listed(db)
     removed = _removed_ids(db)
@@ -126,7 +126,7 @@ def _applied_up_to(db: Db | None, changes: Iterable[ConfChange]) -> int:
     return max(db.consistent_index or 0, *first.values(), 0)
 
 
-def founders_of(changes: Iterable[ConfChange]) -> frozenset[int]:
+def bootstrap_entries(changes: Iterable[ConfChange]) -> frozenset[int]:
     """Return the indexes of the entries that bootstrap a cluster (raft's StartNode, `etcdctl snapshot restore`).
 
     They are always valid. The first leader's empty entry follows them, which separates them from later additions. The

@@ -56,7 +56,7 @@ class V2Keys:
         """The values without their indexes, which `etcdctl backup` does not preserve: it drops entries and renumbers."""
         return {path: node.value for path, node in self.nodes.items()}
 
-    def lost_in(self, later: V2Keys) -> list[str]:
+    def regressions_in(self, later: V2Keys) -> list[str]:
         """Return the differences in a later listing that no later write explains, since a write would have a newer index.
 
         For missing keys, see `gone_in`.
@@ -73,7 +73,7 @@ class V2Keys:
         ]
         return found
 
-    def gone_in(self, later: V2Keys) -> list[str]:
+    def missing_in(self, later: V2Keys) -> list[str]:
         """Return the keys that a later listing lacks. They were either deleted or lost."""
         return [path for path in self.nodes if path not in later.nodes and not later._expires(path)]
 
@@ -149,9 +149,9 @@ def diff_members(one: V2Keys, other: V2Keys) -> list[str]:
     if one.first == one.last == other.first == other.last:
         return diff_nodes(other, one)
     if one.last <= other.first:
-        return one.lost_in(other)
+        return one.regressions_in(other)
     if other.last <= one.first:
-        return other.lost_in(one)
+        return other.regressions_in(one)
     both = one.nodes.keys() & other.nodes.keys()
     return [
         f"{path}: {_describe_node(other.nodes[path])}, expected {_describe_node(one.nodes[path])}"
@@ -162,8 +162,8 @@ def diff_members(one: V2Keys, other: V2Keys) -> list[str]:
 
 def diff_nodes(held: V2Keys, expected: V2Keys) -> list[str]:
     """Return how two listings at the same index differ, ignoring keys that expire in either."""
-    found = [f"{path}: missing" for path in expected.gone_in(held)]
-    found += [f"{path}: unexpected" for path in held.gone_in(expected)]
+    found = [f"{path}: missing" for path in expected.missing_in(held)]
+    found += [f"{path}: unexpected" for path in held.missing_in(expected)]
     return found + [
         f"{path}: {_describe_node(node)}, expected {_describe_node(expected.nodes[path])}"
         for path, node in held.nodes.items()

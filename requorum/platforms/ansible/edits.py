@@ -84,11 +84,11 @@ def voter_hosts(inventory: Inventory, survey: Survey, members: Collection[Member
 def _read(file: AnsibleFile) -> tuple[Ansible, Ansible | None]:
     """Parse the current file. Also return the original, if the current file is just the original minus some hosts."""
     present = Ansible(file.path, file.text)
-    if file.kept is None:
+    if file.record is None:
         return present, present
     original = Ansible(file.path, file.original)
     gone = [host for host in original.hosts if host not in present.hosts]
-    first_hosts = {file.kept.first, file.kept.first_before, ""}
+    first_hosts = {file.record.first, file.record.first_before, ""}
     try:
         is_unedited = any(_original_without(file, original, gone, first) == file.text for first in first_hosts)
     except NotEditableError:
@@ -127,14 +127,14 @@ def new_first_host(inventory: Inventory, file: AnsibleFile, out: Collection[str]
     A host that was moved to the top stays there unless it lacks the CA and another host is known to have it.
     """
     present, original = _read(file)
-    before = original or (Ansible(file.path, file.original) if file.kept else present)
+    before = original or (Ansible(file.path, file.original) if file.record else present)
     names = match_hosts(inventory, before, file.known).names
     gone = {names[host] for host in out if host in names}
     stay = [name for name in before.hosts if name in present.hosts or name in names.values() if name not in gone]
     if not stay or stay[0] == before.hosts[0]:
         return ""
     known = [name for name in stay if name in {names[host] for host in holders if host in names}]
-    kept = file.kept.first if file.kept else ""
+    kept = file.record.first if file.record else ""
     first = kept if kept in (known or stay) else known[0] if known else ""
     return first if first != stay[0] else ""
 
@@ -156,9 +156,9 @@ def edited(inventory: Inventory, file: AnsibleFile, out: Collection[str], first:
     names = match_hosts(inventory, before, file.known).names
     # A host that has left Requorum's inventory was replaced. A host that is listed again may have a new name.
     back = {name for host, name in names.items() if host not in {*out, *listed}}
-    back &= {*file.kept.out} if file.kept else set()
+    back &= {*file.record.out} if file.record else set()
     text = Ansible(file.path, text).with_restored(before, back)
-    return _ordered(file, text, before, first, file.kept.first if file.kept else "")
+    return _ordered(file, text, before, first, file.record.first if file.record else "")
 
 
 def with_edits(inventory: Inventory, file: AnsibleFile) -> AnsibleFile:
@@ -168,31 +168,31 @@ def with_edits(inventory: Inventory, file: AnsibleFile) -> AnsibleFile:
     entries in the merged original, unless the group now lists them under another name.
     """
     present, original = _read(file)
-    if file.kept is None or set(file.kept.out) <= set(present.hosts):
-        return replace(file, kept=None, original="")  # All hosts are back, so the record is obsolete.
+    if file.record is None or set(file.record.out) <= set(present.hosts):
+        return replace(file, record=None, original="")  # All hosts are back, so the record is obsolete.
     if original is not None:
         return file
     before, listed = Ansible(file.path, file.original), match_hosts(inventory, present, file.known).names
     back = {name for host, name in match_hosts(inventory, before, file.known).names.items() if host in listed}
     try:
-        text = present.with_restored(before, {*file.kept.out} - back)
+        text = present.with_restored(before, {*file.record.out} - back)
     except NotEditableError:
         return file
-    if present.hosts[:1] == (file.kept.first,):  # Otherwise the operator has reordered the group.
-        text = _ordered(file, text, before, "", file.kept.first)
-    return replace(file, original=text, kept=replace(file.kept, sha256=replace(file, text=text).sha256))
+    if present.hosts[:1] == (file.record.first,):  # Otherwise the operator has reordered the group.
+        text = _ordered(file, text, before, "", file.record.first)
+    return replace(file, original=text, record=replace(file.record, sha256=replace(file, text=text).sha256))
 
 
 def restored(file: AnsibleFile) -> str:
     """Return the text with [etcd] as the aborted recovery found it. Raises NotEditableError."""
     present, original = _read(file)
-    taken = [name for name in file.kept.out if name not in file.kept.before] if file.kept else []
+    taken = [name for name in file.record.out if name not in file.record.before] if file.record else []
     if original is not None:
         out = [n for n in original.hosts if n not in present.hosts and n not in taken]
-        return _original_without(file, original, out, file.kept.first_before if file.kept else "")
+        return _original_without(file, original, out, file.record.first_before if file.record else "")
     before = Ansible(file.path, file.original)
     text = present.with_restored(before, taken)
-    return _ordered(file, text, before, file.kept.first_before, file.kept.first) if file.kept else text
+    return _ordered(file, text, before, file.record.first_before, file.record.first) if file.record else text
 
 
 def absent(inventory: Inventory, file: AnsibleFile) -> set[str]:
@@ -203,25 +203,25 @@ def absent(inventory: Inventory, file: AnsibleFile) -> set[str]:
 
 def taken_out(inventory: Inventory, file: AnsibleFile) -> tuple[str, ...]:
     """Return the hosts that a recovery removed from [etcd] and has not restored; none if the file is not edited."""
-    if not file.editable or file.kept is None or manual_edit_reason(file):
+    if not file.editable or file.record is None or manual_edit_reason(file):
         return ()
     names = match_hosts(inventory, Ansible(file.path, file.original), file.known).names
     present = Ansible(file.path, file.text)
     listed = {*present.hosts, *match_hosts(inventory, present, file.known).names}  # It may be back under another name.
-    return tuple(h for h in inventory.host_names if (n := names.get(h)) in file.kept.out and not listed & {h, n})
+    return tuple(h for h in inventory.host_names if (n := names.get(h)) in file.record.out and not listed & {h, n})
 
 
 def outside(inventory: Inventory, file: AnsibleFile, text: str) -> tuple[str, ...]:
     """Return the entries of the original [etcd] that `text` lacks."""
     present, original = _read(file)
-    before = original or (Ansible(file.path, file.original) if file.kept else present)
+    before = original or (Ansible(file.path, file.original) if file.record else present)
     hosts = Ansible(file.path, text).hosts
     return tuple(name for name in before.hosts if name not in hosts)
 
 
 def original_record(file: AnsibleFile, recovery: str, copy: str, out: tuple[str, ...], first: str = "") -> Original:
     """Return the record to save before the hosts in `out` are removed. An earlier saved original stays in use."""
-    old = file.kept
+    old = file.record
     if old is None or set(old.out) <= set(Ansible(file.path, file.text).hosts):
         return Original(str(file.path), recovery, copy, file.sha256, file.mode, file.owner, out, first=first)
     still = tuple(name for name in old.out if name not in Ansible(file.path, file.text).hosts)
@@ -232,7 +232,7 @@ def original_record(file: AnsibleFile, recovery: str, copy: str, out: tuple[str,
 def edit_obstacles(inventory: Inventory, file: AnsibleFile, leaving: Collection[str]) -> list[str]:
     """Return the reasons why these hosts cannot be removed from [etcd] unambiguously."""
     if not file.editable:
-        return [file.wrong] if file.wrong else []
+        return [file.error] if file.error else []
     present = Ansible(file.path, file.text)
     if not present.groups.declares(GROUP):
         return [f"{file.path} has no group [{GROUP}]. Check that it is the right file."]
@@ -262,8 +262,8 @@ def edit_obstacles(inventory: Inventory, file: AnsibleFile, leaving: Collection[
 
 def manual_edit_reason(file: AnsibleFile) -> str:
     """Return why the operator has to edit the file manually; empty if Requorum edits it."""
-    if file.aside or file.wrong:
-        return file.aside
+    if file.manual_reason or file.error:
+        return file.manual_reason
     groups = Ansible(file.path, file.text).groups
     children = groups.children.get(GROUP, [])
     if children:
@@ -338,7 +338,7 @@ def _with_line_numbers(ansible: Ansible, names: Collection[str]) -> str:
 def disagreements(inventory: Inventory, file: AnsibleFile, members: Collection[str]) -> list[str]:
     """Describe each difference between [etcd] and the member list."""
     if not file.editable or manual_edit_reason(file):
-        return [file.wrong] if file.wrong else []
+        return [file.error] if file.error else []
     present = Ansible(file.path, file.text)
     found = match_hosts(inventory, present, file.known)
     gone = taken_out(inventory, file)

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from requorum.parsing.secrets import hide_secrets as hide_secrets
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.platforms.ansible.original import Original
 
@@ -22,13 +21,13 @@ class AnsibleFile:
     text: str = ""
     mode: str = ""
     owner: str = ""
-    wrong: str = ""
+    error: str = ""
     """An error in the file that prevents a recovery from starting."""
     advice: str = ""
     """What to do about that error."""
-    aside: str = ""
+    manual_reason: str = ""
     """Why Requorum leaves editing the file to the operator."""
-    kept: Original | None = None
+    record: Original | None = None
     """The record of the hosts that recoveries have removed from the group."""
     original: str = ""
     """The content before any host was removed, if there is such a record."""
@@ -43,4 +42,4 @@ class AnsibleFile:
     @property
     def editable(self) -> bool:
         """Requorum can edit the file."""
-        return not self.wrong and not self.aside
+        return not self.error and not self.manual_reason

@@ -49,7 +49,7 @@ class AnsibleGroup:
         return str(self.surveyed.path)
 
     @property
-    def aside(self) -> str:
+    def manual_reason(self) -> str:
         """Why editing the file is left to the operator; empty if Requorum edits it."""
         return edits.manual_edit_reason(self.surveyed)
 
@@ -61,7 +61,7 @@ class AnsibleGroup:
             return self._simulated(model.written)
         file = replace(read(self.surveyed.path, self._record_path.parent), known=self.surveyed.known)
         if not file.editable:
-            raise self._not_editable(file.wrong or file.aside, file.advice or BY_HAND)
+            raise self._not_editable(file.error or file.manual_reason, file.advice or BY_HAND)
         return file
 
     def _simulated(self, written: dict[str, str | None]) -> AnsibleFile:
@@ -69,9 +69,9 @@ class AnsibleGroup:
         text, record_text = written.get(str(file.path)), written.get(str(self._record_path))
         if record_text is not None:
             record = original.parse(record_text)
-            is_new = file.kept is None or file.kept.sha256 != record.sha256
+            is_new = file.record is None or file.record.sha256 != record.sha256
             saved = written.get(str(self._record_path.parent / record.copy))
-            file = replace(file, kept=record, original=saved or (file.text if is_new else file.original))
+            file = replace(file, record=record, original=saved or (file.text if is_new else file.original))
         return file if text is None else replace(file, text=text)
 
     def _not_editable(self, found: str, advice: str) -> UnexpectedOutputError:
@@ -103,12 +103,12 @@ class AnsibleGroup:
 
     def notes(self) -> list[str]:
         """Return what the operator should know about the edit, or do instead of it."""
-        if self.aside:
+        if self.manual_reason:
             task = "No host has to be removed from it."
             if self.leaving:
                 task = f"Remove {', '.join(self.leaving)} from [{GROUP}] by hand until they are members again."
-            saved = f" Its original is {self._original_path(self.surveyed)}." if self.surveyed.kept else ""
-            return [f"{self} is not edited: {self.aside.rstrip('.')}. {task}{saved}"]
+            saved = f" Its original is {self._original_path(self.surveyed)}." if self.surveyed.record else ""
+            return [f"{self} is not edited: {self.manual_reason.rstrip('.')}. {task}{saved}"]
         run, ca_hosts = self._run, self._ca_hosts
         notes = edits.edit_notes(run.inventory, self.surveyed, self.leaving, run.current_diagnosis.joiners)
         removed, first = edits.first_after(run.inventory, self.surveyed, self.leaving, ca_hosts)
@@ -125,17 +125,17 @@ class AnsibleGroup:
 
     # Backing up and editing
 
-    def keep(self) -> list[Change]:
+    def back_up(self) -> list[Change]:
         """Return the change that backs up the file as this run found it."""
-        return [] if self.aside else operations.back_up(CONTROL_NODE, self.surveyed, self.copy)
+        return [] if self.manual_reason else operations.back_up(CONTROL_NODE, self.surveyed, self.copy)
 
-    def kept(self) -> bool:
+    def is_backed_up(self) -> bool:
         """Return whether the backup is identical to the surveyed file."""
         return hashlib.sha256(self.copy.read_bytes()).hexdigest() == self.surveyed.sha256
 
     def changed_since(self) -> bool:
         """Return whether the file has changed since the survey."""
-        return not self.aside and self.now.text != self.surveyed.text
+        return not self.manual_reason and self.now.text != self.surveyed.text
 
     def check_unchanged(self) -> list[Problem]:
         """Return a problem if the file has changed since the survey."""
@@ -143,15 +143,15 @@ class AnsibleGroup:
             return []
         return [Problem("ansible-changed", "", f"{self} was edited after the survey.", "Run the same command again.")]
 
-    def take_out(self) -> list[Change]:
+    def remove_hosts(self) -> list[Change]:
         """Return the changes that remove the `leaving` hosts from the group."""
-        if self.aside:
+        if self.manual_reason:
             return []
         inventory, reports = self._run.inventory, self._record_path.parent
         current, full_copy = self.now, self.copy.with_name("ansible-inventory-whole")
         file, save_original = edits.with_edits(inventory, current), list[Change]()
-        if file.kept and file.original != current.original:
-            file = replace(file, kept=replace(file.kept, copy=str(full_copy.relative_to(reports))))
+        if file.record and file.original != current.original:
+            file = replace(file, record=replace(file.record, copy=str(full_copy.relative_to(reports))))
             save_original = operations.save_original(CONTROL_NODE, file, full_copy)
         text, first = self._without(file, {*self.leaving, *edits.absent(inventory, file)})
         copy, removed = str(self.copy.relative_to(reports)), edits.outside(inventory, file, text)
@@ -159,25 +159,25 @@ class AnsibleGroup:
         changes = operations.remove_hosts(CONTROL_NODE, file, text, self._record_path, record)
         return [*save_original, *changes] if changes else []
 
-    def put_back(self, cluster: Cluster) -> list[Change]:
+    def restore_hosts(self, cluster: Cluster) -> list[Change]:
         """Return the changes that add the hosts of all members back to the group."""
-        file, run = self.surveyed if self.aside else self.now, self._run
-        if self.aside or file.kept is None:
+        file, run = self.surveyed if self.manual_reason else self.now, self._run
+        if self.manual_reason or file.record is None:
             return []
         text, first = self._without(file, set(run.inventory.host_names) - self._members(cluster))
-        record = replace(file.kept, out=edits.outside(run.inventory, file, text), first=first)
+        record = replace(file.record, out=edits.outside(run.inventory, file, text), first=first)
         return operations.restore_hosts(CONTROL_NODE, file, text, self._record_path, record)
 
     def still_out(self, cluster: Cluster) -> list[str]:
         """Return the members' hosts that a recovery has removed from the group and not added back."""
-        if self.aside:
+        if self.manual_reason:
             return []
         members = self._members(cluster)
         return [host for host in edits.taken_out(self._run.inventory, self.now) if host in members]
 
     def still_in(self) -> list[str]:
         """Return the `leaving` hosts that are still in the group."""
-        if self.aside:
+        if self.manual_reason:
             return []
         return [host for host in self.leaving if host not in edits.absent(self._run.inventory, self.now)]
 
@@ -199,7 +199,7 @@ class AnsibleGroup:
             raise self._not_editable(str(error), self._manual_edit_advice(file)) from None
 
     def _original_path(self, file: AnsibleFile) -> Path:
-        return self._record_path.parent / file.kept.copy if file.kept else self.copy
+        return self._record_path.parent / file.record.copy if file.record else self.copy
 
     def _manual_edit_advice(self, file: AnsibleFile) -> str:
         return f"{BY_HAND} The original is {self._original_path(file)}."
@@ -207,9 +207,9 @@ class AnsibleGroup:
     # Rolling back
 
     @property
-    def to_undo(self) -> bool:
+    def needs_rollback(self) -> bool:
         """The recovery that is being aborted has removed hosts from the group on this control node."""
-        record = self.surveyed.kept
+        record = self.surveyed.record
         return record is not None and record.recovery == self._run.rollback_plan.recovery
 
     def rollback_obstacles(self) -> list[Problem]:
@@ -217,16 +217,18 @@ class AnsibleGroup:
         file = self.surveyed
         if not self._record_path.exists() or file.editable:
             return []
-        if file.kept is not None and not self.to_undo:  # the record is readable, and belongs to another recovery
+        if (
+            file.record is not None and not self.needs_rollback
+        ):  # the record is readable, and belongs to another recovery
             return []
-        summary = f"{self} cannot be restored: {(file.wrong or file.aside).rstrip('.')}."
+        summary = f"{self} cannot be restored: {(file.error or file.manual_reason).rstrip('.')}."
         return [Problem("ansible-not-restorable", "", summary, file.advice or BY_HAND)]
 
-    def undo(self) -> list[Change]:
+    def roll_back(self) -> list[Change]:
         """Return the changes that restore the group to its state before the recovery."""
-        if not self.to_undo or not self.surveyed.kept:
+        if not self.needs_rollback or not self.surveyed.record:
             return []
-        file, record = self.now, self.surveyed.kept
+        file, record = self.now, self.surveyed.record
         try:
             text = edits.restored(file)
         except NotEditableError as error:
@@ -239,7 +241,7 @@ class AnsibleGroup:
 
     def first_without_ca(self) -> list[Problem]:
         """Return a problem if the first host of the group lacks the CA's key while another host has it."""
-        first = "" if self.aside or self.surveyed.wrong else edits.first(self._run.inventory, self.now)
+        first = "" if self.manual_reason or self.surveyed.error else edits.first(self._run.inventory, self.now)
         ca_hosts = sorted(self._ca_hosts)
         if first not in self._run.reached or first in ca_hosts or not ca_hosts:
             return []
@@ -256,7 +258,7 @@ class AnsibleGroup:
     def disagreements(self, cluster: Cluster) -> list[Problem]:
         """Return how the group differs from the current member list, or from the surveyed one if etcd is down."""
         run = self._run
-        if self.aside or not self.surveyed.editable:
+        if self.manual_reason or not self.surveyed.editable:
             differences = edits.disagreements(run.inventory, self.surveyed, ())
         else:
             is_down = (

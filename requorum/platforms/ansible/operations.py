@@ -38,7 +38,7 @@ def remove_hosts(host: str, file: AnsibleFile, text: str, record_path: Path, rec
 def restore_hosts(host: str, file: AnsibleFile, text: str, record_path: Path, record: Original) -> list[Change]:
     """Edit the file, then update the record. The record is deleted once every host is back in the group."""
     edit: list[Change] = [] if text == file.text else [EditLocalFile(host, str(file.path), text, before=file.text)]
-    if file.kept is None:
+    if file.record is None:
         return edit
     update = (
         WriteFile(host, str(record_path), record.text(), mode="0600")

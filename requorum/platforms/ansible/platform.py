@@ -41,8 +41,8 @@ class AnsiblePlatform(Platform):
             return []
         group = AnsibleGroup(run)
         if run.mode == "abort":
-            return [("Ansible", f"The group [{GROUP}] in {group} will be restored.")] if group.to_undo else []
-        if file.wrong or group.aside:
+            return [("Ansible", f"The group [{GROUP}] in {group} will be restored.")] if group.needs_rollback else []
+        if file.error or group.manual_reason:
             return []
         absent, found = edits.absent(run.inventory, file), run.current_diagnosis
         leaving = [name for name in group.leaving if name not in absent]

@@ -24,8 +24,8 @@ def read(path: Path, runs: Path) -> AnsibleFile:
         kept, original = _read_original(path, runs)
     except ValueError as error:
         advice = "Inspect that file. If it is no longer needed, move it away."
-        return AnsibleFile(path, wrong=str(error), advice=advice)
-    return replace(_inspect(path), kept=kept, original=original)
+        return AnsibleFile(path, error=str(error), advice=advice)
+    return replace(_inspect(path), record=kept, original=original)
 
 
 def _inspect(path: Path) -> AnsibleFile:
@@ -33,21 +33,21 @@ def _inspect(path: Path) -> AnsibleFile:
     try:
         found = path.stat()
         if not stat.S_ISREG(found.st_mode) or found.st_size > MAX_BYTES:
-            return AnsibleFile(path, wrong=f"{path} is not a regular file, or is too large", advice=remedy)
+            return AnsibleFile(path, error=f"{path} is not a regular file, or is too large", advice=remedy)
         data = path.read_bytes()
     except OSError as error:
-        return AnsibleFile(path, wrong=f"{path} cannot be read: {error.strerror or error}", advice=remedy)
+        return AnsibleFile(path, error=f"{path} cannot be read: {error.strerror or error}", advice=remedy)
     text = data.decode("utf-8", "surrogateescape")
     if text.startswith(VAULT):
-        return AnsibleFile(path, aside="it is encrypted (ansible-vault)")
+        return AnsibleFile(path, manual_reason="it is encrypted (ansible-vault)")
     if found.st_mode & 0o111 or data.startswith(b"#!"):
-        return AnsibleFile(path, aside="it is executable, so Ansible runs it as a dynamic inventory")
+        return AnsibleFile(path, manual_reason="it is executable, so Ansible runs it as a dynamic inventory")
     try:
         Inventory(path, text)
     except MalformedError as error:
-        return AnsibleFile(path, wrong=hide_secrets(f"{path}:{error.line}: {error}"), advice=remedy)
+        return AnsibleFile(path, error=hide_secrets(f"{path}:{error.line}: {error}"), advice=remedy)
     except NotEditableError as error:
-        return AnsibleFile(path, aside=str(error))
+        return AnsibleFile(path, manual_reason=str(error))
     mode, owner = f"{stat.S_IMODE(found.st_mode):o}", f"{found.st_uid}:{found.st_gid}"
     wrong = _write_obstacle(path, found)
     advice = "Run as a user who can write the file, or remove the field `ansible_inventory` and edit it manually later."

@@ -84,8 +84,8 @@ class FlannelHosts(ClientFixture[Flannel]):
             )
             for tool in flannel.missing
         ]
-        unknown = check_endpoints_known(client.name, flannel, self.places)
-        return [*client.unfit, *missing, *self._check_no_deadlock(client), *unknown]
+        unknown = check_endpoints_known(client.name, flannel, self.addresses)
+        return [*client.problems, *missing, *self._check_no_deadlock(client), *unknown]
 
     def _check_no_deadlock(self, client: ClientHost) -> list[Problem]:
         """Return a problem if etcd's container cannot start on the survivor, as happens after a reboot."""
@@ -110,8 +110,10 @@ class FlannelHosts(ClientFixture[Flannel]):
             return notes
         if keys != SERVED and flannel.saved_leases is None:
             notes.append(self._describe_missing_keys(keys, flannel.config.prefix))
-        unknown = [lease.address for lease in leases if lease.address not in self.all_places]
-        first = next(name for name in self._run.hosts(Flannel.role) if name == survivor or name in self._run.beside)
+        unknown = [lease.address for lease in leases if lease.address not in self.all_addresses]
+        first = next(
+            name for name in self._run.hosts(Flannel.role) if name == survivor or name in self._run.client_hosts
+        )
         if unknown and client.name == first:  # report this only once
             notes.append(
                 f"Flannel leases that belong to no host of the inventory: {len(unknown)} "
@@ -134,7 +136,7 @@ class FlannelHosts(ClientFixture[Flannel]):
     # Editing and restarting
 
     def _set_endpoints(self, facts: AnyFacts, hosts: Collection[str], *, restart: bool) -> list[Change]:
-        return operations.set_endpoints(facts, hosts, self.urls, self.places, restart=restart)
+        return operations.set_endpoints(facts, hosts, self.urls, self.addresses, restart=restart)
 
     def restart(self, client: ClientHost) -> list[Change]:
         """Return the change that restarts and verifies flanneld, if its restart is pending."""
@@ -146,7 +148,7 @@ class FlannelHosts(ClientFixture[Flannel]):
 
     # Verifying
 
-    def member_beside(self, client: ClientHost) -> EtcdMember:
+    def nearest_member(self, client: ClientHost) -> EtcdMember:
         """Return the member on this host, which may restart along with Docker; the survivor if the host has none."""
         is_member = client.name in self._run.hosts(Role.FINAL_MEMBERS)
         return self._cluster.member(client.name if is_member else self._cluster.survivor.name)
@@ -165,7 +167,7 @@ class FlannelHosts(ClientFixture[Flannel]):
             if not _has_expired(lease)
         ]
 
-    def ended_leases(self, client: ClientHost) -> list[str]:
+    def expired_leases(self, client: ClientHost) -> list[str]:
         """Return a note for each lease that has expired since it was saved on this host."""
         return [
             f"The lease {lease.subnet} of {lease.address} expired at {lease.ends}."

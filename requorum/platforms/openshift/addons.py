@@ -32,7 +32,7 @@ class Addon:
         return f"Check the etcd endpoints of {self.name}. {' '.join(findings)}\n{self.remedy}" if findings else ""
 
 
-HOLDERS = (
+ADDONS = (
     Addon(
         "the service catalog (DaemonSet kube-service-catalog/apiserver)",
         "daemonsets/kube-service-catalog/apiserver",
@@ -63,7 +63,7 @@ class AddonEndpoints:
 
 def command(prefix: str) -> str:
     """Return the command whose output `parse` reads. It prints only URLs. `prefix` is the API server's prefix in etcd."""
-    lines = [f"urls {number} {shlex.quote(f'/{prefix}/{addon.key}')} || exit" for number, addon in enumerate(HOLDERS)]
+    lines = [f"urls {number} {shlex.quote(f'/{prefix}/{addon.key}')} || exit" for number, addon in enumerate(ADDONS)]
     return (
         CTL
         + r"""set -o pipefail
@@ -94,7 +94,7 @@ def parse(output: str) -> AddonEndpoints:
             if kind == "lease" and not url:
                 leases.append(number)
                 continue
-            addon = HOLDERS[int(number)]
+            addon = ADDONS[int(number)]
             if kind == "there" and not url:
                 found[addon] = ()
             elif kind == "url" and len(url) == 1:

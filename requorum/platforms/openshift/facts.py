@@ -136,7 +136,7 @@ class Master(ClientState):
     """The systemd units of the components; empty if they are static pods."""
     moved: tuple[str, ...] = ()
     """For each component whose manifest was moved away, the command that moves it back."""
-    ended: tuple[str, ...] = ()
+    expired: tuple[str, ...] = ()
     """Descriptions of the expired certificates that the API server or oc needs."""
 
     @staticmethod
@@ -177,7 +177,7 @@ class Master(ClientState):
         """Return the first of `own_names` that is in the API server's certificate; empty if none is."""
         if not self.serving:
             return facts.machine.hostname
-        return serving_certificate.first_named(self.own_names(facts), self.serving)
+        return serving_certificate.first_covered(self.own_names(facts), self.serving)
 
     def server_url(self, facts: AnyFacts) -> str:
         """Return the URL of this master's own API server, for oc on the same host."""
@@ -246,7 +246,7 @@ def _parse_static(config: MasterConfig, lines: Sequence[tuple[str, str, str]]) -
         addresses=tuple(one for kind, _, rest in lines if kind == "addresses" for one in rest.split()),
         units=tuple(rest for kind, _, rest in lines if kind == "unit"),
         moved=tuple(rest for kind, _, rest in lines if kind == "moved"),
-        ended=_describe_expired(((path, pem) for _, pem, path in certificates), now),
+        expired=_describe_expired(((path, pem) for _, pem, path in certificates), now),
     )
 
 

@@ -88,7 +88,7 @@ class Masters(ClientFixture[Master]):
     # Before the recovery
 
     @property
-    def silence(self) -> list[str]:
+    def unreachable_notes(self) -> list[str]:
         """A note for each unreachable master that is also an etcd host. The verdict reports client-only hosts."""
         return [
             f"The master {name} is unreachable. Rerun this command when it is back, to update its master-config.yaml."
@@ -97,7 +97,7 @@ class Masters(ClientFixture[Master]):
         ]
 
     @property
-    def unnamed(self) -> list[str]:
+    def unlisted_notes(self) -> list[str]:
         """A note on the etcd hosts that are masters although the inventory does not list them as such."""
         names = [facts.name for facts in self._cluster.reached if self._is_unlisted(facts)]
         return [_UNLISTED.format(names=", ".join(names))] if names else []
@@ -129,9 +129,9 @@ class Masters(ClientFixture[Master]):
                     f"{expired}. The API server has to be restarted, and would not come back or could not be verified.",
                     f"Renew the certificate first. See {RENEWAL}.",
                 )
-                for expired in master.ended
+                for expired in master.expired
             ]
-        problems += client.unfit
+        problems += client.problems
         if not master.api_name(client.surveyed):
             problems.append(
                 Problem(
@@ -146,7 +146,7 @@ class Masters(ClientFixture[Master]):
         if reason := master.config.uneditable:
             remedy = f"Rewrite the endpoint lists in {master.path} as plain YAML lists."
             problems.append(Problem("master-config-not-editable", name, reason, remedy))
-        return problems + check_endpoints_known(name, master, self.places)
+        return problems + check_endpoints_known(name, master, self.addresses)
 
     def check_manifests(self, name: str) -> list[Problem]:
         """Return a problem if the manifest of the API server or of the controllers has been moved away."""
@@ -172,7 +172,7 @@ class Masters(ClientFixture[Master]):
 
     def notes(self, name: str) -> list[str]:
         """Return what the operator should know about a master, although it does not block the recovery."""
-        master, known = self.surveyed(name), self.places
+        master, known = self.surveyed(name), self.addresses
         notes = [
             f"etcd-servers-overrides is set to {value}. Requorum does not edit it. "
             f"Remove former members from it by hand, then run:\n  {master.restart_command('api')}"
@@ -186,7 +186,7 @@ class Masters(ClientFixture[Master]):
             notes += [
                 f"{expired}. This does not block the recovery of etcd. Until the certificate is renewed, this API server "
                 f"will not come back or cannot be verified. See {RENEWAL}."
-                for expired in master.ended
+                for expired in master.expired
             ]
         leaving = {host for host in self._run.inventory.host_names if host not in self.remaining}
         if listed := [one for one in master.no_proxy if known.get(one.lower()) in leaving]:
@@ -198,7 +198,7 @@ class Masters(ClientFixture[Master]):
     # Editing and restarting
 
     def _set_endpoints(self, facts: AnyFacts, hosts: Collection[str], *, restart: bool) -> list[Change]:
-        return operations.set_endpoints(facts, hosts, self.urls, self.places, restart=restart)
+        return operations.set_endpoints(facts, hosts, self.urls, self.addresses, restart=restart)
 
     def restart(self, client: ClientHost, component: Component) -> list[Change]:
         """Return the change that restarts and verifies a component, if its restart is pending."""
@@ -225,7 +225,7 @@ class Masters(ClientFixture[Master]):
 
     # Verifying
 
-    def writes(self, client: ClientHost) -> list[Problem]:
+    def check_writes(self, client: ClientHost) -> list[Problem]:
         """Create, read, watch and delete a ConfigMap through this master's API server; return a problem if that fails.
 
         This write bypasses the executor, so it raises RuntimeError in any mode other than a recovery.
@@ -241,7 +241,7 @@ class Masters(ClientFixture[Master]):
         summary = f"A test write through the API server failed: {result.stderr.strip() or f'exit {result.exit}'}"
         return [Problem("master-write-failed", client.name, summary, _INSPECT)]
 
-    def stale(self, client: ClientHost) -> list[Problem]:
+    def check_watch_cache(self, client: ClientHost) -> list[Problem]:
         """Return a problem if the ConfigMaps in this master's watch cache differ from those in etcd."""
         cached, stored = self._cached_revisions(client), self._stored_revisions(client)
         differences = sorted(
@@ -269,9 +269,9 @@ class Masters(ClientFixture[Master]):
         """Return what is left to the operator: clients that may have missed events, and add-ons that list members."""
         masters = self._run.hosts(Master.role)
         if not masters:
-            return self.unnamed
+            return self.unlisted_notes
         forced = any(facts.forced_by for facts in self._cluster.reached)
-        tasks = [*self.unnamed, *([MISSED] if forced or self._cluster.diagnosis.verdict is Verdict.LOST else [])]
+        tasks = [*self.unlisted_notes, *([MISSED] if forced or self._cluster.diagnosis.verdict is Verdict.LOST else [])]
         try:
             wanted, stored = set(self.listed()), self._addon_endpoints(masters[0])
         except RemoteError as error:  # this must not turn a finished recovery into a failed one
@@ -280,7 +280,7 @@ class Masters(ClientFixture[Master]):
                 f"The etcd endpoints of the service catalog, Calico and Nuage could not be read ({error.found}). "
                 f"Check them:\n{_INSPECT_ADDONS}",
             ]
-        known, all_known = self.places, self.all_places
+        known, all_known = self.addresses, self.all_addresses
         for addon, urls in stored.urls.items():
             listed = {known[host] for url in urls if (host := host_of(url)) in known}
             tasks.append(addon.disagreement(listed, wanted))

@@ -59,7 +59,7 @@ class OpenShiftPlatform(Platform):
     def notes(self, run: Run) -> list[str]:
         """Return notes on unreachable masters, and on masters that the inventory does not list."""
         masters = Masters(run)
-        return [*masters.silence, *masters.unnamed]
+        return [*masters.unreachable_notes, *masters.unlisted_notes]
 
     def planned_changes(self, run: Run) -> list[tuple[str, str]]:
         """Return the masters that a recovery edits and restarts."""

@@ -17,6 +17,6 @@ def names_of(pem: bytes) -> frozenset[str]:
     return frozenset(name.lower() for name in names_in(leaf) or common)
 
 
-def first_named(candidates: Iterable[str], names: Collection[str]) -> str:
+def first_covered(candidates: Iterable[str], names: Collection[str]) -> str:
     """Return the first candidate that a certificate with these names covers; empty if there is none."""
     return next((one for one in candidates if matches_name(one, names)), "")

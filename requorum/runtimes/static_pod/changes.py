@@ -12,7 +12,7 @@ from requorum.changes.service import CLOSE_STALLED, SERVES, started
 from requorum.facts import manifest
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
-from requorum.facts.manifest import KEPT
+from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import ASIDE, FORCE_SHELL, LOG, MANIFEST, PARKED
 
@@ -189,21 +189,21 @@ class SaveManifest(Change):
     sha256: str
 
     def describe(self) -> str:
-        return f"cp -a {quote(self.at)} {KEPT}"
+        return f"cp -a {quote(self.at)} {SAVED_MANIFEST}"
 
     def test(self) -> str:
-        return f'[ "$(sha256sum 2>/dev/null < {KEPT})" = {quote(self.sha256 + "  -")} ]'
+        return f'[ "$(sha256sum 2>/dev/null < {SAVED_MANIFEST})" = {quote(self.sha256 + "  -")} ]'
 
     def act(self) -> str:
         return f"""[ "$(sha256sum < {quote(self.at)})" = {quote(self.sha256 + "  -")} ] || {{
   echo {quote(self.at)}" has changed since it was read. Something else is editing it." >&2; return 1; }}
-{atomic_copy(quote(self.at), KEPT)}"""
+{atomic_copy(quote(self.at), SAVED_MANIFEST)}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         pod = facts.unit.pod
         if pod is None:
             return facts
-        return replace(facts, unit=replace(facts.unit, pod=replace(pod, kept=pod.manifest)))
+        return replace(facts, unit=replace(facts.unit, pod=replace(pod, original=pod.manifest)))
 
 
 @dataclass(frozen=True)

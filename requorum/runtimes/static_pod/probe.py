@@ -9,7 +9,7 @@ from __future__ import annotations
 from requorum.changes import Change, RemoveFile
 from requorum.diagnosis.runtime import needs_restart_on_abort, probe_needs_all_members
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.manifest import KEPT, PROBE, ManifestError
+from requorum.facts.manifest import PROBE, SAVED_MANIFEST, ManifestError
 from requorum.facts.runtime import MANIFEST, PARKED
 from requorum.runtimes.registry import runtime_of
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, SaveManifest
@@ -55,12 +55,12 @@ def restore_probe(facts: HostFacts) -> list[Change]:
     Raises MissingFactError if those edits leave no place for the probe.
     """
     pod, at = facts.unit.pod, facts.unit.runtime.manifest
-    if pod is None or pod.kept is None:
+    if pod is None or pod.original is None:
         return []
-    remove_copy = RemoveFile(facts.name, KEPT)
+    remove_copy = RemoveFile(facts.name, SAVED_MANIFEST)
     text = with_probe(facts)
     if text is None:
-        edited = f"a file with other edits. Copy {PROBE} from {KEPT} into it, and run the same command again"
+        edited = f"a file with other edits. Copy {PROBE} from {SAVED_MANIFEST} into it, and run the same command again"
         raise MissingFactError(facts.name, f"{at} to be the original without its probe", edited)
     # Wait even without an edit: a killed run may have made it and not seen the restart. There may also be no restart, if
     # the node service never acted on the earlier removal.
@@ -81,12 +81,12 @@ def restore_probe_while_parked(facts: HostFacts) -> list[Change]:
 def with_probe(facts: HostFacts) -> str | None:
     """Return the manifest with its probe restored; None if none was saved or other edits leave no place for it."""
     pod = facts.unit.pod
-    if pod is None or pod.kept is None:
+    if pod is None or pod.original is None:
         return None
-    if pod.manifest.probed or not pod.kept.probed:  # an installer has added one since, or there was none to remove
+    if pod.manifest.probed or not pod.original.probed:  # an installer has added one since, or there was none to remove
         return pod.manifest.text
     try:
-        return pod.manifest.with_probe_of(pod.kept)
+        return pod.manifest.with_probe_of(pod.original)
     except ManifestError:
         return None
 

@@ -91,7 +91,7 @@ class StaticPod:
         return check_single_manifest(facts)
 
     def abort_obstacles(self, facts: HostFacts) -> list[Problem]:
-        if ASIDE not in facts.unit.runtime.further:
+        if ASIDE not in facts.unit.runtime.other_manifests:
             return []
         return [
             Problem(

@@ -16,7 +16,7 @@ import pytest
 from requorum import operations
 from requorum.changes import ChangeFailedError, MoveAside, MoveBack
 from requorum.facts.host import HostFacts
-from tests.unit.builders import STOPPED, conf, facts, machine, mark, name, unit
+from tests.unit.builders import STOPPED, conf, facts, machine, name, recovery_marker, unit
 from tests.unit.local_shell import LocalShell, Said
 
 HOST = name(0)
@@ -201,7 +201,7 @@ class Moved:
 
     def host(self) -> HostFacts:
         """Return the host as a survey would find it."""
-        begun = replace(mark(), recovery="r1")
+        begun = replace(recovery_marker(), recovery="r1")
         there = {path.parent for path in self.aside.rglob("[0-9]*") if path.is_dir()}
         found = frozenset(str(path).partition("requorum-")[2] for path in there)
         settings = conf(0, ETCD_DATA_DIR=str(self.data), ETCD_WAL_DIR=str(self.log))

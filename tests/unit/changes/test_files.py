@@ -24,7 +24,7 @@ from requorum.changes import (
 )
 from requorum.etcd.config import env_file
 from requorum.facts import marker as markers
-from tests.unit.builders import conf, facts, mark, name
+from tests.unit.builders import conf, facts, name, recovery_marker
 from tests.unit.local_shell import LocalShell, stand_in
 
 HOST = name(0)
@@ -190,8 +190,8 @@ def test_facts_after_write_and_remove() -> None:
     old = facts(0)
     text = conf(0, (0,)).text
     assert WriteFile(HOST, env_file.PATH, text).after(old).conf == env_file.parse(text)
-    marked = WriteFile(HOST, markers.PATH, mark().text()).after(old)
-    assert marked.marker == mark()
+    marked = WriteFile(HOST, markers.PATH, recovery_marker().text()).after(old)
+    assert marked.marker == recovery_marker()
     assert RemoveFile(HOST, markers.PATH).after(marked) == old
     assert WriteFile(HOST, "/etc/other", "x").after(old) == old
     assert RemoveFile(HOST, "/etc/other").after(old) == old

@@ -9,7 +9,7 @@ import pytest
 
 from requorum import operations
 from requorum.changes import AddMember, Change, ChangeFailedError, PromoteMember, RemoveMember, UpdatePeerUrls
-from tests.unit.builders import answers, client, conf, facts, healthy, machine, member, members, name, node, peer
+from tests.unit.builders import client, conf, facts, healthy, healthy_api, machine, member, members, name, node, peer
 from tests.unit.local_shell import LocalShell, stand_in
 
 HOST = name(0)
@@ -198,7 +198,7 @@ def test_an_unknown_member_list_stays_unknown_in_a_plan() -> None:
     deaf = facts(0)
     for change in (AddMember(HOST, "m1", (peer(1),)), RemoveMember(HOST, "m1", (peer(1),), 1)):
         assert change.after(deaf) == deaf
-    assert answers(0, members(0)).is_healthy
+    assert healthy_api(0, members(0)).is_healthy
 
 
 @pytest.mark.parametrize(("version", "learners"), [("3.3.25", 0), ("3.4.13", 0), ("3.4.14", 1), ("3.5.0", 1), ("", 0)])

@@ -9,7 +9,7 @@ from requorum.changes import RemovePartialCopies
 from requorum.facts import machine
 from requorum.operations import marker
 from requorum.operations.backup import remove_partial_copies
-from tests.unit.builders import facts, mark
+from tests.unit.builders import facts, recovery_marker
 from tests.unit.local_shell import LocalShell
 
 
@@ -26,7 +26,7 @@ def test_only_this_recoverys_partial_copies_are_removed(tmp_path: Path) -> None:
         (tmp_path / path).mkdir(parents=True)
     script = machine.command(str(tmp_path), versions=False)
     found = machine.parse(f"etcd=\netcdctl=\n{shell.run(script, seconds=30).stdout}")
-    host = replace(facts(0, marker=replace(mark(), recovery="r1")), machine=found)
+    host = replace(facts(0, marker=replace(recovery_marker(), recovery="r1")), machine=found)
     (change,) = remove_partial_copies(host)
     assert change.do(shell)
     assert not change.do(shell)

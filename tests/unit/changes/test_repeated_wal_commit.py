@@ -17,7 +17,7 @@ from requorum.facts import machine
 from requorum.facts.machine import Machine
 from requorum.operations.etcd import move_data_aside
 from runbook import test_5_rejoin
-from tests.unit.builders import STOPPED, mark, unit
+from tests.unit.builders import STOPPED, recovery_marker, unit
 from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.local_shell import LocalShell
 from tests.unit.operations.test_commit_wal import SIZE, Disk, disk, log, printed_restore_command, record_of, shell
@@ -55,7 +55,7 @@ def second_record(disk: Disk, first: CommitWal) -> CommitWal:
 
 
 def restore_with_printed_command(disk: Disk, shell: LocalShell, aside: Path) -> None:
-    here = replace(disk.facts.machine, kept_log=seen(disk, shell).kept_log)
+    here = replace(disk.facts.machine, saved_segment=seen(disk, shell).saved_segment)
     command = printed_restore_command(replace(disk.facts, unit=unit(STOPPED), machine=here))
     assert shell.run(command, seconds=10).exit == 0
 
@@ -79,7 +79,7 @@ def test_a_rollback_restores_the_wal_from_before_the_last_commit(
     written = {path.name: path.read_bytes() for path in disk.wal.parent.iterdir()}
     assert second_record(disk, first).do(shell)
     found = seen(disk, shell)
-    assert (found.kept_log.startswith(str(aside)), found.ran_logs) == (True, ("r1",))
+    assert (found.saved_segment.startswith(str(aside)), found.ran_after_commit) == (True, ("r1",))
     back(disk, shell, aside)
     assert {path.name: path.read_bytes() for path in disk.wal.parent.iterdir()} == written
     [before_first] = disk.folder.glob("openshift-backup-requorum-r1/wal-ran-*/*.wal.*")
@@ -92,7 +92,7 @@ def test_a_former_survivor_joins_with_its_wal_moved_aside(
     """The forced start was refused because a host with more data came back. That host is the next run's survivor."""
     assert record_of(disk).do(shell)
     surveyed = replace(
-        disk.facts, unit=unit(STOPPED), marker=replace(mark(1), recovery="r1"), machine=seen(disk, shell)
+        disk.facts, unit=unit(STOPPED), marker=replace(recovery_marker(1), recovery="r1"), machine=seen(disk, shell)
     )
     for change in move_data_aside(surveyed, "r1"):
         assert change.do(shell)
@@ -186,6 +186,9 @@ def test_an_interrupted_second_commit_of_another_length(
         script = last.script() if links else last.script().replace("ln ", "false ")
         assert shell.run(f"bash -c {shlex.quote(script)}", seconds=30).exit == 0
     found = seen(disk, shell)
-    assert (found.kept_log, {*found.ran_logs}) == (f"{aside}/{FIRST}.{last.append.offset}", {"r1"} if runs else set())
+    assert (found.saved_segment, {*found.ran_after_commit}) == (
+        f"{aside}/{FIRST}.{last.append.offset}",
+        {"r1"} if runs else set(),
+    )
     assert RestoreWal("etcd-0", str(disk.wal.parent), str(aside)).do(shell)
     assert disk.wal.read_bytes() == original

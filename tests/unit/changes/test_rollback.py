@@ -122,7 +122,7 @@ def test_a_wal_on_a_separate_disk_is_restored_atomically(
     assert log.written_since() == ""
     survey = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(tmp_path))
     seen = machine.parse(shell.run(survey, seconds=30).stdout)
-    assert (seen.kept_log, seen.ran_logs) == (str(log.saved), ())
+    assert (seen.saved_segment, seen.ran_after_commit) == (str(log.saved), ())
     assert log.change.do(shell)
     assert (fast / SEGMENT).read_bytes() == original
     assert (sorted(os.listdir(tmp_path)), os.listdir(fast)) == (["fast", "member"], [SEGMENT])

@@ -15,18 +15,18 @@ from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts
 from tests.unit.builders import (
-    answers,
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
+    leaderless,
     machine,
-    mark,
     members,
     process,
+    recovery_marker,
     stopped,
     survey,
 )
@@ -45,7 +45,7 @@ def with_quota(host: HostFacts, quota: str) -> HostFacts:
     return replace(host, conf=conf(0, ETCD_QUOTA_BACKEND_BYTES=quota))
 
 
-FULL = deaf(0, raised())
+FULL = leaderless(0, raised())
 
 
 @pytest.mark.parametrize("quota", ["", "0", "2147483648", str(2 * GIB + 1000)])
@@ -75,7 +75,7 @@ def test_joiner_with_a_small_quota_would_raise_the_alarm_again() -> None:
 
 
 def test_no_alarm_means_no_problem() -> None:
-    for host in (deaf(0), healthy(0), facts(0)):
+    for host in (leaderless(0), healthy(0), facts(0)):
         assert check_quota(host, host) == check_quota(emptied(1), host) == []
         assert operations.etcd.disarm_nospace(host) == []
 
@@ -90,7 +90,7 @@ def of_size(size: int, host: HostFacts, quota: str = "") -> HostFacts:
     return replace(host, data=replace(host.data, db=replace(host.data.db, size=size)))
 
 
-@pytest.mark.parametrize("survivor", [healthy(0), deaf(0)])
+@pytest.mark.parametrize("survivor", [healthy(0), leaderless(0)])
 @pytest.mark.parametrize(
     ("size", "of_survivor", "of_joiner", "refused"),
     [
@@ -117,8 +117,8 @@ def test_joiner_whose_quota_would_stop_all_writes(
 def test_survivor_above_its_quota_is_refused_only_if_it_will_restart() -> None:
     """A serving member may run with another quota than its file has. One just below its quota can keep it."""
     assert check_quota(*[of_size(3 * GIB, healthy(0))] * 2) == []
-    assert check_quota(*[of_size(2 * GIB - 4096, deaf(0))] * 2) == []
-    [problem] = check_quota(*[of_size(2 * GIB, deaf(0))] * 2)
+    assert check_quota(*[of_size(2 * GIB - 4096, leaderless(0))] * 2) == []
+    [problem] = check_quota(*[of_size(2 * GIB, leaderless(0))] * 2)
     assert "The database has 2147483648 bytes" in problem.summary
 
 
@@ -136,7 +136,7 @@ FLAG = "--quota-backend-bytes="
 )
 def test_quota_flag_is_recognized_in_any_spelling(line: str, given: str, in_conf: str, refused: bool) -> None:
     """Otherwise the remedy asks for a flag that is already there, and the recovery is refused forever."""
-    survivor = with_quota(of_size(3 * GIB, deaf(0)), in_conf)
+    survivor = with_quota(of_size(3 * GIB, leaderless(0)), in_conf)
     argv = tuple(filter(None, ("/usr/bin/etcd", given)))
     survivor = replace(
         survivor, unit=replace(survivor.unit, exec_start=line), processes=(replace(process(), argv=argv),)
@@ -155,7 +155,7 @@ def test_quota_flag_in_a_variable_that_exec_start_expands(quota: int, refused: b
 
 
 def test_joiner_needs_space_for_the_survivors_data() -> None:
-    survivor = of_size(3 * GIB, deaf(0))
+    survivor = of_size(3 * GIB, leaderless(0))
     need = 3 * GIB + SEGMENT
     for free, refused in ((need, False), (need - 1, True)):
         found = check_capacity(replace(emptied(1), machine=machine(1, data_free=free)), survivor)
@@ -176,7 +176,9 @@ def test_joiner_needs_space_for_the_survivors_data() -> None:
 def test_file_system_mounted_inside_a_joiners_data(at: str, remedy: str) -> None:
     """It cannot be moved, and would hide the new WAL after a boot. etcd cannot create a WAL in a mount point."""
     settings = conf(1, ETCD_WAL_DIR="/log") if at == "/log" else conf(1)
-    [problem] = check_capacity(replace(emptied(1), conf=settings, machine=machine(1, mounted_within=(at,))), deaf(0))
+    [problem] = check_capacity(
+        replace(emptied(1), conf=settings, machine=machine(1, mounted_within=(at,))), leaderless(0)
+    )
     assert f" is mounted at {at}, " in problem.summary
     assert remedy in problem.remedy
 
@@ -184,8 +186,8 @@ def test_file_system_mounted_inside_a_joiners_data(at: str, remedy: str) -> None
 @pytest.mark.parametrize("kind", ["NOSPACE", "CORRUPT"])
 def test_alarm_is_read_from_the_database_if_the_status_has_none(kind: str) -> None:
     """etcd 3.2 and 3.3 list no alarms in their status, which a survivor that kept running still returns."""
-    host = deaf(0, raised(kind))
-    quiet = replace(host, api=replace(answers(0, members(0)), members=None, linear=False))
+    host = leaderless(0, raised(kind))
+    quiet = replace(host, api=replace(healthy_api(0, members(0)), members=None, linear=False))
     assert host.data is not None
     assert host.data.db is not None
     quiet = of_size(host.data.db.size, quiet)
@@ -194,7 +196,7 @@ def test_alarm_is_read_from_the_database_if_the_status_has_none(kind: str) -> No
 
 
 def test_corrupt_alarm_refuses_the_survivor() -> None:
-    corrupt = deaf(0, raised("CORRUPT"))
+    corrupt = leaderless(0, raised("CORRUPT"))
     [problem] = check_quota(corrupt, corrupt)
     assert problem.code == "survivor-corrupt"
     assert check_quota(emptied(1), corrupt) == []
@@ -208,9 +210,9 @@ def test_run_interrupted_after_forcing_resumes_despite_nospace(
     forced: bool, remembered: bool, verdict: Verdict
 ) -> None:
     """The resumed run clears the alarm, whether or not etcd is still forced. Other clusters need it cleared by hand."""
-    api = answers(0, members(0))
+    api = healthy_api(0, members(0))
     assert api.status is not None
     full = replace(api, status=replace(api.status, errors=("memberID:1 alarm:NOSPACE ",)))
-    host = facts(0, api=full, processes=(process(forced=forced),), marker=mark())
-    found = diagnose(inventory(1), survey(replace(host, forced_by=mark() if remembered else None)))
-    assert (found.verdict, found.path) == (verdict, remembered)
+    host = facts(0, api=full, processes=(process(forced=forced),), marker=recovery_marker())
+    found = diagnose(inventory(1), survey(replace(host, forced_by=recovery_marker() if remembered else None)))
+    assert (found.verdict, found.may_continue) == (verdict, remembered)

@@ -20,7 +20,7 @@ from requorum.facts import ca
 from requorum.facts.ca import Ca
 from requorum.facts.certificate_requests import CertificateRequests
 from requorum.facts.host import HostFacts
-from tests.unit.builders import conf, emptied, facts, inventory, machine, name, names, silent, survey
+from tests.unit.builders import conf, emptied, facts, inventory, machine, name, names, survey, unreachable
 from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, encoded, files, public
 
 WHERE = {0: "10.0.0.10", 1: "10.0.0.11", 2: "10.0.0.12"}
@@ -208,14 +208,14 @@ def test_clock_skew_with_the_signer() -> None:
 
 
 def test_lost_ca_is_reported_with_the_consequence() -> None:
-    found = describe_missing_ca(survey(silent(0), host(1, leaf(1), ca=Ca(there=True)), NEW), name(1))
+    found = describe_missing_ca(survey(unreachable(0), host(1, leaf(1), ca=Ca(there=True)), NEW), name(1))
     assert (
         "No reachable host has the CA's key, /etc/etcd/ca/ca.key. It may be on an unreachable host: etcd-0" in found[0]
     )
     assert "would silently create a new CA" in found[0]
     assert describe_missing_ca(survey(SURVIVOR, NEW), name(0)) == []
-    assert describe_missing_ca(survey(silent(0), host(1, leaf(1))), name(1)) == [], "the CA is managed elsewhere"
-    assert describe_missing_ca(survey(silent(0)), name(0)) == []
+    assert describe_missing_ca(survey(unreachable(0), host(1, leaf(1))), name(1)) == [], "the CA is managed elsewhere"
+    assert describe_missing_ca(survey(unreachable(0)), name(0)) == []
 
 
 @pytest.mark.parametrize(

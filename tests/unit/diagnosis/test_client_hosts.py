@@ -36,10 +36,21 @@ from requorum.platforms.openshift import operations as master_operations
 from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.fixture import Masters as MastersFixture
 from requorum.platforms.registry import platforms_for
-from requorum.plugin.other_runs import refuse_beside_another
+from requorum.plugin.other_runs import refuse_if_locked
 from requorum.remote import Output
 from requorum.remote.lock import HostLock
-from tests.unit.builders import deaf, emptied, facts, healthy, inventory, mark, name, names, silent, survey
+from tests.unit.builders import (
+    emptied,
+    facts,
+    healthy,
+    inventory,
+    leaderless,
+    name,
+    names,
+    recovery_marker,
+    survey,
+    unreachable,
+)
 from tests.unit.platforms.flannel.test_operations import MINE, keys
 from tests.unit.platforms.flannel.test_operations import text as endpoints
 from tests.unit.platforms.openshift.test_operations import URLS, config
@@ -55,7 +66,7 @@ def apart(count: int = 3, *, lost: tuple[int, ...] = ()) -> Inventory:
     return replace(inventory(count, lost=lost), masters=masters, nodes=nodes)
 
 
-def computer(host: str, **more: object) -> ClientMachine:
+def client_machine(host: str, **more: object) -> ClientMachine:
     own = ClientMachine(0, host, f"machine of {host}", "boot", (f"10.0.0.{NUMBERS[host]}",))
     return replace(own, **more)  # type: ignore[arg-type]
 
@@ -63,7 +74,7 @@ def computer(host: str, **more: object) -> ClientMachine:
 def a_master(host: str, *order: int, found: tuple[int, ...] = (), **more: object) -> ClientHostFacts:
     original = master_config.parse(config(*found)) if found else None
     one = Master(master_config.parse(config(*order)), original, **more)  # type: ignore[arg-type]
-    return with_clients(ClientHostFacts(host, computer(host)), one)
+    return with_clients(ClientHostFacts(host, client_machine(host)), one)
 
 
 def a_node(*order: int, found: tuple[int, ...] = (), **more: object) -> ClientHostFacts:
@@ -72,7 +83,7 @@ def a_node(*order: int, found: tuple[int, ...] = (), **more: object) -> ClientHo
         flanneld_conf.parse(endpoints(*found)) if found else None,
     )
     assert current is not None
-    return with_clients(ClientHostFacts(NODE, computer(NODE)), Flannel(current, original, **more))  # type: ignore[arg-type]
+    return with_clients(ClientHostFacts(NODE, client_machine(NODE)), Flannel(current, original, **more))  # type: ignore[arg-type]
 
 
 def at_rest() -> dict[str, ClientHostFacts | UnreachableHost]:
@@ -80,7 +91,7 @@ def at_rest() -> dict[str, ClientHostFacts | UnreachableHost]:
 
 
 THREE = survey(healthy(0), healthy(1), healthy(2))
-LOST = survey(deaf(0), emptied(1), emptied(2))
+LOST = survey(leaderless(0), emptied(1), emptied(2))
 KNOWN = host_addresses(apart(), THREE)
 
 
@@ -99,10 +110,10 @@ def seen(
     [
         THREE,
         LOST,
-        survey(healthy(0), silent(1), healthy(2)),
-        survey(deaf(0), silent(1), silent(2)),
-        survey(deaf(0), deaf(1), emptied(2)),
-        survey(silent(0), silent(1), silent(2)),
+        survey(healthy(0), unreachable(1), healthy(2)),
+        survey(leaderless(0), unreachable(1), unreachable(2)),
+        survey(leaderless(0), leaderless(1), emptied(2)),
+        survey(unreachable(0), unreachable(1), unreachable(2)),
     ],
     ids=["healthy", "lost", "degraded", "unproven", "restartable", "all unreachable"],
 )
@@ -151,7 +162,7 @@ def test_pending_work_makes_a_healthy_cluster_unfinished_but_not_a_lost_one(
 
 
 def test_saved_original_is_not_pending_while_etcd_hosts_are_missing() -> None:
-    alone = survey(healthy(0, healthy(0).members[:1]), silent(1), silent(2))
+    alone = survey(healthy(0, healthy(0).members[:1]), unreachable(1), unreachable(2))
     found = seen(alone, {M0: a_master(M0, 0, found=(0, 1, 2)), NODE: a_node(0, found=(2, 0, 1))}, lost=(1, 2))
     assert found.verdict is Verdict.HEALTHY
 
@@ -165,8 +176,8 @@ def test_saved_original_is_not_pending_while_etcd_hosts_are_missing() -> None:
     ],
 )
 def test_two_names_for_one_machine_are_refused(machine: dict[str, object], other: str) -> None:
-    found = seen(THREE, at_rest() | {M0: replace(a_master(M0, 0, 1, 2), machine=computer(M0, **machine))})
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    found = seen(THREE, at_rest() | {M0: replace(a_master(M0, 0, 1, 2), machine=client_machine(M0, **machine))})
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert M0 in found.proof[-1]
     assert other in found.proof[-1]
     assert M0 in found.advice[-1]
@@ -176,18 +187,18 @@ def test_login_without_root_is_refused_before_confirmation() -> None:
     """This applies only if there is work to do. Any user may inspect a healthy cluster."""
     client_hosts = at_rest() | {M1: replace(a_master(M1, 1, 2, 0), machine=ClientMachine(1000, M1, "m1", "b1"))}
     found = seen(LOST, client_hosts)
-    assert (found.verdict, found.path, found.acts) == (Verdict.LOST, False, False)
+    assert (found.verdict, found.may_continue, found.acts) == (Verdict.LOST, False, False)
     assert found.problems == (not_root(M1),)
     assert "`sudo: true`" in found.advice[-1]
     assert seen(THREE, client_hosts).verdict is Verdict.HEALTHY
-    assert seen(THREE, client_hosts).path
+    assert seen(THREE, client_hosts).may_continue
 
 
 # Hosts that were unreachable at the forced start
 
 
 def forced(*unseen: str) -> dict[str, HostFacts | UnreachableHost]:
-    return survey(replace(healthy(0), forced_by=replace(mark(), unseen=unseen)), healthy(1), healthy(2))
+    return survey(replace(healthy(0), forced_by=replace(recovery_marker(), unseen=unseen)), healthy(1), healthy(2))
 
 
 def test_host_unreachable_at_the_force_needs_a_restart_once_it_is_back() -> None:
@@ -209,7 +220,7 @@ def test_survivor_records_unreachable_hosts_until_each_is_reached() -> None:
         return facts
 
     facts = healthy(0)
-    marker = replace(mark(), members=member_lines(facts), unseen=(M1, NODE))
+    marker = replace(recovery_marker(), members=member_lines(facts), unseen=(M1, NODE))
     for change in write_force_marker(facts, marker):
         facts = change.after(facts)
     assert facts.forced_by == marker
@@ -221,9 +232,9 @@ def test_survivor_records_unreachable_hosts_until_each_is_reached() -> None:
 
 
 def test_older_marker_has_no_unreachable_hosts() -> None:
-    text = mark().text().replace(',\n  "unseen": []', "")
+    text = recovery_marker().text().replace(',\n  "unseen": []', "")
     assert "unseen" not in text
-    assert markers.parse(text) == mark()
+    assert markers.parse(text) == recovery_marker()
 
 
 # Roles, locks and descriptions
@@ -237,7 +248,7 @@ def run_on(
     lost: tuple[int, ...] = (),
 ) -> Run:
     run = Run("recovery", apart(lost=lost), tmp_path, "r3", "eve@desk", 1, (), platforms=platforms_for(apart()))
-    run.survey, run.beside = hosts, client_hosts
+    run.survey, run.client_hosts = hosts, client_hosts
     run.diagnosis = seen(hosts, client_hosts, lost=lost)
     return run
 
@@ -251,7 +262,7 @@ def test_roles(tmp_path: Path) -> None:
     assert run.hosts("inventory") == (*names(0, 1, 2), M0, M1, NODE)
     for role in ("reached", "touched", "others", "joiners", "members", "whole", "signed", "authority", "issued"):
         assert not set(run.hosts(role)) & set(NUMBERS), role
-    assert run.unseen == (M1,)
+    assert run.unreachable_client_hosts == (M1,)
     assert run.marker.unseen == (M1,)
 
 
@@ -259,11 +270,11 @@ def test_lock_on_a_client_host_blocks_a_second_run(tmp_path: Path) -> None:
     held = HostLock("aaa 7 9 2026-11-05T03:00:00Z r1 ada@desk", alive=True, busy=False)
     run = run_on(tmp_path, THREE, at_rest() | {NODE: replace(a_node(0, 1, 2), lock=held)})
     with pytest.raises(LockedError, match=f"in progress on {NODE}: run r1 by ada@desk"):
-        refuse_beside_another(run, "")
-    refuse_beside_another(run, "r1")
-    run.beside = {NODE: replace(a_node(0, 1, 2), lock=replace(held, alive=False, busy=True))}
+        refuse_if_locked(run, "")
+    refuse_if_locked(run, "r1")
+    run.client_hosts = {NODE: replace(a_node(0, 1, 2), lock=replace(held, alive=False, busy=True))}
     with pytest.raises(LockedError, match=f"still running on {NODE}"):
-        refuse_beside_another(run, "")
+        refuse_if_locked(run, "")
 
 
 def test_survey_is_described() -> None:
@@ -272,7 +283,7 @@ def test_survey_is_described() -> None:
     assert describe_host(SILENT[M0]) == (("unreachable", "no route to host"), ("next", "is it switched on?"))
     assert (
         "was forced",
-        f"by recovery {mark().recovery}; unreachable then and not restarted since: {M1}",
+        f"by recovery {recovery_marker().recovery}; unreachable then and not restarted since: {M1}",
     ) in describe_host(forced(M1)[name(0)])
     assert len(check_no_pending_restarts(a_master(M0, 0, pending_restarts=("api", "controllers")))) == 2
     assert len(check_no_pending_restarts(a_node(0, pending_restarts=("flanneld",)))) == 1
@@ -322,10 +333,10 @@ def test_every_client_on_a_host_is_rolled_back_masters_first(tmp_path: Path) -> 
 
 
 def test_plan_rejects_an_etcd_change_on_a_client_host(tmp_path: Path) -> None:
-    model = Model({}, beside={M0: a_master(M0, 0, 1, 2, pending_restarts=("api",))})
+    model = Model({}, client_hosts={M0: a_master(M0, 0, 1, 2, pending_restarts=("api",))})
     executor = Executor({}, Journal(tmp_path / "journal.jsonl"), "s", model=model, alive=lambda: True)
-    executor.apply(master_operations.restart(model.beside[M0], "api"))
-    assert check_no_pending_restarts(model.beside[M0]) == []
+    executor.apply(master_operations.restart(model.client_hosts[M0], "api"))
+    assert check_no_pending_restarts(model.client_hosts[M0]) == []
     with pytest.raises(RuntimeError, match=f"{M0} does not run etcd"):
         executor.apply([StartEtcd(M0, facts(0).unit.runtime)])
 
@@ -336,7 +347,7 @@ def test_plan_rejects_an_etcd_change_on_a_client_host(tmp_path: Path) -> None:
 def test_localhost_is_not_a_member_on_a_client_host(tmp_path: Path) -> None:
     local = config(0, 1, 2).replace(name(1), "localhost")
     here = with_clients(a_master(M0, 0), Master(master_config.parse(local), missing=("oc",)))
-    masters = MastersFixture(run_on(tmp_path, LOST, {M0: replace(here, machine=computer(M0, uid=1000))}))
+    masters = MastersFixture(run_on(tmp_path, LOST, {M0: replace(here, machine=client_machine(M0, uid=1000))}))
     missing, root, unknown = masters.problems(M0)
     assert (missing.code, missing.summary) == ("master-missing-file", "The master lacks oc.")
     assert root == not_root(M0)
@@ -373,12 +384,12 @@ def test_host_unreachable_in_the_survey_is_not_queried(tmp_path: Path) -> None:
 
 
 def test_abort_lists_client_files_and_is_refused_for_an_unreachable_host() -> None:
-    found = markers.Baseline("active", "enabled", fenced=False, data=True, written=True, conf=deaf(0).conf.sha256)
-    here: Marker = replace(mark(), found=found, members=())
-    hosts = survey(deaf(0, marker=here), emptied(1), emptied(2))
+    found = markers.Baseline("active", "enabled", fenced=False, data=True, written=True, conf=leaderless(0).conf.sha256)
+    here: Marker = replace(recovery_marker(), found=found, members=())
+    hosts = survey(leaderless(0, marker=here), emptied(1), emptied(2))
     there = at_rest() | {M0: a_master(M0, 0, found=(0, 1, 2)), NODE: a_node(0, found=(2, 0, 1))}
     rollback_plan = plan_rollback(apart(), hosts, there)
-    assert rollback_plan.words[-2:] == (
+    assert rollback_plan.actions[-2:] == (
         f"{M0}: Restore /etc/origin/master/master-config.yaml.",
         f"{NODE}: Restore /etc/sysconfig/flanneld.",
     )
@@ -388,6 +399,8 @@ def test_abort_lists_client_files_and_is_refused_for_an_unreachable_host() -> No
     assert "no route to host" in refused.problems[-1].summary
     assert f"Bring up {M1}, then abort again" in refused.advice[-1]
     assert not refused.acts
-    exchanged = plan_rollback(apart(), hosts, there | {M0: replace(a_master(M0, 0), machine=computer(M0, hostname=M1))})
+    exchanged = plan_rollback(
+        apart(), hosts, there | {M0: replace(a_master(M0, 0), machine=client_machine(M0, hostname=M1))}
+    )
     assert any(M0 in problem.headline and M1 in problem.headline for problem in exchanged.problems)
     assert not exchanged.acts

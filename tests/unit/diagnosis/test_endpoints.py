@@ -14,7 +14,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
-from tests.unit.builders import conf, data, deaf, healthy, inventory, member, name, names, peer, silent
+from tests.unit.builders import conf, data, healthy, inventory, leaderless, member, name, names, peer, unreachable
 
 CONFIG = master_config.parse("etcdClientInfo:\n  urls:\n" + "".join(f"  - https://{name(n)}:2379\n" for n in range(3)))
 NAMED = {"ETCD_INITIAL_CLUSTER": ",".join(f"{name(n)}={peer(n)}" for n in range(3))}
@@ -40,8 +40,8 @@ def installed(facts: HostFacts, n: int, style: str = "name", **more: str) -> Hos
     )
 
 
-def unreachable(n: int, style: str = "name") -> UnreachableHost:
-    return replace(silent(n), name=_host_name(n, style))
+def unreachable_named(n: int, style: str = "name") -> UnreachableHost:
+    return replace(unreachable(n), name=_host_name(n, style))
 
 
 @pytest.mark.parametrize("style", ["name", "address"])
@@ -55,8 +55,12 @@ def test_endpoints_as_the_installer_writes_them_are_accepted(style: str) -> None
 def test_unreachable_host_is_known_by_its_member_name(style: str, cluster: str) -> None:
     """`initial-cluster` lists the first members. One that joined later appears only in the data."""
     listed = tuple(replace(member(n), name=name(n)) for n in range(3))
-    here = installed(deaf(0, data(0, listed)), 0, style, ETCD_INITIAL_CLUSTER=cluster)
-    survey = {here.name: here, _host_name(1, style): unreachable(1, style), _host_name(2, style): unreachable(2, style)}
+    here = installed(leaderless(0, data(0, listed)), 0, style, ETCD_INITIAL_CLUSTER=cluster)
+    survey = {
+        here.name: here,
+        _host_name(1, style): unreachable_named(1, style),
+        _host_name(2, style): unreachable_named(2, style),
+    }
     known = host_addresses(inventory_by(style, 1, 2), survey)
     assert [known[one] for one in names(0, 1, 2)] == [_host_name(n, style) for n in range(3)]
     assert unknown_urls(here.name, Master(CONFIG), known) == []
@@ -74,17 +78,17 @@ def test_unreachable_host_is_known_by_its_member_address(short: bool, url: str) 
     )
     hosts = named.host_names
     running = [with_clients(replace(installed(healthy(n, listed), n), name=hosts[n]), Master(config)) for n in (0, 1)]
-    survey = {**{facts.name: facts for facts in running}, hosts[2]: replace(silent(2), name=hosts[2])}
+    survey = {**{facts.name: facts for facts in running}, hosts[2]: replace(unreachable(2), name=hosts[2])}
     assert pending_client_work(named, survey, MemberList(1, listed), whole=False) == []
 
 
 def test_ambiguous_name_refers_to_no_host() -> None:
     """Packages name every member `default`, and a member list may predate the host that now has an address."""
     survey = {f"etcd-{n}": installed(healthy(n), n, ETCD_NAME="default") for n in (0, 1)}
-    assert "default" not in host_addresses(inventory_by("name"), {**survey, "etcd-2": unreachable(2)})
+    assert "default" not in host_addresses(inventory_by("name"), {**survey, "etcd-2": unreachable_named(2)})
     old = installed(healthy(1), 1, ETCD_INITIAL_CLUSTER=f"old.example.com={peer(2)}")
     known = host_addresses(
-        inventory_by("name"), {"etcd-0": installed(healthy(0), 0), "etcd-1": old, "etcd-2": unreachable(2)}
+        inventory_by("name"), {"etcd-0": installed(healthy(0), 0), "etcd-1": old, "etcd-2": unreachable_named(2)}
     )
     assert not {"old.example.com", name(2)} & known.keys()
 
@@ -101,7 +105,7 @@ def test_url_with_an_unclosed_bracket_is_ignored() -> None:
 def test_member_name_does_not_override_another_hosts_name() -> None:
     copied = installed(healthy(1), 1, ETCD_NAME="etcd-0")
     known = host_addresses(
-        inventory_by("name"), {"etcd-0": installed(healthy(0), 0), "etcd-1": copied, "etcd-2": unreachable(2)}
+        inventory_by("name"), {"etcd-0": installed(healthy(0), 0), "etcd-1": copied, "etcd-2": unreachable_named(2)}
     )
     assert known["etcd-0"] == "etcd-0"
 
@@ -121,7 +125,9 @@ def test_endpoint_with_a_scheme_or_port_that_the_member_does_not_serve(url: str,
     urls = conf(0, ETCD_ADVERTISE_CLIENT_URLS="https://10.0.0.10:2379", ETCD_LISTEN_CLIENT_URLS="http://127.0.0.1:4001")
     here = replace(healthy(0), conf=urls)
     master = Master(master_config.parse(f"etcdClientInfo:\n  urls:\n  - {url}\n"))
-    found = unserved_urls(name(0), master, [here], host_addresses(inventory(), {name(0): here, name(1): silent(1)}))
+    found = unserved_urls(
+        name(0), master, [here], host_addresses(inventory(), {name(0): here, name(1): unreachable(1)})
+    )
     assert [problem.headline.partition(",")[0] for problem in found] == [
         f"{name(0)}: etcdClientInfo.urls lists {url}"
     ] * reported

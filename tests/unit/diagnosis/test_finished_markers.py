@@ -18,26 +18,26 @@ from requorum.problems import Problem
 from tests.unit.builders import (
     STOPPED,
     THREE,
-    answers,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
+    leaderless,
     member,
     name,
-    silent,
     stopped,
     survey,
     unit,
+    unreachable,
 )
 from tests.unit.diagnosis.test_two_forces import FIRST, R1, ids, rejoined, stored
 from tests.unit.engine.test_survey import Scripted
 
 LISTED = member(0), rejoined(1)
-SURVIVOR = replace(deaf(0, stored(member(0), LISTED, ids(member(1), member(2)), 500)), forced_by=R1)
-BACK = stopped(2, fenced=True, marker=marker_for(deaf(2), R1))
+SURVIVOR = replace(leaderless(0, stored(member(0), LISTED, ids(member(1), member(2)), 500)), forced_by=R1)
+BACK = stopped(2, fenced=True, marker=marker_for(leaderless(2), R1))
 
 
 @dataclass(frozen=True)
@@ -83,7 +83,7 @@ def rollback_problems(run: Run) -> tuple[Problem, ...]:
 
 def test_next_recovery_is_a_new_one(tmp_path: Path) -> None:
     """It makes its own backups, and `--abort` rolls back to the member list that it found."""
-    run = surveyed_run(tmp_path, SURVIVOR, silent(1), BACK, lost=(1,))
+    run = surveyed_run(tmp_path, SURVIVOR, unreachable(1), BACK, lost=(1,))
     assert (run.recovery, run.current_diagnosis.survivor) == (run.name, name(0))
     assert [line.partition(" ")[0] for line in run.marker.members] == [f"{m.id:x}" for m in LISTED]
     assert rollback_problems(run) == ()
@@ -91,20 +91,20 @@ def test_next_recovery_is_a_new_one(tmp_path: Path) -> None:
 
 def test_next_recovery_is_a_new_one_with_quorum_too(tmp_path: Path) -> None:
     survivor = replace(healthy(0, LISTED), forced_by=R1)
-    run = surveyed_run(tmp_path, survivor, facts(1, api=answers(1 + 16, LISTED)), BACK)
+    run = surveyed_run(tmp_path, survivor, facts(1, api=healthy_api(1 + 16, LISTED)), BACK)
     assert (run.recovery, run.current_diagnosis.joiners) == (run.name, (name(2),))
     assert rollback_problems(run) == ()
 
 
 def remaining_marker(survivor: HostFacts | UnreachableHost, back: HostFacts = BACK) -> Marker | None:
-    found = drop_finished_markers(survey(survivor, silent(1), back))[name(2)]
+    found = drop_finished_markers(survey(survivor, unreachable(1), back))[name(2)]
     assert isinstance(found, HostFacts)
     return found.marker
 
 
 @pytest.mark.parametrize(
     "survivor",
-    [silent(0), replace(SURVIVOR, forced_by=None), replace(SURVIVOR, marker=R1)],
+    [unreachable(0), replace(SURVIVOR, forced_by=None), replace(SURVIVOR, marker=R1)],
     ids=["unreachable", "never forced", "marked"],
 )
 def test_marker_stays_if_its_recovery_may_be_unfinished(survivor: HostFacts | UnreachableHost) -> None:
@@ -122,25 +122,25 @@ def test_marker_of_a_healthy_member_stays_until_a_run_removes_it() -> None:
     """The run was interrupted while it removed the markers, with nothing else pending."""
     joined = rejoined(2)
     survivor = replace(healthy(0, (member(0), joined)), forced_by=R1)
-    running = facts(2, api=answers(2 + 16, (member(0), joined)), marker=R1)
+    running = facts(2, api=healthy_api(2 + 16, (member(0), joined)), marker=R1)
     found = remaining_marker(survivor, running)
     assert found is not None
     assert found.recovery == FIRST
-    assert remaining_marker(survivor, replace(running, api=answers(2, tuple(map(member, THREE))))) is None
+    assert remaining_marker(survivor, replace(running, api=healthy_api(2, tuple(map(member, THREE))))) is None
 
 
-BACK_WITHOUT_FORCE = replace(BACK, marker=marker_for(deaf(2), replace(R1, forces=False)))
+BACK_WITHOUT_FORCE = replace(BACK, marker=marker_for(leaderless(2), replace(R1, forces=False)))
 """Marked by a recovery of a cluster with quorum, which forced no member."""
 
 
 def test_recovery_with_quorum_has_ended_once_the_member_list_differs(tmp_path: Path) -> None:
     survivor = replace(SURVIVOR, forced_by=None)
-    run = surveyed_run(tmp_path, survivor, silent(1), BACK_WITHOUT_FORCE, lost=(1,))
+    run = surveyed_run(tmp_path, survivor, unreachable(1), BACK_WITHOUT_FORCE, lost=(1,))
     assert (run.recovery, run.current_diagnosis.survivor) == (run.name, name(0))
     assert remaining_marker(healthy(0, LISTED), BACK_WITHOUT_FORCE) is None
 
 
-@pytest.mark.parametrize("survivor", [deaf(0), healthy(0), emptied(0)], ids=["on disk", "healthy", "unknown"])
+@pytest.mark.parametrize("survivor", [leaderless(0), healthy(0), emptied(0)], ids=["on disk", "healthy", "unknown"])
 def test_marker_of_a_recovery_with_quorum_stays_while_an_abort_can_use_it(survivor: HostFacts) -> None:
     assert remaining_marker(survivor, BACK_WITHOUT_FORCE) == BACK_WITHOUT_FORCE.marker
 
@@ -151,8 +151,8 @@ def test_recovery_abandoned_before_forcing_has_ended_once_a_leader_was_elected(
 ) -> None:
     """The hosts came back and were started by hand. The operator never reran, and quorum is now lost again."""
     marker = replace(R1, term=2)
-    survivor = replace(deaf(0, data(0, last=(term, 900))), marker=marker_for(deaf(0), marker))
-    other = replace(emptied(1, fenced=fenced), marker=marker_for(deaf(1), marker))
+    survivor = replace(leaderless(0, data(0, last=(term, 900))), marker=marker_for(leaderless(0), marker))
+    other = replace(emptied(1, fenced=fenced), marker=marker_for(leaderless(1), marker))
     run = surveyed_run(tmp_path, survivor, other, emptied(2))
     assert (run.recovery == run.name) is ended
     assert run.marker.term == (term if ended else 2)

@@ -13,7 +13,7 @@ from requorum.diagnosis.health import (
     reachability,
 )
 from requorum.problems import Problem
-from tests.unit.builders import conf, healthy, inventory, members, name, names, peer, silent, survey
+from tests.unit.builders import conf, healthy, inventory, members, name, names, peer, survey, unreachable
 
 
 def test_reached_host_is_no_problem() -> None:
@@ -21,14 +21,14 @@ def test_reached_host_is_no_problem() -> None:
 
 
 def test_unreachable_host_should_be_brought_up() -> None:
-    [problem] = reachability(silent(1), lost=False)
+    [problem] = reachability(unreachable(1), lost=False)
     assert problem.code == "check-host-unreachable"
     assert "no route to host" in problem.summary
     assert problem.remedy.startswith("is it switched on?\nBring the host up")
 
 
 def test_host_declared_lost_is_reported_with_both_options() -> None:
-    [problem] = reachability(silent(1), lost=True)
+    [problem] = reachability(unreachable(1), lost=True)
     assert "declared lost" in problem.summary
     assert "no route to host" in problem.summary
     assert "pytest runbook/" in problem.remedy
@@ -55,7 +55,7 @@ def test_settings_for_one_recovery_should_be_removed_afterwards() -> None:
 
 
 def test_lost_host_that_refuses_login_gets_login_advice() -> None:
-    [problem] = reachability(silent(1, alive=True), lost=True)
+    [problem] = reachability(unreachable(1, alive=True), lost=True)
     assert problem.summary.endswith("It responds, but could not be surveyed.")
     assert problem.remedy.startswith("compare it, then add it to known_hosts")
 

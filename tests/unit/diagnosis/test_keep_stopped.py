@@ -17,21 +17,21 @@ from tests.unit.builders import (
     FIVE,
     STARTING,
     STOPPED,
-    answers,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
-    mark,
+    leaderless,
     members,
     name,
     process,
-    silent,
+    recovery_marker,
     stopped,
     survey,
     unit,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import advice, codes, commands, starts
 
@@ -50,7 +50,7 @@ def bootstrapped(n: int, state: str = STARTING) -> HostFacts:
 def test_emptied_voter_is_stopped_first_and_the_newest_wal_starts_first(host: HostFacts) -> None:
     """Otherwise it forms a quorum with member 0 and overwrites entries 91 to 100, which were acknowledged."""
     found = diagnose(inventory(), survey(stopped(0, data(0, last=(2, 90))), stopped(1), host))
-    assert (found.verdict, found.path) == (Verdict.RESTARTABLE, False)
+    assert (found.verdict, found.may_continue) == (Verdict.RESTARTABLE, False)
     assert codes(found) == [("emptied-voter-not-stopped", name(2)), ("members-stopped", "")]
     assert commands(found)[0] == (name(2), DISABLE)
     assert found.advice[0].startswith(f"{name(2)}: Before you start any other member")
@@ -73,7 +73,7 @@ def test_two_emptied_voters_of_five_are_stopped_first() -> None:
     assert [host for host, _ in starts(found)] == [name(1), name(2), name(0)]
 
 
-@pytest.mark.parametrize("other", [silent(1), replace(stopped(1), data=data(1, error="a checksum"))])
+@pytest.mark.parametrize("other", [unreachable(1), replace(stopped(1), data=data(1, error="a checksum"))])
 def test_emptied_voter_is_stopped_before_a_host_is_brought_up_or_repaired(other: HostFacts | UnreachableHost) -> None:
     found = diagnose(inventory(), survey(stopped(0), other, bootstrapped(2)))
     assert found.verdict is Verdict.UNPROVEN
@@ -167,16 +167,16 @@ def test_etcd_started_by_hand_is_stopped_too(group: str, more: str) -> None:
 
 
 def old_quorum(*numbers: int) -> list[HostFacts]:
-    return [facts(n, api=answers(n, FIVE_LISTED, leader=numbers[0])) for n in numbers]
+    return [facts(n, api=healthy_api(n, FIVE_LISTED, leader=numbers[0])) for n in numbers]
 
 
 def test_stale_members_are_stopped_by_hand_if_the_run_refuses_before_fencing_them() -> None:
     """Members 0, 4 and the unreachable 1 are the cluster. Hosts 2 and 3 still run removed members."""
     listed = members(0, 1, 4)
-    survivor = replace(healthy(0, listed), forced_by=mark())
-    hosts = survey(survivor, silent(1), *old_quorum(2, 3), healthy(4, listed))
+    survivor = replace(healthy(0, listed), forced_by=recovery_marker())
+    hosts = survey(survivor, unreachable(1), *old_quorum(2, 3), healthy(4, listed))
     found = diagnose(inventory(5), hosts)
-    assert (found.verdict, found.path) == (Verdict.DEGRADED, False)
+    assert (found.verdict, found.may_continue) == (Verdict.DEGRADED, False)
     assert commands(found)[:2] == [(name(2), DISABLE), (name(3), DISABLE)]
     assert "Before anything else" in found.advice[0]
     assert name(1) in found.advice[2]
@@ -187,7 +187,11 @@ def test_stale_members_are_stopped_by_hand_if_the_run_refuses_before_fencing_the
 def test_stale_members_that_already_stay_stopped_are_not_listed() -> None:
     listed = members(0, 1, 4)
     hosts = survey(
-        replace(healthy(0, listed), forced_by=mark()), silent(1), stopped(2, fenced=True), silent(3), healthy(4, listed)
+        replace(healthy(0, listed), forced_by=recovery_marker()),
+        unreachable(1),
+        stopped(2, fenced=True),
+        unreachable(3),
+        healthy(4, listed),
     )
     found = diagnose(inventory(5), hosts)
     assert found.stale_members == (name(2),)
@@ -197,7 +201,9 @@ def test_stale_members_that_already_stay_stopped_are_not_listed() -> None:
 def test_stale_members_are_stopped_before_current_members_are_started() -> None:
     """The two members of a recovered cluster are stopped, and a removed member is running."""
     listed = members(0, 1)
-    survivor = replace(stopped(0, data(0, listed, removed=(0xA2, 0xA3, 0xA4))), forced_by=mark())
-    found = diagnose(inventory(5), survey(survivor, stopped(1, data(1, listed)), *[deaf(2)], silent(3), silent(4)))
+    survivor = replace(stopped(0, data(0, listed, removed=(0xA2, 0xA3, 0xA4))), forced_by=recovery_marker())
+    found = diagnose(
+        inventory(5), survey(survivor, stopped(1, data(1, listed)), *[leaderless(2)], unreachable(3), unreachable(4))
+    )
     assert found.verdict is Verdict.RESTARTABLE
     assert commands(found)[0] == (name(2), DISABLE)

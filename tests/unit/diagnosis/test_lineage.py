@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.changes import RestoreWal
-from requorum.diagnosis.lineage import check_advertised_address, describe_wal_growth, find_stale_members, is_half_forced
+from requorum.diagnosis.lineage import check_advertised_address, check_wal_unchanged, find_stale_members, is_half_forced
 from requorum.diagnosis.start_failures import start_command
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
@@ -20,26 +20,26 @@ from requorum.operations.etcd import restore_wal_for_rejoin
 from tests.unit.builders import (
     FIVE,
     THREE,
-    answers,
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
+    leaderless,
     machine,
-    mark,
     member,
     members,
     name,
     names,
     node,
     peer,
-    silent,
+    recovery_marker,
     stopped,
     survey,
     unit,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import advice, codes, starts
 
@@ -48,7 +48,7 @@ ALONE = members(0)
 
 
 def with_force_marker(found: HostFacts) -> HostFacts:
-    return replace(found, forced_by=mark())
+    return replace(found, forced_by=recovery_marker())
 
 
 def forced_data(*, committed: bool = True, in_database: bool = False) -> DataDir:
@@ -62,14 +62,14 @@ def forced_data(*, committed: bool = True, in_database: bool = False) -> DataDir
 
 
 def old_quorum() -> tuple[HostFacts, HostFacts]:
-    return tuple(facts(n, api=answers(n, members(0, 1, 2), leader=1)) for n in (1, 2))  # type: ignore[return-value]
+    return tuple(facts(n, api=healthy_api(n, members(0, 1, 2), leader=1)) for n in (1, 2))  # type: ignore[return-value]
 
 
 # Stale members and a healthy survivor
 
 
 def test_stopped_stale_member_is_fenced_first_and_rejoins() -> None:
-    found = diagnose(inventory(), survey(healthy(0, ALONE), stopped(1), silent(2)))
+    found = diagnose(inventory(), survey(healthy(0, ALONE), stopped(1), unreachable(2)))
     assert found.verdict is Verdict.UNFINISHED
     assert (found.stale_members, found.others, found.joiners, found.missing) == (names(1), names(1), names(1), names(2))
     assert any("Its member was removed" in line and "revision 50" in line for line in found.proof)
@@ -77,7 +77,7 @@ def test_stopped_stale_member_is_fenced_first_and_rejoins() -> None:
 
 @pytest.mark.parametrize("how", ["marked", "force marker"])
 def test_old_quorum_does_not_count_against_a_survivor_forced_by_a_recovery(how: str) -> None:
-    survivor = healthy(0, ALONE, marker=mark()) if how == "marked" else with_force_marker(healthy(0, ALONE))
+    survivor = healthy(0, ALONE, marker=recovery_marker()) if how == "marked" else with_force_marker(healthy(0, ALONE))
     found = diagnose(inventory(), survey(survivor, *old_quorum()))
     assert found.verdict is Verdict.UNFINISHED
     assert found.acts
@@ -92,7 +92,7 @@ def test_manually_forced_member_does_not_overrule_a_running_quorum() -> None:
 
 
 def test_two_clusters_that_removed_each_other_stop_the_run() -> None:
-    others = tuple(facts(n, api=answers(n, members(1, 2), leader=1)) for n in (1, 2))
+    others = tuple(facts(n, api=healthy_api(n, members(1, 2), leader=1)) for n in (1, 2))
     found = diagnose(inventory(), survey(with_force_marker(healthy(0, ALONE)), *others))
     assert found.verdict is Verdict.UNPROVEN
 
@@ -101,22 +101,22 @@ def test_member_that_joined_later_is_not_stale() -> None:
     """The old quorum of hosts 2, 3 and 4 does not know the new member on host 1."""
     new = member(7)
     listed = (member(0), replace(new, peer_urls=member(1).peer_urls))
-    joined = facts(1, api=replace(answers(7, listed)))
+    joined = facts(1, api=replace(healthy_api(7, listed)))
     survivor = with_force_marker(healthy(0, listed))
-    old = [facts(n, api=answers(n, members(*FIVE), leader=2)) for n in (2, 3, 4)]
+    old = [facts(n, api=healthy_api(n, members(*FIVE), leader=2)) for n in (2, 3, 4)]
     assert find_stale_members([survivor, joined, *old]) == dict.fromkeys(names(2, 3, 4), name(0))
 
 
 def test_emptied_host_is_not_a_stale_member() -> None:
-    found = diagnose(inventory(), survey(healthy(0, ALONE), emptied(1), silent(2)))
+    found = diagnose(inventory(), survey(healthy(0, ALONE), emptied(1), unreachable(2)))
     assert found.stale_members == ()
     assert found.others == names(1)
 
 
 def test_emptied_host_that_bootstrapped_is_fenced_first_and_reported_as_empty() -> None:
     """It has created a WAL under its old IDs, which contains no old data."""
-    bootstrapped = deaf(1, data(1, last=(1, 3), commit=3, revision=1, unwritten=True))
-    found = diagnose(inventory(), survey(healthy(0, ALONE), bootstrapped, silent(2)))
+    bootstrapped = leaderless(1, data(1, last=(1, 3), commit=3, revision=1, unwritten=True))
+    found = diagnose(inventory(), survey(healthy(0, ALONE), bootstrapped, unreachable(2)))
     assert found.verdict is Verdict.UNFINISHED
     assert (found.stale_members, found.joiners) == (names(1), names(1))
     (line,) = (line for line in found.proof if "Its member was removed" in line)
@@ -125,7 +125,7 @@ def test_emptied_host_that_bootstrapped_is_fenced_first_and_reported_as_empty() 
 
 
 def test_stale_member_is_fenced_even_if_it_is_not_to_rejoin() -> None:
-    found = diagnose(inventory(rejoin=[2]), survey(healthy(0, ALONE), deaf(1), silent(2)))
+    found = diagnose(inventory(rejoin=[2]), survey(healthy(0, ALONE), leaderless(1), unreachable(2)))
     assert found.verdict is Verdict.UNFINISHED
     assert (found.stale_members, found.joiners) == (names(1), ())
     assert f"{name(1)}: It has to be fenced." in found.proof
@@ -133,7 +133,7 @@ def test_stale_member_is_fenced_even_if_it_is_not_to_rejoin() -> None:
 
 def test_force_marker_stays_while_a_host_is_missing() -> None:
     assert (
-        diagnose(inventory(), survey(with_force_marker(healthy(0, ALONE)), silent(1), silent(2))).verdict
+        diagnose(inventory(), survey(with_force_marker(healthy(0, ALONE)), unreachable(1), unreachable(2))).verdict
         is Verdict.HEALTHY
     )
     whole = [with_force_marker(healthy(0)), healthy(1), healthy(2)]
@@ -154,7 +154,7 @@ def test_forced_member_remains_the_survivor_in_later_runs() -> None:
 @pytest.mark.parametrize("how", ["marked", "force marker"])
 @pytest.mark.parametrize("old", ["answer", "stopped"])
 def test_stopped_forced_survivor_is_started_and_never_forced_again(how: str, old: str) -> None:
-    survivor = stopped(0, forced_data(), marker=mark() if how == "marked" else None)
+    survivor = stopped(0, forced_data(), marker=recovery_marker() if how == "marked" else None)
     survivor = survivor if how == "marked" else with_force_marker(survivor)
     later = [stopped(n, data(n, last=(9, 140), revision=90)) for n in (1, 2)]
     found = diagnose(inventory(), survey(survivor, *(old_quorum() if old == "answer" else later)))
@@ -169,7 +169,7 @@ def test_stopped_forced_survivor_is_started_and_never_forced_again(how: str, old
 def test_emptied_host_with_a_differently_spelled_url_is_matched_to_its_member() -> None:
     """It was reprovisioned with its name in its URL. The other members know it by its address."""
     reprovisioned = replace(emptied(1), conf=conf(1, ETCD_INITIAL_ADVERTISE_PEER_URLS=f"http://{name(1)}:2380"))
-    found = diagnose(inventory(lost=[2]), survey(stopped(0), reprovisioned, silent(2)))
+    found = diagnose(inventory(lost=[2]), survey(stopped(0), reprovisioned, unreachable(2)))
     assert (found.verdict, found.survivor, found.joiners) == (Verdict.LOST, name(0), names(1))
     found = diagnose(inventory(), survey(healthy(0), reprovisioned, healthy(2)))
     assert (found.verdict, found.removals, found.joiners) == (Verdict.DEGRADED, (member(1),), names(1))
@@ -205,22 +205,22 @@ def test_host_listed_by_name_may_advertise_the_address_on_which_it_listens() -> 
 
 # A forced start that elected no leader
 
-MARKED = mark()
+MARKED = recovery_marker()
 in_database = pytest.mark.parametrize("applied", [False, True], ids=["wal", "database"])
 
 
 @in_database
 def test_interrupted_forced_start_can_only_be_forced_again(applied: bool) -> None:
-    survivor = stopped(0, forced_data(committed=False, in_database=applied), marker=mark())
+    survivor = stopped(0, forced_data(committed=False, in_database=applied), marker=recovery_marker())
     assert is_half_forced(survivor)
-    assert not is_half_forced(stopped(0, forced_data(), marker=mark()))
-    found = diagnose(inventory(lost=[1, 2]), survey(survivor, silent(1), silent(2)))
+    assert not is_half_forced(stopped(0, forced_data(), marker=recovery_marker()))
+    found = diagnose(inventory(lost=[1, 2]), survey(survivor, unreachable(1), unreachable(2)))
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(0))
 
 
 @in_database
 def test_old_members_with_a_quorum_of_data_overrule_an_interrupted_forced_start(applied: bool) -> None:
-    survivor = stopped(0, forced_data(committed=False, in_database=applied), marker=mark())
+    survivor = stopped(0, forced_data(committed=False, in_database=applied), marker=recovery_marker())
     found = diagnose(inventory(), survey(survivor, stopped(1), stopped(2)))
     assert found.verdict is Verdict.RESTARTABLE
     assert [host for host, _ in starts(found)] == [name(1), name(2)]
@@ -256,8 +256,8 @@ def test_interrupted_manual_forced_start_is_recognised_without_a_marker(applied:
     """Its WAL shows it: the removals have the highest term, and no quorum requested them."""
     by_hand = half_forced((9, 100 + among), 101, applied=applied, among=among, marker=None)
     more = data(1, members(*range(among)), last=(2, 110), commit=109, consistent=109, revision=60)
-    unreachable = [silent(n) for n in range(2, among)]
-    found = diagnose(inventory(among, lost=range(2, among)), survey(by_hand, stopped(1, more), *unreachable))
+    others = [unreachable(n) for n in range(2, among)]
+    found = diagnose(inventory(among, lost=range(2, among)), survey(by_hand, stopped(1, more), *others))
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
 
 
@@ -267,8 +267,8 @@ def test_interrupted_forced_start_does_not_outrank_a_member_with_more_data(appli
     """Host 0 has only the removals above entry 101. The old leader had continued to entry 110."""
     declared = inventory(lost=[1, 2])
     declared = replace(declared, etcd=replace(declared.etcd, keep_tail=keep_tail))
-    leader = stopped(1, data(1, last=(2, 110), commit=109, consistent=109, revision=60), marker=mark())
-    found = diagnose(declared, survey(half_forced((9, 103), 101, applied=applied), leader, silent(2)))
+    leader = stopped(1, data(1, last=(2, 110), commit=109, consistent=109, revision=60), marker=recovery_marker())
+    found = diagnose(declared, survey(half_forced((9, 103), 101, applied=applied), leader, unreachable(2)))
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
     (line,) = (line for line in found.proof if line.startswith(f"Candidate {name(0)}: "))
     assert "last entry 101 of term 2" in line
@@ -278,8 +278,8 @@ def test_interrupted_forced_start_does_not_outrank_a_member_with_more_data(appli
 @in_database
 def test_interrupted_forced_start_among_five_members(applied: bool) -> None:
     five = members(*FIVE)
-    back = stopped(1, data(1, five, last=(2, 110), commit=109, consistent=109, revision=60), marker=mark())
-    hosts = survey(half_forced((9, 105), 101, applied=applied, among=5), back, *(silent(n) for n in (2, 3, 4)))
+    back = stopped(1, data(1, five, last=(2, 110), commit=109, consistent=109, revision=60), marker=recovery_marker())
+    hosts = survey(half_forced((9, 105), 101, applied=applied, among=5), back, *(unreachable(n) for n in (2, 3, 4)))
     found = diagnose(inventory(5, lost=[1, 2, 3, 4]), hosts)
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
 
@@ -287,9 +287,9 @@ def test_interrupted_forced_start_among_five_members(applied: bool) -> None:
 @in_database
 def test_interrupted_forced_start_is_not_repeated_next_to_damaged_data(applied: bool) -> None:
     """Once repaired, that data may be newer, so the operator must decide."""
-    hosts = survey(half_forced((9, 103), 101, applied=applied), stopped(1, data(1, error="a checksum")), silent(2))
+    hosts = survey(half_forced((9, 103), 101, applied=applied), stopped(1, data(1, error="a checksum")), unreachable(2))
     found = diagnose(inventory(lost=[2]), hosts)
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert ("data-damaged", name(1)) in codes(found)
     accepted = diagnose(inventory(lost=[1, 2]), hosts)
     assert (accepted.verdict, accepted.survivor) == (Verdict.LOST, name(0))
@@ -297,8 +297,10 @@ def test_interrupted_forced_start_is_not_repeated_next_to_damaged_data(applied: 
 
 @in_database
 def test_interrupted_forced_start_is_repeated_if_no_member_has_more_data(applied: bool) -> None:
-    behind = stopped(1, data(1, last=(2, 100), commit=100, consistent=100, revision=50), marker=mark())
-    found = diagnose(inventory(lost=[1, 2]), survey(half_forced((9, 103), 101, applied=applied), behind, silent(2)))
+    behind = stopped(1, data(1, last=(2, 100), commit=100, consistent=100, revision=50), marker=recovery_marker())
+    found = diagnose(
+        inventory(lost=[1, 2]), survey(half_forced((9, 103), 101, applied=applied), behind, unreachable(2))
+    )
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(0))
     assert found.loss.startswith(f"Every acknowledged write in the WAL of {name(0)} is kept.")
 
@@ -316,20 +318,20 @@ def committed(*, ran: bool = False) -> HostFacts:
     """Return host 0 with 20 committed WAL entries that neither its database nor any peer has."""
     own = data(0, last=(2, 120), commit=120, samples={110: (2, 7)})
     entries = ("member", "openshift-backup-requorum-20261105-0300")
-    here = machine(0, data_entries=entries, kept_log="" if ran else SAVED_SEGMENT)
-    return replace(stopped(0, own, fenced=True, marker=mark()), machine=here)
+    here = machine(0, data_entries=entries, saved_segment="" if ran else SAVED_SEGMENT)
+    return replace(stopped(0, own, fenced=True, marker=recovery_marker()), machine=here)
 
 
 def test_quorum_behind_entries_that_only_a_recovery_committed_is_not_foreign() -> None:
     found = diagnose(inventory(), survey(committed(), *old_quorum()))
-    assert (found.verdict, found.path, found.joiners, found.others) == (Verdict.UNFINISHED, True, names(0), ())
+    assert (found.verdict, found.may_continue, found.joiners, found.others) == (Verdict.UNFINISHED, True, names(0), ())
     assert diagnose(inventory(), survey(committed(ran=True), *old_quorum())).verdict is Verdict.UNPROVEN
 
 
 def ran_committed(listed: tuple[Member, ...]) -> HostFacts:
     """Return the same host after an operator has removed its fence and started etcd."""
-    here = replace(committed(ran=True).machine, ran_logs=("20261105-0300",))
-    found = replace(mark(), members=tuple(f"{node(n):x} {peer(n)}" for n in THREE))
+    here = replace(committed(ran=True).machine, ran_after_commit=("20261105-0300",))
+    found = replace(recovery_marker(), members=tuple(f"{node(n):x} {peer(n)}" for n in THREE))
     return replace(committed(), data=data(0, listed, last=(2, 95), commit=95), marker=found, machine=here)
 
 
@@ -337,7 +339,7 @@ def ran_committed(listed: tuple[Member, ...]) -> HostFacts:
 def test_member_that_ran_on_entries_a_recovery_committed_rejoins_as_new(others: tuple[int, int], forced: bool) -> None:
     """That does not apply once it was forced and has new peers, because they have the same entries."""
     listed = members(0, *others)
-    running = [facts(n, api=answers(other, listed, leader=other)) for n, other in zip((1, 2), others, strict=True)]
+    running = [facts(n, api=healthy_api(other, listed, leader=other)) for n, other in zip((1, 2), others, strict=True)]
     found = diagnose(inventory(), survey(ran_committed(listed), *running))
     assert found.removals == (() if forced else (member(0),))
     assert (found.joiners, found.others) == (names(0), () if forced else names(0))
@@ -351,7 +353,7 @@ def test_member_that_ran_on_such_entries_is_not_started_if_the_others_suffice() 
 
 def test_entries_that_only_a_recovery_committed_are_not_compared() -> None:
     peer = data(1, last=(3, 115), commit=115, samples={110: (3, 9)})
-    found = diagnose(inventory(lost=[2]), survey(committed(), stopped(1, peer), silent(2)))
+    found = diagnose(inventory(lost=[2]), survey(committed(), stopped(1, peer), unreachable(2)))
     assert found.verdict is Verdict.RESTARTABLE
     new, segment = (
         f"/var/lib/etcd/member/wal/{at}" for at in ("requorum.tmp", "0000000000000001-0000000000000064.wal")
@@ -375,20 +377,20 @@ def test_entries_that_only_a_recovery_committed_do_not_outrank_real_commits(keep
     five = members(*FIVE)
     own = replace(committed(), data=data(0, five, last=(2, 120), commit=120))
     more = stopped(1, data(1, five, last=(3, 115), commit=115, consistent=115, revision=66))
-    found = diagnose(declared, survey(own, more, *(silent(n) for n in (2, 3, 4))))
+    found = diagnose(declared, survey(own, more, *(unreachable(n) for n in (2, 3, 4))))
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
     # v2 writes do not advance the consistent index, so the database is no reason to prefer a member that is behind.
     own = replace(own, data=data(0, five, last=(2, 120), commit=120, consistent=10))
     stale = stopped(1, data(1, five, last=(2, 60), commit=60, consistent=10))
-    assert diagnose(declared, survey(own, stale, *(silent(n) for n in (2, 3, 4)))).survivor == name(0)
+    assert diagnose(declared, survey(own, stale, *(unreachable(n) for n in (2, 3, 4)))).survivor == name(0)
 
 
 def test_wal_that_a_leader_changed_since_the_survey_is_detected() -> None:
     """Only a leader appends or truncates. A commit index that is written at shutdown is not an entry."""
     before = data(0, last=(2, 100), commit=99)
-    assert describe_wal_growth(before, data(0, last=(2, 100), commit=100)) == []
-    assert describe_wal_growth(None, before) == []
+    assert check_wal_unchanged(before, data(0, last=(2, 100), commit=100)) == []
+    assert check_wal_unchanged(None, before) == []
     for last in ((2, 101), (3, 100), (2, 98)):
-        [problem] = describe_wal_growth(before, data(0, last=last), name(0))
+        [problem] = check_wal_unchanged(before, data(0, last=last), name(0))
         assert (problem.code, problem.host) == ("wal-changed", name(0))
         assert f"ended with entry 100 of term 2 and now ends with entry {last[1]} of term {last[0]}" in problem.summary

@@ -27,16 +27,16 @@ from tests.unit.builders import (
     STOPPED,
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    leaderless,
     machine,
-    mark,
     member,
     members,
     name,
     process,
+    recovery_marker,
     stopped,
     unit,
 )
@@ -71,7 +71,10 @@ def test_healthy_host_has_no_problems() -> None:
         (replace(FIT, processes=(replace(process(), argv=("etcd", "--config-file", "/x.yaml")),)), "/x.yaml"),
         (replace(FIT, unit=replace(unit(), forces=("/etc/temp.conf",))), "not by Requorum: in /etc/temp.conf"),
         (replace(FIT, processes=(process(forced=True),)), "ETCD_FORCE_NEW_CLUSTER in the running process 100"),
-        (replace(FIT, processes=(BY_FLAG,), marker=mark()), "--force-new-cluster in the running process 100"),
+        (
+            replace(FIT, processes=(BY_FLAG,), marker=recovery_marker()),
+            "--force-new-cluster in the running process 100",
+        ),
         (replace(FIT, machine=machine(0, unwritable=("/etc/etcd", "/backup"))), "write to /etc/etcd, /backup."),
         (replace(FIT, machine=machine(0, unmounted=("/srv/etcd", "/srv"))), "Mount it:\n  mount /srv/etcd"),
         (replace(FIT, machine=machine(0, data_error="ls: Input/output error")), "Input/output error"),
@@ -110,14 +113,14 @@ BY_HAND = replace(process(), group="/system.slice/handmade.service")
 @pytest.mark.parametrize(
     ("survivor", "expected"),
     [
-        (replace(deaf(0), conf=conf(0, **CONF, **TLS), certificates=EXPIRED), "/etc/etcd/peer.crt expired on"),
+        (replace(leaderless(0), conf=conf(0, **CONF, **TLS), certificates=EXPIRED), "/etc/etcd/peer.crt expired on"),
         (replace(stopped(0), conf=conf(0, **TLS)), "etcd.conf does not set ETCD_CERT_FILE, ETCD_KEY_FILE"),
         (
-            replace(stopped(0), machine=machine(0, ports=frozenset(), data_foreign="/d/m")),
+            replace(stopped(0), machine=machine(0, ports=frozenset(), wrong_owner="/d/m")),
             "/d/m is not owned, readable and writable by etcd",
         ),
         (stopped(0, masked=True), "Requorum did not mask it.\nRun:\n  systemctl unmask etcd"),
-        (replace(deaf(0), unit=replace(deaf(0).unit, load="masked")), "systemctl unmask etcd"),
+        (replace(leaderless(0), unit=replace(leaderless(0).unit, load="masked")), "systemctl unmask etcd"),
         (replace(stopped(0), machine=machine(0, ports=frozenset({2380}))), "Another process listens on port 2380"),
         (replace(stopped(0), processes=(BY_HAND,)), "process 100 runs in handmade.service"),
     ],
@@ -132,12 +135,12 @@ def test_survivor_that_could_not_restart_is_refused(survivor: HostFacts, expecte
     "survivor",
     [
         stopped(0),
-        deaf(0),
-        stopped(0, fenced=True, marker=mark()),
-        replace(deaf(0), processes=(replace(process(), group="/system.slice/etcd.service"),)),
+        leaderless(0),
+        stopped(0, fenced=True, marker=recovery_marker()),
+        replace(leaderless(0), processes=(replace(process(), group="/system.slice/etcd.service"),)),
         # As root, in a container or a unit without User=, etcd can read anyone's files.
         replace(
-            stopped(0), machine=machine(0, ports=frozenset(), data_foreign="/d/m"), unit=replace(unit(STOPPED), user="")
+            stopped(0), machine=machine(0, ports=frozenset(), wrong_owner="/d/m"), unit=replace(unit(STOPPED), user="")
         ),
         # It is healthy and will not be restarted.
         replace(healthy(0), conf=conf(0, **TLS)),
@@ -150,7 +153,7 @@ def test_survivor_that_can_restart_is_accepted(survivor: HostFacts) -> None:
 @pytest.mark.parametrize("flag", ["--force-new-cluster=false", "-force-new-cluster=f"])
 def test_force_flag_set_to_false_blocks_the_survivor(flag: str) -> None:
     """It may be in the unit or, behind a wrapper, only in the process. On other hosts it is harmless."""
-    found = deaf(0)
+    found = leaderless(0)
     by_unit = replace(found, unit=replace(found.unit, exec_start=f"/usr/bin/etcd {flag}"))
     for host in (by_unit, replace(found, processes=(replace(process(), argv=("etcd", flag)),))):
         [problem] = check_host(host, BACKUP, survivor=host.name)
@@ -160,7 +163,7 @@ def test_force_flag_set_to_false_blocks_the_survivor(flag: str) -> None:
 
 
 def test_start_obstacles_are_checked_only_on_the_survivor() -> None:
-    other = replace(stopped(1), conf=conf(1, **TLS), machine=machine(1, ports=frozenset(), data_foreign="/d/m"))
+    other = replace(stopped(1), conf=conf(1, **TLS), machine=machine(1, ports=frozenset(), wrong_owner="/d/m"))
     assert check_host(other, BACKUP, survivor=FIT.name) == []
 
 
@@ -185,12 +188,12 @@ def test_etcd_outside_its_unit_is_refused() -> None:
     # Starting or exiting: usually the survey's own `etcd --version`, under sshd.
     assert check_host(replace(by_hand, processes=(replace(in_login, argv=()),)), BACKUP) == []
     # A unit with a main process may have a wrapper that puts etcd in another cgroup.
-    assert check_host(replace(deaf(0), processes=(in_login,), unit=unit()), BACKUP) == []
+    assert check_host(replace(leaderless(0), processes=(in_login,), unit=unit()), BACKUP) == []
 
 
 def test_force_flags_lists_files_and_processes() -> None:
     assert force_flags(FIT) == []
-    ours = replace(FIT, unit=unit(forced=True), processes=(process(forced=True),), marker=mark())
+    ours = replace(FIT, unit=unit(forced=True), processes=(process(forced=True),), marker=recovery_marker())
     assert force_flags(ours) == [
         "in Requorum's own setting for the next start",
         "ETCD_FORCE_NEW_CLUSTER in the running process 100",
@@ -217,14 +220,16 @@ def test_system_directory_as_data_directory_is_refused() -> None:
 
 def test_root_as_data_directory_is_one_problem() -> None:
     """The backup directory is inside it too, but is not the cause."""
-    root = replace(FIT, conf=conf(0, ETCD_DATA_DIR="/"), machine=machine(0, data_needed=("/etc",), backup_inside="/"))
+    root = replace(
+        FIT, conf=conf(0, ETCD_DATA_DIR="/"), machine=machine(0, system_dirs_in_data=("/etc",), backup_inside="/")
+    )
     [problem] = check_host(root, BACKUP)
     assert "data directory / is or contains /etc" in str(problem)
 
 
 def test_wal_directory_that_contains_the_data_is_refused() -> None:
     [problem] = check_host(
-        replace(FIT, conf=conf(0, ETCD_WAL_DIR="/srv/e"), machine=machine(0, wal_needed=("/srv/e/data",)),
+        replace(FIT, conf=conf(0, ETCD_WAL_DIR="/srv/e"), machine=machine(0, system_dirs_in_wal=("/srv/e/data",)),
                 processes=(replace(process(), argv=(), environ={}),)), BACKUP,
     )  # fmt: skip
     assert "WAL directory /srv/e is or contains /srv/e/data" in str(problem)
@@ -253,7 +258,7 @@ def test_shared_backup_directory_is_refused() -> None:
 
 
 def test_requorums_own_force_is_not_a_problem() -> None:
-    assert check_host(replace(FIT, processes=(process(forced=True),), marker=mark()), BACKUP) == []
+    assert check_host(replace(FIT, processes=(process(forced=True),), marker=recovery_marker()), BACKUP) == []
 
 
 def test_exiting_process_does_not_imply_another_wal_directory() -> None:
@@ -273,7 +278,7 @@ def test_masked_unit_needs_no_environment_file() -> None:
         (replace(emptied(1), machine=machine(1, etcd_version="3.5.16")), "3.5.16 here and 3.4.23 on"),
         (replace(emptied(1), conf=conf(1, ETCD_NAME="m0")), "ETCD_NAME is m0"),
         (replace(emptied(1), machine=machine(1, clock=1_700_000_060.0)), "+60 s"),
-        (replace(emptied(1), machine=machine(1, data_there=False)), "does not exist"),
+        (replace(emptied(1), machine=machine(1, data_exists=False)), "does not exist"),
     ],
 )
 def test_join_problem_is_reported(joiner: HostFacts, expected: str) -> None:
@@ -293,7 +298,7 @@ def joiner(entries: tuple[str, ...], **more: object) -> HostFacts:
     "host",
     [
         replace(joiner(OF_CONTAINERS), unit=BY_ROOT),
-        joiner(OF_CONTAINERS, data_foreign="/var/lib/etcd"),
+        joiner(OF_CONTAINERS, wrong_owner="/var/lib/etcd"),
         replace(joiner(OF_CONTAINERS), unit=replace(BY_ROOT, user="")),
     ],
     ids=["etcd is root", "not owned by etcd's user", "user unknown"],

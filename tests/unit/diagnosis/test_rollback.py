@@ -17,32 +17,32 @@ from requorum.facts.marker import Marker
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.facts.service import FENCE, FORCE
 from requorum.operations.marker import marker_for
-from tests.unit.builders import (  # fmt: skip
+from tests.unit.builders import (
     STARTING,
     STOPPED,
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
     inventory,
+    leaderless,
     machine,
-    mark,
     members,
     name,
     node,
     peer,
     process,
-    silent,
+    recovery_marker,
     stopped,
     survey,
     unit,
+    unreachable,
 )
 from tests.unit.pods import pod_unit
 
 REMOVALS = tuple(ConfChange(100 + n, "remove", node(n), "", ()) for n in (1, 2))
-BEGUN = replace(mark(), members=member_lines(deaf(0)))
+BEGUN = replace(recovery_marker(), members=member_lines(leaderless(0)))
 
 
 def marked(now: HostFacts, before: HostFacts, marker: Marker = BEGUN) -> HostFacts:
@@ -55,8 +55,8 @@ def edited(host: HostFacts) -> HostFacts:
     return replace(host, conf=conf(0, among=(0,)))
 
 
-BEFORE = survey(deaf(0), emptied(1), emptied(2))
-SURVIVOR = marked(edited(stopped(0)), deaf(0))
+BEFORE = survey(leaderless(0), emptied(1), emptied(2))
+SURVIVOR = marked(edited(stopped(0)), leaderless(0))
 OTHERS = [marked(emptied(n, STOPPED, fenced=True), emptied(n)) for n in (1, 2)]
 
 
@@ -70,7 +70,7 @@ def codes(plan: RollbackPlan) -> list[tuple[str, str]]:
 
 # -- what is rolled back
 
-RECOVERY = mark().recovery
+RECOVERY = recovery_marker().recovery
 ASIDE_2 = f"openshift-backup-requorum-{RECOVERY}"
 LEFT = f"Keep the data from the unfinished join in {ASIDE_2}-after."
 NOT_STARTED = "Leave etcd stopped: its data was already gone before the recovery."
@@ -88,8 +88,8 @@ JOINED = replace(
 def test_actions_are_listed_by_host() -> None:
     rollback_plan = plan_for(SURVIVOR, *OTHERS)
     assert rollback_plan.acts
-    assert (rollback_plan.recovery, rollback_plan.survivor) == (mark().recovery, name(0))
-    assert rollback_plan.words == (
+    assert (rollback_plan.recovery, rollback_plan.survivor) == (recovery_marker().recovery, name(0))
+    assert rollback_plan.actions == (
         f"{name(0)}: Restore /etc/etcd/etcd.conf. Start etcd.",
         f"{name(1)}: Lift the fence.",
         f"{name(2)}: Lift the fence.",
@@ -114,13 +114,13 @@ def test_fence_without_a_marker_stays_and_is_reported() -> None:
 @pytest.mark.parametrize(
     ("now", "before", "actions"),
     [
-        (deaf(0), deaf(0), []),
+        (leaderless(0), leaderless(0), []),
         (stopped(0), stopped(0), []),
-        (facts(0, unit=unit(STOPPED, forced=True)), deaf(0), ["Remove --force-new-cluster.", "Start etcd."]),
-        (stopped(1, fenced=True), deaf(1), ["Lift the fence.", "Start etcd."]),
+        (facts(0, unit=unit(STOPPED, forced=True)), leaderless(0), ["Remove --force-new-cluster.", "Start etcd."]),
+        (stopped(1, fenced=True), leaderless(1), ["Lift the fence.", "Start etcd."]),
         (stopped(1, fenced=True), stopped(1, fenced=True), []),
         (emptied(1, STOPPED), emptied(1, STARTING), [NOT_STARTED]),
-        (stopped(1), deaf(1, data(1, unwritten=True)), [NOT_STARTED]),
+        (stopped(1), leaderless(1, data(1, unwritten=True)), [NOT_STARTED]),
         (emptied(1, STOPPED), stopped(1), []),
         (SET_ASIDE, stopped(2), ["Move the data back."]),
         (JOINED, stopped(2), ["Move the data back.", LEFT, "Lift the fence."]),
@@ -155,8 +155,8 @@ def test_abort_is_refused_without_the_survivors_marker() -> None:
         ([marked(emptied(n), emptied(n)) for n in (1, 2)], stopped(0)),
         ([marked(emptied(n, STOPPED), emptied(n)) for n in (1, 2)], stopped(0)),
         ([marked(stopped(n, fenced=True), stopped(n, fenced=True)) for n in (1, 2)], stopped(0)),
-        (OTHERS, deaf(0)),
-        ([marked(stopped(1), deaf(1)), emptied(2)], stopped(0)),
+        (OTHERS, leaderless(0)),
+        ([marked(stopped(1), leaderless(1)), emptied(2)], stopped(0)),
     ],
     ids=[
         "interrupted while writing markers",
@@ -183,7 +183,7 @@ def test_rewritten_marker_does_not_invent_a_baseline() -> None:
 @pytest.mark.parametrize("commit", [100, 102], ids=["not committed", "committed"])
 def test_too_late_once_the_force_has_changed_the_member_list(commit: int) -> None:
     forced = data(0, last=(3, 102), commit=commit, changes=REMOVALS)
-    rollback_plan = plan_for(marked(stopped(0, forced), deaf(0)), *OTHERS)
+    rollback_plan = plan_for(marked(stopped(0, forced), leaderless(0)), *OTHERS)
     assert not rollback_plan.acts
     assert rollback_plan.problems[0].code == "abort-too-late"
     assert f"Removed: a1 {peer(1)}\nRemoved: a2 {peer(2)}" in rollback_plan.problems[0].summary
@@ -195,27 +195,29 @@ def test_rejected_member_in_an_older_marker_is_ignored() -> None:
     rejected = (ConfChange(50, "add", 0xA7, "", (peer(1),)),)
     marker = replace(BEGUN, members=(*BEGUN.members, f"a7 {peer(1)}"))
     here = stopped(0, data(0, changes=rejected))
-    hosts = [marked(here, deaf(0), marker), *(replace(f, marker=marker_for(emptied(1), marker)) for f in OTHERS)]
+    hosts = [marked(here, leaderless(0), marker), *(replace(f, marker=marker_for(emptied(1), marker)) for f in OTHERS)]
     assert plan_for(*hosts).problems == ()
     assert plan_for(*hosts).acts
-    ran = replace(hosts[0], machine=machine(0, ran_logs=(marker.recovery,)))
+    ran = replace(hosts[0], machine=machine(0, ran_after_commit=(marker.recovery,)))
     assert ran.ran_committed
 
 
 def test_member_list_comes_from_the_quorum() -> None:
     """The survivor was forced and others have joined since, so its old data is irrelevant."""
-    joined = [marked(healthy(n, members(0, 1)), deaf(n)) for n in (0, 1)]
+    joined = [marked(healthy(n, members(0, 1)), leaderless(n)) for n in (0, 1)]
     assert "Removed: a2" in plan_for(*joined, OTHERS[1]).problems[0].summary
 
 
 def test_quorum_that_returned_by_itself_is_no_obstacle() -> None:
-    rollback_plan = plan_for(*(marked(healthy(n), deaf(n)) for n in (0, 1)), marked(stopped(2, fenced=True), deaf(2)))
+    rollback_plan = plan_for(
+        *(marked(healthy(n), leaderless(n)) for n in (0, 1)), marked(stopped(2, fenced=True), leaderless(2))
+    )
     assert rollback_plan.acts
 
 
 def test_too_late_while_etcd_runs_with_the_force() -> None:
     forcing = facts(0, unit=unit(STARTING, forced=True), processes=(process(forced=True),), data=data(0))
-    problem = plan_for(marked(forcing, deaf(0)), *OTHERS).problems[0]
+    problem = plan_for(marked(forcing, leaderless(0)), *OTHERS).problems[0]
     assert (problem.code, problem.summary) == ("abort-too-late", "etcd is running with --force-new-cluster.")
 
 
@@ -223,34 +225,34 @@ def test_too_late_while_etcd_runs_with_the_force() -> None:
 
 
 def test_unreachable_survivor() -> None:
-    rollback_plan = plan_for(silent(0), *OTHERS)
+    rollback_plan = plan_for(unreachable(0), *OTHERS)
     assert codes(rollback_plan)[0] == ("abort-survivor-unreachable", name(0))
     assert not rollback_plan.acts
 
 
 def test_survivor_with_unreadable_data() -> None:
-    rollback_plan = plan_for(marked(stopped(0, data(0, error="bad checksum")), deaf(0)), *OTHERS)
+    rollback_plan = plan_for(marked(stopped(0, data(0, error="bad checksum")), leaderless(0)), *OTHERS)
     assert f"The member list of {name(0)} is unknown: bad checksum." in rollback_plan.problems[0].summary
 
 
 def test_unreachable_host_may_be_fenced() -> None:
-    assert codes(plan_for(SURVIVOR, OTHERS[0], silent(2)))[0] == ("abort-host-unreachable", name(2))
-    declared_lost = plan_for(SURVIVOR, OTHERS[0], silent(2), lost=(2,))
+    assert codes(plan_for(SURVIVOR, OTHERS[0], unreachable(2)))[0] == ("abort-host-unreachable", name(2))
+    declared_lost = plan_for(SURVIVOR, OTHERS[0], unreachable(2), lost=(2,))
     assert declared_lost.acts
     assert f"{name(2)} is unreachable" in declared_lost.left[0]
-    login_refused = plan_for(SURVIVOR, OTHERS[0], silent(2, alive=True), lost=(2,))
+    login_refused = plan_for(SURVIVOR, OTHERS[0], unreachable(2, alive=True), lost=(2,))
     assert not login_refused.acts
-    assert login_advice(silent(2, alive=True)) in login_refused.advice[0]
+    assert login_advice(unreachable(2, alive=True)) in login_refused.advice[0]
     assert "If it will not come back" not in login_refused.advice[0], "it is already declared lost"
 
 
 def test_unreachable_host_may_have_the_only_marker() -> None:
     """SSH fails, the run stops halfway, and the operator aborts while SSH is still failing."""
-    for hosts in ([silent(0), silent(1), silent(2)], [healthy(0), healthy(1), silent(2)]):
+    for hosts in ([unreachable(0), unreachable(1), unreachable(2)], [healthy(0), healthy(1), unreachable(2)]):
         rollback_plan = plan_for(*hosts)
         assert codes(rollback_plan)[-1] == ("abort-host-unreachable", name(2))
         assert f"Bring up {name(2)}, then abort again" in rollback_plan.advice[-1]
-    assert not plan_for(healthy(0), healthy(1), silent(2), lost=(2,)).problems
+    assert not plan_for(healthy(0), healthy(1), unreachable(2), lost=(2,)).problems
 
 
 def test_host_dropped_from_the_inventory_may_be_fenced() -> None:
@@ -273,7 +275,9 @@ def test_host_is_recognised_by_address_url_or_member_id() -> None:
         if f.marker
     ]
     assert ("abort-member-not-in-inventory", "") not in codes(plan_for(*hosts))
-    at_home = replace(deaf(0), data=data(0), conf=conf(0, ETCD_INITIAL_ADVERTISE_PEER_URLS="http://localhost:2380"))
+    at_home = replace(
+        leaderless(0), data=data(0), conf=conf(0, ETCD_INITIAL_ADVERTISE_PEER_URLS="http://localhost:2380")
+    )
     assert plan_for(replace(at_home, marker=SURVIVOR.marker), *OTHERS).acts
 
 
@@ -290,7 +294,7 @@ def test_marker_of_another_cluster() -> None:
 
 
 def test_unit_masked_outside_requorum() -> None:
-    masked = marked(stopped(0, masked=True), deaf(0))
+    masked = marked(stopped(0, masked=True), leaderless(0))
     assert codes(plan_for(masked, *OTHERS)) == [("abort-unit-masked", name(0))]
 
 
@@ -313,9 +317,9 @@ def test_manifest_written_while_the_host_was_fenced(more: dict[str, tuple[str, .
     assert any(f"move it out of {PODS}" in line or f"mv {MANIFEST} /root/" in line for line in rollback_plan.advice)
 
 
-@pytest.mark.parametrize(("before", "acts"), [(emptied(1), False), (stopped(1), False), (deaf(1), True)])
+@pytest.mark.parametrize(("before", "acts"), [(emptied(1), False), (stopped(1), False), (leaderless(1), True)])
 def test_old_copy_blocks_the_place_for_the_manifest_of_a_stopped_pod(before: HostFacts, acts: bool) -> None:
-    now = replace(marked(before, before), unit=pod_unit(PARKED, further=(ASIDE,)), processes=())
+    now = replace(marked(before, before), unit=pod_unit(PARKED, other_manifests=(ASIDE,)), processes=())
     rollback_plan = plan_rollback(inventory(), survey(SURVIVOR, now, OTHERS[1]))
     assert rollback_plan.acts == acts, rollback_plan.problems
     assert acts or f"mv {ASIDE} /root/" in rollback_plan.advice[0]
@@ -323,15 +327,15 @@ def test_old_copy_blocks_the_place_for_the_manifest_of_a_stopped_pod(before: Hos
 
 def test_marker_keeps_the_first_baseline() -> None:
     """A resumed run sees the host as the previous run left it, and may choose another survivor."""
-    first = marker_for(deaf(0), BEGUN)
-    again = marker_for(marked(edited(stopped(0)), deaf(0)), replace(BEGUN, survivor=name(1)))
+    first = marker_for(leaderless(0), BEGUN)
+    again = marker_for(marked(edited(stopped(0)), leaderless(0)), replace(BEGUN, survivor=name(1)))
     assert again == replace(first, survivor=name(1))
 
 
 def test_marker_round_trip() -> None:
     written = marker_for(emptied(1), BEGUN)
     assert markers.parse(written.text()) == written
-    assert markers.parse(mark().text()) == mark()
+    assert markers.parse(recovery_marker().text()) == recovery_marker()
 
 
 # -- the changes
@@ -354,7 +358,7 @@ def test_configuration_is_restored_if_it_differs() -> None:
     copy = "/etc/etcd-config-r1/etcd.conf"
     restore = RestoreFile(name(0), "/etc/etcd/etcd.conf", copy, original.sha256, SURVIVOR.conf.sha256)
     assert operations.backup.restore_configuration(SURVIVOR, place, original) == [restore]
-    assert operations.backup.restore_configuration(deaf(0), place, original) == []
+    assert operations.backup.restore_configuration(leaderless(0), place, original) == []
 
 
 def test_data_is_moved_back_if_it_was_moved_aside() -> None:

@@ -12,20 +12,20 @@ from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.log import ConfChange
 from requorum.facts.host import HostFacts
 from requorum.operations.marker import marker_for
-from tests.unit.builders import data, deaf, inventory, mark, members, name, node, stopped, survey
+from tests.unit.builders import data, inventory, leaderless, members, name, node, recovery_marker, stopped, survey
 
-BEGUN = replace(mark(), members=member_lines(deaf(0)))
+BEGUN = replace(recovery_marker(), members=member_lines(leaderless(0)))
 
 
 def plan_for(second: HostFacts) -> RollbackPlan:
     """Plan the rollback of a recovery that has stopped its survivor and fenced the third host, which has its data."""
     now = (stopped(0), second, stopped(2, fenced=True))
     return plan_rollback(
-        inventory(), survey(*(replace(f, marker=marker_for(deaf(n), BEGUN)) for n, f in enumerate(now)))
+        inventory(), survey(*(replace(f, marker=marker_for(leaderless(n), BEGUN)) for n, f in enumerate(now)))
     )
 
 
-@pytest.mark.parametrize("host", [stopped, deaf])
+@pytest.mark.parametrize("host", [stopped, leaderless])
 def test_too_late_after_a_manual_force_on_another_host(host: Callable[[int, DataDir], HostFacts]) -> None:
     """The survivor's member list is unchanged. With the third host, it would form the old quorum next to the new cluster."""
     removals = tuple(ConfChange(101 + k, "remove", node(n), "", ()) for k, n in enumerate((0, 2)))

@@ -19,13 +19,23 @@ from requorum.platforms.flannel import config as flanneld_conf
 from requorum.platforms.flannel.facts import Flannel
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import COMPONENTS, Master
-from tests.unit.builders import deaf, healthy, inventory, mark, members, name, silent, stopped, survey
+from tests.unit.builders import (
+    healthy,
+    inventory,
+    leaderless,
+    members,
+    name,
+    recovery_marker,
+    stopped,
+    survey,
+    unreachable,
+)
 
-FORCED = replace(mark(), recovery="20260101-0000")
+FORCED = replace(recovery_marker(), recovery="20260101-0000")
 """The earlier recovery, which forced host 0."""
 
 ALONE = replace(healthy(0, members(0)), forced_by=FORCED)
-BEGUN = replace(mark(), members=member_lines(ALONE))
+BEGUN = replace(recovery_marker(), members=member_lines(ALONE))
 
 
 def marked(now: HostFacts, before: HostFacts, *, removed: bool = False) -> HostFacts:
@@ -45,7 +55,7 @@ def applied(changes: list[Change], to: HostFacts) -> HostFacts:
 MASTER_CONFIG = "etcdClientInfo:\n  urls:\n  - https://etcd-{}.example.com:2379\n"
 
 SURVIVOR = marked(ALONE, ALONE)
-REMOVED = [marked(stopped(n, fenced=True), deaf(n), removed=True) for n in (1, 2)]
+REMOVED = [marked(stopped(n, fenced=True), leaderless(n), removed=True) for n in (1, 2)]
 
 
 # -- removed members
@@ -55,7 +65,7 @@ def test_removed_member_stays_fenced() -> None:
     """It is fenced before its marker is written, and the marker is built from a survey that predates the fence."""
     rollback_plan = plan_for(SURVIVOR, *REMOVED)
     assert rollback_plan.acts
-    assert rollback_plan.words == tuple(f"{name(n)}: Only remove the marker." for n in range(3))
+    assert rollback_plan.actions == tuple(f"{name(n)}: Only remove the marker." for n in range(3))
     for n, host in enumerate(REMOVED, 1):
         assert operations.fence.restore_fence(host) == []
         assert operations.etcd.restore_run_state(host) == []
@@ -67,13 +77,13 @@ def test_removed_member_stays_fenced() -> None:
 def test_baseline_of_a_removed_member_includes_its_fence() -> None:
     """The marker is the same as if the run had been killed after fencing, and the next run had written it."""
     again = marker_for(stopped(1, fenced=True), BEGUN)
-    assert marker_for(deaf(1), BEGUN, removed=True) == again
-    [change] = operations.marker.write_marker(deaf(1), BEGUN, removed=True)
-    assert change.after(deaf(1)).marker == again
+    assert marker_for(leaderless(1), BEGUN, removed=True) == again
+    [change] = operations.marker.write_marker(leaderless(1), BEGUN, removed=True)
+    assert change.after(leaderless(1)).marker == again
 
 
 def test_fence_that_is_lifted_is_not_reported_as_remaining() -> None:
-    others = [marked(stopped(n, fenced=True), deaf(n)) for n in (1, 2)]
+    others = [marked(stopped(n, fenced=True), leaderless(n)) for n in (1, 2)]
     assert not [line for line in plan_for(SURVIVOR, *others).left if "stays fenced" in line]
 
 
@@ -81,7 +91,7 @@ def test_fence_that_is_lifted_is_not_reported_as_remaining() -> None:
 
 
 @pytest.mark.parametrize(
-    "hosts", [(SURVIVOR, *REMOVED), (ALONE, silent(1), silent(2))], ids=["to undo", "nothing to undo"]
+    "hosts", [(SURVIVOR, *REMOVED), (ALONE, unreachable(1), unreachable(2))], ids=["to undo", "nothing to undo"]
 )
 def test_earlier_force_is_reported(hosts: tuple[HostFacts | UnreachableHost, ...]) -> None:
     rollback_plan = plan_for(*hosts, lost=(1, 2))
@@ -97,8 +107,8 @@ def test_earlier_force_is_reported_after_this_recovery_has_recorded_its_own() ->
 
 
 def test_no_force_is_reported_if_there_was_none() -> None:
-    begun = replace(mark(), members=member_lines(deaf(0)))
-    hosts = [replace(deaf(n), marker=marker_for(deaf(n), begun)) for n in range(3)]
+    begun = replace(recovery_marker(), members=member_lines(leaderless(0)))
+    hosts = [replace(leaderless(n), marker=marker_for(leaderless(n), begun)) for n in range(3)]
     recorded = applied(operations.marker.write_force_marker(hosts[0], begun), hosts[0])
     assert not [line for line in plan_for(recorded, *hosts[1:]).left if "forced a new cluster" in line]
 
@@ -135,16 +145,16 @@ def test_force_record_round_trip() -> None:
 
 @pytest.mark.parametrize(
     ("forces", "now", "restarts"),
-    [(False, healthy, True), (False, deaf, False), (True, deaf, False), (True, healthy, False)],
+    [(False, healthy, True), (False, leaderless, False), (True, leaderless, False), (True, healthy, False)],
     ids=["with a quorum", "quorum lost since", "no quorum", "quorum returned by itself"],
 )
 def test_masters_are_restarted_only_with_quorum_then_and_now(
     forces: bool, now: Callable[[int], HostFacts], restarts: bool
 ) -> None:
     """An API server does not start without quorum. In that case the operator is told how to restart it later."""
-    marker = replace(mark(), members=member_lines(deaf(0)), forces=forces)
+    marker = replace(recovery_marker(), members=member_lines(leaderless(0)), forces=forces)
     edited = Master(master_config.parse(MASTER_CONFIG.format("0")), master_config.parse(MASTER_CONFIG.format("1")))
-    hosts = [replace(now(n), marker=marker_for(deaf(n), marker)) for n in range(3)]
+    hosts = [replace(now(n), marker=marker_for(leaderless(n), marker)) for n in range(3)]
     hosts[0] = with_clients(hosts[0], edited)
     rollback_plan = plan_for(*hosts)
     assert rollback_plan.acts
@@ -162,6 +172,6 @@ def test_interrupted_restart_is_reported_when_quorum_is_lost(began: bool) -> Non
     conf, original_conf = (flanneld_conf.parse(f"FLANNEL_ETCD_ENDPOINTS=http://etcd-{n}:2379\n") for n in "01")
     assert conf is not None
     daemon = Flannel(conf, original_conf, pending_restarts=("flanneld",), active="active", began=("flanneld",) * began)
-    host = with_clients(marked(deaf(0), deaf(0)), edited, daemon)
-    left = [line for line in plan_for(host, deaf(1), deaf(2)).left if "not restarted" in line]
+    host = with_clients(marked(leaderless(0), leaderless(0)), edited, daemon)
+    left = [line for line in plan_for(host, leaderless(1), leaderless(2)).left if "not restarted" in line]
     assert len(left) == 2 * began

@@ -18,7 +18,7 @@ from tests.unit.builders import STOPPED, data, emptied, facts, inventory, machin
 @pytest.mark.parametrize("load", ["masked", "not-found", "loaded"])
 def test_missing_manifest_must_be_found(load: str) -> None:
     """Advice to unmask and start etcd.service would start a second etcd next to the pod."""
-    astray = replace(unit(STOPPED, load=load, file_state="disabled"), runtime=RuntimeFacts(astray=True))
+    astray = replace(unit(STOPPED, load=load, file_state="disabled"), runtime=RuntimeFacts(manifest_missing=True))
     hosts = [facts(n, unit=astray, data=data(n), processes=()) for n in (0, 1)]
     found = diagnose(inventory(), survey(*hosts, emptied(2)))
     assert found.verdict is Verdict.UNPROVEN
@@ -36,7 +36,7 @@ def test_missing_manifest_must_be_found(load: str) -> None:
     assert f"mv FILE {ASIDE}" in problem.remedy
     of_pod = replace(process(), group="/kubepods.slice/docker-0123.scope")
     running = facts(
-        0, unit=astray, data=data(0), processes=(of_pod,), machine=machine(0, data_foreign="/var/lib/etcd/member")
+        0, unit=astray, data=data(0), processes=(of_pod,), machine=machine(0, wrong_owner="/var/lib/etcd/member")
     )
     assert runtime_conflicts([running], "auto") == [], "a running pod does not block the verdict"
     refused = check_host(running, PurePosixPath("/backup"), survivor=name(0))

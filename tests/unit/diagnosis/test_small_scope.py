@@ -12,7 +12,7 @@ import pytest
 
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts, UnreachableHost
-from tests.unit.builders import name, silent
+from tests.unit.builders import name, unreachable
 from tests.unit.diagnosis.messages import commands, starts
 from tests.unit.histories import Entry, State, electable, recoveries, states, walks
 from tests.unit.worlds import DOWN, LOST, RUNNING, STOPPED_AND_LOST, UNREACHABLE, Quorums, World, survey, world, worlds
@@ -252,7 +252,7 @@ def unreachable_host_never_lifts_a_refusal(case: Case) -> Iterator[str]:
     if case.found.acts or case.found.verdict is Verdict.HEALTHY or not case.is_traceable:
         return
     for n in case.world.reached:
-        less = diagnose(case.world.inventory, {**case.survey, name(n): silent(n)})
+        less = diagnose(case.world.inventory, {**case.survey, name(n): unreachable(n)})
         host = case.world.state.hosts[n]
         removed = {entry.member for entry in host.log or () if entry.kind == "remove"}
         if less.acts and case.world.state.hosts[number_of(less.survivor)].id in removed:

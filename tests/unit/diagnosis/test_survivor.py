@@ -13,20 +13,20 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
-from tests.unit.builders import FIVE, data, deaf, emptied, inventory, members, name, node, silent, survey
+from tests.unit.builders import FIVE, data, emptied, inventory, leaderless, members, name, node, survey, unreachable
 from tests.unit.diagnosis.messages import advice, proof
 
 LAGGING: dict[str, Any] = {"last": (2, 50), "commit": 50, "consistent": 50, "revision": 20}
 
 
 def with_data(n: int, listed: tuple[Member, ...] = members(*FIVE), **more: Any) -> HostFacts:
-    return deaf(n, data(n, listed, **more))
+    return leaderless(n, data(n, listed, **more))
 
 
 def with_unreadable_tail(n: int) -> HostFacts:
     """Return a member with commit index 90 and an entry of an unknown kind above it."""
     found = data(n, members(*FIVE), last=(2, 99), commit=90, consistent=90, revision=60)
-    return deaf(n, replace(found, tail=Tail(91, 99, unread="log entry 95: x")))
+    return leaderless(n, replace(found, tail=Tail(91, 99, unread="log entry 95: x")))
 
 
 def with_learner() -> tuple[Inventory, list[HostFacts | UnreachableHost]]:
@@ -34,18 +34,18 @@ def with_learner() -> tuple[Inventory, list[HostFacts | UnreachableHost]]:
     listed = members(0, 1, 2, learners=[2])
     return inventory(3, lost=[1]), [
         with_data(0, listed, **LAGGING),
-        silent(1),
+        unreachable(1),
         with_data(2, listed, last=(2, 99), revision=60),
     ]
 
 
 def with_lagging_member(other: HostFacts) -> tuple[Inventory, list[HostFacts | UnreachableHost]]:
     lagging = with_data(0, **LAGGING)
-    return inventory(5, lost=[2, 3, 4]), [lagging, other, silent(2), silent(3), silent(4)]
+    return inventory(5, lost=[2, 3, 4]), [lagging, other, unreachable(2), unreachable(3), unreachable(4)]
 
 
 def removed() -> HostFacts:
-    return deaf(1, data(1, members(0, 2, 3, 4), last=(2, 99), revision=60, removed=(node(1),)))
+    return leaderless(1, data(1, members(0, 2, 3, 4), last=(2, 99), revision=60, removed=(node(1),)))
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
     declared: Inventory, hosts: list[HostFacts | UnreachableHost], more: int, refusal: str
 ) -> None:
     found = diagnose(declared, survey(*hosts))
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     shortfall = f"{name(0)} lacks 40 revisions and 49 WAL entries that {name(more)} has."
     assert f"{name(0)} is the best member that can be forced, but {name(more)} has more data.\n{shortfall}" in proof(
         found
@@ -81,7 +81,7 @@ def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
     assert "ETCDCTL_API=3 etcdctl snapshot restore" in advice(found)
     named = replace(declared, etcd=replace(declared.etcd, survivor=name(0)))
     again = diagnose(named, survey(*hosts))
-    assert (again.verdict, again.path) == (Verdict.UNPROVEN, False)
+    assert (again.verdict, again.may_continue) == (Verdict.UNPROVEN, False)
     assert f"The inventory selects {name(0)}, but {name(more)} has more data" in proof(again)
     assert "set `survivor: auto`" not in advice(again), "that would choose the same member"
     accepted = diagnose(replace(named, etcd=replace(named.etcd, accept_loss=True)), survey(*hosts))
@@ -109,7 +109,7 @@ def test_keep_tail_is_not_offered_if_it_would_not_change_the_survivor() -> None:
     """Without its tail that member ends at entry 90, and the other has committed entry 95."""
     declared, (_, other, *rest) = with_lagging_member(with_unreadable_tail(1))
     found = diagnose(declared, survey(with_data(0, last=(2, 95), commit=95, consistent=95), other, *rest))
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert "set `keep_tail: false`" not in advice(found)
 
 
@@ -149,7 +149,7 @@ def removing(ends: list[tuple[int, int]]) -> tuple[HostFacts | UnreachableHost, 
         with_data(n, members(*FIVE), last=end, commit=100, changes=(gone,) * (end[1] > 100))
         for n, end in enumerate(ends)
     )
-    return (*logs, silent(2), silent(3), silent(4))
+    return (*logs, unreachable(2), unreachable(3), unreachable(4))
 
 
 @pytest.mark.parametrize(
@@ -186,7 +186,7 @@ def test_loss_mentions_a_longer_wal_when_tails_are_discarded() -> None:
     declared = inventory(5, lost=[2, 3, 4])
     declared = replace(declared, etcd=replace(declared.etcd, keep_tail=False))
     settled, longer = with_data(0, last=(2, 101), commit=101), with_data(1, last=(2, 110), commit=100)
-    found = diagnose(declared, survey(settled, longer, silent(2), silent(3), silent(4)))
+    found = diagnose(declared, survey(settled, longer, unreachable(2), unreachable(3), unreachable(4)))
     assert found.survivor == name(0)
     unkeepable = (
         f"The WAL of {name(1)} continues to entry 110 of term 2, but `keep_tail: false` discards its entries above 100"

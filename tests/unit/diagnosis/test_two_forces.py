@@ -20,23 +20,23 @@ from requorum.facts.marker import PATH, Marker, line_of
 from tests.unit.builders import (
     FIVE,
     THREE,
-    answers,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
-    mark,
+    leaderless,
     member,
     members,
     name,
     names,
     node,
     peer,
-    silent,
+    recovery_marker,
     stopped,
     survey,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import advice, proof, text
 
@@ -48,7 +48,7 @@ def rejoined(n: int, time: int = 1) -> Member:
 
 def marker_of(recovery: str, survivor: int, *listed: Member, earlier: Marker | None = None) -> Marker:
     lines = tuple(line_of(m.id, m.peer_urls, learner=m.is_learner) for m in listed)
-    return replace(mark(survivor), recovery=recovery, members=lines, earlier=earlier)
+    return replace(recovery_marker(survivor), recovery=recovery, members=lines, earlier=earlier)
 
 
 def stored(own: Member, listed: tuple[Member, ...], removed: tuple[int, ...] = (), index: int = 100) -> DataDir:
@@ -80,7 +80,7 @@ def diagnose_emptied_survivor(
 @pytest.mark.parametrize("marker", [R1, R2, replace(R2, earlier=None)], ids=["once", "twice", "three times"])
 def test_member_unaware_of_the_last_removals_predates_the_last_forced_start(marker: Marker) -> None:
     """After more than two forced starts, the force marker no longer has the first."""
-    others = silent(1), stopped(2, data(2, members(*THREE)))
+    others = unreachable(1), stopped(2, data(2, members(*THREE)))
     found = diagnose_emptied_survivor(*others, marker=marker, lost=(1,))
     assert (found.verdict, found.acts) == (Verdict.UNPROVEN, False)
     assert f"all writes since the forced start of {name(0)} by recovery {marker.recovery}" in proof(found)
@@ -92,10 +92,10 @@ def test_member_unaware_of_the_last_removals_predates_the_last_forced_start(mark
 def test_quorum_of_such_members_is_not_started() -> None:
     marker = marker_of(SECOND, 0, member(0), rejoined(1))
     old = [stopped(n, data(n, members(*FIVE))) for n in (2, 3, 4)]
-    found = diagnose_emptied_survivor(silent(1), *old, marker=marker, lost=(1,))
+    found = diagnose_emptied_survivor(unreachable(1), *old, marker=marker, lost=(1,))
     assert found.verdict is Verdict.UNPROVEN
     assert "systemctl start" not in advice(found)
-    assert diagnose_emptied_survivor(silent(1), *old, marker=marker, lost=(0, 1)).verdict is Verdict.RESTARTABLE
+    assert diagnose_emptied_survivor(unreachable(1), *old, marker=marker, lost=(0, 1)).verdict is Verdict.RESTARTABLE
 
 
 def test_member_that_joined_later_knows_the_removals() -> None:
@@ -114,11 +114,11 @@ def test_force_marker_lists_all_members_removed_earlier() -> None:
     assert recorded is not None
     assert recorded.member_ids == {node(0), node(1), node(2), rejoined(1).id}
     assert recorded.earlier == R1
-    old = [facts(n, api=answers(n, members(*THREE), leader=1)) for n in (1, 2)]
+    old = [facts(n, api=healthy_api(n, members(*THREE), leader=1)) for n in (1, 2)]
     found = diagnose_emptied_survivor(*old, marker=recorded)
     assert (found.verdict, found.acts) == (Verdict.UNPROVEN, False)
     assert SECOND in diagnose_emptied_survivor(*old, marker=recorded, lost=(0,)).loss
-    joined = [facts(n, api=answers(n + 32, (member(0), rejoined(1, 2), rejoined(2, 2)), leader=33)) for n in (1, 2)]
+    joined = [facts(n, api=healthy_api(n + 32, (member(0), rejoined(1, 2), rejoined(2, 2)), leader=33)) for n in (1, 2)]
     assert diagnose_emptied_survivor(*joined, marker=recorded).verdict is Verdict.DEGRADED
 
 
@@ -144,7 +144,7 @@ def test_force_marker_lists_members_that_a_manual_forced_start_began_to_remove(a
     recorded = change.after(begun).forced_by
     assert recorded is not None
     assert recorded.member_ids == {node(0), node(1), node(2)}
-    late = [facts(n, api=answers(n, members(*THREE), leader=1)) for n in (1, 2)]
+    late = [facts(n, api=healthy_api(n, members(*THREE), leader=1)) for n in (1, 2)]
     found = diagnose(inventory(), survey(replace(healthy(0, members(0)), forced_by=recorded), *late))
     assert (found.stale_members, found.acts) == (names(1, 2), True)
 
@@ -223,7 +223,7 @@ CHAIN = (
         forced_by=marker_of(SECOND, 0, rejoined(0), *members(*THREE)),
     ),
     replace(stopped(1, stored(member(1), (rejoined(0), member(1)), (node(0), node(2)), 200)), forced_by=BY_HOST_1),
-    deaf(2, data(2, members(*THREE))),
+    leaderless(2, data(2, members(*THREE))),
 )
 
 
@@ -260,7 +260,7 @@ def test_writes_of_a_later_recovery_are_lost_with_its_survivor(is_healthy: bool)
     alone = stored(member(2), members(2), (node(0), node(1)), 150)
     back = replace(healthy(2, members(2), leader=2) if is_healthy else stopped(2, alone), forced_by=ONCE)
     marked = replace(stopped(1, data(1, members(*THREE)), fenced=True), marker=LATER)
-    found = diagnose(inventory(lost=[0]), survey(silent(0), marked, back))
+    found = diagnose(inventory(lost=[0]), survey(unreachable(0), marked, back))
     assert (found.verdict, found.survivor) == (Verdict.UNFINISHED, name(2))
     since = f"All writes since the forced start of {name(0)} by recovery {SECOND}"
     assert found.loss.startswith(since)
@@ -282,7 +282,8 @@ def test_learner_that_outlasted_the_forced_start_does_not_predate_it() -> None:
     listed = members(0, 1, learners=[1])
     marker = marker_of(FIRST, 0, *members(*THREE, learners=[1]))
     found = diagnose(
-        inventory(lost=[2]), survey(replace(healthy(0, listed, marker=marker), forced_by=marker), emptied(1), silent(2))
+        inventory(lost=[2]),
+        survey(replace(healthy(0, listed, marker=marker), forced_by=marker), emptied(1), unreachable(2)),
     )
     assert (found.verdict, found.loss) == (Verdict.UNFINISHED, SINCE_FORCED)
     assert peer(0) in marker.members[0]
@@ -299,16 +300,16 @@ def test_new_member_does_not_make_a_separately_forced_host_stale(seen: bool) -> 
     listed = (member(4), rejoined(2))
     quorum = (
         replace(healthy(4, listed, leader=4), forced_by=marker_of(FIRST, 4, *members(*FIVE)) if seen else None),
-        facts(2, api=answers(rejoined(2).id - node(0), listed, leader=4)),
+        facts(2, api=healthy_api(rejoined(2).id - node(0), listed, leader=4)),
     )
-    found = diagnose(inventory(5), survey(silent(0), emptied(1), *quorum, replace(alone, forced_by=forced)))
+    found = diagnose(inventory(5), survey(unreachable(0), emptied(1), *quorum, replace(alone, forced_by=forced)))
     assert (found.verdict, found.acts, found.stale_members) == (Verdict.UNPROVEN, False, ())
 
 
 # A force marker on a survivor that was later reset to an older copy, or forced by hand
 
 ALL_MEMBERS = (member(0), rejoined(1), rejoined(2))
-HEALTHY_APIS = tuple(answers(n, ALL_MEMBERS, leader=17) for n in (17, 18))
+HEALTHY_APIS = tuple(healthy_api(n, ALL_MEMBERS, leader=17) for n in (17, 18))
 AHEAD = tuple(stored(rejoined(n), ALL_MEMBERS, (node(1), node(2)), 9100) for n in (1, 2))
 
 

@@ -15,19 +15,19 @@ from tests.unit.builders import (
     emptied,
     healthy,
     inventory,
-    mark,
     members,
     name,
     names,
     node,
     peer,
-    silent,
+    recovery_marker,
     stopped,
     survey,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import proof
 
-ROLLING_BACK = replace(mark(), way_back=f"{node(1):x}")
+ROLLING_BACK = replace(recovery_marker(), way_back=f"{node(1):x}")
 
 
 def two_voters(n: int) -> DataDir:
@@ -44,7 +44,7 @@ def test_interrupted_rollback_is_finished() -> None:
 
 def test_finished_rollback_is_not_repeated() -> None:
     """The marker lists a member that is gone. The voter that has failed now is another one."""
-    survivor = stopped(0, two_voters(0), marker=replace(mark(), way_back="abc"))
+    survivor = stopped(0, two_voters(0), marker=replace(recovery_marker(), way_back="abc"))
     found = diagnose(inventory(), survey(survivor, stopped(1, two_voters(1)), emptied(2)))
     assert found.verdict is Verdict.RESTARTABLE
 
@@ -65,13 +65,13 @@ PROMOTED = ConfChange(120, "promote", node(2), "", ())
 )
 def test_abandoned_rollback_is_not_resumed_once_there_is_a_third_voter(survivors: DataDir) -> None:
     """The voter came back and another host joined. Both may be running, and be a quorum without the survivor."""
-    found = diagnose(inventory(), survey(stopped(0, survivors, marker=ROLLING_BACK), silent(1), silent(2)))
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    found = diagnose(inventory(), survey(stopped(0, survivors, marker=ROLLING_BACK), unreachable(1), unreachable(2)))
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
 
 
 def test_rollback_does_not_need_the_dropped_voter() -> None:
     """Neither of two voters is a quorum, so every acknowledged write is in the survivor's WAL."""
-    found = diagnose(inventory(), survey(stopped(0, two_voters(0), marker=ROLLING_BACK), silent(1), emptied(2)))
+    found = diagnose(inventory(), survey(stopped(0, two_voters(0), marker=ROLLING_BACK), unreachable(1), emptied(2)))
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(0))
 
 
@@ -79,10 +79,10 @@ def test_rollback_does_not_need_the_dropped_voter() -> None:
 @pytest.mark.parametrize("lost", [(), (1,)])
 def test_rollback_is_refused_while_the_dropped_voter_shows_signs_of_life(how: str, lost: tuple[int, ...]) -> None:
     """Otherwise the forced start would be refused later, with the survivor already stopped."""
-    listening = replace(emptied(2), heard=(peer(1),) if how == "2380" else ())
+    listening = replace(emptied(2), listening_peer_urls=(peer(1),) if how == "2380" else ())
     survivor = stopped(0, two_voters(0), marker=ROLLING_BACK)
-    found = diagnose(inventory(lost=lost), survey(survivor, silent(1, alive=how == "SSH"), listening))
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    found = diagnose(inventory(lost=lost), survey(survivor, unreachable(1, alive=how == "SSH"), listening))
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert any(name(1) in line for line in found.advice)
 
 

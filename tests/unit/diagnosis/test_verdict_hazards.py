@@ -20,23 +20,23 @@ from tests.unit.builders import (
     THREE,
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
     inventory,
+    leaderless,
     machine,
-    mark,
     member,
     members,
     name,
     names,
     node,
     peer,
-    silent,
+    recovery_marker,
     stopped,
     survey,
     unit,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import advice, codes, proof, starts, text
 
@@ -47,7 +47,7 @@ def bootstrapped(n: int) -> HostFacts:
 
 
 def refused(found: Diagnosis, verdict: Verdict, *expected: str) -> None:
-    assert (found.verdict, found.path, found.acts) == (verdict, False, False)
+    assert (found.verdict, found.may_continue, found.acts) == (verdict, False, False)
     for output in expected:
         assert output in text(found)
 
@@ -109,7 +109,7 @@ def test_marker_does_not_make_two_clusters_one() -> None:
     """Every host is marked long before the forced start. Data bootstrapped in between must not count as a member's."""
     theirs = {"samples": NEW, "last": (2, 40), "commit": 40, "consistent": 40}
     for marked in ((0,), (0, 1, 2)):
-        ours = [mark() if n in marked else None for n in range(3)]
+        ours = [recovery_marker() if n in marked else None for n in range(3)]
         hosts = survey(
             stopped(0, data(0, samples=OLD), marker=ours[0]),
             *(stopped(n, data(n, **theirs), marker=ours[n]) for n in (1, 2)),  # type: ignore[arg-type]
@@ -130,7 +130,11 @@ def test_unwritten_wals_and_those_left_by_a_forced_start_may_differ() -> None:
         0, members(0), samples=OLD, changes=removes, last=(2, 32), commit=30, removed=(node(1), node(2)), consistent=32
     )
     for forced in (ended, begun, applied):
-        hosts = survey(stopped(0, forced, marker=mark()), stopped(1, data(1, samples=NEW), marker=mark()), emptied(2))
+        hosts = survey(
+            stopped(0, forced, marker=recovery_marker()),
+            stopped(1, data(1, samples=NEW), marker=recovery_marker()),
+            emptied(2),
+        )
         assert "different entries" not in "\n".join(diagnose(inventory(), hosts).proof)
 
 
@@ -141,13 +145,13 @@ def test_data_bootstrapped_by_emptied_hosts_does_not_count() -> None:
 
 
 def test_data_bootstrapped_by_an_emptied_host_is_never_forced() -> None:
-    found = diagnose(inventory(lost=[1, 2]), survey(bootstrapped(0), silent(1), silent(2)))
+    found = diagnose(inventory(lost=[1, 2]), survey(bootstrapped(0), unreachable(1), unreachable(2)))
     refused(found, Verdict.UNPROVEN, "WAL contains no writes", "restore the cluster from a snapshot", "by hand")
 
 
 def test_unwritten_wal_with_another_cluster_id_is_a_foreign_cluster() -> None:
     other = stopped(1, data(1, cluster=0xC2, revision=1, unwritten=True))
-    refused(diagnose(inventory(), survey(deaf(0), other, emptied(2))), Verdict.UNPROVEN, "different clusters")
+    refused(diagnose(inventory(), survey(leaderless(0), other, emptied(2))), Verdict.UNPROVEN, "different clusters")
 
 
 @pytest.mark.parametrize("committed", [False, True])
@@ -157,11 +161,12 @@ def test_voter_added_by_the_last_wal_entry_must_be_accounted_for(committed: bool
     stored = data(0, changes=(added,), commit=99 + committed)
     for known in (False, True):
         found = diagnose(
-            inventory(3 + known, lost=[1, 2]), survey(stopped(0, stored), *(silent(n) for n in range(1, 3 + known)))
+            inventory(3 + known, lost=[1, 2]),
+            survey(stopped(0, stored), *(unreachable(n) for n in range(1, 3 + known))),
         )
         refused(found, Verdict.UNPROVEN, f"`lost: true` for {name(3)}" if known else "Add the host of m3")
     assert (
-        diagnose(inventory(4, lost=[1, 2, 3]), survey(stopped(0, stored), *map(silent, (1, 2, 3)))).verdict
+        diagnose(inventory(4, lost=[1, 2, 3]), survey(stopped(0, stored), *map(unreachable, (1, 2, 3)))).verdict
         is Verdict.LOST
     )
 
@@ -188,7 +193,7 @@ def test_quorum_in_an_earlier_term_than_a_stopped_member_is_refused() -> None:
 def test_member_that_writes_to_its_database_may_have_quorum() -> None:
     """Its certificates may have expired while connected clients keep writing. Nothing is damaged or lost."""
     error = "the database cannot be read: etcd is writing to it"
-    writes = replace(deaf(0), data=replace(data(0, error=error), busy=True))
+    writes = replace(leaderless(0), data=replace(data(0, error=error), busy=True))
     for lost in ((), (0, 1, 2)):
         found = diagnose(inventory(lost=lost), survey(writes, emptied(1), emptied(2)))
         refused(found, Verdict.UNPROVEN, "keeps writing to its database", "Stop nothing and force nothing")
@@ -197,7 +202,7 @@ def test_member_that_writes_to_its_database_may_have_quorum() -> None:
 def test_data_that_looks_intact_but_crashes_etcd_can_be_declared_lost() -> None:
     """The survey reads only part of a database."""
     dying = replace(stopped(1), unit=unit(CRASHED))
-    found = diagnose(inventory(lost=[2]), survey(stopped(0), dying, silent(2)))
+    found = diagnose(inventory(lost=[2]), survey(stopped(0), dying, unreachable(2)))
     refused(found, Verdict.RESTARTABLE, f"If etcd on {name(1)} exits at every start", f"`lost: true` for {name(1)}")
     assert f"etcd on {name(0)} exits" not in advice(found)
 
@@ -205,7 +210,7 @@ def test_data_that_looks_intact_but_crashes_etcd_can_be_declared_lost() -> None:
 @pytest.mark.parametrize("field", ["marker", "forced_by"])
 def test_survivor_may_be_behind_the_members_that_it_removed(field: str) -> None:
     """A recovery forced it, with `accept_loss` or while the others were away. They rejoin whatever they have."""
-    survivor = replace(healthy(0, members(0)), **{field: mark()})  # type: ignore[arg-type]
+    survivor = replace(healthy(0, members(0)), **{field: recovery_marker()})  # type: ignore[arg-type]
     alone = survey(survivor, stopped(1, data(1, revision=90)), emptied(2))
     assert diagnose(inventory(), alone).verdict is Verdict.UNFINISHED
 
@@ -214,19 +219,21 @@ def test_survivor_may_be_behind_the_members_that_it_removed(field: str) -> None:
 def test_marker_does_not_excuse_a_quorum_that_is_behind(fenced: bool) -> None:
     """A run was killed before the forced start. Its survivor then formed a quorum with an emptied host."""
     hosts = survey(
-        healthy(0, marker=mark()), stopped(1, data(1, revision=90), fenced=fenced), healthy(2, marker=mark())
+        healthy(0, marker=recovery_marker()),
+        stopped(1, data(1, revision=90), fenced=fenced),
+        healthy(2, marker=recovery_marker()),
     )
     refused(diagnose(inventory(), hosts), Verdict.UNPROVEN, "is behind a member", f"Do not start etcd on {name(1)}")
 
 
-@pytest.mark.parametrize(("host", "may_continue"), [(deaf, True), (stopped, False)])
+@pytest.mark.parametrize(("host", "may_continue"), [(leaderless, True), (stopped, False)])
 def test_running_learner_of_a_recovery_may_be_ahead_of_the_leader(
     host: Callable[..., HostFacts], may_continue: bool
 ) -> None:
     """Its data is read after the survivor's status, while clients write. A stopped learner has no such excuse."""
     listed = members(0, 2, learners=[2])
-    hosts = survey(healthy(0, listed, marker=mark()), emptied(1), host(2, data(2, listed, revision=51)))
-    assert diagnose(inventory(), hosts).path is may_continue
+    hosts = survey(healthy(0, listed, marker=recovery_marker()), emptied(1), host(2, data(2, listed, revision=51)))
+    assert diagnose(inventory(), hosts).may_continue is may_continue
 
 
 def test_quorum_next_to_data_of_another_cluster_is_refused() -> None:
@@ -240,11 +247,11 @@ def test_quorum_replaces_a_member_that_an_emptied_host_bootstrapped() -> None:
 
 
 def hearing(host: HostFacts, *numbers: int) -> HostFacts:
-    return replace(host, heard=tuple(peer(n) for n in numbers))
+    return replace(host, listening_peer_urls=tuple(peer(n) for n in numbers))
 
 
 def test_listening_host_that_refuses_the_login_is_not_to_be_powered_off() -> None:
-    found = diagnose(inventory(), survey(hearing(deaf(0), 1), silent(1, alive=True), silent(2)))
+    found = diagnose(inventory(), survey(hearing(leaderless(0), 1), unreachable(1, alive=True), unreachable(2)))
     output = advice(found)
     assert "Compare it, then add it to known_hosts" in output
     assert codes(found)[0] == ("host-still-running", name(1))
@@ -252,18 +259,18 @@ def test_listening_host_that_refuses_the_login_is_not_to_be_powered_off() -> Non
 
 
 def test_lost_host_that_listens_is_still_running() -> None:
-    found = diagnose(inventory(lost=[1, 2]), survey(hearing(deaf(0), 1), silent(1), silent(2)))
+    found = diagnose(inventory(lost=[1, 2]), survey(hearing(leaderless(0), 1), unreachable(1), unreachable(2)))
     refused(found, Verdict.UNPROVEN, f"{peer(1)} accepts connections from {name(0)}", "Fix SSH")
 
 
 def test_lost_host_that_listens_is_not_removed_from_a_quorum() -> None:
-    hosts = survey(hearing(healthy(0), 2), healthy(1), silent(2))
+    hosts = survey(hearing(healthy(0), 2), healthy(1), unreachable(2))
     refused(diagnose(inventory(lost=[2]), hosts), Verdict.DEGRADED, "Its etcd is still running")
 
 
 def test_unreadable_data_does_not_count_as_gone() -> None:
     broken = facts(1, data=unreadable("the database cannot be read: I/O error"))
-    hosts = survey(deaf(0), broken, emptied(2))
+    hosts = survey(leaderless(0), broken, emptied(2))
     refused(diagnose(inventory(), hosts), Verdict.UNPROVEN, "cannot be read", "lost: true")
     assert diagnose(inventory(lost=[1]), hosts).verdict is Verdict.LOST
 
@@ -311,8 +318,10 @@ def test_damaged_data_must_be_declared_lost_even_with_quorum(bad: HostFacts) -> 
 
 
 def test_recovery_does_not_restart_a_member_on_damaged_data() -> None:
-    bad = replace(ahead(2), unit=unit(STOPPED, fenced=True), marker=mark())
-    refused(diagnose(inventory(), survey(healthy(0, marker=mark()), healthy(1), bad)), Verdict.DEGRADED, AHEAD)
+    bad = replace(ahead(2), unit=unit(STOPPED, fenced=True), marker=recovery_marker())
+    refused(
+        diagnose(inventory(), survey(healthy(0, marker=recovery_marker()), healthy(1), bad)), Verdict.DEGRADED, AHEAD
+    )
 
 
 def test_learner_with_damaged_data_is_replaced() -> None:
@@ -340,7 +349,7 @@ def test_data_that_was_not_read_is_neither_damaged_nor_gone(
 def test_interrupted_forced_start_is_not_repeated_while_other_data_was_not_read() -> None:
     removals = tuple(ConfChange(100 + n, "remove", node(n), "", (), forced=True) for n in (1, 2))
     begun = data(0, members(0), last=(2, 102), changes=removals, removed=(node(1), node(2)))
-    hosts = survey(stopped(0, begun, marker=mark()), unread(1), emptied(2))
+    hosts = survey(stopped(0, begun, marker=recovery_marker()), unread(1), emptied(2))
     refused(diagnose(inventory(lost=[1, 2]), hosts), Verdict.UNPROVEN, f"{name(1)}: Its data could not be read")
 
 
@@ -374,7 +383,7 @@ def test_cluster_that_was_never_written_to_is_flagged() -> None:
 
 def test_wrong_peer_url_in_the_settings_does_not_hide_the_member() -> None:
     wrong = replace(stopped(1), conf=conf(1, ETCD_INITIAL_ADVERTISE_PEER_URLS="https://10.9.9.9:2380"))
-    found = diagnose(inventory(), survey(deaf(0), wrong, emptied(2)))
+    found = diagnose(inventory(), survey(leaderless(0), wrong, emptied(2)))
     refused(found, Verdict.RESTARTABLE, "Correct ETCD_INITIAL_ADVERTISE_PEER_URLS")
 
 
@@ -392,7 +401,7 @@ def known_by_name(**more: str) -> HostFacts:
         (replace(stopped(0), machine=machine(0, ports=frozenset(), etcd_version="")), "not installed"),
         (replace(stopped(0), machine=machine(0, ports=frozenset(), data_free=0)), "0 bytes free"),
         (
-            replace(stopped(0), machine=machine(0, ports=frozenset(), data_foreign="/d/member")),
+            replace(stopped(0), machine=machine(0, ports=frozenset(), wrong_owner="/d/member")),
             "not owned, readable and writable by etcd",
         ),
         (replace(stopped(0), conf=conf(0, ETCD_LISTEN_PEER_URLS="https://10.9.9.9:2380")), "ETCD_LISTEN_PEER_URLS"),
@@ -409,8 +418,8 @@ def test_reasons_why_a_member_is_down(host: HostFacts, expected: str) -> None:
 
 def test_named_survivor_with_less_data_is_accepted_with_accept_loss() -> None:
     five = members(*FIVE)
-    stale = deaf(1, data(1, five, last=(2, 90), commit=90, consistent=90, revision=40))
-    hosts = survey(deaf(0, data(0, five)), stale, emptied(2), emptied(3), emptied(4))
+    stale = leaderless(1, data(1, five, last=(2, 90), commit=90, consistent=90, revision=40))
+    hosts = survey(leaderless(0, data(0, five)), stale, emptied(2), emptied(3), emptied(4))
     unaccepted = diagnose(inventory(5, survivor=1), hosts)
     refused(
         unaccepted, Verdict.UNPROVEN, f"lacks 10 revisions and 10 WAL entries that {name(0)} has", "accept_loss: true"

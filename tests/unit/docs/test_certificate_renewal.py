@@ -11,7 +11,7 @@ from cryptography import x509
 from lab import flannel
 from lab.spec import Spec, hosts_of
 from requorum.changes import MakeRequest
-from requorum.facts.certificates import RENEWAL, issued, names_in
+from requorum.facts.certificates import RENEWAL, has_issued, names_in
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
 
@@ -35,7 +35,7 @@ def test_the_ca_keeps_its_key_and_signs_its_requests_anew(tmp_path: Path) -> Non
     soon = datetime.now(timezone.utc) + timedelta(days=1824)
     for kind in ("server", "peer"):
         made = x509.load_pem_x509_certificate(place.read(f"{folder}/{kind}.crt").encode())
-        assert issued(after, made)
+        assert has_issued(after, made)
         assert names_in(made) == {one.partition(":")[2] for one in NAMES}
         assert min(made.not_valid_after_utc, after.not_valid_after_utc) > soon
 

@@ -28,16 +28,16 @@ from requorum.platforms.openshift.facts import Master
 from tests.unit.builders import (
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
     inventory,
+    leaderless,
     machine,
-    mark,
     members,
     name,
     peer,
+    recovery_marker,
     stopped,
     survey,
     unit,
@@ -111,8 +111,8 @@ def differences(directory: Path, surveyed: HostFacts, now: HostFacts) -> list[st
     return [problem.summary for problem in HostBaseline(run, name(0)).differences()]
 
 
-BEFORE = deaf(0)
-MARKED = replace(stopped(0), marker=marker_for(BEFORE, mark()))
+BEFORE = leaderless(0)
+MARKED = replace(stopped(0), marker=marker_for(BEFORE, recovery_marker()))
 RESTORED = replace(BEFORE, marker=MARKED.marker)
 
 
@@ -136,13 +136,13 @@ def test_an_emptied_pod_counts_as_restored_unless_still_fenced(
 ) -> None:
     """Regression: a run that ended before fencing left the manifest in place, and no abort could finish."""
     before = replace(emptied(0), unit=pod_unit())
-    surveyed = replace(before, unit=pod_unit(left), marker=marker_for(before, mark()))
+    surveyed = replace(before, unit=pod_unit(left), marker=marker_for(before, recovery_marker()))
     assert differences(tmp_path, surveyed, replace(surveyed, unit=pod_unit(at))) == expected
 
 
 def test_data_that_is_still_aside_is_a_difference(tmp_path: Path) -> None:
     """Regression: a failed join left data there, and the host counted as restored."""
-    left = replace(RESTORED, machine=machine(0, data_aside=frozenset({mark().recovery})))
+    left = replace(RESTORED, machine=machine(0, data_aside=frozenset({recovery_marker().recovery})))
     assert differences(tmp_path, MARKED, left) == ["Data that was moved aside is present. It should be absent."]
 
 
@@ -159,7 +159,7 @@ def test_data_that_is_still_aside_is_a_difference(tmp_path: Path) -> None:
 def test_an_original_fence_must_be_back_unless_the_member_is_running(
     tmp_path: Path, before: HostFacts, now: HostFacts, expected: list[str]
 ) -> None:
-    marker = marker_for(before, mark())
+    marker = marker_for(before, recovery_marker())
     assert differences(tmp_path, replace(before, marker=marker), replace(now, marker=marker)) == expected
 
 
@@ -192,12 +192,12 @@ def test_client_settings_are_compared_on_an_etcd_host(tmp_path: Path) -> None:
 
 
 def test_certificate_requests_and_the_wal_are_compared(tmp_path: Path) -> None:
-    kept = f"/var/lib/etcd/openshift-backup-requorum-{mark().recovery}/wal/0.wal.8"
+    kept = f"/var/lib/etcd/openshift-backup-requorum-{recovery_marker().recovery}/wal/0.wal.8"
     issuing = replace(RESTORED, issuing=CertificateRequests(there=True))
     assert differences(tmp_path, MARKED, issuing) == [
         "A directory of certificate requests is present. It should be absent."
     ]
-    for here in (machine(0, kept_log=kept), machine(0, ran_logs=(mark().recovery,))):
+    for here in (machine(0, saved_segment=kept), machine(0, ran_after_commit=(recovery_marker().recovery,))):
         [expected] = differences(tmp_path, MARKED, replace(RESTORED, machine=here))
         assert expected == "A WAL committed by the recovery is present. It should be absent."
 
@@ -206,7 +206,7 @@ def test_a_member_started_since_stays_enabled(tmp_path: Path) -> None:
     """It was stopped and disabled. A lost host came back, and the operator enabled and started both, as advised."""
     was = stopped(0, marker=None)
     before = replace(was, unit=replace(was.unit, file_state="disabled"))
-    marker = marker_for(before, mark(1))
+    marker = marker_for(before, recovery_marker(1))
     running = facts(0, marker=marker)
     assert marker.found is not None
     assert (marker.found.enabled, marker.found.runs, running.unit.file_state) == ("disabled", False, "enabled")
@@ -218,7 +218,7 @@ def test_a_member_started_since_stays_enabled(tmp_path: Path) -> None:
 
 def test_data_restored_since_is_not_a_difference(tmp_path: Path) -> None:
     """Regression: an emptied host got its disk back and became a member again, and no abort could finish."""
-    marker = marker_for(emptied(0), mark(1))
+    marker = marker_for(emptied(0), recovery_marker(1))
     back = facts(0, marker=marker)
     assert differences(tmp_path, back, back) == []
     gone = emptied(0, marker=marker)

@@ -9,7 +9,7 @@ import pytest
 from requorum.engine.describe import describe_host
 from requorum.facts.runtime import PARKED
 from requorum.facts.service import Unit
-from tests.unit.builders import data, facts, mark, members, node, peer, stopped, unit
+from tests.unit.builders import data, facts, members, node, peer, recovery_marker, stopped, unit
 from tests.unit.pods import container_unit, pod_unit
 
 
@@ -34,6 +34,6 @@ def test_runtime_is_described_with_its_evidence(unit: Unit, text: str) -> None:
 def test_force_is_reported_only_once_it_has_happened(removed: tuple[int, ...], label: str) -> None:
     """It is recorded beforehand, so a run that is killed in between has not forced anything."""
     left = tuple(member for member in members(0, 1, 2) if member.id not in map(node, removed))
-    marker = replace(mark(), members=tuple(f"{node(n):x} {peer(n)}" for n in (0, 1, 2)))
+    marker = replace(recovery_marker(), members=tuple(f"{node(n):x} {peer(n)}" for n in (0, 1, 2)))
     found = replace(stopped(0, data(0, left, removed=tuple(map(node, removed)))), forced_by=marker)
     assert [name for name, _ in describe_host(found) if name.endswith("forced")] == [label]

@@ -15,7 +15,7 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import read_entries
 from requorum.facts.host import HostFacts
-from requorum.remote import THIS_NODE, LocalDiskFullError
+from requorum.remote import CONTROL_NODE_LABEL, LocalDiskFullError
 from tests.unit.builders import conf, facts
 from tests.unit.etcd.wal_writer import FIRST, Writer, snap_file
 from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, segments, unpack
@@ -37,7 +37,7 @@ def test_the_expected_state_matches_the_recorded_keys(version: str, tmp_path: Pa
     host, sample = member(version, tmp_path), Sample(version)
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, read_image(sample.db("m0")))  # type: ignore[arg-type]
     assert data.error == ""
-    expected = compute_expected_state(LocalShell(), host, data, data.settled)  # type: ignore[arg-type]
+    expected = compute_expected_state(LocalShell(), host, data, data.last_committed)  # type: ignore[arg-type]
     revision, keys = max(sample.keys().items())
     assert expected.prediction.revision == revision
     assert {name: key.changed for name, key in expected.prediction.keys.items()} == keys
@@ -57,7 +57,7 @@ def test_a_truncated_download_is_reported(tmp_path: Path) -> None:
     host = member("3.4.23", tmp_path)
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, read_image(Sample("3.4.23").db("m0")))  # type: ignore[arg-type]
     with pytest.raises(DataError, match="cannot be decompressed"):
-        compute_expected_state(Truncating(), host, data, data.settled)  # type: ignore[arg-type]
+        compute_expected_state(Truncating(), host, data, data.last_committed)  # type: ignore[arg-type]
 
 
 class Full(LocalShell):
@@ -72,8 +72,8 @@ def test_a_full_disk_on_the_control_node_is_not_blamed_on_the_host(tmp_path: Pat
     host = member("3.4.23", tmp_path)
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, read_image(Sample("3.4.23").db("m0")))  # type: ignore[arg-type]
     with pytest.raises(LocalDiskFullError) as raised:
-        compute_expected_state(Full(), host, data, data.settled)  # type: ignore[arg-type]
-    assert raised.value.host == THIS_NODE
+        compute_expected_state(Full(), host, data, data.last_committed)  # type: ignore[arg-type]
+    assert raised.value.host == CONTROL_NODE_LABEL
     with pytest.raises(LocalDiskFullError):
         Surveyor({host.name: Full()}, "/backup").data(host)  # type: ignore[dict-item]
 
@@ -84,7 +84,7 @@ def test_a_wal_that_changed_since_it_was_read_is_reported(tmp_path: Path) -> Non
     assert data.log is not None
     before = replace(data, log=replace(data.log, commit=data.log.commit - 1))
     with pytest.raises(DataError, match="is etcd running"):
-        compute_expected_state(LocalShell(), host, before, data.settled)  # type: ignore[arg-type]
+        compute_expected_state(LocalShell(), host, before, data.last_committed)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -106,12 +106,12 @@ def test_the_raft_snapshot_gives_the_members_if_the_wal_lacks_the_bootstrap(vers
     (wal / f"{1:016x}-{4:016x}.wal").write_bytes(writer.content + bytes(4096))
     host = facts(0, conf=conf(0, ETCD_DATA_DIR=str(tmp_path)))
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, database)  # type: ignore[arg-type]
-    assert (data.error, data.begins_at_founders) == ("", False)
+    assert (data.error, data.has_bootstrap_entries) == ("", False)
     listed = {m["ID"] for m in json.loads((where / "said.json").read_text())["members"]}
     assert {m.id for m in data.members} == listed
     (snap / packed.name.removesuffix(".xz")).write_bytes(b"damaged")
     blind = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, database)  # type: ignore[arg-type]
-    assert (blind.raft, bool(blind.doubtful)) == (None, version != "3.5.16")
+    assert (blind.raft, bool(blind.membership_conflict)) == (None, version != "3.5.16")
 
 
 @pytest.mark.parametrize(

@@ -68,7 +68,7 @@ def cluster(survivor: Etcd, joiner: Etcd, mode: str = "recovery") -> Cluster:
 
 def lacks(joiner: Etcd, *, votes: bool = False, mode: str = "recovery") -> str:
     fixture = cluster(Etcd(0, votes=votes), joiner, mode)
-    problems = Learner(fixture, fixture.member(name(1))).lacks()
+    problems = Learner(fixture, fixture.member(name(1))).check_ready()
     assert {(problem.code, problem.host) for problem in problems} <= {("learner-not-ready", name(1))}
     return "".join(problem.summary for problem in problems)
 
@@ -101,9 +101,9 @@ def test_a_new_revision_is_used_after_a_compaction() -> None:
     learner = Learner(fixture, fixture.member(name(1)))
     survivor.compacted = joiner.compacted = 8
     with pytest.raises(UnexpectedOutputError):
-        learner.lacks()
+        learner.check_ready()
     survivor.revision = joiner.revision = 9
-    assert learner.lacks() == []
+    assert learner.check_ready() == []
 
 
 def test_nothing_is_checked_for_a_voter_or_in_a_plan() -> None:

@@ -13,7 +13,19 @@ from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.plugin import ordering, runner
 from requorum.plugin.step import Step
-from tests.unit.builders import data, emptied, healthy, inventory, mark, members, name, names, silent, stopped, survey
+from tests.unit.builders import (
+    data,
+    emptied,
+    healthy,
+    inventory,
+    members,
+    name,
+    names,
+    recovery_marker,
+    stopped,
+    survey,
+    unreachable,
+)
 
 
 @dataclass(frozen=True)
@@ -29,7 +41,7 @@ def test_a_learner_left_by_an_interrupted_run_joins_first(tmp_path: Path, monkey
     """The run was killed between adding and promoting host 2. Since then host 1, declared lost, is back without data."""
     listed = members(0, 2, learners=[2], unstarted=[2])
     run = Run("recovery", inventory(lost=[1]), tmp_path, "r3", "eve@desk", 1, ())
-    run.survey = survey(healthy(0, listed, marker=mark()), emptied(1), emptied(2, marker=mark()))
+    run.survey = survey(healthy(0, listed, marker=recovery_marker()), emptied(1), emptied(2, marker=recovery_marker()))
     run.diagnosis = diagnose(run.inventory, run.survey)
     assert run.current_diagnosis.joiners == names(1, 2)
 
@@ -53,7 +65,7 @@ def test_the_survivor_gets_its_marker_first(
 ) -> None:
     """Otherwise a kill in between, with its etcd down, would look like a lost marker, and no abort would start the others."""
     run = Run("recovery", inventory(lost=[2]), tmp_path, "r3", "eve@desk", 1, ())
-    run.survey = survey(emptied(0, marker=mark(1)), stopped(1, data(1)), silent(2))
+    run.survey = survey(emptied(0, marker=recovery_marker(1)), stopped(1, data(1)), unreachable(2))
     run.diagnosis = diagnose(run.inventory, run.survey)
     assert (run.current_diagnosis.survivor, run.hosts(Role.AFFECTED)) == (name(1), names(0, 1))
     write_marker = Step(20, "", Role.AFFECTED, frozenset(), True, False, True, survivor_first)

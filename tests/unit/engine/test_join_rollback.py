@@ -25,16 +25,16 @@ from tests.unit.builders import (
     facts,
     healthy,
     inventory,
-    mark,
     member,
     members,
     name,
     node,
     peer,
+    recovery_marker,
     survey,
 )
 
-AGAIN = replace(mark(), way_back="a1")
+AGAIN = replace(recovery_marker(), way_back="a1")
 TIMED_OUT = UnexpectedOutputError(name(0), expected="an answer", found="context deadline exceeded", advice="look")
 GONE = UnreachableError(name(1), expected="a connection", found="no route to host", advice="is it on?")
 
@@ -42,8 +42,8 @@ GONE = UnreachableError(name(1), expected="a connection", found="no route to hos
 def cluster(
     *,
     listed: tuple[Member, ...] = members(0, 1),
-    forced: Marker | None = mark(),  # noqa: B008 (a frozen value)
-    marked: Marker | None = mark(),  # noqa: B008
+    forced: Marker | None = recovery_marker(),  # noqa: B008 (a frozen value)
+    marked: Marker | None = recovery_marker(),  # noqa: B008
     voter: bool | Exception = False,
     disk: DataDir | None = None,
     log: DataDir | None = None,
@@ -148,7 +148,7 @@ def test_a_join_rollback_that_did_not_happen_is_cleared_from_the_marker(
     tmp_path: Path, listed: tuple[Member, ...], kept: str
 ) -> None:
     """If the voter is still in a healthy quorum, nothing was forced. If it was dropped, the marker must remember that."""
-    found = survey(healthy(0, listed, marker=replace(mark(), way_back=f"{node(1):x}")), facts(1), facts(2))
+    found = survey(healthy(0, listed, marker=replace(recovery_marker(), way_back=f"{node(1):x}")), facts(1), facts(2))
     run = Run("recovery", inventory(), tmp_path, "r3", "eve@desk", 1, ())
-    run.survey, run.diagnosis, run.recovery = found, diagnose(run.inventory, found), mark().recovery
+    run.survey, run.diagnosis, run.recovery = found, diagnose(run.inventory, found), recovery_marker().recovery
     assert run.marker.way_back == kept

@@ -16,10 +16,10 @@ from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import PATH, marker_test
 from requorum.platforms.registry import platforms_for
-from requorum.plugin.other_runs import refuse_beside_another
+from requorum.plugin.other_runs import refuse_if_locked
 from requorum.problems import Problem
 from requorum.remote.lock import FREE, HostLock
-from tests.unit.builders import deaf, emptied, inventory, mark, name, silent, survey
+from tests.unit.builders import emptied, inventory, leaderless, name, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell
 
 HELD = HostLock("aaa 7 9 2026-11-05T03:00:00Z r1 ada@desk", alive=True, busy=False)
@@ -28,15 +28,15 @@ OTHER = HostLock("bbb 8 9 2026-11-05T03:01:00Z r2 bob@desk", alive=True, busy=Fa
 
 def run_with(tmp_path: Path, *locks: HostLock) -> Run:
     run = Run("recovery", inventory(), tmp_path, "r3", "eve@desk", 1, ())
-    hosts: list[HostFacts] = [deaf(0), emptied(1)]
+    hosts: list[HostFacts] = [leaderless(0), emptied(1)]
     found = [replace(facts, lock=lock) for facts, lock in zip(hosts, locks, strict=True)]
-    run.survey = survey(*found, silent(2))
+    run.survey = survey(*found, unreachable(2))
     return run
 
 
 def test_held_lock_is_reported_with_its_owner(tmp_path: Path) -> None:
     with pytest.raises(LockedError) as refused:
-        refuse_beside_another(run_with(tmp_path, HELD, HELD), "")
+        refuse_if_locked(run_with(tmp_path, HELD, HELD), "")
     assert str(refused.value) == (
         f"Another run is in progress on {name(0)}, {name(1)}: run r1 by ada@desk, since 2026-11-05T03:00:00Z."
     )
@@ -45,22 +45,22 @@ def test_held_lock_is_reported_with_its_owner(tmp_path: Path) -> None:
 
 def test_every_holder_is_reported(tmp_path: Path) -> None:
     with pytest.raises(LockedError, match=r"run r1 by ada@desk, .*\n.* run r2 by bob@desk"):
-        refuse_beside_another(run_with(tmp_path, HELD, OTHER), "")
+        refuse_if_locked(run_with(tmp_path, HELD, OTHER), "")
 
 
 def test_break_lock_applies_to_the_named_run_only(tmp_path: Path) -> None:
-    refuse_beside_another(run_with(tmp_path, HELD, HELD), "r1")
+    refuse_if_locked(run_with(tmp_path, HELD, HELD), "r1")
     with pytest.raises(LockedError, match="run r2"):
-        refuse_beside_another(run_with(tmp_path, HELD, OTHER), "r1")
+        refuse_if_locked(run_with(tmp_path, HELD, OTHER), "r1")
 
 
 def test_break_lock_with_the_wrong_run_breaks_nothing(tmp_path: Path) -> None:
     """The message gives the real holder, and says that the named run holds no lock."""
     with pytest.raises(LockedError, match=r"run r1 by ada@desk.*\nRun r9, .* holds no lock") as refused:
-        refuse_beside_another(run_with(tmp_path, HELD, FREE), "r9")
+        refuse_if_locked(run_with(tmp_path, HELD, FREE), "r9")
     assert refused.value.advice.endswith("`--break-lock r1`.")
     with pytest.raises(LockedError) as other:
-        refuse_beside_another(run_with(tmp_path, HELD, OTHER), "r1")
+        refuse_if_locked(run_with(tmp_path, HELD, OTHER), "r1")
     assert "holds no lock" not in str(other.value)
 
 
@@ -79,8 +79,10 @@ def test_own_lock_is_not_another_runs(tmp_path: Path) -> None:
 def test_lock_cleared_by_a_reboot_is_reclaimed_only_while_the_marker_is_ours(tmp_path: Path) -> None:
     """That holds from when the marker is written until it is removed. Before any marker exists, nothing is reclaimed."""
     run, path = run_with(tmp_path, FREE, FREE), tmp_path / "recovery.json"
-    run.recovery = mark().recovery
-    ours, others = (replace(mark(), recovery=recovery).text() for recovery in (run.recovery, f"{run.recovery}-2"))
+    run.recovery = recovery_marker().recovery
+    ours, others = (
+        replace(recovery_marker(), recovery=recovery).text() for recovery in (run.recovery, f"{run.recovery}-2")
+    )
 
     def reclaims(host: int, text: str | None) -> bool:
         path.unlink(missing_ok=True)
@@ -109,19 +111,19 @@ def test_lock_cleared_by_a_reboot_is_reclaimed_only_while_the_marker_is_ours(tmp
 
 def test_abort_reclaims_a_lock_if_the_surveyed_marker_is_still_there(tmp_path: Path) -> None:
     run = run_with(tmp_path, FREE, FREE)
-    run.survey = survey(replace(deaf(0), marker=mark()), emptied(1), silent(2))
+    run.survey = survey(replace(leaderless(0), marker=recovery_marker()), emptied(1), unreachable(2))
     run.begin()
-    assert run.still_active_test(name(0)) == marker_test(mark().recovery)
+    assert run.still_active_test(name(0)) == marker_test(recovery_marker().recovery)
     assert run.still_active_test(name(1)) == "true"
 
 
 def test_lock_whose_holder_has_ended_is_free(tmp_path: Path) -> None:
-    refuse_beside_another(run_with(tmp_path, replace(HELD, alive=False), FREE), "")
+    refuse_if_locked(run_with(tmp_path, replace(HELD, alive=False), FREE), "")
 
 
 def test_unfinished_change_of_a_killed_run_is_reported(tmp_path: Path) -> None:
     with pytest.raises(LockedError, match=f"A change started by a killed run is still running on {name(1)}"):
-        refuse_beside_another(run_with(tmp_path, FREE, replace(HELD, alive=False, busy=True)), "r1")
+        refuse_if_locked(run_with(tmp_path, FREE, replace(HELD, alive=False, busy=True)), "r1")
 
 
 def test_verdict_is_journaled_with_its_problem_codes(tmp_path: Path) -> None:

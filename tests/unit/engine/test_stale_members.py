@@ -24,24 +24,25 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 from requorum.remote import ConnectionLostError, Remote, RemoteError, UnreachableError
 from tests.hanging_up import hanging_up
+from tests.unit import builders
 from tests.unit.builders import (
     client,
     conf,
     data,
-    deaf,
     emptied,
     facts,
     inventory,
-    mark,
+    leaderless,
     members,
     name,
     peer,
-    silent,
+    recovery_marker,
     stopped,
+    unreachable,
 )
 from tests.unit.local_shell import LocalShell
 
-RESTARTABLE = Diagnosis(Verdict.RESTARTABLE, (), ("etcd-0: systemctl start etcd",), path=False)
+RESTARTABLE = Diagnosis(Verdict.RESTARTABLE, (), ("etcd-0: systemctl start etcd",), may_continue=False)
 STILL_LOST = Diagnosis(Verdict.LOST, (), survivor=name(0))
 
 
@@ -72,7 +73,7 @@ def cluster(
     known = conf(0, ETCD_INITIAL_CLUSTER=f"m1=https://127.0.0.1:{peer_port}")
     survey: dict[str, HostFacts | UnreachableHost] = {
         name(0): facts(0, conf=known),
-        name(1): silent(1) if unreachable else deaf(1),
+        name(1): builders.unreachable(1) if unreachable else leaderless(1),
     }
     reached = [found for found in survey.values() if isinstance(found, HostFacts)]
     host = EtcdHost(name(1), "127.0.0.1", True, replace(Ssh(), port=ssh or closed()))
@@ -186,7 +187,7 @@ def test_data_that_returns_to_a_fenced_host(
 
 def test_members_dropped_by_an_interrupted_forced_start_are_probed_too() -> None:
     """Neither the settings nor the database list them any more, but they may form a quorum again."""
-    sign = replace(mark(), members=tuple(f"{0xA0 + n:x} {peer(n)}" for n in range(3)))
+    sign = replace(recovery_marker(), members=tuple(f"{0xA0 + n:x} {peer(n)}" for n in range(3)))
     alone = replace(stopped(0, data(0, members(0)), marker=sign), conf=conf(0, among=[0]))
     assert foreign_urls([alone]) == [peer(1), peer(2)]
 
@@ -205,14 +206,14 @@ def test_a_removed_member_is_probed_at_its_address_on_the_survivors_ports(addres
     whole, alone = inventory(2), facts(0, conf=conf(0, among=[0]))
     first, second = whole.etcd.hosts
     moved = replace(whole, etcd=replace(whole.etcd, hosts=(first, replace(second, address=address))))
-    assert likely_urls(alone, moved, {name(0): alone, name(1): silent(1)}) == dict.fromkeys(urls, name(1))
+    assert likely_urls(alone, moved, {name(0): alone, name(1): unreachable(1)}) == dict.fromkeys(urls, name(1))
 
 
 def test_a_removed_member_is_also_probed_at_its_former_peer_url() -> None:
     """The address in the inventory may be for SSH only."""
-    sign = replace(mark(), members=(f"a0 {peer(0)}", "a1 http://192.168.0.1:2380", "a2 "))
+    sign = replace(recovery_marker(), members=(f"a0 {peer(0)}", "a1 http://192.168.0.1:2380", "a2 "))
     alone = replace(facts(0, conf=conf(0, among=[0])), forced_by=sign)
-    assert likely_urls(alone, inventory(2), {name(0): alone, name(1): silent(1)}) == {
+    assert likely_urls(alone, inventory(2), {name(0): alone, name(1): unreachable(1)}) == {
         client(1): name(1),
         peer(1): name(1),
         "http://192.168.0.1:2379": "",

@@ -24,17 +24,17 @@ from requorum.remote.result import as_text
 from tests.unit.builders import (
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
     inventory,
+    leaderless,
     machine,
     name,
     peer,
     process,
-    silent,
     survey,
+    unreachable,
 )
 from tests.unit.local_shell import LocalShell
 from tests.unit.pods import pod_unit
@@ -54,7 +54,9 @@ class Scripted(Surveyor):
     on_disk: DataDir | None = None
     logged: float | None = None
 
-    def one_or_silent(self, name: str, known: HostFacts | UnreachableHost | None = None) -> HostFacts | UnreachableHost:
+    def one_or_unreachable(
+        self, name: str, known: HostFacts | UnreachableHost | None = None
+    ) -> HostFacts | UnreachableHost:
         return self.first[name]
 
     def again(self, facts: HostFacts, *names: str) -> HostFacts:
@@ -77,7 +79,7 @@ def test_time_of_leader_loss_outlives_the_container_that_logged_it(
     last: tuple[int, int], expected: float | None
 ) -> None:
     """The liveness probe may kill a pod while the operator reads the prompt. That must not invalidate the confirmation."""
-    first = survey(deaf(0))
+    first = survey(leaderless(0))
     before = Scripted(dict.fromkeys(first), "/backup", first=first, on_disk=data(0), logged=1764062000.0)  # type: ignore[arg-type]
     before.all()
     [found] = replace(before, on_disk=data(0, last=last), logged=None).all().values()
@@ -101,7 +103,7 @@ def test_unhealthy_running_member_is_not_ahead_because_it_was_read_later(
 def test_malformed_initial_cluster_is_reported_if_a_host_is_unreachable(suffix: str) -> None:
     """etcd ignores the setting once it has data, but the survey needs it to probe the unreachable member."""
     wrong = facts(0, conf=conf(0, ETCD_INITIAL_CLUSTER=f"m0={peer(0)},m1={peer(1)}{suffix}"))
-    first = survey(replace(wrong, machine=machine(0, has_wal=False)), silent(1))
+    first = survey(replace(wrong, machine=machine(0, has_wal=False)), unreachable(1))
     surveyor = Scripted(dict.fromkeys(first), "/backup", first=first)  # type: ignore[arg-type]
     with pytest.raises(UnexpectedOutputError, match=f"{peer(1)}{suffix}") as raised:
         surveyor.all()
@@ -223,11 +225,11 @@ def test_failed_transfer_is_unread_and_bad_content_is_damaged(kind: type[RemoteE
     assert "Input/output error" in found.error
 
 
-@pytest.mark.parametrize(("other", "fetches"), [(healthy(0), 0), (deaf(0), 1)], ids=["quorum", "none"])
+@pytest.mark.parametrize(("other", "fetches"), [(healthy(0), 0), (leaderless(0), 1)], ids=["quorum", "none"])
 def test_old_copy_is_fetched_only_without_quorum(other: HostFacts, fetches: int) -> None:
     """With quorum its content is irrelevant, and its WAL may be large."""
     remote = Slow(ConnectionLostError(name(1), expected="the WAL", found="a lost connection", advice=""))
-    copy = machine(1, has_wal=False, near_by=("/var/lib/etcd/member.bak",))
+    copy = machine(1, has_wal=False, nearby_data=("/var/lib/etcd/member.bak",))
     first = survey(other, replace(emptied(1), machine=copy))
     Scripted({name(0): TimingOut(), name(1): remote}, "/backup", first=first, on_disk=data(0)).all()  # type: ignore[dict-item]
     assert remote.fetches == fetches

@@ -141,8 +141,8 @@ def test_nearby_data_is_read_if_the_data_directory_is_empty(tmp_path: Path, fold
     said["machine"]["stdout"] = f"{said['machine']['stdout']}near_by={kept}//{tmp_path}/gone//\n"
     hosts = {name(0): Counted(said=said, data=tmp_path), name(1): deaf(tmp_path / "own", SAMPLE.segments("m1"))}
     facts = surveyed(hosts)[name(0)]
-    assert facts.machine.near_by == (str(kept), f"{tmp_path}/gone")
-    copy, gone = facts.near
+    assert facts.machine.nearby_data == (str(kept), f"{tmp_path}/gone")
+    copy, gone = facts.nearby_data
     assert (copy.data.error, copy.data.last, copy.shared) == ("", (2, 185), {name(1)})
     assert gone.data.error
     assert not gone.shared

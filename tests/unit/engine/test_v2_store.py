@@ -15,12 +15,14 @@ from requorum.engine.v2_store import V2Store
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.v2_keys import V2Keys
 from requorum.inventory import Backup
-from tests.unit.builders import conf, deaf, emptied, healthy, inventory, mark, members, name, survey
+from tests.unit.builders import conf, emptied, healthy, inventory, leaderless, members, name, recovery_marker, survey
 from tests.unit.local_shell import LocalShell
 
 SERVES = conf(0, ETCD_ENABLE_V2="true")
-FORCED = replace(healthy(0, members(0), marker=mark()), forced_by=mark(), conf=SERVES, processes=())
-LOST = replace(deaf(0), conf=SERVES, processes=())
+FORCED = replace(
+    healthy(0, members(0), marker=recovery_marker()), forced_by=recovery_marker(), conf=SERVES, processes=()
+)
+LOST = replace(leaderless(0), conf=SERVES, processes=())
 
 
 def keys(**values: str) -> str:
@@ -55,7 +57,7 @@ def store(directory: Path, *, resumed: bool) -> V2Store:
         (),
     )
     run.survey = survey(FORCED if resumed else LOST, emptied(1), emptied(2))
-    run.recovery, run.diagnosis = mark().recovery, diagnose(run.inventory, run.survey)
+    run.recovery, run.diagnosis = recovery_marker().recovery, diagnose(run.inventory, run.survey)
     run.remotes = {name(0): LocalShell()}  # type: ignore[dict-item]
     return V2Store(run)
 
@@ -63,7 +65,7 @@ def store(directory: Path, *, resumed: bool) -> V2Store:
 def test_a_resumed_run_compares_with_the_latest_backup(tmp_path: Path, now: dict[str, str]) -> None:
     """Of two backups, the one with the later WAL position was made just before the forced start."""
     for copy, value in (("2.99-", "old"), ("2.100-", "new")):
-        directory = tmp_path / f"etcd-v2-{copy}{mark().recovery}"
+        directory = tmp_path / f"etcd-v2-{copy}{recovery_marker().recovery}"
         directory.mkdir()
         (directory / "copy.keys").write_text(keys(net="10.1.0.0/16", app=value))
     v2 = store(tmp_path, resumed=True)

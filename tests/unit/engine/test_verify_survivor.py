@@ -22,22 +22,22 @@ from requorum.facts.marker import Marker
 from requorum.operations.backup import BackupPaths
 from tests.unit.builders import (
     data,
-    deaf,
     emptied,
     facts,
     healthy,
     inventory,
-    mark,
+    leaderless,
     members,
     name,
     node,
+    recovery_marker,
     stopped,
     survey,
 )
 from tests.unit.local_shell import LocalShell
 
-RECOVERY = mark().recovery
-FORCED = replace(healthy(0, members(0), marker=mark()), forced_by=mark())
+RECOVERY = recovery_marker().recovery
+FORCED = replace(healthy(0, members(0), marker=recovery_marker()), forced_by=recovery_marker())
 
 
 def unverified(directory: Path, *hosts: HostFacts | UnreachableHost) -> tuple[str, ...]:
@@ -47,8 +47,8 @@ def unverified(directory: Path, *hosts: HostFacts | UnreachableHost) -> tuple[st
     return run.hosts(Role.UNVERIFIED_SURVIVOR)
 
 
-LOST = (deaf(0), emptied(1), emptied(2))
-OTHERS = (emptied(1, marker=mark()), emptied(2, marker=mark()))
+LOST = (leaderless(0), emptied(1), emptied(2))
+OTHERS = (emptied(1, marker=recovery_marker()), emptied(2, marker=recovery_marker()))
 
 
 def test_a_run_that_forces_verifies_the_survivor(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_a_resumed_run_verifies_the_survivor_before_any_join(tmp_path: Path) -> 
 def test_a_stopped_survivor_still_needs_verification(tmp_path: Path) -> None:
     """The run was killed while restarting it without the flag, or its host was reset after the forced start."""
     alone = data(0, members(0), removed=(node(1), node(2)))
-    stopped_ = replace(stopped(0, alone, marker=mark()), forced_by=mark())
+    stopped_ = replace(stopped(0, alone, marker=recovery_marker()), forced_by=recovery_marker())
     assert unverified(tmp_path, stopped_, *OTHERS) == (name(0),)
     assert replace(stopped_, data=data(0, error="a checksum")).needs_verification, "not known"
     assert replace(stopped_, data=None).needs_verification, "not known"
@@ -79,9 +79,13 @@ def test_a_stopped_survivor_still_needs_verification(tmp_path: Path) -> None:
 
 
 def test_no_verification_is_needed_otherwise(tmp_path: Path) -> None:
-    joined = [replace(FORCED, api=healthy(0, members(0, 1)).api), healthy(1, members(0, 1), marker=mark()), OTHERS[1]]
+    joined = [
+        replace(FORCED, api=healthy(0, members(0, 1)).api),
+        healthy(1, members(0, 1), marker=recovery_marker()),
+        OTHERS[1],
+    ]
     assert unverified(tmp_path, *joined) == ()
-    another: Marker = replace(mark(), recovery="20260101-0000")
+    another: Marker = replace(recovery_marker(), recovery="20260101-0000")
     assert unverified(tmp_path, replace(FORCED, forced_by=another), *OTHERS) == (), "forced by an earlier recovery"
     assert unverified(tmp_path, replace(FORCED, marker=None), emptied(1), emptied(2)) == (), "it has ended"
     assert unverified(tmp_path, healthy(0), healthy(1), stopped(2)) == ()
@@ -89,7 +93,7 @@ def test_no_verification_is_needed_otherwise(tmp_path: Path) -> None:
 
 def cluster(directory: Path, *, verdict: Verdict = Verdict.UNFINISHED) -> Cluster:
     """Return a cluster whose backups are in `directory`."""
-    survivor = SimpleNamespace(name=name(0), surveyed=deaf(0) if verdict is Verdict.LOST else FORCED)
+    survivor = SimpleNamespace(name=name(0), surveyed=leaderless(0) if verdict is Verdict.LOST else FORCED)
     run = SimpleNamespace(remotes={name(0): LocalShell()})
     paths = BackupPaths(PurePosixPath(directory), RECOVERY, None)
     found = SimpleNamespace(survivor=survivor, run=run, backup=paths, diagnosis=SimpleNamespace(verdict=verdict))
@@ -149,7 +153,7 @@ def compared(
             raise UnexpectedOutputError(name(0), expected="keys", found=answer, advice="look")
         return answer
 
-    survivor = SimpleNamespace(name=name(0), surveyed=deaf(0), keys_at=keys_at, is_healthy=lambda: healthy)
+    survivor = SimpleNamespace(name=name(0), surveyed=leaderless(0), keys_at=keys_at, is_healthy=lambda: healthy)
     found = cluster(tmp_path, verdict=Verdict.LOST)
     monkeypatch.setattr(found, "survivor", survivor)
     monkeypatch.setitem(found.run.remotes, name(0), SimpleNamespace(fetch=fetch))  # type: ignore[arg-type]
@@ -208,4 +212,4 @@ def test_a_transient_error_does_not_skip_the_comparison() -> None:
 
 def test_only_a_forced_survivor_needs_verification(tmp_path: Path) -> None:
     assert FORCED.needs_verification
-    assert not facts(0, marker=mark()).needs_verification
+    assert not facts(0, marker=recovery_marker()).needs_verification

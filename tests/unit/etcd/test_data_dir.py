@@ -33,7 +33,7 @@ def test_members_are_as_etcd_lists_them(version: str, member: str) -> None:
     sample = Sample(version)
     data = inspect_data(sample.segments(member), read_image(sample.db(member)))
     assert data.error == ""
-    assert data.unseen == 0
+    assert data.unread_entries == 0
     found = {m.id: (list(m.peer_urls), m.is_learner) for m in data.members}
     assert found == {m["ID"]: (m["peerURLs"], m.get("isLearner", False)) for m in sample.said["list"]["members"]}
     status = sample.said["members"][member]["status"]
@@ -110,10 +110,10 @@ def test_raft_learners_override_the_database() -> None:
 
 
 def test_unread_entries_are_counted() -> None:
-    assert DataDir(replace(LOG, first_index=11), DB, "").unseen == 0
-    assert DataDir(replace(LOG, first_index=15), DB, "").unseen == 4
-    assert DataDir(replace(LOG, first_index=15, snapshot_index=14), DB, "").unseen == 0
-    assert DataDir(None, DB, "").unseen == 0
+    assert DataDir(replace(LOG, first_index=11), DB, "").unread_entries == 0
+    assert DataDir(replace(LOG, first_index=15), DB, "").unread_entries == 4
+    assert DataDir(replace(LOG, first_index=15, snapshot_index=14), DB, "").unread_entries == 0
+    assert DataDir(None, DB, "").unread_entries == 0
 
 
 def test_empty_data_directory() -> None:
@@ -186,16 +186,16 @@ RAFT = ConfState(10, frozenset({1, 2}), frozenset())
 
 def test_contradictory_member_list_is_doubtful_without_other_evidence() -> None:
     twice, both = replace(DB, members=(ONE, TWO, PHANTOM)), replace(DB, removed=(2,))
-    assert DataDir(BEHIND, twice, "").doubtful == "lists several members at http://two:2380"
-    assert DataDir(BEHIND, both, "").doubtful == "lists 2 as a member and also as removed"
-    assert DataDir(BEHIND, DB, "").doubtful == ""
+    assert DataDir(BEHIND, twice, "").membership_conflict == "lists several members at http://two:2380"
+    assert DataDir(BEHIND, both, "").membership_conflict == "lists 2 as a member and also as removed"
+    assert DataDir(BEHIND, DB, "").membership_conflict == ""
     for db in (twice, both):
         with_snapshot = DataDir(BEHIND, db, "", raft=RAFT)
-        assert (with_snapshot.doubtful, [m.id for m in with_snapshot.members]) == ("", [1, 2])
+        assert (with_snapshot.membership_conflict, [m.id for m in with_snapshot.members]) == ("", [1, 2])
         founders = replace(LOG, conf_changes=tuple(ConfChange(n, "add", n, "", (f"http://{n}",)) for n in (1, 2)))
-        assert DataDir(founders, db, "").doubtful == ""
+        assert DataDir(founders, db, "").membership_conflict == ""
         # The entries between the Raft snapshot and the given segments were not read.
-        assert DataDir(replace(BEHIND, first_index=12), db, "", raft=RAFT).doubtful != ""
+        assert DataDir(replace(BEHIND, first_index=12), db, "", raft=RAFT).membership_conflict != ""
 
 
 def test_changes_are_missing_if_the_database_differs_from_the_raft_snapshot() -> None:
@@ -212,7 +212,7 @@ def test_changes_are_missing_if_the_database_differs_from_the_raft_snapshot() ->
 
 def test_member_list_is_old_after_a_snapshot_from_a_leader() -> None:
     sent = replace(LOG, first_index=None, snapshot_index=25)
-    assert DataDir(sent, DB, "").list_is_old
-    assert not DataDir(sent, DB, "", raft=replace(RAFT, index=25)).list_is_old
-    assert not DataDir(BEHIND, DB, "").list_is_old
-    assert DataDir(replace(BEHIND, first_index=15), DB, "").list_is_old
+    assert DataDir(sent, DB, "").has_outdated_members
+    assert not DataDir(sent, DB, "", raft=replace(RAFT, index=25)).has_outdated_members
+    assert not DataDir(BEHIND, DB, "").has_outdated_members
+    assert DataDir(replace(BEHIND, first_index=15), DB, "").has_outdated_members

@@ -78,13 +78,13 @@ def test_initial_cluster_of_a_lone_member_with_two_peer_urls() -> None:
     text = "ETCD_NAME=m1\nETCD_INITIAL_ADVERTISE_PEER_URLS=" + ",".join(urls) + "\nETCD_INITIAL_CLUSTER="
     for order in (urls, urls[::-1]):
         conf = parse(text + ",".join(f"m1={url}" for url in order))
-        assert set(conf.initial_cluster) == conf.itself
+        assert set(conf.initial_cluster) == conf.single_member_cluster
     for list_ in (
         "m1=https://192.0.2.1:2380",
         "m1=https://192.0.2.1:2380,m1=https://192.0.2.1:2381,m2=https://192.0.2.2:2380",
     ):
         conf = parse(text + list_)
-        assert set(conf.initial_cluster) != conf.itself
+        assert set(conf.initial_cluster) != conf.single_member_cluster
 
 
 @pytest.mark.parametrize(

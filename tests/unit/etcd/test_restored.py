@@ -40,7 +40,7 @@ def test_members_are_as_etcd_lists_them(version: str, how: str) -> None:
     assert data.error == ""
     found = {m.id: (list(m.peer_urls), m.is_learner) for m in data.members}
     assert found == {m["ID"]: (m["peerURLs"], False) for m in said(version, how)}
-    assert data.members_to_be == data.members
+    assert data.eventual_members == data.members
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -52,7 +52,7 @@ def test_before_its_first_start_it_has_the_initial_members(version: str) -> None
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("how", ["restored", *RAN])
 def test_restored_database_is_recognized_by_its_revision_until_it_has_run(version: str, how: str) -> None:
-    assert read(version, how).only_restored is (how == "restored")
+    assert read(version, how).is_freshly_restored is (how == "restored")
 
 
 @pytest.mark.parametrize("version", VERSIONS)

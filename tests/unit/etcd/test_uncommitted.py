@@ -10,7 +10,7 @@ import pytest
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import inspect_data
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import PACKED, Prediction, predict, read_answer, unpacked
+from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_keys, predict, unpacked
 from requorum.etcd.storage.mvcc import Key
 from requorum.etcd.storage.uncommitted import SHOWN, read_tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
@@ -59,9 +59,9 @@ def test_recorded_leader_has_one_uncommitted_write(version: str) -> None:
     leader = sample.said["leader"]
     data = inspect_data(sample.segments(leader), read_image(sample.db(leader)))
     assert data.tail is not None
-    if data.settled < (data.log.last_index if data.log else 0):
+    if data.last_committed < (data.log.last_index if data.log else 0):
         assert (data.tail.kinds, data.tail.keys) == ((("put", 1),), ("/hanging",))
-    assert data.end_of_tail == (data.log.last_index if data.log else 0)
+    assert data.last_keepable_index == (data.log.last_index if data.log else 0)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -154,8 +154,8 @@ def test_prediction_is_identified_by_its_checksum() -> None:
 def test_etcdctl_output_is_parsed() -> None:
     kv = {"key": "YQ==", "create_revision": 2, "mod_revision": 3, "version": 1, "lease": 7}
     text = json.dumps({"header": {"revision": 9}, "kvs": [kv], "count": 1})
-    assert read_answer(text) == (9, {b"a": Key(2, 3, 1, 7)})
-    assert read_answer('{"header": {"revision": 1}}') == (1, {})
+    assert parse_keys(text) == (9, {b"a": Key(2, 3, 1, 7)})
+    assert parse_keys('{"header": {"revision": 1}}') == (1, {})
     packed = subprocess.run(["bash", "-c", PACKED], input=text, capture_output=True, text=True, check=True).stdout
     assert unpacked(packed) == text
     for cut in (packed[:-8], "plain"):  # output over the size limit is truncated
@@ -163,4 +163,4 @@ def test_etcdctl_output_is_parsed() -> None:
             unpacked(cut)
     for wrong in ("", "[]", "{}", '{"header": {"revision": 1}, "kvs": [{}]}', '{"header": {"revision": 1}, "kvs": 3}'):
         with pytest.raises(ValueError, match="expected keys in JSON"):
-            read_answer(wrong)
+            parse_keys(wrong)

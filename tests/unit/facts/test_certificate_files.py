@@ -52,8 +52,8 @@ def test_files_about_to_be_issued_are_not_reported() -> None:
 
 def test_client_name_missing_from_the_certificate() -> None:
     member_files = files(certificate("leaf", "ca", ["10.0.0.10", name(0)]))
-    assert member_files.unnamed([name(0), "api.example.com"]) == ("api.example.com",)
-    assert files(None).unnamed(["api.example.com"]) == ()
+    assert member_files.uncovered_names([name(0), "api.example.com"]) == ("api.example.com",)
+    assert files(None).uncovered_names(["api.example.com"]) == ()
 
 
 def test_pending_requests_are_parsed() -> None:
@@ -174,6 +174,6 @@ def test_one_valid_path_to_a_trusted_ca_is_enough(signer: str, intermediate: byt
 def test_replaced_and_expired_ca_is_not_reported() -> None:
     """openshift-ansible leaves it in the bundle for good, so it must not fail the daily checks."""
     leaf, soon = certificate("leaf", "ca", ["10.0.0.10"]), NOW + timedelta(days=30)
-    assert files(leaf, EXPIRED_CA + CA).ending(NOW, soon) == []
-    (ending,) = {one.summary.partition(" ")[0] for one in files(leaf, certificate("ca", days=9)).ending(NOW, soon)}
+    assert files(leaf, EXPIRED_CA + CA).expiring(NOW, soon) == []
+    (ending,) = {one.summary.partition(" ")[0] for one in files(leaf, certificate("ca", days=9)).expiring(NOW, soon)}
     assert ending == "/etc/etcd/ca.crt"

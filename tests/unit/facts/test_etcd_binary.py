@@ -11,7 +11,7 @@ import pytest
 from requorum.changes import sandbox
 from requorum.facts import machine
 from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import ASIDE, ETCD, FIND, MANIFEST, NO_TOOLS, OF_IMAGE, PARKED, SYSTEMD_PATH, TOOL, TOOLS
+from requorum.facts.runtime import ASIDE, ETCD, FIND, MANIFEST, NO_TOOLS, PARKED, SYSTEMD_PATH, TOOL, TOOLS, TOOLS_IMAGE
 
 CONTAINER = "/etc/systemd/system/etcd_container.service"
 UNIT = "/usr/bin/etcd"
@@ -140,7 +140,7 @@ def test_image_runtime_uses_the_binary_of_the_image(host: Host, kind: str, from_
 
 def extracted(host: Host, image: str = "IMAGE") -> None:
     host.program(f"{TOOLS}/etcd", "3.4.23")
-    host.put(OF_IMAGE, f"{image}\n")
+    host.put(TOOLS_IMAGE, f"{image}\n")
 
 
 def of_image(host: Host, kind: str) -> None:
@@ -204,7 +204,7 @@ def test_host_binary_counts_only_after_extraction_has_failed(host: Host, kind: s
     host.put(NO_TOOLS, "7")
     assert host.versions == {"etcd": "3.5.16", "etcd_from": "host", "etcdctl": ""}
     read = machine.parse_versions(host.run(machine.VERSIONS_COMMAND).stdout, known())
-    assert (read.etcd_version, read.etcd_of_host, known().etcd_of_host) == ("3.5.16", True, False)
+    assert (read.etcd_version, read.uses_host_binary, known().uses_host_binary) == ("3.5.16", True, False)
 
 
 @pytest.mark.parametrize("at", [MANIFEST, PARKED])

@@ -38,7 +38,7 @@ def test_proxy_is_not_a_member() -> None:
 
 def test_starting_or_exiting_process_is_listed_without_arguments() -> None:
     [ending] = process.parse("7 100  \n")
-    assert (ending.pid, ending.told, ending.forced) == (7, False, False)
+    assert (ending.pid, ending.has_arguments, ending.forced) == (7, False, False)
 
 
 @pytest.mark.parametrize(
@@ -159,7 +159,7 @@ def test_temporary_wal_file_is_not_an_ownership_problem(tmp_path: Path) -> None:
     unit = f"User={getpass.getuser()}; echo LoadState=loaded"
     for left, foreign in (("requorum.tmp", False), ("0.wal", True)):
         (tmp_path / "data/member/wal" / left).touch(mode=0o000)
-        assert bool(surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/data\n", unit=unit).data_foreign) == foreign
+        assert bool(surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/data\n", unit=unit).wrong_owner) == foreign
 
 
 @pytest.mark.parametrize(
@@ -173,13 +173,13 @@ def test_system_directory_as_data_directory_is_detected(
     """Its size is not measured, which could take minutes."""
     (tmp_path / "link").symlink_to(directory)
     found = surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path / 'link' if linked else directory}\n")
-    assert needed in found.data_needed
-    assert (found.data_there, found.data_used, found.wal_needed) == (True, 0, ())
+    assert needed in found.system_dirs_in_data
+    assert (found.data_exists, found.data_used, found.system_dirs_in_wal) == (True, 0, ())
 
 
 @pytest.mark.parametrize("data", ["/var/lib/etcd", "/var/lib/etcd-2/", "/srv/etcd", "{}/data", "", "/usr/local/etcd"])
 def test_dedicated_data_directory_is_accepted(tmp_path: Path, data: str) -> None:
-    assert surveyed(tmp_path, f"ETCD_DATA_DIR={data.format(tmp_path)}\n").data_needed == ()
+    assert surveyed(tmp_path, f"ETCD_DATA_DIR={data.format(tmp_path)}\n").system_dirs_in_data == ()
 
 
 def test_separate_wal_directory_is_inspected(tmp_path: Path) -> None:
@@ -188,10 +188,12 @@ def test_separate_wal_directory_is_inspected(tmp_path: Path) -> None:
     (tmp_path / "b/www").touch()
     text = f"ETCD_DATA_DIR={tmp_path}/a/data\nETCD_WAL_DIR={tmp_path}"
     above, own, inside = (surveyed(tmp_path, f"{text}/{at}\n") for at in ("a", "b/", "a/data/wal"))
-    assert (above.wal_needed, above.data_needed) == ((f"{tmp_path}/a/data",), ())
-    assert (own.wal_needed, own.wal_entries) == ((), ("www",))
-    assert (inside.wal_needed, inside.wal_entries) == ((), ())
-    assert surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/c\nETCD_WAL_DIR=/var/log\n").wal_needed == ("/var/log",)
+    assert (above.system_dirs_in_wal, above.system_dirs_in_data) == ((f"{tmp_path}/a/data",), ())
+    assert (own.system_dirs_in_wal, own.wal_entries) == ((), ("www",))
+    assert (inside.system_dirs_in_wal, inside.wal_entries) == ((), ())
+    assert surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/c\nETCD_WAL_DIR=/var/log\n").system_dirs_in_wal == (
+        "/var/log",
+    )
 
 
 @pytest.mark.parametrize(("load", "foreign"), [("loaded", True), ("masked", False), ("not-found", False)])
@@ -199,7 +201,7 @@ def test_masked_unit_implies_no_data_owner(tmp_path: Path, load: str, foreign: b
     """Assuming root would advise taking the data away from etcd's user."""
     (tmp_path / "data").mkdir()
     found = surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/data\n", unit=f"User=nobody; echo LoadState={load}")
-    assert bool(found.data_foreign) == foreign
+    assert bool(found.wrong_owner) == foreign
 
 
 def test_etcd_data_near_an_empty_data_directory_is_found(tmp_path: Path) -> None:
@@ -216,7 +218,7 @@ def test_etcd_data_near_an_empty_data_directory_is_found(tmp_path: Path) -> None
         (tmp_path / folder / "snap").mkdir(parents=True)
         (tmp_path / folder / "snap/db").write_text("x", encoding="utf-8")
     text, backup = f"ETCD_DATA_DIR={tmp_path}/data/\n", str(tmp_path / "backup")
-    found = [one for one in surveyed(tmp_path, text, backup=backup).near_by if one.startswith(str(tmp_path))]
+    found = [one for one in surveyed(tmp_path, text, backup=backup).nearby_data if one.startswith(str(tmp_path))]
     assert sorted(found) == sorted(f"{tmp_path}/{one}" for one in names[:3])
     (tmp_path / "data/member/wal").mkdir()
     for segment, seen in (
@@ -224,10 +226,10 @@ def test_etcd_data_near_an_empty_data_directory_is_found(tmp_path: Path) -> None
         ("1.wal", []),
     ):  # one segment after an empty start; two once it was written to
         (tmp_path / "data/member/wal" / segment).write_text("x", encoding="utf-8")
-        near = surveyed(tmp_path, text, backup=backup).near_by
+        near = surveyed(tmp_path, text, backup=backup).nearby_data
         assert [one for one in near if one.startswith(str(tmp_path))] == seen
     moved = surveyed(tmp_path, f"{text}ETCD_WAL_DIR={tmp_path}/fast\n", backup=backup)
-    assert moved.near_by[0] == f"{tmp_path}/data/member/wal"
+    assert moved.nearby_data[0] == f"{tmp_path}/data/member/wal"
 
 
 @pytest.mark.parametrize("code", [0, 1, 124])
@@ -242,8 +244,8 @@ def test_timed_out_search_is_reported_with_partial_results(
     (tmp_path / "timeout").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     found = surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/data\n")
-    assert f"{tmp_path}/data/member.bak" in found.near_by
-    assert found.near_cut == (code == 124)
+    assert f"{tmp_path}/data/member.bak" in found.nearby_data
+    assert found.nearby_search_timed_out == (code == 124)
 
 
 @pytest.mark.parametrize("linked", [False, True])
@@ -258,7 +260,7 @@ def test_separate_wal_is_not_nearby_data(tmp_path: Path, linked: bool) -> None:
     else:
         text += f"ETCD_WAL_DIR={tmp_path}/fast/wal/\n"
     found = surveyed(tmp_path, text)
-    assert (found.data_has_wal, [one for one in found.near_by if one.startswith(str(tmp_path))]) == (True, [])
+    assert (found.data_has_wal, [one for one in found.nearby_data if one.startswith(str(tmp_path))]) == (True, [])
 
 
 @pytest.mark.parametrize(
@@ -277,7 +279,7 @@ def test_dangling_link_is_detected(tmp_path: Path, link: str, to: str, led: bool
         (tmp_path / link).rename(tmp_path / "before")
     (tmp_path / link).symlink_to(tmp_path / to)
     found = surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/data\n")
-    assert found.led_away == (f"{tmp_path / link} -> {tmp_path / to}" if led else "")
+    assert found.dangling_link == (f"{tmp_path / link} -> {tmp_path / to}" if led else "")
     assert bool(found.data_hidden) == led
     assert not found.out_of_reach
     assert (f"{tmp_path / link}" in found.unwritable) == (link == "data"), "a link inside it is moved aside first"
@@ -291,9 +293,9 @@ def test_owner_of_a_link_does_not_matter(tmp_path: Path) -> None:
     (tmp_path / "data/member/wal").symlink_to(tmp_path / "log")
     os.chown(tmp_path / "data/member/wal", 65534, -1, follow_symlinks=False)
     text, unit = f"ETCD_DATA_DIR={tmp_path}/data\n", f"User={getpass.getuser()}; echo LoadState=loaded"
-    assert surveyed(tmp_path, text, unit=unit).data_foreign == ""
+    assert surveyed(tmp_path, text, unit=unit).wrong_owner == ""
     (tmp_path / "log/0.wal").touch(mode=0o000)
-    assert surveyed(tmp_path, text, unit=unit).data_foreign == f"{tmp_path}/data/member/wal/0.wal"
+    assert surveyed(tmp_path, text, unit=unit).wrong_owner == f"{tmp_path}/data/member/wal/0.wal"
 
 
 @pytest.mark.parametrize("linked", [False, True])

@@ -171,7 +171,7 @@ def test_machine() -> None:
         0, "etcd-0.example.com", "3.4.23", "3.4.23",
     )  # fmt: skip
     assert {2379, 2380} <= found.ports
-    assert (found.data_there, found.data_has_wal, found.data_entries) == (True, True, ("member",))
+    assert (found.data_exists, found.data_has_wal, found.data_entries) == (True, True, ("member",))
     assert min(found.data_free, found.data_used, found.backup_free) > 0
 
 
@@ -213,7 +213,7 @@ def test_member_of_another_release_without_quorum(version: str) -> None:
 def test_emptied_machine_has_a_directory_and_no_wal() -> None:
     """etcd creates `member` before it notices that it was already bootstrapped."""
     found = machine.parse(printed("emptied", "machine"))
-    assert (found.data_there, found.data_has_wal) == (True, False)
+    assert (found.data_exists, found.data_has_wal) == (True, False)
 
 
 @pytest.mark.parametrize("gone", ["uid", "boot", "ports", "clock", "data_free", "backup_free"])
@@ -298,7 +298,9 @@ def test_response_with_a_banner_is_an_error() -> None:
 
 
 def test_the_last_line_of_the_error_is_kept() -> None:
-    assert members.parse_api("status=null\n", "a warning\nthe member has no leader\n").error == "the member has no leader"
+    assert (
+        members.parse_api("status=null\n", "a warning\nthe member has no leader\n").error == "the member has no leader"
+    )
 
 
 CONF = env_file.parse(printed("healthy", "conf"))
@@ -310,7 +312,7 @@ def test_good_certificates_have_no_problem() -> None:
     assert {f.setting for f in FOUND.files} >= {"cert-file", "peer-key-file", "peer-trusted-ca-file"}
     assert all(f.readable for f in FOUND.files)
     assert FOUND.problems(CONF, NOW) == []
-    assert FOUND.ending(NOW, NOW) == []
+    assert FOUND.expiring(NOW, NOW) == []
 
 
 def test_no_private_key_leaves_its_host() -> None:

@@ -9,10 +9,10 @@ import pytest
 
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.etcd.config.env_file import PATH
-from requorum.facts.api import API_COMMAND, DEAF
+from requorum.facts.api import API_COMMAND, NOT_ACCEPTING
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.shell import CTL
-from tests.unit.builders import THREE, answers, conf, facts, inventory, members, name, survey
+from tests.unit.builders import THREE, conf, facts, healthy_api, inventory, members, name, survey
 from tests.unit.local_shell import LocalShell, stand_in
 
 SERVER = "ETCD_CERT_FILE=/s.crt\nETCD_KEY_FILE=/s.key\n"
@@ -116,7 +116,7 @@ def test_listener_that_accepts_no_connection_is_detected(tmp_path: Path, family:
     host = "127.0.0.1" if family == socket.AF_INET else "::1"
     with socket.create_server((host, 0), family=family) as server:
         (tmp_path / "etcd.conf").write_text(f"ETCD_ADVERTISE_CLIENT_URLS=https://x:{server.getsockname()[1]}/\n")
-        script = f"{CTL}{DEAF}deaf 2".replace(PATH, str(tmp_path / "etcd.conf"))
+        script = f"{CTL}{NOT_ACCEPTING}deaf 2".replace(PATH, str(tmp_path / "etcd.conf"))
 
         def deaf() -> bool:
             return LocalShell().run(script, seconds=20).exit == 0
@@ -145,13 +145,13 @@ def test_members_behind_one_load_balancer_are_not_reported_as_clones(among: tupl
 
     def found(urls: str) -> Diagnosis:
         hosts = [
-            facts(n, api=answers(who, members(*THREE)), conf=conf(n, ETCD_ADVERTISE_CLIENT_URLS=urls.format(n)))
+            facts(n, api=healthy_api(who, members(*THREE)), conf=conf(n, ETCD_ADVERTISE_CLIENT_URLS=urls.format(n)))
             for n, who in zip(THREE, among, strict=True)
         ]
         return diagnose(inventory(), survey(*hosts))
 
     diagnosis = found(common)
-    assert (diagnosis.verdict, diagnosis.path) == (Verdict.UNPROVEN, False)
+    assert (diagnosis.verdict, diagnosis.may_continue) == (Verdict.UNPROVEN, False)
     assert diagnosis.proof == (
         f"{name(0)}, {name(1)}, {name(2)} advertise the same client URL, {common}. "
         "It is not known which member responds there.",

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.hazards.deleted_data import holder
+from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.engine.survey import Surveyor
 from requorum.etcd.config import env_file
@@ -136,6 +136,6 @@ def test_invalid_volumes_are_refused() -> None:
 def test_running_member_with_a_volume_has_not_lost_its_data(path: str, gone: bool) -> None:
     """The host's directory at that path does not show its files, but they are not deleted."""
     host = replace(healthy(0), processes=(replace(process(), only_open=(OpenFile(9, path),)),))
-    assert holder(host)
+    assert process_with_detached_files(host)
     bound = replace(host, machine=replace(host.machine, bound="/srv/etcd /var/lib/etcd"))
-    assert bool(holder(bound)) == gone
+    assert bool(process_with_detached_files(bound)) == gone

@@ -15,7 +15,7 @@ from lab.spec import Host
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.facts import manifest, marker, service
-from requorum.facts.manifest import KEPT
+from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.pod import Pod
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.facts.service import FENCE, MANAGER, Unit
@@ -96,12 +96,12 @@ def test_service_is_the_default(host: FakeHost) -> None:
 def test_container_unit_is_detected(host: FakeHost) -> None:
     host.put(CONTAINER, "")
     assert (host.unit.runtime.kind, host.unit.runtime.unit) == ("container", "etcd_container.service")
-    assert host.unit.runtime.beside == ()
+    assert host.unit.runtime.other_units == ()
     host.set_state("etcd", "active")
-    assert host.unit.runtime.beside == ("etcd.service",)
+    assert host.unit.runtime.other_units == ("etcd.service",)
     host.put(MANIFEST, TEXT)
     host.set_state("container", "enabled")
-    assert host.unit.runtime.beside == ("etcd.service", "etcd_container.service"), "a pod and both units"
+    assert host.unit.runtime.other_units == ("etcd.service", "etcd_container.service"), "a pod and both units"
 
 
 def test_masked_container_unit_is_ignored(host: FakeHost) -> None:
@@ -114,16 +114,16 @@ def test_masked_container_unit_is_ignored(host: FakeHost) -> None:
 def test_manifest_moved_to_an_unknown_place_is_detected(host: FakeHost, load: str) -> None:
     """For example by `mv etcd.yaml .` on a master with static pods, where no unit runs etcd."""
     host.set_state("load", load)
-    assert not host.unit.runtime.astray, "a dedicated etcd host"
+    assert not host.unit.runtime.manifest_missing, "a dedicated etcd host"
     host.put("/etc/origin/master/master-config.yaml", "")
-    assert not host.unit.runtime.astray, "a master of a release without static pods"
+    assert not host.unit.runtime.manifest_missing, "a master of a release without static pods"
     host.put(f"{PODS}/apiserver.yaml", "kind: Pod\n")
-    assert host.unit.runtime.astray
+    assert host.unit.runtime.manifest_missing
     host.set_state("load", "loaded")
-    assert not host.unit.runtime.astray, "a service that can run"
+    assert not host.unit.runtime.manifest_missing, "a service that can run"
     host.set_state("load", load)
     host.put(ASIDE, TEXT)
-    assert (host.unit.runtime.kind, host.unit.runtime.astray) == ("static-pod", False)
+    assert (host.unit.runtime.kind, host.unit.runtime.manifest_missing) == ("static-pod", False)
 
 
 @pytest.mark.parametrize("active", ["inactive", "failed"])
@@ -132,18 +132,20 @@ def test_unused_package_unit_does_not_hide_a_missing_manifest(host: FakeHost, ac
     host.put("/etc/origin/master/master-config.yaml", "")
     host.put(f"{PODS}/apiserver.yaml", "kind: Pod\n")
     host.set_state("enabled", "disabled")
-    assert not host.unit.runtime.astray, "it runs etcd"
+    assert not host.unit.runtime.manifest_missing, "it runs etcd"
     host.set_state("active", active)
-    assert host.unit.runtime.astray
+    assert host.unit.runtime.manifest_missing
     for ours in (FENCE, marker.PATH):
         there = host.put(ours, "")
-        assert not host.unit.runtime.astray, "a recovery has stopped it and must be able to resume"
+        assert not host.unit.runtime.manifest_missing, "a recovery has stopped it and must be able to resume"
         there.unlink()
     host.set_state("api", "loaded")
-    assert not host.unit.runtime.astray, "an upgrade to static pods was interrupted, and etcd was disabled by hand"
+    assert not host.unit.runtime.manifest_missing, (
+        "an upgrade to static pods was interrupted, and etcd was disabled by hand"
+    )
     host.set_state("api", "masked")
     host.set_state("enabled", "enabled")
-    assert not host.unit.runtime.astray, "an enabled unit is meant to run etcd"
+    assert not host.unit.runtime.manifest_missing, "an enabled unit is meant to run etcd"
 
 
 @pytest.mark.parametrize(
@@ -270,7 +272,11 @@ def test_every_other_known_manifest_path_is_reported(
     for path in there:
         host.put(path, TEXT)
     found = host.unit.runtime
-    assert (found.manifest, found.further, found.over_fence) == (at, further, at == MANIFEST and PARKED in further)
+    assert (found.manifest, found.other_manifests, found.over_fence) == (
+        at,
+        further,
+        at == MANIFEST and PARKED in further,
+    )
 
 
 @pytest.mark.parametrize(
@@ -290,7 +296,7 @@ def test_etcdctl_of_the_probe_is_found(host: FakeHost, programs: dict[str, str],
     for folder, version in programs.items():
         says = f'[ "$ETCDCTL_API $*" = "2 --version" ] && printf "etcdctl version: {version}\\nAPI version: 2\\n"'
         host.put(f"/proc/7/root/{folder}/etcdctl", f"#!/bin/sh\n{says}\n").chmod(0o755)
-    assert host.unit.pod == Pod(manifest.parse(TEXT, MANIFEST), probing=probing)
+    assert host.unit.pod == Pod(manifest.parse(TEXT, MANIFEST), etcdctl_version=probing)
 
 
 def test_etcdctl_is_not_queried_without_a_cluster_health_probe(host: FakeHost) -> None:
@@ -298,12 +304,12 @@ def test_etcdctl_is_not_queried_without_a_cluster_health_probe(host: FakeHost) -
     host.put("/proc/7/comm", "etcd\n")
     host.put("/proc/7/root/usr/bin/etcdctl", "#!/bin/sh\necho etcdctl version: 3.4.23\n").chmod(0o755)
     assert host.unit.pod is not None
-    assert (host.unit.pod.probing, host.unit.pod.manifest.of_cluster) == ("", False)
+    assert (host.unit.pod.etcdctl_version, host.unit.pod.manifest.probes_cluster) == ("", False)
 
 
 def test_saved_manifest_means_that_the_probe_is_removed(host: FakeHost) -> None:
     host.put(MANIFEST, TEXT)
-    host.put(KEPT, TEXT)
+    host.put(SAVED_MANIFEST, TEXT)
     assert host.unit.probe_removed
 
 

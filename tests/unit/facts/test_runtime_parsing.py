@@ -85,7 +85,7 @@ def test_docker_run(line: str, expected: tuple[str, str, str]) -> None:
 
 @pytest.mark.parametrize("other", ["etcd.service", "etcd_container.service"])
 def test_other_enabled_unit_is_reported(other: str) -> None:
-    assert parse_unit(of_pod(MANIFEST, TEXTS[0], f"Beside={other}")).runtime.beside == (other,)
+    assert parse_unit(of_pod(MANIFEST, TEXTS[0], f"Beside={other}")).runtime.other_units == (other,)
 
 
 @pytest.mark.parametrize("text", TEXTS, ids=["template", "yedit"])

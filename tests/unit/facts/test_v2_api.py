@@ -12,7 +12,7 @@ from requorum.etcd.storage.v2_keys import Node, V2Keys, diff_members, diff_value
 from requorum.facts import v2_api
 from requorum.facts.process import Process
 from requorum.facts.shell import CTL
-from tests.unit.builders import answers, conf, members, process, unit
+from tests.unit.builders import conf, healthy_api, members, process, unit
 from tests.unit.local_shell import LocalShell, stand_in
 
 MEMBER = "2e1259d415f2a040"
@@ -29,7 +29,7 @@ member={MEMBER}: name=a peerURLs=http://127.0.0.1:2380 clientURLs=http://127.0.0
 
 def test_health_output_is_parsed() -> None:
     found = v2_api.parse(SAID)
-    assert (found.speaks, found.backs_up, found.asked, found.served) == (True, True, True, True)
+    assert (found.supports_v2, found.supports_backup, found.asked, found.served) == (True, True, True, True)
     assert found.members == (v2_api.V2Member(int(MEMBER, 16), "a", ("http://127.0.0.1:2380",)),)
     assert found.health[-1] == "cluster is healthy"
     assert found.has_quorum
@@ -57,7 +57,7 @@ def test_malformed_output_is_an_error(output: str) -> None:
 
 
 def test_differing_member_lists_are_reported() -> None:
-    listed = answers(0, members(0, 1)).members
+    listed = healthy_api(0, members(0, 1)).members
     same = "".join(
         f"member={m.hex_id}: name={m.name} peerURLs={m.peer_urls[0]} clientURLs=x isLeader=false\n"
         for m in members(0, 1)
@@ -132,16 +132,18 @@ def test_malformed_listing_is_an_error(output: str) -> None:
 
 def test_later_store_may_have_newer_changes_but_no_older_ones() -> None:
     kept = store(9, a=("1", 3), b=("1", 4), c=("1", 5))
-    assert kept.lost_in(store(12, a=("2", 10), b=("1", 4), c=("1", 5), d=("new", 11))) == []
-    assert kept.lost_in(store(12, a=("2", 3), b=("1", 4), c=("1", 5)))[0].startswith("/a: ")
-    assert kept.lost_in(store(12, a=("1", 2), b=("1", 4), c=("1", 5)))[0].startswith("/a: "), "the index went back"
-    assert kept.lost_in(store(12, a=("1", 3), b=("1", 4), c=("1", 5), d=("old", 4)))[0].startswith("/d: ")
-    assert kept.gone_in(store(12, a=("1", 3))) == ["/b", "/c"]
+    assert kept.regressions_in(store(12, a=("2", 10), b=("1", 4), c=("1", 5), d=("new", 11))) == []
+    assert kept.regressions_in(store(12, a=("2", 3), b=("1", 4), c=("1", 5)))[0].startswith("/a: ")
+    assert kept.regressions_in(store(12, a=("1", 2), b=("1", 4), c=("1", 5)))[0].startswith("/a: "), (
+        "the index went back"
+    )
+    assert kept.regressions_in(store(12, a=("1", 3), b=("1", 4), c=("1", 5), d=("old", 4)))[0].startswith("/d: ")
+    assert kept.missing_in(store(12, a=("1", 3))) == ["/b", "/c"]
 
 
 def test_key_that_gained_a_ttl_is_not_missing() -> None:
     later = V2Keys(12, 12, {}, frozenset({"/d"}))
-    assert store(9, **{"d/k": ("1", 3), "e": ("1", 4)}).gone_in(later) == ["/e"]
+    assert store(9, **{"d/k": ("1", 3), "e": ("1", 4)}).missing_in(later) == ["/e"]
 
 
 def test_values_are_compared_where_indexes_are_not_kept() -> None:

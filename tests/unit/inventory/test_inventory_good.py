@@ -68,10 +68,10 @@ def test_masters_and_nodes_may_be_client_only_hosts() -> None:
     node = NodeHost("node-0.example.com", "node-0.example.com", Ssh("ops"))
     assert inventory.masters == Masters((separate, MasterHost("b.example.com", "192.0.2.2", Ssh("ops"))))
     assert inventory.nodes == Nodes((node,))
-    assert inventory.beside == (separate, node)
+    assert inventory.client_hosts == (separate, node)
     assert inventory.client_host_names == ("m.example.com", "node-0.example.com")
     assert inventory.host_names == ("a.example.com", "b.example.com")
-    assert load(GOOD / "masters.yaml").beside == ()
+    assert load(GOOD / "masters.yaml").client_hosts == ()
 
 
 def test_hosts_are_found_by_name() -> None:

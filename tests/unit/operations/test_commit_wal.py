@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.changes import Change, ChangeFailedError, CommitWal, CopyTree, RestoreWal, VerifyOnCopy
-from requorum.diagnosis.preflight import SCRATCH_ROOM, check_host
+from requorum.diagnosis.preflight import SANDBOX_BYTES, check_host
 from requorum.diagnosis.start_failures import start_command
 from requorum.diagnosis.survivor import UNKNOWN_LOSS, candidates, describe_loss, describe_uncommitted
 from requorum.engine.cluster import commit_wal_advice
@@ -147,7 +147,7 @@ def test_the_commit_stops_before_an_entry_that_removes_the_survivor(disk: Disk, 
     writer.state(5, 6)
     disk.wal.write_bytes(writer.content.ljust(SIZE, b"\0"))
     found = disk.read()
-    assert found.end_of_tail == 8
+    assert found.last_keepable_index == 8
     assert "membership changes: remove 7" in (found.tail.description if found.tail else "")
     assert record_of(disk).do(shell)
     assert disk.read().commit == 8
@@ -172,7 +172,7 @@ def test_the_commit_is_tested_on_a_copy_which_needs_space_and_tools(disk: Disk) 
     kinds = [type(change) for change in disk.changes()]
     assert (kinds[0], kinds[-1]) == (VerifyOnCopy, CommitWal)
     with_tail = facts(0, data=disk.read())
-    need = 2 * with_tail.machine.data_used + SCRATCH_ROOM
+    need = 2 * with_tail.machine.data_used + SANDBOX_BYTES
 
     def problems(**more: object) -> list[Problem]:
         return check_host(replace(with_tail, machine=replace(with_tail.machine, **more)), BACKUP)  # type: ignore[arg-type]
@@ -315,17 +315,17 @@ def test_the_wal_can_be_restored_until_etcd_runs(disk: Disk, shell: LocalShell) 
         script = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
         return machine.parse(shell.run(script, seconds=30).stdout)
 
-    saved, ran = seen().kept_log, seen().ran_logs
+    saved, ran = seen().saved_segment, seen().ran_after_commit
     assert ran == ()
     assert saved.startswith(str(disk.folder / "openshift-backup-requorum-r1/wal" / FIRST))
-    stopped = replace(disk.facts, unit=unit(STOPPED), machine=replace(disk.facts.machine, kept_log=saved))
+    stopped = replace(disk.facts, unit=unit(STOPPED), machine=replace(disk.facts.machine, saved_segment=saved))
     command = printed_restore_command(stopped)
     with disk.wal.open("ab") as log_of_etcd:
         log_of_etcd.write(b"it runs")
-    assert (seen().kept_log, seen().ran_logs) == ("", ("r1",))
+    assert (seen().saved_segment, seen().ran_after_commit) == ("", ("r1",))
     assert shell.run(command, seconds=10).exit == 0
     assert disk.wal.read_bytes() == before
-    assert (seen().kept_log, seen().ran_logs) == ("", ())
+    assert (seen().saved_segment, seen().ran_after_commit) == ("", ())
 
 
 def test_the_first_of_two_originals_is_restored(disk: Disk, shell: LocalShell) -> None:
@@ -340,7 +340,7 @@ def test_the_first_of_two_originals_is_restored(disk: Disk, shell: LocalShell) -
     assert len(list(aside.glob("*.wal.*"))) == 2
     script = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
     seen = machine.parse(shell.run(script, seconds=30).stdout)
-    assert seen.kept_log == f"{aside}/{FIRST}.{first.append.offset}"
+    assert seen.saved_segment == f"{aside}/{FIRST}.{first.append.offset}"
     assert RestoreWal(first.host, first.wal_dir, str(aside)).do(shell)
     assert disk.wal.read_bytes() == before
     assert not aside.exists()

@@ -30,25 +30,25 @@ from requorum.facts import marker as marks
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.service import FENCE, FORCE, FORCE_ENVIRONMENT
 from requorum.operations.backup import BackupPaths
-from tests.unit.builders import (  # fmt: skip
+from tests.unit.builders import (
     CRASHED,
     STOPPED,
-    answers,
     client,
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    healthy_api,
+    leaderless,
     machine,
-    mark,
     member,
     members,
     name,
     node,
     peer,
     process,
+    recovery_marker,
     stopped,
     unit,
 )
@@ -71,29 +71,29 @@ def written(change: Change) -> str:
 
 
 def test_the_fence_is_in_place_before_etcd_stops() -> None:
-    drop_in, *rest = operations.fence.fence_host(deaf(0, marker=mark()))
+    drop_in, *rest = operations.fence.fence_host(leaderless(0, marker=recovery_marker()))
     assert rest == [ReloadUnits(ONE, FENCE, True), StopEtcd(ONE)]
     assert "[Unit]\nAssertPathExists=/" in written(drop_in)
     assert "recovery 20261105-0300 by ada@desk" in written(drop_in)
-    assert applied([drop_in, *rest], deaf(0)).fenced
+    assert applied([drop_in, *rest], leaderless(0)).fenced
 
 
 def test_fencing_removes_a_leftover_force_flag() -> None:
     """Regression: a run died before the forced start, the next chose another survivor, and Puppet started this etcd forced."""
-    left = facts(0, unit=unit(STOPPED, fenced=True, forced=True), processes=(), marker=mark())
+    left = facts(0, unit=unit(STOPPED, fenced=True, forced=True), processes=(), marker=recovery_marker())
     assert not left.fenced
     changes = operations.fence.fence_host(left)
-    assert changes == [*UNFORCED, *operations.fence.fence_host(stopped(0, marker=mark()))]
+    assert changes == [*UNFORCED, *operations.fence.fence_host(stopped(0, marker=recovery_marker()))]
     assert applied(changes, left).fenced
 
 
 def test_unfencing_removes_the_drop_in() -> None:
-    assert operations.fence.unfence_host(deaf(0)) == [RemoveFile(ONE, FENCE), ReloadUnits(ONE, FENCE, False)]
+    assert operations.fence.unfence_host(leaderless(0)) == [RemoveFile(ONE, FENCE), ReloadUnits(ONE, FENCE, False)]
 
 
 def test_stop_and_start() -> None:
-    assert operations.etcd.stop(deaf(0)) == [StopEtcd(ONE)]
-    assert operations.etcd.start_joiner(deaf(0), healthy(1)) == [EnableEtcd(ONE), StartEtcd(ONE)]
+    assert operations.etcd.stop(leaderless(0)) == [StopEtcd(ONE)]
+    assert operations.etcd.start_joiner(leaderless(0), healthy(1)) == [EnableEtcd(ONE), StartEtcd(ONE)]
 
 
 def test_a_joiner_gets_time_to_receive_a_large_database() -> None:
@@ -101,7 +101,7 @@ def test_a_joiner_gets_time_to_receive_a_large_database() -> None:
     through = healthy(1)
     assert through.api.status is not None
     large = replace(through, api=replace(through.api, status=replace(through.api.status, db_bytes=8 << 30)))
-    *_, start = operations.etcd.start_joiner(deaf(0), large)
+    *_, start = operations.etcd.start_joiner(leaderless(0), large)
     assert start == StartEtcd(ONE, patience=60 + 1717)
 
 
@@ -159,7 +159,7 @@ def value(changes: list[Change], key: str) -> str:
 
 def test_the_survivor_lists_only_itself() -> None:
     """With `existing` it cannot bootstrap an empty cluster if it boots without its data, even if it was listed alone before."""
-    for found in (deaf(0), facts(0, conf=conf(0, (0,)))):
+    for found in (leaderless(0), facts(0, conf=conf(0, (0,)))):
         changes = operations.etcd.list_only_itself(found)
         assert value(changes, "initial-cluster") == f"m0={peer(0)}"
         assert value(changes, "initial-cluster-state") == "existing"
@@ -198,7 +198,7 @@ def test_a_renamed_member_is_listed_under_its_new_name() -> None:
 
 def test_an_unknown_member_list_is_an_error() -> None:
     with pytest.raises(MissingFactError, match="expected a member list, found etcd is not active"):
-        operations.etcd.list_members(facts(0), deaf(1))
+        operations.etcd.list_members(facts(0), leaderless(1))
 
 
 def test_data_is_moved_to_a_directory_that_etcd_ignores() -> None:
@@ -258,7 +258,7 @@ def test_promote_and_remove() -> None:
     left = healthy(0, members(0, 3, learners=[3]))
     assert operations.membership.remove_all_but_itself(left) == [RemoveMember(ONE, "m3", (peer(3),), node(3))]
     with pytest.raises(MissingFactError):
-        operations.membership.remove_all_but_itself(deaf(0))
+        operations.membership.remove_all_but_itself(leaderless(0))
 
 
 def test_a_peer_url_is_updated_only_if_it_differs() -> None:
@@ -268,19 +268,21 @@ def test_a_peer_url_is_updated_only_if_it_differs() -> None:
     assert changes == [UpdatePeerUrls(ONE, "m0", (peer(0),), node(0))]
     assert operations.membership.update_peer_urls(applied(changes, healthy(0, (wrong,)))) == []
     with pytest.raises(MissingFactError):
-        operations.membership.update_peer_urls(deaf(0))
+        operations.membership.update_peer_urls(leaderless(0))
 
 
 def test_the_marker_is_written_and_removed() -> None:
-    [change] = operations.marker.write_marker(facts(0), mark())
-    assert change == WriteFile(ONE, marks.PATH, operations.marker.marker_for(facts(0), mark()).text(), mode="0600")
+    [change] = operations.marker.write_marker(facts(0), recovery_marker())
+    assert change == WriteFile(
+        ONE, marks.PATH, operations.marker.marker_for(facts(0), recovery_marker()).text(), mode="0600"
+    )
     assert operations.marker.remove_marker(facts(0), whole=True, reached=()) == [RemoveFile(ONE, marks.PATH)]
 
 
 def test_the_force_marker_is_removed_when_no_member_is_missing() -> None:
-    [change] = operations.marker.write_force_marker(facts(0), mark())
+    [change] = operations.marker.write_force_marker(facts(0), recovery_marker())
     remembering = change.after(facts(0))
-    assert remembering.forced_by == mark()
+    assert remembering.forced_by == recovery_marker()
     assert operations.marker.remove_marker(remembering, whole=False, reached=()) == [RemoveFile(ONE, marks.PATH)]
     both = operations.marker.remove_marker(remembering, whole=True, reached=())
     assert both == [RemoveFile(ONE, marks.PATH), RemoveFile(ONE, marks.FORCED_PATH)]
@@ -288,15 +290,15 @@ def test_the_force_marker_is_removed_when_no_member_is_missing() -> None:
 
 
 def test_a_join_rollback_is_recorded_in_the_marker() -> None:
-    [change] = operations.marker.mark_join_rollback(facts(0), replace(mark(), forces=False), members(1)[0])
-    wanted = replace(mark(), way_back=f"{node(1):x}")
+    [change] = operations.marker.mark_join_rollback(facts(0), replace(recovery_marker(), forces=False), members(1)[0])
+    wanted = replace(recovery_marker(), way_back=f"{node(1):x}")
     assert change.after(facts(0)).marker == operations.marker.marker_for(facts(0), wanted)
 
 
 def test_an_abort_removes_only_its_own_force_marker() -> None:
-    both = replace(facts(0, marker=mark()), forced_by=mark())
+    both = replace(facts(0, marker=recovery_marker()), forced_by=recovery_marker())
     assert applied(operations.marker.remove_marker_after_abort(both), both) == facts(0)
-    earlier = replace(both, forced_by=replace(mark(), recovery="20250101-0000"))
+    earlier = replace(both, forced_by=replace(recovery_marker(), recovery="20250101-0000"))
     assert applied(operations.marker.remove_marker_after_abort(earlier), earlier).forced_by is not None
 
 
@@ -332,24 +334,24 @@ def test_a_leftover_fence_is_removed_from_a_healthy_member() -> None:
 def test_backups_and_their_paths() -> None:
     copy = CopyTree(ONE, DATA_DIR, "/backup/etcd-data-2.100-r1")
     fetched = FetchTree(ONE, "/backup/etcd-data-2.100-r1", f"/run/backup/{ONE}-data.tar.gz")
-    assert operations.backup.back_up_data(deaf(0), PATHS) == [copy, fetched]
-    assert operations.backup.back_up_data(deaf(0), replace(PATHS, fetched=None)) == [copy]
+    assert operations.backup.back_up_data(leaderless(0), PATHS) == [copy, fetched]
+    assert operations.backup.back_up_data(leaderless(0), replace(PATHS, fetched=None)) == [copy]
     assert operations.backup.back_up_data(emptied(0), PATHS) == []
     assert operations.backup.back_up_configuration(emptied(0), replace(PATHS, fetched=None)) == [
         CopyTree(ONE, "/etc/etcd", "/backup/etcd-config-r1")
     ]
     saved, _ = operations.backup.save_snapshot(healthy(0), PATHS, "end")
     assert saved == SaveSnapshot(ONE, "/backup/etcd-snapshot-end-2.100-r1")
-    assert PATHS.database(deaf(0)) == PurePosixPath("/backup/etcd-data-2.100-r1/member/snap/db")
+    assert PATHS.database(leaderless(0)) == PurePosixPath("/backup/etcd-data-2.100-r1/member/snap/db")
 
 
 def test_newer_data_gets_a_new_backup() -> None:
     """The recovery was interrupted, the members ran for weeks, and quorum is lost again under the same marker."""
-    first = PATHS.data(deaf(0))
-    assert PATHS.data(deaf(0, data(0, last=(3, 9000)))) != first
-    assert PATHS.data(deaf(0, data(0, last=(3, 100)))) != first, "overwritten by another leader"
-    assert PATHS.log(deaf(0, data(0, last=(3, 9000)))) != PATHS.log(deaf(0))
-    assert PATHS.v2(deaf(0, data(0, last=(3, 9000)))) != PATHS.v2(deaf(0))
+    first = PATHS.data(leaderless(0))
+    assert PATHS.data(leaderless(0, data(0, last=(3, 9000)))) != first
+    assert PATHS.data(leaderless(0, data(0, last=(3, 100)))) != first, "overwritten by another leader"
+    assert PATHS.wal(leaderless(0, data(0, last=(3, 9000)))) != PATHS.wal(leaderless(0))
+    assert PATHS.v2(leaderless(0, data(0, last=(3, 9000)))) != PATHS.v2(leaderless(0))
     later = healthy(0)
     assert later.api.status is not None
     later = replace(later, api=replace(later.api, status=replace(later.api.status, raft_index=9000)))
@@ -358,16 +360,16 @@ def test_newer_data_gets_a_new_backup() -> None:
 
 def test_a_resumed_recovery_finds_its_backup() -> None:
     """A failed election raises the term, and a stop writes the commit index and the database, but neither adds data."""
-    assert PATHS.data(stopped(0, data(0, commit=100, consistent=100, revision=51))) == PATHS.data(deaf(0))
+    assert PATHS.data(stopped(0, data(0, commit=100, consistent=100, revision=51))) == PATHS.data(leaderless(0))
     assert PATHS.v2(healthy(0)) == PurePosixPath("/backup/etcd-v2-r1"), "one per recovery for a member with quorum"
 
 
 SEQUENCES: list[tuple[HostFacts, list[Change]]] = [
     (old, changes)
     for old in (
-        deaf(0), stopped(0), stopped(0, masked=True), stopped(0, fenced=True), emptied(0), emptied(0, STOPPED),
+        leaderless(0), stopped(0), stopped(0, masked=True), stopped(0, fenced=True), emptied(0), emptied(0, STOPPED),
         healthy(0), healthy(0, members(0, 1)), facts(0, unit=unit(CRASHED), data=data(0)),
-        replace(facts(0, data=data(0), unit=unit(forced=True), api=answers(0, members(0))), marker=mark()),
+        replace(facts(0, data=data(0), unit=unit(forced=True), api=healthy_api(0, members(0))), marker=recovery_marker()),
     )
     for changes in (
         operations.fence.fence_host(old),
@@ -378,9 +380,9 @@ SEQUENCES: list[tuple[HostFacts, list[Change]]] = [
         operations.etcd.list_members(old, healthy(0, members(0, 1))),
         operations.etcd.start_joiner(old, old),
         operations.etcd.move_data_aside(old, "r1"),
-        operations.marker.write_marker(old, mark()),
+        operations.marker.write_marker(old, recovery_marker()),
         operations.marker.remove_marker(old, whole=True, reached=()),
-        operations.marker.write_force_marker(old, mark()),
+        operations.marker.write_force_marker(old, recovery_marker()),
         operations.etcd.clear_leftover_force(old),
         operations.membership.add_learner(old, facts(4), [old]),
         operations.membership.promote(old, facts(1), [old]),

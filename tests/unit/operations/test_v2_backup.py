@@ -11,18 +11,18 @@ import pytest
 
 from requorum import operations
 from requorum.changes import BackUpV2, FetchTree, v2
-from requorum.diagnosis.preflight import SCRATCH_ROOM, check_host
+from requorum.diagnosis.preflight import SANDBOX_BYTES, check_host
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.facts.host import HostFacts
 from requorum.facts.v2_api import V2, V2Member
 from requorum.operations.backup import BackupPaths
 from requorum.problems import Problem
-from tests.unit.builders import answers, conf, deaf, facts, healthy, inventory, machine, members, name, survey
+from tests.unit.builders import conf, facts, healthy, healthy_api, inventory, leaderless, machine, members, name, survey
 
 BACKUP = PurePosixPath("/backup")
 PATHS = BackupPaths(BACKUP, "r1", Path("/reports/backup"))
 ON = {"ETCD_ENABLE_V2": "true"}
-SERVED = V2(there=True, speaks=True, backs_up=True, asked=True, served=True)
+SERVED = V2(there=True, supports_v2=True, supports_backup=True, asked=True, served=True)
 
 
 def on(n: int = 0, v2_facts: V2 = SERVED, **more: str) -> HostFacts:
@@ -68,7 +68,7 @@ def test_nothing_is_done_without_the_v2_api_or_without_data() -> None:
 @pytest.mark.parametrize("backs_up", [False, True])
 @pytest.mark.parametrize("wal", [{}, {"ETCD_WAL_DIR": "/wal"}])
 def test_the_script_is_valid_bash(running: bool, backs_up: bool, wal: dict[str, str]) -> None:
-    v2_facts = replace(SERVED, backs_up=backs_up)
+    v2_facts = replace(SERVED, supports_backup=backs_up)
     backup = operations.backup.back_up_v2(on(v2_facts=v2_facts, **wal), PATHS, running=running)[0]
     done = subprocess.run(["bash", "-n"], input=backup.script(), capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
@@ -78,7 +78,7 @@ def test_the_script_is_valid_bash(running: bool, backs_up: bool, wal: dict[str, 
 
 def test_space_and_tools_are_checked() -> None:
     here = on()
-    need = 3 * here.machine.data_used + SCRATCH_ROOM
+    need = 3 * here.machine.data_used + SANDBOX_BYTES
 
     def problems(**more: object) -> list[Problem]:
         return check_host(replace(here, machine=replace(here.machine, **more)), BACKUP)  # type: ignore[arg-type]
@@ -96,17 +96,17 @@ def test_an_etcdctl_without_the_v2_api_is_refused() -> None:
 
 def test_etcd_2_is_refused_with_its_own_member_commands() -> None:
     old = replace(on(), machine=machine(0, etcd_version="2.3.8"))
-    found = diagnose(inventory(lost=(1, 2)), survey(old, *(replace(deaf(n), data=None) for n in (1, 2))))
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    found = diagnose(inventory(lost=(1, 2)), survey(old, *(replace(leaderless(n), data=None) for n in (1, 2))))
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert ("etcd-v2-only", name(0)) in [(problem.code, problem.host) for problem in found.problems]
     assert "`member remove ID` and `member add NAME URL`" in " ".join(found.advice)
     assert [problem.code for problem in check_host(old, BACKUP)] == ["etcd-version-unsupported"]
 
 
 def test_a_quorum_that_only_the_v2_api_reports_is_never_forced() -> None:
-    spoken = replace(deaf(0), v2=replace(SERVED, health=("member a0 is healthy: got healthy result from x",)))
-    found = diagnose(inventory(lost=(1, 2)), survey(spoken, *(replace(deaf(n), data=None) for n in (1, 2))))
-    assert (found.verdict, found.path, found.settling) == (Verdict.UNPROVEN, False, True)
+    spoken = replace(leaderless(0), v2=replace(SERVED, health=("member a0 is healthy: got healthy result from x",)))
+    found = diagnose(inventory(lost=(1, 2)), survey(spoken, *(replace(leaderless(n), data=None) for n in (1, 2))))
+    assert (found.verdict, found.may_continue, found.settling) == (Verdict.UNPROVEN, False, True)
     [problem] = found.problems
     assert (problem.code, name(0) in problem.summary, "force" in problem.remedy) == ("v3-api-down", True, True)
 
@@ -116,7 +116,7 @@ def test_member_lists_that_disagree_are_reported() -> None:
     same = tuple(V2Member(m.id, m.name, m.peer_urls) for m in listed)
     hosts = [replace(healthy(n), v2=replace(SERVED, members=same)) for n in (0, 1, 2)]
     assert not [line for line in diagnose(inventory(), survey(*hosts)).proof if "v2" in line]
-    hosts[1] = replace(hosts[1], api=answers(1, listed), v2=replace(SERVED, members=same[:2]))
+    hosts[1] = replace(hosts[1], api=healthy_api(1, listed), v2=replace(SERVED, members=same[:2]))
     [line] = [line for line in diagnose(inventory(), survey(*hosts)).proof if "v2" in line]
     assert line.startswith("etcd-1.example.com: Member a2: the v2 API lists no")
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 import yaml
 
+from requorum.facts import manifest
 from requorum.parsing.tabs import without_tabs
 from requorum.platforms.ansible.inventory import Inventory
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.config import MasterConfigError
-from requorum.runtimes.static_pod import manifest
 from tests.unit.pods import POD
 
 CONFIG = """etcdClientInfo:\t# ours

@@ -7,10 +7,10 @@ from functools import partial
 
 import pytest
 
+from requorum.facts import manifest
 from requorum.platforms.ansible import yaml as ansible_yaml
 from requorum.platforms.ansible.groups import MalformedError
 from requorum.platforms.openshift import config
-from requorum.runtimes.static_pod import manifest
 
 READERS = {
     "master-config": config.parse,

@@ -12,7 +12,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.openshift.addons import AddonEndpoints
 from requorum.platforms.openshift.fixture import Masters
-from requorum.plugin.confirm import asked
+from requorum.plugin.confirm import confirmation_text
 from requorum.plugin.full_disks import _paths
 from requorum.plugin.layout import flatten
 from requorum.plugin.outcome import outcome
@@ -28,7 +28,7 @@ from tests.unit.diagnosis.test_client_hosts import (
     a_master,
     a_node,
     at_rest,
-    computer,
+    client_machine,
     forced,
     run_on,
 )
@@ -36,7 +36,7 @@ from tests.unit.platforms.flannel.test_operations import MINE, keys
 
 
 def test_the_confirmation_lists_client_only_hosts(tmp_path: Path) -> None:
-    text = asked(run_on(tmp_path, LOST, {M0: a_master(M0, 0, 1, 2), M1: SILENT[M1], NODE: a_node(2, 0, 1)}))
+    text = confirmation_text(run_on(tmp_path, LOST, {M0: a_master(M0, 0, 1, 2), M1: SILENT[M1], NODE: a_node(2, 0, 1)}))
     assert f"Masters:   {M0}" in text
     assert f"Flannel:   {NODE}" in text
     assert f"No SSH: {M1}. A later run will update the etcd endpoints" in flatten(text)
@@ -45,7 +45,7 @@ def test_the_confirmation_lists_client_only_hosts(tmp_path: Path) -> None:
 
 
 def test_a_master_that_missed_the_forced_start_is_listed_even_if_its_file_is_correct(tmp_path: Path) -> None:
-    assert f"Masters:   {M1}" in asked(run_on(tmp_path, forced(M1), at_rest()))
+    assert f"Masters:   {M1}" in confirmation_text(run_on(tmp_path, forced(M1), at_rest()))
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_client_only_hosts_are_checked_for_full_disks(tmp_path: Path) -> None:
 
 def test_an_api_server_on_a_client_only_host_is_not_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A master is recognized by any of its addresses. An address that no master has is reported."""
-    two = replace(a_master(M1, 1, 2, 0), machine=computer(M1, addresses=("10.8.0.21",)))
+    two = replace(a_master(M1, 1, 2, 0), machine=client_machine(M1, addresses=("10.8.0.21",)))
     masters = Masters(run_on(tmp_path, THREE, at_rest() | {M1: two}))
     leases = ("10.0.0.20", "10.0.0.21", "10.8.0.21", "10.9.9.9")
     monkeypatch.setattr(Masters, "_addon_endpoints", lambda self, master: AddonEndpoints({}, leases))

@@ -23,25 +23,25 @@ from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift.facts import Master
 from requorum.platforms.registry import platforms_for
 from requorum.plugin import confirm
-from requorum.plugin.confirm import NotConfirmedError, asked, resurvey_if_stale
+from requorum.plugin.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.layout import flatten
 from requorum.remote.lock import HostLock
-from tests.unit.builders import (  # fmt: skip
+from tests.unit.builders import (
     THREE,
-    answers,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
-    mark,
+    leaderless,
     member,
     members,
     name,
-    silent,
+    recovery_marker,
     stopped,
     survey,
+    unreachable,
 )
 
 
@@ -50,12 +50,12 @@ def test_the_point_of_no_return_of_an_unfinished_recovery(
     tmp_path: Path, before: tuple[int, ...], passed: bool
 ) -> None:
     """It has passed if the member list differs from the one in the recovery marker."""
-    found = replace(mark(), members=member_lines(healthy(0, members(*before))))
+    found = replace(recovery_marker(), members=member_lines(healthy(0, members(*before))))
     alone = replace(healthy(0, members(0)), marker=found)
     run = Run("recovery", inventory(), tmp_path, "20261125T000000Z", "ada@desk", 1, ())
-    run.survey = survey(alone, emptied(1, marker=mark()), emptied(2, marker=mark()))
+    run.survey = survey(alone, emptied(1, marker=recovery_marker()), emptied(2, marker=recovery_marker()))
     run.diagnosis = diagnose(run.inventory, run.survey)
-    text = flatten(asked(run))
+    text = flatten(confirmation_text(run))
     assert ("The point of no return has passed" in text) == passed, text
     assert ("--abort undoes everything" in text) != passed, text
 
@@ -70,7 +70,9 @@ def test_correcting_a_peer_url_is_a_point_of_no_return(tmp_path: Path) -> None:
 def test_only_new_members_have_their_data_moved_aside(tmp_path: Path) -> None:
     """A stopped member of a cluster with quorum is started with its data."""
     all_ = members(*THREE)
-    text = confirmation(tmp_path, replace(healthy(0, all_), marker=mark()), stopped(1, data(1, all_)), emptied(2))
+    text = confirmation(
+        tmp_path, replace(healthy(0, all_), marker=recovery_marker()), stopped(1, data(1, all_)), emptied(2)
+    )
     assert f"Rejoin: {name(2)}. Old data there will be moved aside, never deleted." in flatten(text)
     assert f"Rejoin: {name(1)}. Already in the member list. etcd will start with the data" in flatten(text)
 
@@ -82,10 +84,10 @@ def confirmation(folder: Path, *hosts: HostFacts | UnreachableHost, chosen: Inve
     run.diagnosis = diagnose(run.inventory, run.survey)
     if run.inventory.ansible_inventory:
         run.local_state["ansible"] = read(run.inventory.ansible_inventory, folder)
-    return asked(run)
+    return confirmation_text(run)
 
 
-LOST = (deaf(0), emptied(1), emptied(2))
+LOST = (leaderless(0), emptied(1), emptied(2))
 DEAD = HostLock("aaa 7 9 2026-11-05T03:00:00Z r1 ada@desk", alive=False, busy=False)
 
 
@@ -145,7 +147,11 @@ def test_an_abandoned_lock_causes_another_survey(tmp_path: Path) -> None:
     """Its run may have continued without a connection. Here it forced the cluster, and one host joined."""
     seen = tuple(replace(facts, lock=DEAD) for facts in LOST)
     two = members(0, 1)
-    joined = (healthy(0, two, marker=mark()), healthy(1, two, marker=mark()), emptied(2, marker=mark()))
+    joined = (
+        healthy(0, two, marker=recovery_marker()),
+        healthy(1, two, marker=recovery_marker()),
+        emptied(2, marker=recovery_marker()),
+    )
     with pytest.raises(NotConfirmedError, match="now unfinished.\nRecovery 20261105-0300 is now in progress"):
         resurvey_if_stale(confirmed_run(tmp_path, *seen, later=joined), "")
     run = confirmed_run(tmp_path, *seen, later=seen)
@@ -156,19 +162,19 @@ def test_an_abandoned_lock_causes_another_survey(tmp_path: Path) -> None:
 def test_a_different_ssh_error_does_not_void_the_confirmation(tmp_path: Path) -> None:
     """A host without power first times out, and a moment later has no route."""
     baseline = Baseline("active", "enabled", fenced=False, data=True, written=True, conf=LOST[0].conf.sha256)
-    found = replace(mark(), members=member_lines(LOST[0]), found=baseline)
+    found = replace(recovery_marker(), members=member_lines(LOST[0]), found=baseline)
     marked = [replace(facts, marker=found, lock=DEAD) for facts in LOST[:2]]
     run = FakeRun("abort", inventory(lost=(2,)), tmp_path, "r2", "bob@desk", 1, ())
-    run.set_survey(*marked, silent(2))
+    run.set_survey(*marked, unreachable(2))
     assert run.acts
-    run.later = (*marked, replace(silent(2), reason="no answer from 10.0.0.12 port 22 in 10 s"))
+    run.later = (*marked, replace(unreachable(2), reason="no answer from 10.0.0.12 port 22 in 10 s"))
     resurvey_if_stale(run, "")
     assert run.surveys == 1
 
 
 def test_a_recovery_that_started_meanwhile_voids_the_confirmation(tmp_path: Path) -> None:
     seen = tuple(replace(facts, lock=DEAD) for facts in LOST)
-    marked = tuple(replace(facts, marker=mark()) for facts in LOST)
+    marked = tuple(replace(facts, marker=recovery_marker()) for facts in LOST)
     with pytest.raises(NotConfirmedError, match="Recovery 20261105-0300 is now in progress"):
         resurvey_if_stale(confirmed_run(tmp_path, *seen, later=marked), "")
 
@@ -211,16 +217,16 @@ def test_the_confirmation_is_in_short_sentences_and_fits_80_columns(tmp_path: Pa
 )  # fmt: skip
 def test_a_fenced_host_is_not_listed_for_fencing_again(tmp_path: Path, fenced: tuple[int, ...], text: str) -> None:
     others = [emptied(n, "inactive/dead" if n in fenced else "failed/failed", fenced=n in fenced) for n in (1, 2)]
-    assert item(confirmation(tmp_path, deaf(0), *others), "Fence:").startswith(text)
+    assert item(confirmation(tmp_path, leaderless(0), *others), "Fence:").startswith(text)
 
 
 def test_stale_members_and_emptied_hosts_are_listed_separately(tmp_path: Path) -> None:
-    bootstrapped = deaf(2, data(2, last=(1, 3), commit=3, revision=1, unwritten=True))
+    bootstrapped = leaderless(2, data(2, last=(1, 3), commit=3, revision=1, unwritten=True))
     text = confirmation(tmp_path, healthy(0, members(0)), stopped(1), bootstrapped)
     assert item(text, "Stale:").startswith("etcd-1.example.com. Removed earlier")
     assert item(text, "Stale:").endswith("Fencing will come first.")
     assert item(text, "Emptied:").startswith("etcd-2.example.com. etcd started there by itself and contains no data.")
-    fenced = confirmation(tmp_path, healthy(0, members(0)), stopped(1, fenced=True), silent(2))
+    fenced = confirmation(tmp_path, healthy(0, members(0)), stopped(1, fenced=True), unreachable(2))
     assert item(fenced, "Stale:").endswith("Writes found only there will be reported, not merged.")
     assert item(fenced, "Emptied:") == ""
 
@@ -236,7 +242,7 @@ def test_hosts_already_removed_from_the_ansible_group_are_only_listed_as_returni
         kept = Original(str(hosts), "r1", "copy", digest, "0644", "0:0", (name(1), name(2)))
         (tmp_path / NAME).write_text(kept.text())
     chosen = replace(inventory(), ansible_inventory=hosts)
-    text = item(confirmation(tmp_path, deaf(0), emptied(1), emptied(2), chosen=chosen), "Ansible:")
+    text = item(confirmation(tmp_path, leaderless(0), emptied(1), emptied(2), chosen=chosen), "Ansible:")
     both = "etcd-1.example.com, etcd-2.example.com"
     assert text.startswith(f"{both} will be added back to [etcd]" if out else f"{both} will be removed from [etcd]"), (
         text
@@ -251,7 +257,7 @@ def test_masters_are_listed_only_if_they_need_a_change(
     text = "".join(f"  - https://{name(n)}:2379\n" for n in range(3))
     config = master_config.parse(f"etcdClientInfo:\n  urls:\n{text}")
     listed = (*members(0, 1), member(2, learner=True))
-    both = [facts(n, api=answers(n, listed), marker=mark()) for n in range(3)]
+    both = [facts(n, api=healthy_api(n, listed), marker=recovery_marker()) for n in range(3)]
     hosts = [with_clients(one, Master(config, pending_restarts=pending_restarts)) for one in both]
     chosen = inventory()
     chosen = replace(chosen, masters=Masters(tuple(MasterHost(h.name, h.address, h.ssh) for h in chosen.etcd.hosts)))

@@ -27,17 +27,17 @@ from requorum.plugin.layout import flatten
 from requorum.plugin.outcome import NEVER_WRITTEN_WARNING, describe_step_changes, outcome
 from requorum.plugin.step import StepContext, note, set_current_step
 from tests.unit.builders import (
-    answers,
     data,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
-    mark,
     members,
     name,
     names,
     node,
+    recovery_marker,
     stopped,
     survey,
 )
@@ -60,7 +60,7 @@ def test_writable_since_is_set_only_if_this_run_made_the_cluster_writable(
     tmp_path: Path, verdict: Verdict, has_quorum: bool, expected: bool
 ) -> None:
     """A resumed run can find a cluster that an earlier run made writable."""
-    host = facts(0, api=answers(0, members(0))) if has_quorum else facts(0)
+    host = facts(0, api=healthy_api(0, members(0))) if has_quorum else facts(0)
     current = run(tmp_path, verdict, host)
     set_current_step(StepContext(current, STEP, name(0)))
     note("The cluster accepts writes again.", topic="writable")
@@ -85,7 +85,7 @@ def test_members_are_not_counted_if_the_final_survey_failed(tmp_path: Path) -> N
 
 def test_a_member_outside_the_inventory_counts_as_missing(tmp_path: Path) -> None:
     """Otherwise one member out of three would be reported as "1 of 1"."""
-    final = Diagnosis(Verdict.DEGRADED, (), survivor=name(0), members=names(0), strangers=("m7",))
+    final = Diagnosis(Verdict.DEGRADED, (), survivor=name(0), members=names(0), unknown_members=("m7",))
     ended = outcome(run(tmp_path, Verdict.DEGRADED), final, stopped=False)
     assert (ended.healthy, ended.missing) == (names(0), (*names(1, 2), "m7"))
 
@@ -152,7 +152,7 @@ def test_a_stale_member_that_only_the_final_survey_reaches_fails_the_run(tmp_pat
     ended = outcome(current, final, stopped=False)
     assert (ended.result, ended.exit) == ("failed", 1)
     assert ended.answer.startswith("Back with old data and NOT FENCED: etcd-2.\nRun the same command again at once")
-    manual = replace(final, verdict=Verdict.UNPROVEN, path=False, advice=("etcd-2: stop it",))
+    manual = replace(final, verdict=Verdict.UNPROVEN, may_continue=False, advice=("etcd-2: stop it",))
     assert "NOT FENCED: etcd-2. etcd-2: stop it" in flatten(outcome(current, manual, stopped=False).answer)
 
 
@@ -268,7 +268,9 @@ def test_the_answer_says_why_a_cluster_with_quorum_refuses_writes(tmp_path: Path
 def test_an_unreachable_master_is_awaited_even_at_full_membership(tmp_path: Path) -> None:
     """It still lists the old members, so the report must not say that everything is done."""
     master = "master-0.example.com"
-    current = replace(run(tmp_path, Verdict.HEALTHY), beside={master: UnreachableHost(master, "no answer", "look")})
+    current = replace(
+        run(tmp_path, Verdict.HEALTHY), client_hosts={master: UnreachableHost(master, "no answer", "look")}
+    )
     complete = replace(current.diagnosis, members=current.inventory.host_names)  # type: ignore[type-var]
     ended = outcome(current, complete, stopped=False)
     assert ended.awaits.startswith("Run the same command when master-0")
@@ -288,7 +290,7 @@ def test_a_survivor_that_does_not_respond_is_not_healthy(tmp_path: Path) -> None
     current.journal.add(ChangeEnded(STEP, name(0), "a", "touch /a", "done", ""))
     current.journal.add(StepEnded(STEP, name(0), "failed", "no answer"))
     current.journal.add(StepEnded("test_other[b]", "b", "blocked", "test_step failed"))
-    alone = stopped(0, data(0, members(0), removed=(node(1), node(2))), marker=mark())
+    alone = stopped(0, data(0, members(0), removed=(node(1), node(2))), marker=recovery_marker())
     final = diagnose(current.inventory, survey(alone, emptied(1), emptied(2)))
     assert (final.verdict, final.members) == (Verdict.UNFINISHED, names(0))
     assert outcome(current, final, stopped=False).healthy == ()

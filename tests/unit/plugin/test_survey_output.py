@@ -14,7 +14,18 @@ from requorum.engine.survey import PendingRead
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.plugin.survey_output import describe_wait, members_table
 from requorum.remote.lock import HostLock
-from tests.unit.builders import data, deaf, emptied, healthy, inventory, members, name, silent, stopped, survey
+from tests.unit.builders import (
+    data,
+    emptied,
+    healthy,
+    inventory,
+    leaderless,
+    members,
+    name,
+    stopped,
+    survey,
+    unreachable,
+)
 
 
 def surveyed(directory: Path, *hosts: HostFacts | UnreachableHost) -> Run:
@@ -30,7 +41,7 @@ def rows(run: Run) -> list[list[str]]:
 
 
 def test_the_table_of_a_cluster_that_lost_quorum(tmp_path: Path) -> None:
-    assert rows(surveyed(tmp_path, deaf(0, data(0, last=(2, 345))), emptied(1), silent(2))) == [
+    assert rows(surveyed(tmp_path, leaderless(0, data(0, last=(2, 345))), emptied(1), unreachable(2))) == [
         ["host", "reachable", "etcd state", "data", "last index"],
         [name(0), "yes", "unhealthy", "present", "345"],
         [name(1), "yes", "failed", "none", "-"],
@@ -41,7 +52,7 @@ def test_the_table_of_a_cluster_that_lost_quorum(tmp_path: Path) -> None:
 def test_the_table_after_a_forced_start(tmp_path: Path) -> None:
     survivor = healthy(0, members(0))
     assert survivor.api.status is not None
-    _, *found = rows(surveyed(tmp_path, survivor, stopped(1, fenced=True), replace(silent(2), alive=True)))
+    _, *found = rows(surveyed(tmp_path, survivor, stopped(1, fenced=True), replace(unreachable(2), alive=True)))
     assert found[0][1:] == ["yes", "healthy", "present", str(survivor.api.status.raft_index)]
     assert found[1][1:4] == ["yes", "fenced", "stale"]
     assert found[2][1] == "SSH error"

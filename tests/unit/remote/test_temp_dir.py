@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.remote import THIS_NODE, LocalDiskFullError, temp_directory
+from requorum.remote import CONTROL_NODE_LABEL, LocalDiskFullError, temp_directory
 
 
 @pytest.fixture(autouse=True)
@@ -25,7 +25,7 @@ def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_a_full_disk_is_attributed_to_the_control_node(parent: Path) -> None:
     with pytest.raises(LocalDiskFullError) as caught, temp_directory():
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-    assert (caught.value.host, caught.value.found) == (THIS_NODE, "No space left on device")
+    assert (caught.value.host, caught.value.found) == (CONTROL_NODE_LABEL, "No space left on device")
     assert f"Free space in {parent}" in caught.value.advice
     assert list(parent.iterdir()) == []
 

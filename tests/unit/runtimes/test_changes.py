@@ -13,7 +13,7 @@ from requorum.changes import Change, ChangeFailedError, SaveSnapshot, SetForce, 
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.facts.client_host import with_clients
-from requorum.facts.manifest import KEPT
+from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.runtime import ASIDE, LOG, MANIFEST, PARKED
 from requorum.operations.image_tools import remove_tools
 from requorum.platforms.openshift import config
@@ -238,7 +238,7 @@ def test_temporary_manifest_has_a_name_that_is_not_run(host: Rooted) -> None:
     assert at.read_text() == "a\nc\n"
     assert at.stat().st_mode & 0o777 == 0o600
     assert [path.name for path in at.parent.iterdir()] == ["etcd.yaml"]
-    assert (host.root / KEPT.lstrip("/")).read_text() == "a\nb\nc\n"
+    assert (host.root / SAVED_MANIFEST.lstrip("/")).read_text() == "a\nb\nc\n"
 
 
 def test_concurrently_edited_manifest_is_left_alone(host: Rooted) -> None:
@@ -356,7 +356,7 @@ def test_snapshot_uses_the_first_of_two_client_urls(host: Rooted, by_oc: bool) -
         SetForce(HOST, True), ParkManifest(HOST, NODE), StartPod(HOST, NODE), SaveManifest(HOST, MANIFEST, "0"),
         EditManifest(HOST, MANIFEST, "a", "b"), AwaitPod(HOST, 7, 9), ExtractTools(HOST, "IMAGE"), RemoveTools(HOST),
         StopEtcd(HOST, unit="etcd_container.service", container="etcd_container"),
-        StartEtcd(HOST, unit="etcd_container.service", asked=True),
+        StartEtcd(HOST, unit="etcd_container.service", poll=True),
     ],
     ids=lambda change: type(change).__name__,
 )  # fmt: skip

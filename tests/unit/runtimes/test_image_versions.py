@@ -81,7 +81,7 @@ def test_version_is_checked_once_it_is_known(host: HostFacts, joins: bool, expec
 def with_host_binary(version: str) -> HostFacts:
     """Return a host that uses its own etcd because extraction from the image failed."""
     host = read(version)
-    return replace(host, machine=replace(host.machine, etcd_of_host=True))
+    return replace(host, machine=replace(host.machine, uses_host_binary=True))
 
 
 def test_host_binary_is_not_checked_before_extraction_is_tried() -> None:

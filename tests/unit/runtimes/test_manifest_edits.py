@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import ChangeFailedError
-from requorum.facts.manifest import KEPT
+from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.pod import Pod
 from requorum.facts.runtime import MANIFEST
 from requorum.runtimes.static_pod.changes import AwaitPod, SaveManifest
@@ -27,8 +27,8 @@ def host(tmp_path: Path) -> Rooted:
 
 def test_stale_saved_manifest_is_replaced(host: Rooted) -> None:
     """An earlier recovery left it because a host never came back, and a playbook has rewritten the manifest since."""
-    host.put(KEPT, "stale\n")
-    at, kept = host.put(MANIFEST, "a\nprobe\n"), host.root / KEPT.lstrip("/")
+    host.put(SAVED_MANIFEST, "stale\n")
+    at, kept = host.put(MANIFEST, "a\nprobe\n"), host.root / SAVED_MANIFEST.lstrip("/")
     change = SaveManifest(HOST, MANIFEST, sha256("a\nprobe\n"))
     assert change.do(host)
     assert kept.read_text() == "a\nprobe\n"
@@ -45,7 +45,7 @@ def test_simulated_save_records_the_current_manifest() -> None:
     stale = Pod(POD.manifest, replace(POD.manifest, text="stale\n"))
     found = SaveManifest(HOST, MANIFEST, POD.manifest.sha256).after(facts(0, unit=pod_unit(pod=stale)))
     assert found.unit.pod is not None
-    assert found.unit.pod.kept == POD.manifest
+    assert found.unit.pod.original == POD.manifest
 
 
 def test_restart_of_an_edited_pod_is_awaited(host: Rooted) -> None:

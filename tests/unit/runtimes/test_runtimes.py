@@ -29,7 +29,7 @@ from requorum.etcd.config import env_file
 from requorum.facts import manifest
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, MissingFactError
-from requorum.facts.manifest import KEPT
+from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.marker import Baseline
 from requorum.facts.pod import Pod
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED
@@ -42,21 +42,21 @@ from requorum.runtimes.static_pod import probe as pod_probe
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
 from tests.unit.builders import (
     STOPPED,
-    answers,
     conf,
     data,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
     machine,
-    mark,
     members,
     name,
     process,
-    silent,
+    recovery_marker,
     survey,
     unit,
+    unreachable,
 )
 from tests.unit.pods import BARE, POD, container_unit, pod_unit
 
@@ -67,7 +67,7 @@ GUARD = f"/etc/systemd/system/{UNIT}.d/requorum-force.conf"
 POD_HOST = facts(0, unit=pod_unit())
 CONTAINER_HOST = facts(0, unit=container_unit())
 STOP = StopEtcd(ONE, unit=UNIT, container="etcd_container")
-START = StartEtcd(ONE, unit=UNIT, asked=True)
+START = StartEtcd(ONE, unit=UNIT, poll=True)
 
 
 def found(*, starts: bool = True, fenced: bool = False) -> Baseline:
@@ -75,7 +75,7 @@ def found(*, starts: bool = True, fenced: bool = False) -> Baseline:
 
 
 def marked(facts: HostFacts, was: Baseline) -> HostFacts:
-    return replace(facts, marker=replace(mark(), found=was))
+    return replace(facts, marker=replace(recovery_marker(), found=was))
 
 
 def test_container_is_controlled_through_its_unit() -> None:
@@ -169,14 +169,14 @@ def test_probe_is_restored_byte_for_byte() -> None:
     assert pod_probe.restore_probe(running) == [
         EditManifest(ONE, MANIFEST, POD.manifest.text, BARE.manifest.text),
         AwaitPod(ONE, 100, 77, may_stay=True),
-        RemoveFile(ONE, KEPT),
+        RemoveFile(ONE, SAVED_MANIFEST),
     ]
     assert pod_probe.restore_probe(POD_HOST) == []
 
 
 def test_interruption_before_the_edit_only_removes_the_saved_copy() -> None:
-    kept = replace(POD, kept=POD.manifest)
-    assert pod_probe.restore_probe(facts(0, unit=pod_unit(PARKED, pod=kept))) == [RemoveFile(ONE, KEPT)]
+    kept = replace(POD, original=POD.manifest)
+    assert pod_probe.restore_probe(facts(0, unit=pod_unit(PARKED, pod=kept))) == [RemoveFile(ONE, SAVED_MANIFEST)]
 
 
 def test_other_edits_to_the_manifest_are_kept() -> None:
@@ -212,7 +212,7 @@ def test_snapshot_of_a_pod_on_a_master_goes_through_the_api() -> None:
         ("container", facts(0), "runs as a service: etcd.service runs it"),
         ("auto", facts(0, unit=pod_unit(beside=("etcd.service",))), "but etcd.service is also active or enabled"),
         ("auto", facts(0, unit=pod_unit(strays=("/etc/origin/node/pods/etcd.yaml.bak",))), "etcd.yaml.bak is a second"),
-        ("auto", facts(0, unit=pod_unit(further=(PARKED,))), f"A recovery moved one to {PARKED}"),
+        ("auto", facts(0, unit=pod_unit(other_manifests=(PARKED,))), f"A recovery moved one to {PARKED}"),
     ],
 )  # fmt: skip
 def test_runtime_conflict_is_refused(declared: str, host: HostFacts, expected: str) -> None:
@@ -221,18 +221,18 @@ def test_runtime_conflict_is_refused(declared: str, host: HostFacts, expected: s
     assert problem.remedy
     etcd = replace(inventory().etcd, runtime=declared)  # type: ignore[arg-type]
     verdict = diagnose(replace(inventory(), etcd=etcd), survey(host, healthy(1), healthy(2)))
-    assert (verdict.verdict, verdict.path) == (Verdict.UNPROVEN, False)
+    assert (verdict.verdict, verdict.may_continue) == (Verdict.UNPROVEN, False)
 
 
 @pytest.mark.parametrize(("at", "further"), [(MANIFEST, (ASIDE,)), (PARKED, (ASIDE,))])
 def test_old_copy_set_aside_by_an_operator_is_no_conflict(at: str, further: tuple[str, ...]) -> None:
-    assert runtime_conflicts([facts(0, unit=pod_unit(at, further=further))], "auto") == []
+    assert runtime_conflicts([facts(0, unit=pod_unit(at, other_manifests=further))], "auto") == []
 
 
 def test_advice_on_which_of_two_manifests_to_remove() -> None:
     """On a fenced host, never the one that the recovery parked. Otherwise a member keeps its running manifest."""
-    host = facts(0, unit=pod_unit(further=(PARKED,)))
-    [fenced] = runtime_conflicts([replace(host, marker=mark())], "auto")
+    host = facts(0, unit=pod_unit(other_manifests=(PARKED,)))
+    [fenced] = runtime_conflicts([replace(host, marker=recovery_marker())], "auto")
     [unfenced] = runtime_conflicts([host], "auto")
     assert f"mv {MANIFEST} /root/" in fenced.remedy
     assert f"mv {PARKED}" not in fenced.remedy
@@ -313,9 +313,9 @@ def test_pod_in_back_off_is_judged_by_its_data() -> None:
         (POD, "3.4.23", True),  # the container's etcdctl version is unknown
         (POD, "3.3.0", True),
         (POD, "3.2.26", False),
-        (replace(POD, probing="3.2.26"), "3.4.23", False),
-        (replace(POD, probing="3.10.1"), "3.2.26", True),
-        (replace(POD, manifest=replace(POD.manifest, of_cluster=False)), "3.4.23", False),
+        (replace(POD, etcdctl_version="3.2.26"), "3.4.23", False),
+        (replace(POD, etcdctl_version="3.10.1"), "3.2.26", True),
+        (replace(POD, manifest=replace(POD.manifest, probes_cluster=False)), "3.4.23", False),
         (BARE, "3.4.23", False),
     ],
 )
@@ -333,7 +333,7 @@ def test_strict_probe_is_removed_from_a_running_pod_and_the_restart_awaited() ->
         EditManifest(ONE, MANIFEST, POD.manifest.without_probe, POD.manifest.text),
         AwaitPod(ONE, host.processes[0].pid, host.processes[0].started),
     ]
-    content = replace(host, unit=pod_unit(pod=replace(POD, probing="3.2.26")))
+    content = replace(host, unit=pod_unit(pod=replace(POD, etcdctl_version="3.2.26")))
     for other in (content, facts(0)):
         assert pod_probe.remove_probe_while_running(other) == []
     braces = (
@@ -348,15 +348,15 @@ def test_removed_probe_is_pending_once_all_members_are_present() -> None:
     whole = diagnose(inventory(), survey(bare, healthy(1, unit=pod_unit()), healthy(2, unit=pod_unit())))
     assert whole.verdict is Verdict.UNFINISHED
     assert any("liveness probe has yet to be restored" in line for line in whole.proof)
-    alone = replace(bare, api=answers(0, members(0)))
-    gone = diagnose(inventory(lost=(1, 2)), survey(alone, silent(1), silent(2)))
+    alone = replace(bare, api=healthy_api(0, members(0)))
+    gone = diagnose(inventory(lost=(1, 2)), survey(alone, unreachable(1), unreachable(2)))
     assert gone.verdict is Verdict.HEALTHY
 
 
 def test_leftovers_are_reported() -> None:
     left = check_no_leftovers(facts(0, unit=pod_unit(PARKED, pod=BARE, forced=True), processes=()))
     assert any(PARKED in str(problem) for problem in left)
-    assert any(KEPT in str(problem) for problem in left)
+    assert any(SAVED_MANIFEST in str(problem) for problem in left)
     assert any(env_file.PATH in str(problem) for problem in left)
     assert check_no_leftovers(POD_HOST) == check_no_leftovers(CONTAINER_HOST) == []
 

@@ -17,21 +17,21 @@ from tests.unit.builders import (
     FIVE,
     conf,
     data,
-    deaf,
     emptied,
     healthy,
     inventory,
+    leaderless,
     machine,
-    mark,
     members,
     name,
     names,
     peer,
     process,
-    silent,
+    recovery_marker,
     stopped,
     survey,
     unit,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import advice, codes, proof
 
@@ -40,7 +40,7 @@ DENIED = replace(DEAF, error="Error: etcdserver: permission denied")
 
 def refused(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Diagnosis:
     found = diagnose(inventory(len(hosts), lost=lost), survey(*hosts))
-    assert (found.verdict, found.path, found.acts) == (Verdict.UNPROVEN, False, False)
+    assert (found.verdict, found.may_continue, found.acts) == (Verdict.UNPROVEN, False, False)
     assert found.advice
     return found
 
@@ -52,7 +52,7 @@ def with_machine(n: int, **more: object) -> HostFacts:
 def test_data_directory_must_be_known() -> None:
     """If only the unit sets it and etcd is stopped, intact data would count as gone and another member be forced."""
     unset = replace(stopped(1), conf=conf(1, ETCD_DATA_DIR=""), machine=machine(1, has_wal=False))
-    found = refused(stopped(0), unset, silent(2), lost=(2,))
+    found = refused(stopped(0), unset, unreachable(2), lost=(2,))
     assert f"{name(1)}: /etc/etcd/etcd.conf does not set ETCD_DATA_DIR" in found.proof[0]
     assert "Set ETCD_DATA_DIR in /etc/etcd/etcd.conf" in found.advice[0]
 
@@ -69,7 +69,7 @@ def test_clones_and_containers_are_separate_machines(same: dict[str, object]) ->
 
 
 @pytest.mark.parametrize("hostname", ["etcd-2.example.com", "etcd-2"])
-@pytest.mark.parametrize("other", [healthy(2), silent(2)])
+@pytest.mark.parametrize("other", [healthy(2), unreachable(2)])
 def test_machine_with_the_name_of_another_host_is_refused(hostname: str, other: HostFacts | UnreachableHost) -> None:
     found = refused(healthy(0), with_machine(1, hostname=hostname), other, lost=(2,))
     assert codes(found) == [("hostname-mismatch", name(1))]
@@ -83,7 +83,7 @@ def test_machine_with_an_unrelated_name_is_accepted(hostname: str) -> None:
 
 
 def test_authentication_is_detected_from_the_api() -> None:
-    hosts = (replace(deaf(n, data(n)), api=DENIED) for n in range(3))
+    hosts = (replace(leaderless(n, data(n)), api=DENIED) for n in range(3))
     assert "etcdserver: permission denied" in refused(*hosts).proof[0]
 
 
@@ -113,7 +113,7 @@ def test_second_etcd_process_is_not_reported_as_a_settings_problem() -> None:
 
 def test_unmounted_disk_is_not_lost_data() -> None:
     unmounted = replace(emptied(1), data=unreadable("its file system is not mounted at /srv"))
-    found = refused(deaf(0, data(0)), unmounted, emptied(2))
+    found = refused(leaderless(0, data(0)), unmounted, emptied(2))
     assert any("not mounted at /srv" in line for line in found.proof)
 
 
@@ -121,13 +121,19 @@ def test_authentication_is_detected_from_the_database() -> None:
     stored = data(0)
     assert stored.db is not None
     with_auth = replace(stored, db=replace(stored.db, auth_enabled=True))
-    found = refused(deaf(0, with_auth), emptied(1), emptied(2))
+    found = refused(leaderless(0, with_auth), emptied(1), emptied(2))
     assert codes(found) == [("auth-enabled", name(0))]
 
 
 def test_unreachable_survivor_of_an_unfinished_recovery_is_refused() -> None:
     """It may have been forced and be running. Without the marker, the verdict would be lost."""
-    hosts = (silent(0), deaf(1, marker=mark(0)), emptied(2, marker=mark(0)), emptied(3), emptied(4))
+    hosts = (
+        unreachable(0),
+        leaderless(1, marker=recovery_marker(0)),
+        emptied(2, marker=recovery_marker(0)),
+        emptied(3),
+        emptied(4),
+    )
     [evidence] = refused(*hosts).proof
     assert evidence.startswith(f"{name(0)}: ")
     assert "may have forced this host. It is unreachable" in evidence
@@ -135,19 +141,23 @@ def test_unreachable_survivor_of_an_unfinished_recovery_is_refused() -> None:
 
 def test_survivor_of_a_recovery_with_quorum_is_an_ordinary_member() -> None:
     """It may be unreachable like any other member, or have left the inventory."""
-    unforced = replace(mark(0), forces=False)
-    left = [deaf(n, data(n, members(*FIVE)), marker=unforced) for n in (1, 2)]
-    evidence = "\n".join(refused(silent(0), *left, silent(3), silent(4)).proof)
+    unforced = replace(recovery_marker(0), forces=False)
+    left = [leaderless(n, data(n, members(*FIVE)), marker=unforced) for n in (1, 2)]
+    evidence = "\n".join(refused(unreachable(0), *left, unreachable(3), unreachable(4)).proof)
     assert "may be running" in evidence
     assert "may have forced" not in evidence
     listed = members(*FIVE)
     renamed = replace(unforced, survivor="etcd-9.example.com")
     quorum = [replace(healthy(n, listed), marker=renamed) for n in (0, 1, 2)]
-    assert diagnose(inventory(5), survey(*quorum, silent(3), silent(4))).verdict is not Verdict.UNPROVEN
+    assert diagnose(inventory(5), survey(*quorum, unreachable(3), unreachable(4))).verdict is not Verdict.UNPROVEN
 
 
 def test_renamed_survivor_of_an_unfinished_recovery_is_refused() -> None:
-    hosts = (healthy(0, members(0)), emptied(1, marker=replace(mark(), survivor="etcd-0.old.example.com")), emptied(2))
+    hosts = (
+        healthy(0, members(0)),
+        emptied(1, marker=replace(recovery_marker(), survivor="etcd-0.old.example.com")),
+        emptied(2),
+    )
     [remedy] = refused(*hosts).advice
     assert "etcd-0.old.example.com: Put the host back under etcd.hosts" in remedy
     assert "restore its old name" in remedy
@@ -155,32 +165,36 @@ def test_renamed_survivor_of_an_unfinished_recovery_is_refused() -> None:
 
 def test_members_are_not_started_while_that_survivor_is_unreachable() -> None:
     """They are enough for the old quorum, but the survivor may have accepted writes without them."""
-    refused(silent(0), stopped(1, fenced=True, marker=mark(0)), stopped(2, fenced=True, marker=mark(0)))
+    refused(
+        unreachable(0),
+        stopped(1, fenced=True, marker=recovery_marker(0)),
+        stopped(2, fenced=True, marker=recovery_marker(0)),
+    )
 
 
 def test_survivor_of_an_unfinished_recovery_with_unreadable_data_is_refused() -> None:
-    broken = deaf(0, data(0, error="the log is damaged"), marker=mark(0))
-    [evidence] = refused(broken, deaf(1, marker=mark(0)), emptied(2)).proof
+    broken = leaderless(0, data(0, error="the log is damaged"), marker=recovery_marker(0))
+    [evidence] = refused(broken, leaderless(1, marker=recovery_marker(0)), emptied(2)).proof
     assert "Its data cannot be read (the log is damaged)" in evidence
 
 
 def test_survivor_of_an_unfinished_recovery_can_be_declared_lost() -> None:
-    hosts = (silent(0), deaf(1, marker=mark(0)), emptied(2))
+    hosts = (unreachable(0), leaderless(1, marker=recovery_marker(0)), emptied(2))
     found = diagnose(inventory(lost=(0,)), survey(*hosts))
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
 
 
 def test_lost_survivor_that_listens_is_refused() -> None:
     """Perhaps only SSH is broken there. The fenced members must not be started next to it."""
-    hearing = replace(stopped(1, fenced=True, marker=mark(0)), heard=(peer(0),))
-    found = refused(silent(0), hearing, stopped(2, fenced=True, marker=mark(0)), lost=(0,))
+    hearing = replace(stopped(1, fenced=True, marker=recovery_marker(0)), listening_peer_urls=(peer(0),))
+    found = refused(unreachable(0), hearing, stopped(2, fenced=True, marker=recovery_marker(0)), lost=(0,))
     assert f"{peer(0)} accepts connections from {name(1)}" in proof(found)
     assert f"{name(0)}: Fix SSH" in advice(found)
     assert "lost: true" not in found.advice[0]
 
 
 def test_lost_survivor_that_refuses_the_login_is_refused() -> None:
-    found = refused(silent(0, alive=True), deaf(1, marker=mark(0)), emptied(2), lost=(0,))
+    found = refused(unreachable(0, alive=True), leaderless(1, marker=recovery_marker(0)), emptied(2), lost=(0,))
     assert f"{name(0)}: Compare it" in found.advice[0]
     assert "power it off" in found.advice[0]
 
@@ -195,7 +209,7 @@ def fenced(n: int, **more: Any) -> HostFacts:
 @pytest.mark.parametrize("old", [(1, 2), (1,)])
 def test_removed_members_are_not_started_while_the_survivor_is_unreachable(old: tuple[int, ...]) -> None:
     """Its recovery has ended, so no host has a marker. Its etcd serves clients, but SSH does not reach it."""
-    hosts = (silent(0), *(fenced(n) if n in old else emptied(n) for n in (1, 2)))
+    hosts = (unreachable(0), *(fenced(n) if n in old else emptied(n) for n in (1, 2)))
     found = refused(*hosts)
     assert f"fenced {', '.join(names(*old))} and left no marker" in found.proof[0]
     assert codes(found) == [("fenced-without-marker", ""), ("forced-data-unavailable", name(0))]
@@ -206,24 +220,26 @@ def test_removed_members_are_not_started_while_the_survivor_is_unreachable(old: 
 
 def test_removed_member_is_not_forced_while_the_survivor_is_unreachable() -> None:
     """Without the fence the verdict would be lost, since at most 2 of 5 can respond."""
-    refused(silent(0), fenced(1, data=data(1, members(*FIVE))), *(silent(n) for n in (2, 3, 4)), lost=(2, 3, 4))
+    refused(
+        unreachable(0), fenced(1, data=data(1, members(*FIVE))), *(unreachable(n) for n in (2, 3, 4)), lost=(2, 3, 4)
+    )
 
 
 def test_lost_host_does_not_keep_fenced_members_from_being_started() -> None:
-    found = diagnose(inventory(lost=(0,)), survey(silent(0), fenced(1), fenced(2)))
+    found = diagnose(inventory(lost=(0,)), survey(unreachable(0), fenced(1), fenced(2)))
     assert found.verdict is Verdict.RESTARTABLE
 
 
 @pytest.mark.parametrize("declared", [(), (0,)])
 def test_survivor_that_listens_is_running_even_if_declared_lost(declared: tuple[int, ...]) -> None:
-    found = refused(silent(0), fenced(1, heard=(peer(0),)), fenced(2), lost=declared)
+    found = refused(unreachable(0), fenced(1, heard=(peer(0),)), fenced(2), lost=declared)
     assert f"{peer(0)} accepts connections from {name(1)}" in proof(found)
     assert f"{name(0)}: Fix SSH" in advice(found)
     assert not any("lost: true" in line for line in found.advice)
 
 
 def test_survivor_with_unreadable_data_may_have_removed_the_fenced_members() -> None:
-    found = refused(deaf(0, data(0, error="the log is damaged")), fenced(1), fenced(2))
+    found = refused(leaderless(0, data(0, error="the log is damaged")), fenced(1), fenced(2))
     assert "Its data cannot be read (the log is damaged)" in proof(found)
 
 
@@ -237,7 +253,7 @@ def test_survivor_that_is_not_in_the_inventory_may_have_removed_the_fenced_membe
 def test_old_quorum_is_not_trusted_while_the_survivor_is_unreachable() -> None:
     """One of the five was fenced before the others came back."""
     five = members(*FIVE)
-    refused(silent(0), fenced(1, data=data(1, five)), *(healthy(n, five, leader=2) for n in (2, 3, 4)))
+    refused(unreachable(0), fenced(1, data=data(1, five)), *(healthy(n, five, leader=2) for n in (2, 3, 4)))
 
 
 def test_fence_alone_is_no_objection_if_every_host_was_read() -> None:
@@ -247,27 +263,29 @@ def test_fence_alone_is_no_objection_if_every_host_was_read() -> None:
 
 @pytest.mark.parametrize("unusable", [data(1, unwritten=True), unreadable("it is torn"), None])
 def test_fence_on_unusable_data_is_ignored(unusable: DataDir | None) -> None:
-    found = diagnose(inventory(), survey(silent(0), fenced(1, data=unusable), deaf(2)))
+    found = diagnose(inventory(), survey(unreachable(0), fenced(1, data=unusable), leaderless(2)))
     assert ("fenced-without-marker", "") not in codes(found)
 
 
 def test_markers_of_two_recoveries_are_refused() -> None:
     other = Marker("20261106-0300", "prod", name(1), "bob@desk", "2026-11-06T03:00:00Z")
-    found = refused(deaf(0, marker=mark(0)), deaf(1, marker=other), emptied(2))
+    found = refused(leaderless(0, marker=recovery_marker(0)), leaderless(1, marker=other), emptied(2))
     assert codes(found) == [("conflicting-recoveries", "")]
     assert f"{name(1)}: recovery 20261106-0300 by bob@desk, survivor {name(1)}" in proof(found)
 
 
 def test_one_recovery_may_have_changed_its_survivor() -> None:
     """Roles can change until the forced start. A run that was killed while rewriting the markers left both."""
-    found = diagnose(inventory(), survey(deaf(0, marker=mark(1)), emptied(1, marker=mark(0)), emptied(2)))
+    found = diagnose(
+        inventory(), survey(leaderless(0, marker=recovery_marker(1)), emptied(1, marker=recovery_marker(0)), emptied(2))
+    )
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(0))
 
 
 def test_marker_of_another_cluster_is_refused() -> None:
     """The inventory describes other hosts or was copied, so it is unclear whose recovery this is."""
-    foreign = replace(mark(0), cluster="other")
-    for host in (deaf(0, marker=foreign), replace(healthy(0), marker=foreign)):
+    foreign = replace(recovery_marker(0), cluster="other")
+    for host in (leaderless(0, marker=foreign), replace(healthy(0), marker=foreign)):
         found = refused(host, emptied(1), emptied(2))
         assert codes(found) == [("marker-of-other-cluster", name(0))]
         assert "Use the inventory of other" in found.advice[0]

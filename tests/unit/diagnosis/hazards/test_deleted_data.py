@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.hazards.deleted_data import deleted_data_warning
+from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts
 from requorum.facts.open_files import OpenFile
@@ -23,9 +23,9 @@ from tests.unit.builders import (
     members,
     name,
     process,
-    silent,
     stopped,
     survey,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import advice, codes, commands, starts, text
 
@@ -45,14 +45,14 @@ def gone(n: int, files: tuple[OpenFile, ...] = DELETED) -> HostFacts:
 
 
 def refused(found: Diagnosis) -> str:
-    assert (found.verdict, found.path, found.survivor) == (Verdict.UNPROVEN, False, "")
+    assert (found.verdict, found.may_continue, found.survivor) == (Verdict.UNPROVEN, False, "")
     return text(found)
 
 
 @pytest.mark.parametrize("lost", [(), (1,), (1, 2)])
 def test_deleted_data_of_a_running_member_is_not_gone(lost: tuple[int, ...]) -> None:
     """Otherwise the member with the newest data is stopped and an older one forced, declared lost or not."""
-    hosts = survey(stopped(0), gone(1), silent(2) if 2 in lost else emptied(2))
+    hosts = survey(stopped(0), gone(1), unreachable(2) if 2 in lost else emptied(2))
     found = diagnose(inventory(lost=lost), hosts)
     output = refused(found)
     assert codes(found)[0] == ("data-dir-deleted", name(1))
@@ -101,11 +101,11 @@ def test_open_files_are_saved_before_any_remedy_that_stops_etcd() -> None:
 def test_healthy_member_gets_a_warning_and_the_cluster_stays_healthy() -> None:
     one = with_open_files(healthy(1))
     found = diagnose(inventory(), survey(healthy(0), one, healthy(2)))
-    assert (found.verdict, found.path) == (Verdict.HEALTHY, True)
-    [problem] = deleted_data_warning(one)
+    assert (found.verdict, found.may_continue) == (Verdict.HEALTHY, True)
+    [problem] = check_data_directory(one)
     assert str(problem) in found.proof
     assert "only while all other members are healthy" in problem.remedy
-    assert deleted_data_warning(healthy(0)) == []
+    assert check_data_directory(healthy(0)) == []
 
 
 def test_joiner_does_not_get_its_data_from_such_a_member() -> None:
@@ -114,9 +114,9 @@ def test_joiner_does_not_get_its_data_from_such_a_member() -> None:
         diagnose(inventory(), survey(healthy(0, leader=n), with_open_files(healthy(1, leader=n)), emptied(2)))
         for n in (1, 0)
     )
-    assert (leads.verdict, leads.path) == (Verdict.DEGRADED, False)
+    assert (leads.verdict, leads.may_continue) == (Verdict.DEGRADED, False)
     assert "etcdctl move-leader a0" in advice(leads)
-    assert (follows.verdict, follows.path, follows.survivor) == (Verdict.DEGRADED, True, name(0))
+    assert (follows.verdict, follows.may_continue, follows.survivor) == (Verdict.DEGRADED, True, name(0))
 
 
 def test_host_that_is_no_longer_a_member_does_not_join_through_it_either() -> None:
@@ -124,12 +124,12 @@ def test_host_that_is_no_longer_a_member_does_not_join_through_it_either() -> No
     found = diagnose(
         inventory(), survey(healthy(0, two, leader=1), with_open_files(healthy(1, two, leader=1)), emptied(2))
     )
-    assert (found.joiners, found.path) == ((name(2),), False)
+    assert (found.joiners, found.may_continue) == ((name(2),), False)
     assert "etcdctl move-leader a0" in advice(found)
 
 
 def test_only_member_is_never_stopped_before_its_files_are_saved() -> None:
-    output = deleted_data_warning(with_open_files(healthy(0, members(0))))[0].remedy
+    output = check_data_directory(with_open_files(healthy(0, members(0))))[0].remedy
     assert "kill -STOP 100 && mkdir -p /root/etcd-100 && cp " in output
     assert "only while all other members" not in output
     before, _, after = output.partition("kill -KILL 100")  # etcd restarts at once, on whatever is in the directory
@@ -145,9 +145,9 @@ def test_other_etcd_or_wal_configured_elsewhere_is_not_reported_as_deleted() -> 
     """Each has a problem code of its own."""
     other = Process(100, 1, ("etcd", "--data-dir", "/tmp/dev.etcd"), {}, "", DELETED)
     for running in (other, FLAGGED, BEFORE_AN_EDIT):
-        assert deleted_data_warning(replace(healthy(0), conf=conf(0, THREE), processes=(running,))) == []
+        assert check_data_directory(replace(healthy(0), conf=conf(0, THREE), processes=(running,))) == []
     deleted = replace(BEFORE_AN_EDIT, only_open=(OpenFile(13, "/srv/wal/0-0.wal (deleted)"),))
-    assert "cp /proc/100/fd/13" in deleted_data_warning(replace(healthy(0, members(0)), processes=(deleted,)))[0].remedy
+    assert "cp /proc/100/fd/13" in check_data_directory(replace(healthy(0, members(0)), processes=(deleted,)))[0].remedy
 
 
 @pytest.mark.parametrize("running", [FLAGGED, BEFORE_AN_EDIT])

@@ -13,24 +13,24 @@ from requorum.facts.host import HostFacts
 from tests.unit.builders import (
     FIVE,
     THREE,
-    answers,
     conf,
     data,
-    deaf,
     emptied,
     facts,
     healthy,
+    healthy_api,
     inventory,
+    leaderless,
     machine,
-    mark,
     member,
     members,
     name,
     node,
     peer,
-    silent,
+    recovery_marker,
     stopped,
     survey,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import advice, codes, proof, text
 
@@ -43,7 +43,7 @@ def forced(n: int, *others: int, last: tuple[int, int] = (3, 103)) -> DataDir:
 
 
 def refused(found: Diagnosis, *expected: str) -> None:
-    assert (found.verdict, found.path, found.acts) == (Verdict.UNPROVEN, False, False)
+    assert (found.verdict, found.may_continue, found.acts) == (Verdict.UNPROVEN, False, False)
     output = text(found)
     assert codes(found)[-1] == ("split-history", "")
     assert "systemctl start" not in output
@@ -53,11 +53,11 @@ def refused(found: Diagnosis, *expected: str) -> None:
 
 def old_quorum(*numbers: int) -> list[HostFacts]:
     listed = members(*FIVE) if len(numbers) > 2 else members(*THREE)
-    return [facts(n, api=answers(n, listed, leader=numbers[0])) for n in numbers]
+    return [facts(n, api=healthy_api(n, listed, leader=numbers[0])) for n in numbers]
 
 
 @pytest.mark.parametrize("lost", [(), (0,)])
-@pytest.mark.parametrize("given", [stopped, deaf])
+@pytest.mark.parametrize("given", [stopped, leaderless])
 @pytest.mark.parametrize("marked", [False, True])
 @pytest.mark.parametrize("learner", [False, True])
 def test_recovered_history_is_detected_on_a_host_that_joined_the_survivor(
@@ -66,14 +66,14 @@ def test_recovered_history_is_detected_on_a_host_that_joined_the_survivor(
     """A recovery forced host 0 and added host 1 as member 7. Host 0 dies, and the old quorum of 2, 3 and 4 boots."""
     listed = members(0, 7, learners=[7] * learner)
     joined = data(7, listed, last=(3, 150), commit=150, removed=tuple(node(n) for n in (1, 2, 3, 4)))
-    host = given(1, joined, marker=mark() if marked else None)  # type: ignore[operator]
-    hosts = survey(silent(0), host, *old_quorum(2, 3, 4))
+    host = given(1, joined, marker=recovery_marker() if marked else None)  # type: ignore[operator]
+    hosts = survey(unreachable(0), host, *old_quorum(2, 3, 4))
     refused(diagnose(inventory(5, lost=lost), hosts), f"The data of {name(1)} (revision 50)", "m2, m3, m4")
 
 
 def test_recovered_history_is_detected_on_a_new_host() -> None:
     joined = stopped(3, data(7, members(0, 7), last=(3, 150), commit=150, removed=OLD))
-    refused(diagnose(inventory(4, lost=[0]), survey(silent(0), *old_quorum(1, 2), joined)), name(3))
+    refused(diagnose(inventory(4, lost=[0]), survey(unreachable(0), *old_quorum(1, 2), joined)), name(3))
 
 
 @pytest.mark.parametrize("behind", [False, True])
@@ -86,14 +86,14 @@ def test_manually_forced_data_next_to_the_old_quorum_is_refused(behind: bool) ->
 
 
 def test_unreachable_old_member_does_not_hide_the_split() -> None:
-    hosts = survey(stopped(0, forced(0, 1, 2, 3, 4)), silent(1), *old_quorum(2, 3, 4))
+    hosts = survey(stopped(0, forced(0, 1, 2, 3, 4)), unreachable(1), *old_quorum(2, 3, 4))
     refused(diagnose(inventory(5, lost=[1]), hosts), name(0))
 
 
 def test_manually_forced_data_is_refused_when_all_members_are_stopped() -> None:
     later = [stopped(n, data(n, last=(9, 140))) for n in (1, 2)]
     refused(diagnose(inventory(), survey(stopped(0, forced(0, 1, 2)), *later)), f"on {name(1)} (revision 50)")
-    refused(diagnose(inventory(lost=[2]), survey(stopped(0, forced(0, 1, 2)), later[0], silent(2))))
+    refused(diagnose(inventory(lost=[2]), survey(stopped(0, forced(0, 1, 2)), later[0], unreachable(2))))
 
 
 def removes(given: DataDir, index: int, *others: int, first: int = 1) -> HostFacts:
@@ -147,9 +147,9 @@ def test_earlier_leader_may_lack_what_was_committed_after_its_term() -> None:
 def test_wal_of_a_later_term_must_contain_what_was_committed_before() -> None:
     """Emptied hosts have bootstrapped a cluster with a higher term. It must not be chosen as the survivor."""
     bootstrapped = data(1, members(*FIVE), last=(9, 50), commit=50, consistent=50, revision=20)
-    given = survey(stopped(0, data(0, members(*FIVE))), stopped(1, bootstrapped), *(silent(n) for n in (2, 3, 4)))
+    given = survey(stopped(0, data(0, members(*FIVE))), stopped(1, bootstrapped), *(unreachable(n) for n in (2, 3, 4)))
     found = diagnose(inventory(5, lost=[2, 3, 4]), given)
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert (
         f"{name(0)} has committed entry 99. The WAL of {name(1)} is from a later term, but ends before"
         in found.proof[0]
@@ -160,7 +160,7 @@ def test_every_voter_added_by_the_last_wal_entries_is_reported() -> None:
     """Neither of the two is in the inventory."""
     added = tuple(ConfChange(99 + n, "add", node(n), f"m{n}", (peer(n),), 2) for n in (3, 4))
     given = data(0, last=(2, 103), changes=added)
-    found = diagnose(inventory(lost=[1, 2]), survey(stopped(0, given), silent(1), silent(2)))
+    found = diagnose(inventory(lost=[1, 2]), survey(stopped(0, given), unreachable(1), unreachable(2)))
     assert [line.partition(" to ")[0] for line in found.advice] == ["Add the host of m3", "Add the host of m4"]
 
 
@@ -191,7 +191,7 @@ def test_both_remedies_for_a_manually_forced_member_lead_to_a_recovery() -> None
     aside = diagnose(inventory(), survey(healthy(0, members(0)), emptied(1), emptied(2)))
     assert (aside.verdict, aside.acts, aside.survivor) == (Verdict.UNFINISHED, True, name(0))
     listed = members(*THREE)
-    others = [facts(n, api=answers(n, listed, leader=1)) for n in (1, 2)]
+    others = [facts(n, api=healthy_api(n, listed, leader=1)) for n in (1, 2)]
     back = diagnose(inventory(), survey(emptied(0), *others))
     assert (back.verdict, back.acts, back.joiners) == (Verdict.DEGRADED, True, (name(0),))
 
@@ -208,21 +208,21 @@ def test_member_forced_by_a_recovery_may_have_less_data(how: str) -> None:
     """This also applies if the forced host is down and its new peers are healthy."""
     if how == "force marker elsewhere":
         listed = members(0, 7, 8)
-        joined = [facts(n, api=answers(k, listed, leader=7)) for n, k in ((1, 7), (2, 8))]
-        survivor = replace(stopped(0, data(0, listed), marker=mark()), forced_by=mark())
+        joined = [facts(n, api=healthy_api(k, listed, leader=7)) for n, k in ((1, 7), (2, 8))]
+        survivor = replace(stopped(0, data(0, listed), marker=recovery_marker()), forced_by=recovery_marker())
         assert diagnose(inventory(4), survey(survivor, *joined, ahead(3))).acts
         return
-    survivor = healthy(0, members(0), marker=mark() if how == "marked" else None)
-    survivor = survivor if how == "marked" else replace(survivor, forced_by=mark())
+    survivor = healthy(0, members(0), marker=recovery_marker() if how == "marked" else None)
+    survivor = survivor if how == "marked" else replace(survivor, forced_by=recovery_marker())
     assert diagnose(inventory(), survey(survivor, ahead(1), ahead(2))).acts
 
 
 def test_marker_of_a_recovery_that_forces_no_member_does_not_settle_a_split() -> None:
     """It began on a manually forced member while the others were unreachable. Now they are back."""
-    survivor = healthy(0, members(0), marker=replace(mark(), forces=False))
+    survivor = healthy(0, members(0), marker=replace(recovery_marker(), forces=False))
     refused(diagnose(inventory(), survey(survivor, ahead(1), ahead(2))), f"{name(1)} is at revision 150")
     found = diagnose(inventory(), survey(survivor, *old_quorum(1, 2)))
-    assert (found.verdict, found.path) == (Verdict.UNPROVEN, False)
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert codes(found) == [("member-lists-differ", "")]
 
 
@@ -234,8 +234,8 @@ def test_old_members_without_later_writes_are_not_a_second_history() -> None:
 
 @pytest.mark.parametrize("how", ["marked", "force marker"])
 def test_marker_of_a_forcing_recovery_settles_the_split(how: str) -> None:
-    given = stopped(0, forced(0, 1, 2), marker=mark() if how == "marked" else None)
-    given = given if how == "marked" else replace(given, forced_by=mark())
+    given = stopped(0, forced(0, 1, 2), marker=recovery_marker() if how == "marked" else None)
+    given = given if how == "marked" else replace(given, forced_by=recovery_marker())
     assert diagnose(inventory(), survey(given, *old_quorum(1, 2))).verdict is Verdict.UNFINISHED
 
 
@@ -246,8 +246,8 @@ def test_two_survivors_of_one_recovery_are_refused(ends: tuple[int, int], runnin
 
     Host 0 is back, and both markers have the same ID.
     """
-    first = replace(stopped(0, forced(0, 1, 2, last=ends)), forced_by=mark(0))
-    own = mark(1)
+    first = replace(stopped(0, forced(0, 1, 2, last=ends)), forced_by=recovery_marker(0))
+    own = recovery_marker(1)
     second = healthy(1, members(1), marker=own) if running else stopped(1, forced(1, 0, 2, last=(4, 120)), marker=own)
     hosts = survey(first, replace(second, forced_by=own), emptied(2, marker=own))
     refused(diagnose(inventory(), hosts), name(0))
@@ -269,8 +269,10 @@ def test_removal_that_only_a_recovery_committed_does_not_count() -> None:
     removal = (ConfChange(110, "remove", node(2), "", ()),)
     entries = ("member", "openshift-backup-requorum-20261105-0300")
     kept = f"/var/lib/etcd/{entries[1]}/wal/0.wal.4096"
-    here = machine(0, data_entries=entries, kept_log=kept)
-    own = replace(stopped(0, data(0, last=(2, 120), commit=120, changes=removal), marker=mark()), machine=here)
+    here = machine(0, data_entries=entries, saved_segment=kept)
+    own = replace(
+        stopped(0, data(0, last=(2, 120), commit=120, changes=removal), marker=recovery_marker()), machine=here
+    )
     later = [stopped(n, data(n, last=(3, 115))) for n in (1, 2)]
     assert diagnose(inventory(), survey(own, *later)).verdict is Verdict.RESTARTABLE
 
@@ -304,11 +306,11 @@ def test_wal_directories_are_moved_aside_when_emptied_hosts_bootstrapped() -> No
     assert f"{name(0)} that do not have your data, run:\n{ASIDE_WITH_WAL}" in output
     assert f"{name(1)}, {name(2)} that do not have your data, run:\n  {ASIDE}\nThen" in output
     two = [stopped(n, data(n, samples={50: (2, n)})) for n in (0, 1)]
-    output = "\n".join(diagnose(inventory(), survey(with_wal_dir(two[0], 0), two[1], silent(2))).advice)
+    output = "\n".join(diagnose(inventory(), survey(with_wal_dir(two[0], 0), two[1], unreachable(2))).advice)
     assert "Find out which hosts have your data" in output
     assert f"{name(0)} that do not have your data, run:\n{ASIDE_WITH_WAL}" in output
     other = replace(two[0], conf=conf(0, ETCD_DATA_DIR="/srv/etcd"))
-    output = "\n".join(diagnose(inventory(), survey(other, two[1], silent(2))).advice)
+    output = "\n".join(diagnose(inventory(), survey(other, two[1], unreachable(2))).advice)
     assert "run:\n  mv --backup=numbered -T /srv/etcd/member /srv/etcd/openshift-backup-member" in output
 
 
@@ -352,7 +354,7 @@ def test_run_stops_if_old_and_current_members_cannot_be_told_apart() -> None:
     old = tuple(replace(member(n), id=node(n) + 0x100) for n in THREE)
     given = [data(n, (*members(*THREE), *old)) for n in THREE]
     found = diagnose(inventory(), survey(*(stopped(n, given[n]) for n in (0, 1)), emptied(2)))
-    assert (found.verdict, found.path, found.acts) == (Verdict.UNPROVEN, False, False)
+    assert (found.verdict, found.may_continue, found.acts) == (Verdict.UNPROVEN, False, False)
     assert f"The database of {name(0)} lists several members at {peer(0)}, {peer(1)}, {peer(2)}" in proof(found)
     assert codes(found) == [("member-list-unknown", "")]
 

@@ -20,16 +20,16 @@ from tests.unit.builders import (
     STOPPED,
     conf,
     data,
-    deaf,
     emptied,
     healthy,
     inventory,
+    leaderless,
     machine,
     members,
     name,
-    silent,
     stopped,
     survey,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import advice, proof
 from tests.unit.facts.samples import VERSIONS, Sample
@@ -39,7 +39,7 @@ BAK = "/var/lib/etcd/member.bak"
 
 def near(*paths: str, **more: object) -> HostFacts:
     """Return etcd-1, stopped and without member data, with etcd data in these directories."""
-    return replace(emptied(1, STOPPED), machine=machine(1, has_wal=False, near_by=paths, **more))
+    return replace(emptied(1, STOPPED), machine=machine(1, has_wal=False, nearby_data=paths, **more))
 
 
 def database_only(revision: int) -> HostFacts:
@@ -48,13 +48,13 @@ def database_only(revision: int) -> HostFacts:
 
 
 def found(one: HostFacts, *, lost: bool = False) -> Diagnosis:
-    return diagnose(inventory(lost=[1] if lost else []), survey(deaf(0), one, emptied(2)))
+    return diagnose(inventory(lost=[1] if lost else []), survey(leaderless(0), one, emptied(2)))
 
 
 def started(*paths: str) -> HostFacts:
     """Return etcd-1, emptied by hand and started since. Nothing was ever written to its data."""
     own = data(1, last=(2, 4), commit=4, consistent=4, revision=1, unwritten=True)
-    return stopped(1, own) if not paths else replace(stopped(1, own), machine=machine(1, near_by=paths))
+    return stopped(1, own) if not paths else replace(stopped(1, own), machine=machine(1, nearby_data=paths))
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def started(*paths: str) -> HostFacts:
         (near(BAK), f"etcd data in {BAK}"),
         (started(BAK), f"etcd data in {BAK}"),
         (database_only(51), "at revision 51"),
-        (near(near_cut=True), "did not finish within 10 s"),
+        (near(nearby_search_timed_out=True), "did not finish within 10 s"),
     ],
 )
 def test_misplaced_data_blocks_a_forced_start(host: HostFacts, expected: str) -> None:
@@ -82,7 +82,7 @@ def test_misplaced_data_blocks_a_forced_start(host: HostFacts, expected: str) ->
 @pytest.mark.parametrize("host", [near(BAK), database_only(51)], ids=["moved aside", "without its WAL"])
 def test_misplaced_data_on_a_host_that_joined_later_blocks_it_too(host: HostFacts) -> None:
     """It replaced a lost member while the remaining member was down, so that member's WAL does not list it."""
-    hosts = survey(stopped(0, data(0, members(0, 2, 3))), host, silent(2), silent(3))
+    hosts = survey(stopped(0, data(0, members(0, 2, 3))), host, unreachable(2), unreachable(3))
     refused = diagnose(inventory(4, lost=[2, 3]), hosts)
     assert (refused.verdict, refused.acts) == (Verdict.UNPROVEN, False)
     assert any(line.startswith(f"{name(1)}: ") and "lost: true" in line for line in refused.advice)
@@ -93,7 +93,7 @@ def test_misplaced_data_on_a_host_that_joined_later_blocks_it_too(host: HostFact
 def test_database_is_compared_with_databases_and_unapplied_entries_are_mentioned() -> None:
     """Revision 45 alone would mislead, because that member's WAL has 10 entries more than its database."""
     stored = data(0, last=(2, 100), consistent=90, revision=45)
-    refused = diagnose(inventory(), survey(deaf(0, stored), database_only(46), emptied(2)))
+    refused = diagnose(inventory(), survey(leaderless(0, stored), database_only(46), emptied(2)))
     assert "Find its WAL" in advice(refused)
     assert "beyond revision 45. With their unapplied WAL entries, they reach 55 at most." in proof(refused)
 
@@ -112,7 +112,7 @@ def test_running_quorum_needs_no_other_data() -> None:
 
 
 def test_misplaced_data_is_reported_when_no_host_has_its_data() -> None:
-    refused = diagnose(inventory(), survey(near(BAK), silent(0), silent(2)))
+    refused = diagnose(inventory(), survey(near(BAK), unreachable(0), unreachable(2)))
     assert refused.verdict is Verdict.UNPROVEN
     assert f"{name(1)}: Its data is gone. There is etcd data in {BAK}." in proof(refused)
     assert "put it back" in refused.advice[0]
@@ -131,8 +131,8 @@ SHARED = frozenset({name(0)})
 
 def diagnose_with_copy(copy: DataDir, *, own: HostFacts | None = None, shared: frozenset[str] = SHARED) -> Diagnosis:
     """Return the diagnosis when etcd-1 is emptied and has this copy nearby."""
-    host = replace(own or near(BAK), near=(NearbyData(BAK, copy, shared),))
-    return diagnose(inventory(), survey(deaf(0, wal_data(0)), host, emptied(2)))
+    host = replace(own or near(BAK), nearby_data=(NearbyData(BAK, copy, shared),))
+    return diagnose(inventory(), survey(leaderless(0, wal_data(0)), host, emptied(2)))
 
 
 @pytest.mark.parametrize("own", [near(BAK), started(BAK)])
@@ -177,7 +177,7 @@ def test_old_copy_is_recognised_in_real_member_data(version: str) -> None:
     read = [inspect_data(sample.segments(member), read_image(sample.db(member))) for member in ("m0", "m1", "m2")]
     ranked = sorted(read, key=lambda one: one.last or (0, 0))
     for copy, own, old in ((ranked[0], ranked[-1], True), (ranked[-1], ranked[0], False)):
-        holder, host = deaf(0, own), replace(near(BAK), near=(NearbyData(BAK, copy, SHARED),))
+        holder, host = leaderless(0, own), replace(near(BAK), nearby_data=(NearbyData(BAK, copy, SHARED),))
         [newest] = candidates([holder], keep_tail=True)
         remaining, copies = drop_stale_copies(survey(holder, host), newest)
         assert (len(copies), remaining[name(1)]) == (
@@ -195,8 +195,8 @@ def test_copy_is_not_compared_with_a_wal_that_cannot_be_forced() -> None:
     listed = members(0, 1, 2, learners=[2])
     own = data(0, listed, last=(2, 50), commit=50, consistent=50, revision=30, samples={32: (2, 7)})
     learner = wal_data(2, listed=listed, last=(2, 100), commit=100, consistent=100, revision=50)
-    host = replace(near(BAK), near=(NearbyData(BAK, wal_data(1, listed=listed), frozenset({name(0), name(2)})),))
-    refused = diagnose(inventory(accept_loss=True), survey(deaf(0, own), host, deaf(2, learner)))
+    host = replace(near(BAK), nearby_data=(NearbyData(BAK, wal_data(1, listed=listed), frozenset({name(0), name(2)})),))
+    refused = diagnose(inventory(accept_loss=True), survey(leaderless(0, own), host, leaderless(2, learner)))
     assert (refused.verdict, refused.acts) == (Verdict.UNPROVEN, False)
     assert any(f"etcd data in {BAK}, but none" in line for line in refused.proof)
 
@@ -204,9 +204,9 @@ def test_copy_is_not_compared_with_a_wal_that_cannot_be_forced() -> None:
 def test_only_the_copy_that_may_be_newer_is_reported() -> None:
     host = replace(
         near("/old", BAK),
-        near=(NearbyData("/old", wal_data(1), SHARED), NearbyData(BAK, wal_data(1, last=(2, 101)), SHARED)),
+        nearby_data=(NearbyData("/old", wal_data(1), SHARED), NearbyData(BAK, wal_data(1, last=(2, 101)), SHARED)),
     )
-    refused = diagnose(inventory(), survey(deaf(0, wal_data(0)), host, emptied(2)))
+    refused = diagnose(inventory(), survey(leaderless(0, wal_data(0)), host, emptied(2)))
     assert any(f"etcd data in {BAK}, but none" in line for line in refused.proof)
 
 
@@ -231,7 +231,7 @@ AWAY = "mv --backup=numbered -T /var/lib/etcd/member /var/lib/etcd/openshift-bac
             f"  test -d /var/lib/etcd/member/old && {AWAY}mv -T /var/lib/etcd/openshift-backup-member/old /var/lib/etcd/member\n",
         ),
         (
-            near("/var/lib/etcd.old/member", data_there=False),
+            near("/var/lib/etcd.old/member", data_exists=False),
             "  mv -T /var/lib/etcd.old /var/lib/etcd\n",
         ),
         (near("/var/lib/etcd/x/member"), "/var/lib/etcd/member\nOr set ETCD_DATA_DIR in /etc/etcd/etcd.conf to /var/lib/etcd/x"),
@@ -242,8 +242,8 @@ def test_command_that_puts_the_data_back(host: HostFacts, back: str) -> None:
     (remedy,) = (line for line in found(host).advice if "put it back" in line)
     assert back in remedy
     assert (
-        f"  mv --backup=numbered -T {host.machine.near_by[0]} {host.machine.near_by[0].rpartition('/')[0]}/openshift-backup-"
-        in remedy
+        f"  mv --backup=numbered -T {host.machine.nearby_data[0]} "
+        f"{host.machine.nearby_data[0].rpartition('/')[0]}/openshift-backup-" in remedy
     )
 
 

@@ -14,19 +14,19 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts
 from tests.unit.builders import (
     THREE,
-    answers,
     data,
-    deaf,
     emptied,
     facts,
+    healthy_api,
     inventory,
+    leaderless,
     members,
     name,
     node,
     peer,
-    silent,
     stopped,
     survey,
+    unreachable,
 )
 from tests.unit.diagnosis.messages import text
 
@@ -50,14 +50,14 @@ def aside(*numbers: int) -> str:
 
 def refused(found: Diagnosis) -> str:
     output = text(found)
-    assert (found.verdict, found.path, found.acts) == (Verdict.UNPROVEN, False, False), output
+    assert (found.verdict, found.may_continue, found.acts) == (Verdict.UNPROVEN, False, False), output
     assert "systemctl start" not in output
     return output
 
 
 @pytest.mark.parametrize("revision", [201, 261, 300], ids=["lower", "equal", "higher"])
 def test_restore_on_one_host_next_to_a_member_with_its_own_wal_is_refused(revision: int) -> None:
-    hosts = survey(stopped(0, grown(0, revision=revision)), stopped(1, restored(1)), silent(2))
+    hosts = survey(stopped(0, grown(0, revision=revision)), stopped(1, restored(1)), unreachable(2))
     output = refused(diagnose(inventory(lost=[2]), hosts))
     assert f"{name(1)} has a restored snapshot (revision 261 after entry 3)" in output
     assert f"The WAL of {name(0)} continues to entry 273 (revision {revision} after entry 273)" in output
@@ -68,7 +68,7 @@ def test_restore_on_one_host_next_to_a_member_with_its_own_wal_is_refused(revisi
 
 def test_both_remedies_for_a_partial_restore_lead_to_a_recovery() -> None:
     for hosts in ((stopped(0, grown(0)), emptied(1)), (emptied(0), stopped(1, restored(1)))):
-        assert diagnose(inventory(lost=[2]), survey(*hosts, silent(2))).verdict is Verdict.LOST
+        assert diagnose(inventory(lost=[2]), survey(*hosts, unreachable(2))).verdict is Verdict.LOST
 
 
 def test_restore_on_two_of_three_hosts_is_refused() -> None:
@@ -77,7 +77,7 @@ def test_restore_on_two_of_three_hosts_is_refused() -> None:
 
 
 def test_restore_on_one_host_next_to_a_quorum_is_refused() -> None:
-    healthy = [facts(n, api=answers(n, members(*THREE))) for n in (0, 2)]
+    healthy = [facts(n, api=healthy_api(n, members(*THREE))) for n in (0, 2)]
     output = refused(diagnose(inventory(), survey(healthy[0], stopped(1, restored(1, 50)), healthy[1])))
     assert f"{name(1)} has a restored snapshot" in output
     assert "The healthy members are at entry 100" in output
@@ -119,13 +119,13 @@ def test_members_that_merely_lag_behind_are_one_history(entry: int, revision: in
 
 def alone(revision: int) -> HostFacts:
     """Return host 0, running a cluster of one that it has bootstrapped."""
-    api = answers(0, members(0), cluster=0xC2)
+    api = healthy_api(0, members(0), cluster=0xC2)
     assert api.status is not None
     return facts(0, api=replace(api, status=replace(api.status, revision=revision)))
 
 
 @pytest.mark.parametrize("revision", [1, 30], ids=["nothing was written", "clients write to it"])
-@pytest.mark.parametrize("make_host", [deaf, stopped])
+@pytest.mark.parametrize("make_host", [leaderless, stopped])
 def test_data_newer_than_a_freshly_bootstrapped_cluster_is_kept(revision: int, make_host: MakeHost) -> None:
     joined = make_host(1, data(1, members(0, 1), revision=261))
     output = refused(diagnose(inventory(), survey(alone(revision), joined, emptied(2))))
@@ -154,7 +154,7 @@ def test_only_the_freshly_bootstrapped_data_is_moved_aside_when_all_are_stopped(
 
 def test_revisions_show_which_of_two_running_clusters_is_the_new_one() -> None:
     """Both other hosts had already joined. Once the new cluster is stopped, only its data is to be moved aside."""
-    healthy = [facts(n, api=answers(n, members(*THREE))) for n in (1, 2)]
+    healthy = [facts(n, api=healthy_api(n, members(*THREE))) for n in (1, 2)]
     output = refused(diagnose(inventory(), survey(alone(1), *healthy)))
     assert f"{name(0)} is at revision 1.\n{name(1)} is at revision 50" in output
     bootstrapped = data(0, members(0), cluster=0xC2, revision=1, unwritten=True)
@@ -167,7 +167,8 @@ def test_restored_cluster_next_to_a_host_with_its_original_data(running: bool) -
     """The restore has lowered the revision, so the data to move aside is the one with the higher revision."""
     listed, old = members(*THREE), stopped(2, data(2, revision=5000))
     new = [
-        facts(n, api=answers(n, listed, cluster=0xC2)) if running else stopped(n, data(n, cluster=0xC2)) for n in (0, 1)
+        facts(n, api=healthy_api(n, listed, cluster=0xC2)) if running else stopped(n, data(n, cluster=0xC2))
+        for n in (0, 1)
     ]
     output = refused(diagnose(inventory(), survey(*new, old)))
     assert f"If you restored a snapshot on {name(0)}, {name(1)} and your clients have used it since" in output
@@ -178,7 +179,7 @@ def test_restored_cluster_next_to_a_host_with_its_original_data(running: bool) -
 
 def test_restored_cluster_with_the_old_ids_next_to_original_data() -> None:
     """This happens after a second restore with the same token. No ID tells the two apart."""
-    new = [facts(n, api=answers(n, members(*THREE))) for n in (0, 1)]
+    new = [facts(n, api=healthy_api(n, members(*THREE))) for n in (0, 1)]
     old = data(2, last=(9, 9000), commit=9000, consistent=9000, revision=5000)
     assert "use a snapshot that you restored, those with older data" in refused(
         diagnose(inventory(), survey(*new, stopped(2, old)))

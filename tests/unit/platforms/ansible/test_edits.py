@@ -13,7 +13,7 @@ from requorum.platforms.ansible import edits as ansible_edits
 from requorum.platforms.ansible.facts import AnsibleFile
 from requorum.platforms.ansible.inventory import Inventory
 from requorum.platforms.ansible.original import Original, parse
-from tests.unit.builders import emptied, healthy, inventory, member, members, name, names, silent, survey
+from tests.unit.builders import emptied, healthy, inventory, member, members, name, names, survey, unreachable
 
 OURS = inventory()
 PLAIN = "[etcd]  # ours\netcd-[0:2].example.com v=1\n\n[nodes]\nn1\n"
@@ -27,7 +27,7 @@ def file(
     if original:
         digest = hashlib.sha256(original.encode()).hexdigest()
         kept = Original("/hosts", "r1", "r1/backup/ansible-inventory", digest, "644", "0:0", out, before, first)
-    return AnsibleFile(Path("/hosts"), text, "644", "0:0", kept=kept, original=original)
+    return AnsibleFile(Path("/hosts"), text, "644", "0:0", record=kept, original=original)
 
 
 def test_removing_and_restoring_hosts_gives_the_original() -> None:
@@ -216,7 +216,7 @@ def test_aborting_a_later_recovery_restores_the_earlier_order() -> None:
     found = file(SECOND_FIRST, PLAIN, out=names(0), first=name(2))
     note = ansible_edits.original_record(found, "r2", "copy", names(0, 2))
     assert (note.before, note.first, note.first_before) == (names(0), "", name(2))
-    assert ansible_edits.restored(AnsibleFile(Path("/hosts"), left, kept=note, original=PLAIN)) == SECOND_FIRST
+    assert ansible_edits.restored(AnsibleFile(Path("/hosts"), left, record=note, original=PLAIN)) == SECOND_FIRST
 
 
 def test_a_line_that_cannot_be_moved_is_no_reason_not_to_recover() -> None:
@@ -267,7 +267,7 @@ def test_the_members_that_stay() -> None:
     assert found.verdict is Verdict.DEGRADED
     assert ansible_edits.remaining_hosts(OURS, one_gone, found) == set(names(0, 1))
     declared_lost = inventory(lost=[2])
-    one_silent = survey(healthy(0), healthy(1), silent(2))
+    one_silent = survey(healthy(0), healthy(1), unreachable(2))
     assert ansible_edits.remaining_hosts(declared_lost, one_silent, diagnose(declared_lost, one_silent)) == set(
         names(0, 1)
     )
@@ -284,7 +284,10 @@ def test_a_pending_edit_makes_a_healthy_cluster_unfinished() -> None:
     assert then.acts
     assert f"{name(1)} is a member and has yet to be restored to [etcd] of /hosts." in then.proof
     assert ansible_edits.add_pending_edits(OURS, file(PLAIN), found) == found
-    assert ansible_edits.add_pending_edits(OURS, AnsibleFile(Path("/hosts"), aside="it is encrypted"), found) == found
+    assert (
+        ansible_edits.add_pending_edits(OURS, AnsibleFile(Path("/hosts"), manual_reason="it is encrypted"), found)
+        == found
+    )
 
 
 def test_a_later_reordering_by_the_operator_is_kept() -> None:
@@ -292,7 +295,7 @@ def test_a_later_reordering_by_the_operator_is_kept() -> None:
     kept = Original("/hosts", "r1", "copy", "0", "644", "0:0", names(0), first=name(2))
     text = f"[etcd]\nnew\n{name(2)}\n{name(1)}\n"
     found = AnsibleFile(
-        Path("/hosts"), text, kept=kept, original="[etcd]\n" + "".join(f"{one}\n" for one in names(0, 1, 2))
+        Path("/hosts"), text, record=kept, original="[etcd]\n" + "".join(f"{one}\n" for one in names(0, 1, 2))
     )
     hosts = Inventory(Path("/hosts"), ansible_edits.with_edits(OURS, found).original).hosts
     assert [one for one in hosts if one != name(0)] == ["new", name(2), name(1)]

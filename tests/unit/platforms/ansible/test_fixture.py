@@ -64,8 +64,8 @@ def machine(tmp_path: Path) -> Machine:
 
 def remove_hosts(machine: Machine) -> None:
     run, group = machine.start_run()
-    apply(run, [*group.keep(), *group.take_out()])
-    assert group.kept()
+    apply(run, [*group.back_up(), *group.remove_hosts()])
+    assert group.is_backed_up()
     assert group.still_in() == []
     assert machine.hosts.read_bytes() == ALONE
 
@@ -73,13 +73,13 @@ def remove_hosts(machine: Machine) -> None:
 def test_hosts_are_removed_and_added_back(machine: Machine) -> None:
     remove_hosts(machine)
     run, group = machine.start_run()
-    apply(run, group.take_out())  # already applied
+    apply(run, group.remove_hosts())  # already applied
     assert machine.hosts.read_bytes() == ALONE
     assert group.still_out(listing(0, 1)) == [name(1)]
-    apply(run, group.put_back(listing(0, 1)))
+    apply(run, group.restore_hosts(listing(0, 1)))
     assert machine.hosts.read_bytes() == BEFORE.replace(b"[0:2]", b"[0:1]")
     run, group = machine.start_run(Verdict.UNFINISHED)
-    apply(run, group.put_back(listing(0, 1, 2)))
+    apply(run, group.restore_hosts(listing(0, 1, 2)))
     assert machine.hosts.read_bytes() == BEFORE
     assert not machine.record.exists()
     assert group.still_out(listing(0, 1, 2)) == []
@@ -89,18 +89,18 @@ def test_later_recovery_adds_the_hosts_back(machine: Machine) -> None:
     """The record outlives the recovery that removed them, and still refers to the first original."""
     remove_hosts(machine)
     run, group = machine.start_run(Verdict.DEGRADED, recovery="r2")
-    apply(run, [*group.keep(), *group.take_out(), *group.put_back(listing(0, 1, 2))])
+    apply(run, [*group.back_up(), *group.remove_hosts(), *group.restore_hosts(listing(0, 1, 2))])
     assert machine.hosts.read_bytes() == BEFORE
 
 
 @pytest.mark.parametrize("applied", [0, 1, 2, 3])
 def test_interrupted_while_removing_hosts(machine: Machine, applied: int) -> None:
     run, group = machine.start_run()
-    apply(run, [*group.keep(), *group.take_out()][:applied])
+    apply(run, [*group.back_up(), *group.remove_hosts()][:applied])
     run, group = machine.start_run()
-    apply(run, [*group.keep(), *group.take_out()])
+    apply(run, [*group.back_up(), *group.remove_hosts()])
     assert machine.hosts.read_bytes() == ALONE
-    apply(run, group.put_back(listing(0, 1, 2)))
+    apply(run, group.restore_hosts(listing(0, 1, 2)))
     assert machine.hosts.read_bytes() == BEFORE
     assert not machine.record.exists()
 
@@ -109,9 +109,9 @@ def test_interrupted_while_removing_hosts(machine: Machine, applied: int) -> Non
 def test_interrupted_while_adding_hosts_back(machine: Machine, applied: int) -> None:
     remove_hosts(machine)
     run, group = machine.start_run()
-    apply(run, group.put_back(listing(0, 1, 2))[:applied])
+    apply(run, group.restore_hosts(listing(0, 1, 2))[:applied])
     run, group = machine.start_run(Verdict.UNFINISHED)
-    apply(run, group.put_back(listing(0, 1, 2)))
+    apply(run, group.restore_hosts(listing(0, 1, 2)))
     assert machine.hosts.read_bytes() == BEFORE
     assert not machine.record.exists()
 
@@ -120,12 +120,12 @@ def test_interrupted_while_adding_hosts_back(machine: Machine, applied: int) -> 
 @pytest.mark.parametrize("undone", [0, 1, 2])
 def test_interrupted_abort(machine: Machine, applied: int, undone: int) -> None:
     run, group = machine.start_run()
-    apply(run, [*group.keep(), *group.take_out()][:applied])
+    apply(run, [*group.back_up(), *group.remove_hosts()][:applied])
     for last in (False, True):
         run, group = machine.start_run()
         run.rollback_plan = RollbackPlan("r1", name(0), "ada@desk", names(0))
         assert group.rollback_obstacles() == []
-        apply(run, group.undo() if last else group.undo()[:undone])
+        apply(run, group.roll_back() if last else group.roll_back()[:undone])
     assert machine.hosts.read_bytes() == BEFORE
     assert not machine.record.exists()
 
@@ -133,12 +133,12 @@ def test_interrupted_abort(machine: Machine, applied: int, undone: int) -> None:
 def test_abort_removes_the_temporary_file_of_an_interrupted_edit(machine: Machine) -> None:
     """It contains everything that the inventory does, including passwords, and no later edit would replace it."""
     run, group = machine.start_run()
-    apply(run, [*group.keep(), *group.take_out()][:2])
+    apply(run, [*group.back_up(), *group.remove_hosts()][:2])
     left = machine.hosts.with_name(".hosts.requorum.new-a1B2c3")
     left.write_bytes(BEFORE)
     run, group = machine.start_run()
     run.rollback_plan = RollbackPlan("r1", name(0), "ada@desk", names(0))
-    apply(run, group.undo())
+    apply(run, group.roll_back())
     assert not left.exists()
     assert machine.hosts.read_bytes() == BEFORE
 
@@ -146,15 +146,15 @@ def test_abort_removes_the_temporary_file_of_an_interrupted_edit(machine: Machin
 def test_abort_of_a_later_recovery_keeps_earlier_removals(machine: Machine) -> None:
     remove_hosts(machine)
     run, group = machine.start_run(recovery="r2")
-    apply(run, group.put_back(listing(0, 1)))
+    apply(run, group.restore_hosts(listing(0, 1)))
     before = machine.hosts.read_bytes()
     run, group = machine.start_run(recovery="r3")
-    apply(run, [*group.keep(), *group.take_out()])
+    apply(run, [*group.back_up(), *group.remove_hosts()])
     assert machine.hosts.read_bytes() == ALONE
     for applied in (1, 2, 2):  # interrupted after the edit, then again before the markers are removed
         run, group = machine.start_run()
         run.rollback_plan = RollbackPlan("r3", name(0), "ada@desk", names(0))
-        apply(run, group.undo()[:applied])
+        apply(run, group.roll_back()[:applied])
         assert machine.hosts.read_bytes() == before
         assert machine.record.exists()
 
@@ -163,14 +163,14 @@ def test_abort_of_another_recovery_changes_nothing(machine: Machine) -> None:
     remove_hosts(machine)
     run, group = machine.start_run()
     run.rollback_plan = RollbackPlan("r9", name(0), "ada@desk", names(0))
-    assert group.undo() == []
+    assert group.roll_back() == []
 
 
 def test_external_edits_are_kept(machine: Machine) -> None:
     remove_hosts(machine)
     machine.hosts.write_bytes(b"# theirs\n" + ALONE)
     run, group = machine.start_run(Verdict.UNFINISHED)
-    apply(run, group.put_back(listing(0, 1, 2)))
+    apply(run, group.restore_hosts(listing(0, 1, 2)))
     lines = machine.hosts.read_bytes().splitlines(keepends=True)
     assert lines == [
         b"# theirs\n", b"# all\n", b"[etcd]\n", *(b"etcd-%d.example.com a=1 \r\n" % n for n in range(3)), b"[x]",
@@ -180,7 +180,7 @@ def test_external_edits_are_kept(machine: Machine) -> None:
 
 def test_edit_between_survey_and_step_is_detected(machine: Machine) -> None:
     run, group = machine.start_run()
-    changes = group.take_out()
+    changes = group.remove_hosts()
     assert not group.changed_since()
     machine.hosts.write_bytes(BEFORE + b"\n# theirs")
     assert group.changed_since()
@@ -193,14 +193,14 @@ def test_file_broken_after_the_survey_stops_the_step(machine: Machine) -> None:
     _, group = machine.start_run()
     machine.hosts.write_bytes(b"[etcd]\na b\n")
     with pytest.raises(UnexpectedOutputError, match=":2: expected name=value"):
-        group.take_out()
+        group.remove_hosts()
 
 
 def test_file_left_to_the_operator_is_not_changed(machine: Machine) -> None:
     machine.hosts.chmod(0o755)
     _, group = machine.start_run()
     assert group.problems() == []
-    assert [*group.keep(), *group.take_out(), *group.put_back(listing(0)), *group.undo()] == []
+    assert [*group.back_up(), *group.remove_hosts(), *group.restore_hosts(listing(0)), *group.roll_back()] == []
     assert group.disagreements(listing(0, 1)) == []
     assert group.still_in() == group.still_out(listing(0, 1, 2)) == []
     (note,) = group.notes()
@@ -211,10 +211,10 @@ def test_file_left_to_the_operator_is_not_changed(machine: Machine) -> None:
 def test_plan_writes_nothing(machine: Machine) -> None:
     run, group = machine.start_run()
     run.model = Model({})
-    out = group.take_out()
-    apply(run, [*group.keep(), *out])
+    out = group.remove_hosts()
+    apply(run, [*group.back_up(), *out])
     assert group.now.text.encode() == ALONE
-    back = group.put_back(listing(0, 1, 2))
+    back = group.restore_hosts(listing(0, 1, 2))
     assert [change.describe().splitlines()[-1] for change in back][-1] == f"rm {machine.record}"
     assert "+etcd-[0:2].example.com a=1" in back[0].describe()
     assert machine.hosts.read_bytes() == BEFORE
@@ -236,19 +236,19 @@ def test_replacement_host_is_added_back_and_the_lost_one_is_not(machine: Machine
     found = b"[etcd]\nold-1.example.com\netcd-0.example.com\netcd-2.example.com a=1\n[x]\n"
     machine.hosts.write_bytes(found)
     run, group = machine.start_run()
-    apply(run, group.keep())
+    apply(run, group.back_up())
     copy, sha256 = str(group.copy.relative_to(machine.record.parent)), group.surveyed.sha256
     kept = Original(str(machine.hosts), "r1", copy, sha256, "644", "0:0", ("old-1.example.com", name(2)))
     machine.record.write_text(kept.text())
     machine.hosts.write_bytes(b"[etcd]\netcd-0.example.com\netcd-1.example.com new=1\n[x]\n")
 
     run, group = machine.start_run(recovery="r2")
-    apply(run, [*group.keep(), *group.take_out()])
+    apply(run, [*group.back_up(), *group.remove_hosts()])
     assert group.still_in() == []
     assert machine.hosts.read_bytes() == b"[etcd]\netcd-0.example.com\n[x]\n"
     run, group = machine.start_run(Verdict.UNFINISHED, recovery="r2")
     assert group.still_out(listing(0, 1, 2)) == [name(1), name(2)]
-    apply(run, group.put_back(listing(0, 1, 2)))
+    apply(run, group.restore_hosts(listing(0, 1, 2)))
     back = b"[etcd]\netcd-0.example.com\netcd-2.example.com a=1\netcd-1.example.com new=1\n[x]\n"
     assert machine.hosts.read_bytes() == back
 
@@ -256,15 +256,15 @@ def test_replacement_host_is_added_back_and_the_lost_one_is_not(machine: Machine
 def test_abort_restores_a_replacement_host(machine: Machine) -> None:
     remove_hosts(machine)
     run, group = machine.start_run(recovery="r2")
-    apply(run, group.put_back(listing(0, 1)))
+    apply(run, group.restore_hosts(listing(0, 1)))
     found = machine.hosts.read_bytes().replace(b"[x]", b"m9 etcd_ip=10.0.0.12\n[x]")  # the third host, by another name
     machine.hosts.write_bytes(found)
     run, group = machine.start_run(recovery="r3")
-    apply(run, [*group.keep(), *group.take_out()])
+    apply(run, [*group.back_up(), *group.remove_hosts()])
     assert machine.hosts.read_bytes() == ALONE
     run, group = machine.start_run()
     run.rollback_plan = RollbackPlan("r3", name(0), "ada@desk", names(0))
-    apply(run, group.undo())
+    apply(run, group.roll_back())
     assert machine.hosts.read_bytes() == found
 
 
@@ -274,11 +274,11 @@ def test_abort_restores_a_host_that_was_added_back_by_hand(machine: Machine) -> 
     found = ALONE.replace(b"[etcd]\n", b"[etcd]\netcd-1.example.com new=1\n")
     machine.hosts.write_bytes(found)
     run, group = machine.start_run(recovery="r2")
-    apply(run, [*group.keep(), *group.take_out()])
+    apply(run, [*group.back_up(), *group.remove_hosts()])
     assert machine.hosts.read_bytes() == ALONE
     run, group = machine.start_run()
     run.rollback_plan = RollbackPlan("r2", name(0), "ada@desk", names(0))
-    apply(run, group.undo())
+    apply(run, group.roll_back())
     assert machine.hosts.read_bytes() == found
 
 
@@ -287,7 +287,7 @@ def test_host_added_back_under_another_name_is_not_duplicated(machine: Machine) 
     machine.hosts.write_bytes(ALONE.replace(b"[x]", b"m9 etcd_ip=10.0.0.12\n[x]"))
     run, group = machine.start_run(Verdict.UNFINISHED)
     assert group.still_out(listing(0, 1, 2)) == [name(1)]
-    apply(run, group.put_back(listing(0, 1, 2)))
+    apply(run, group.restore_hosts(listing(0, 1, 2)))
     assert b"etcd-2" not in machine.hosts.read_bytes().replace(b"[0:2]", b"")
     assert group.still_out(listing(0, 1, 2)) == []
 
@@ -297,7 +297,7 @@ def test_host_removed_by_hand_before_the_recovery_is_reported(machine: Machine) 
     machine.hosts.write_bytes(BEFORE.replace(b"[0:2]", b"[0:1]"))
     remove_hosts(machine)
     run, group = machine.start_run(Verdict.UNFINISHED)
-    apply(run, group.put_back(listing(0, 1, 2)))
+    apply(run, group.restore_hosts(listing(0, 1, 2)))
     assert group.still_out(listing(0, 1, 2)) == []
     [problem] = group.disagreements(listing(0, 1, 2))
     assert problem.code == "ansible-group-differs"
@@ -311,6 +311,6 @@ def test_rejoined_members_are_not_reported_after_a_forced_recovery(
     run, group = machine.start_run()
     assert run.diagnosis is not None
     run.diagnosis = replace(run.diagnosis, down=True)
-    apply(run, [*group.keep(), *group.take_out()])
-    apply(run, group.put_back(listing(0, 1, 2)))
+    apply(run, [*group.back_up(), *group.remove_hosts()])
+    apply(run, group.restore_hosts(listing(0, 1, 2)))
     assert group.disagreements(listing(0, 1, 2)) == []

@@ -50,8 +50,8 @@ def test_a_dynamic_or_encrypted_inventory_is_not_edited(
 ) -> None:
     modify(hosts)
     found = ansible_reader.read(hosts, hosts.parent)
-    assert aside in found.aside
-    assert not found.wrong
+    assert aside in found.manual_reason
+    assert not found.error
     assert not found.editable
 
 
@@ -69,7 +69,7 @@ def test_a_dynamic_or_encrypted_inventory_is_not_edited(
 def test_an_unreadable_inventory_is_reported(hosts: Path, modify: Callable[[Path], object], wrong: str) -> None:
     modify(hosts)
     found = ansible_reader.read(hosts, hosts.parent)
-    assert wrong in found.wrong
+    assert wrong in found.error
     assert found.advice
 
 
@@ -82,13 +82,13 @@ def test_the_file_and_its_saved_original_are_read(hosts: Path) -> None:
     copy.write_bytes(TEXT)
     kept = Original(str(hosts), "r1", "copy", found.sha256, "640", "0:0", ("a",))
     (hosts.parent / NAME).write_text(kept.text())
-    assert ansible_reader.read(hosts, hosts.parent).kept == kept
+    assert ansible_reader.read(hosts, hosts.parent).record == kept
     copy.write_bytes(TEXT + b"#")
-    assert "has changed" in ansible_reader.read(hosts, hosts.parent).wrong
+    assert "has changed" in ansible_reader.read(hosts, hosts.parent).error
     copy.unlink()
-    assert "original cannot be read" in ansible_reader.read(hosts, hosts.parent).wrong
+    assert "original cannot be read" in ansible_reader.read(hosts, hosts.parent).error
     (hosts.parent / NAME).write_text(kept.text().replace(str(hosts), "/another"))
-    assert ansible_reader.read(hosts, hosts.parent).kept is None
+    assert ansible_reader.read(hosts, hosts.parent).record is None
 
 
 def edit(hosts: Path, after: str = "[etcd]\na ansible_ssh_pass=hush\n") -> EditLocalFile:

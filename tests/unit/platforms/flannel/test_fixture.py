@@ -13,9 +13,9 @@ from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts, with_clients
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
 from requorum.facts.runtime import Kind, RuntimeFacts
-from requorum.platforms.flannel import fixture as fixture
+from requorum.platforms.flannel import fixture
 from requorum.platforms.flannel.facts import NO_API, NO_NETWORK, SERVED, UNKNOWN, Flannel, Lease
-from tests.unit.builders import deaf, healthy, inventory, name, names, silent, survey
+from tests.unit.builders import healthy, inventory, leaderless, name, names, survey, unreachable
 from tests.unit.platforms.flannel.test_operations import MINE, OTHER, conf, on, text
 
 
@@ -40,8 +40,8 @@ def fixtures(
     [(NO_API, "does not serve the v2 API"), (NO_NETWORK, "no Flannel network under /net"), (UNKNOWN, "not responding")],
 )
 def test_missing_v2_data_on_the_survivor_is_noted(tmp_path: Path, known: str, message: str) -> None:
-    alone = with_clients(deaf(0), Flannel(conf(text(0, 1, 2)), keys=known, active="inactive"))
-    flannels, client = fixtures(tmp_path, alone, silent(1), silent(2), lost=(1, 2))
+    alone = with_clients(leaderless(0), Flannel(conf(text(0, 1, 2)), keys=known, active="inactive"))
+    flannels, client = fixtures(tmp_path, alone, unreachable(1), unreachable(2), lost=(1, 2))
     not_started, note = flannels.notes(client)
     assert "flanneld is inactive on this host" in not_started
     assert message in note
@@ -62,9 +62,9 @@ def test_docker_deadlock_on_the_survivor_is_reported_before_any_change(
     tmp_path: Path, kind: Kind, active: str, waits: bool
 ) -> None:
     """Otherwise etcd's failure to start would only show after the forced start."""
-    here = with_clients(deaf(0), Flannel(conf(text(0, 1, 2)), active=active, holds_docker=True))
+    here = with_clients(leaderless(0), Flannel(conf(text(0, 1, 2)), active=active, holds_docker=True))
     here = replace(here, unit=replace(here.unit, runtime=RuntimeFacts(kind)))
-    flannels, client = fixtures(tmp_path, here, silent(1), silent(2), lost=(1, 2))
+    flannels, client = fixtures(tmp_path, here, unreachable(1), unreachable(2), lost=(1, 2))
     assert [problem.code for problem in flannels.problems(client)] == ["flannel-docker-deadlock"] * waits
 
 
@@ -87,7 +87,7 @@ def test_missing_lease_is_lost_or_expired(tmp_path: Path) -> None:
         "The lease 10.1.8.0-24 of 10.0.0.11 is missing from etcd. It was valid until 2999-01-01T00:00:00Z.",
         "The lease 10.1.9.0-24 of a is missing from etcd. It had no expiry.",
     ]
-    assert flannels.ended_leases(client) == [
+    assert flannels.expired_leases(client) == [
         "The lease 10.1.7.0-24 of 10.0.0.11 expired at 2026-11-01T01:00:00.123456789Z."
     ]
 

@@ -43,7 +43,7 @@ from requorum.platforms.flannel.operations import (
     roll_back,
     set_endpoints,
 )
-from tests.unit.builders import healthy, inventory, mark, members, name, names, silent, survey
+from tests.unit.builders import healthy, inventory, members, name, names, recovery_marker, survey, unreachable
 from tests.unit.local_shell import LocalShell, stand_in
 
 URLS = {name(n): f"https://10.0.0.{10 + n}:2379" for n in range(3)}
@@ -404,17 +404,19 @@ def test_leftovers_of_a_killed_run_are_pending(last: HostFacts, pending: str) ->
     found = diagnose(inventory(), survey(on(0, text(0, 1, 2)), healthy(1), last))
     assert found.verdict is Verdict.UNFINISHED
     assert any(pending in line for line in found.proof)
-    assert found.path
+    assert found.may_continue
 
 
 def test_saved_original_is_not_pending_while_hosts_are_missing() -> None:
     alone = replace(on(0, text(0), found=text(0, 1, 2)), api=healthy(0, members(0)).api)
-    found = diagnose(inventory(lost=(1, 2)), survey(alone, silent(1), silent(2)))
+    found = diagnose(inventory(lost=(1, 2)), survey(alone, unreachable(1), unreachable(2)))
     assert found.verdict is Verdict.HEALTHY
 
 
 def test_abort_lists_the_file_and_checks_report_the_pending_restart() -> None:
     facts = on(0, text(0), found=text(0, 1, 2), pending_restarts=PENDING)
-    assert "Restore /etc/sysconfig/flanneld." in rollback_actions(replace(facts, marker=marker_for(healthy(0), mark())))
+    assert "Restore /etc/sysconfig/flanneld." in rollback_actions(
+        replace(facts, marker=marker_for(healthy(0), recovery_marker()))
+    )
     assert any(RESTART_PENDING in problem.summary for problem in check_no_leftovers(facts))
     assert check_no_leftovers(on(0, text(0))) == []

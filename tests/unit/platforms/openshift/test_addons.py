@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.platforms.openshift.addons import HOLDERS, AddonEndpoints, command, parse
+from requorum.platforms.openshift.addons import ADDONS, AddonEndpoints, command, parse
 from tests.unit.local_shell import LocalShell, stand_in
 
-CATALOG, CALICO, NUAGE = HOLDERS
+CATALOG, CALICO, NUAGE = ADDONS
 ETCDCTL = r"""
 args=" $* "
 key=${args##*get }; key=${key%% *}

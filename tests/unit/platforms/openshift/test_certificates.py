@@ -24,13 +24,13 @@ def test_expired_certificates_are_reported(tmp_path: Path) -> None:
     )
     script = openshift_facts.COMMAND.replace("/etc/origin/master", str(tmp_path))
     output = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
-    ended = openshift_facts.parse(output).ended
+    ended = openshift_facts.parse(output).expired
     assert [one.partition(" expired on ")[0] for one in ended] == [
         f"{tmp_path}/{f}" for f in ("admin.kubeconfig", "client.crt")
     ]
     users = "".join(f"- user:\n    client-certificate-data: {encoded(one)}\n" for one in (old, new))
     (tmp_path / "admin.kubeconfig").write_text(f"users:\n{users}")
     output = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout.decode()
-    assert [one.partition(" expired on ")[0] for one in openshift_facts.parse(output).ended] == [
+    assert [one.partition(" expired on ")[0] for one in openshift_facts.parse(output).expired] == [
         f"{tmp_path}/client.crt"
     ]

@@ -32,7 +32,19 @@ from requorum.platforms.openshift.changes import RestartMaster, SaveOriginal
 from requorum.platforms.openshift.facts import Master, master_of
 from requorum.platforms.openshift.operations import remove_original, roll_back, set_endpoints
 from requorum.platforms.registry import platforms_for
-from tests.unit.builders import answers, deaf, emptied, healthy, inventory, mark, members, name, names, silent, survey
+from tests.unit.builders import (
+    emptied,
+    healthy,
+    healthy_api,
+    inventory,
+    leaderless,
+    members,
+    name,
+    names,
+    recovery_marker,
+    survey,
+    unreachable,
+)
 from tests.unit.pods import pod_unit
 
 URLS = {name(n): f"https://10.0.0.{10 + n}:2379" for n in range(3)}
@@ -227,19 +239,19 @@ def test_leftovers_of_a_killed_run_are_pending(last: HostFacts, pending: str) ->
     found = diagnose(masters(), survey(on(0, config(0, 1, 2)), on(1, config(0, 1, 2)), last))
     assert found.verdict is Verdict.UNFINISHED
     assert any(pending in line for line in found.proof)
-    assert found.path
+    assert found.may_continue
 
 
 def test_saved_original_is_not_pending_while_hosts_are_missing() -> None:
     alone = on(0, config(0), found=config(0, 1, 2))
     api = healthy(0, members(0)).api
-    found = diagnose(masters(1, 2), survey(replace(alone, api=api), silent(1), silent(2)))
+    found = diagnose(masters(1, 2), survey(replace(alone, api=api), unreachable(1), unreachable(2)))
     assert found.verdict is Verdict.HEALTHY
 
 
 def test_abort_lists_the_file_and_checks_report_the_pending_restart() -> None:
     facts = on(0, config(0), found=config(0, 1, 2), pending_restarts=("api",))
-    marked = replace(facts, marker=marker_for(healthy(0), mark()))
+    marked = replace(facts, marker=marker_for(healthy(0), recovery_marker()))
     assert f"Restore {master_config.PATH}." in rollback_actions(marked)
     assert any(openshift_facts.pending_path("api") in problem.summary for problem in check_no_leftovers(facts))
 
@@ -272,13 +284,13 @@ def test_settings_that_list_members_and_are_not_edited_are_noted(tmp_path: Path)
     arguments = "kubernetesMasterConfig: {apiServerArguments: {etcd-servers-overrides: ['/events#https://e:2379']}}\n"
     alone = on(0, config(0, 1, 2) + arguments, no_proxy=(".svc", name(1), "10.0.0.12"), missing=("oc",))
     alone = replace(alone, api=healthy(0, members(0)).api)
-    fixture = live.Masters(run_on(tmp_path, alone, silent(1), silent(2), lost=(1, 2)))
+    fixture = live.Masters(run_on(tmp_path, alone, unreachable(1), unreachable(2), lost=(1, 2)))
     overrides, proxy = fixture.notes(name(0))
     assert "etcd-servers-overrides is set to /events#https://e:2379" in overrides
     assert "by hand" in overrides
     assert f"NO_PROXY in {' or '.join(openshift_facts.ENVIRONMENT)} lists {name(1)}, 10.0.0.12" in proxy
     assert [problem.summary for problem in fixture.problems(name(0))] == ["The master lacks oc."]
-    assert [line.partition(" is unreachable")[0] for line in fixture.silence] == [
+    assert [line.partition(" is unreachable")[0] for line in fixture.unreachable_notes] == [
         f"The master {name(n)}" for n in (1, 2)
     ]
     assert fixture.remaining == names(0)
@@ -303,7 +315,7 @@ def test_serving_api_is_not_restarted_with_expired_certificates(tmp_path: Path) 
     (problem,) = live.Masters(run_on(tmp_path, serves, follows, emptied(2))).problems(name(0))
     assert problem.code == "master-certificate-expired"
     assert problem.summary.startswith(old)
-    alone = replace(serves, api=deaf(0).api, unit=deaf(0).unit)
+    alone = replace(serves, api=leaderless(0).api, unit=leaderless(0).unit)
     fixture = live.Masters(run_on(tmp_path, alone, emptied(1), emptied(2)))
     assert fixture.problems(name(0)) == []
 
@@ -311,7 +323,7 @@ def test_serving_api_is_not_restarted_with_expired_certificates(tmp_path: Path) 
 def test_expired_certificates_also_block_a_plain_join(tmp_path: Path) -> None:
     """The member was removed by hand. But if a forced start has left a restart pending, etcd comes first again."""
     old = "/etc/origin/master/master.etcd-client.crt expired on Dec 19 2026"
-    serves, follows = (replace(on(n, config(0, 1, 2), ended=(old,)), api=answers(n, members(0, 1))) for n in (0, 1))
+    serves, follows = (replace(on(n, config(0, 1, 2), ended=(old,)), api=healthy_api(n, members(0, 1))) for n in (0, 1))
     run = run_on(tmp_path, serves, follows, emptied(2))
     assert run.diagnosis is not None
     assert (run.diagnosis.verdict, run.diagnosis.joiners) == (Verdict.UNFINISHED, names(2))
@@ -323,9 +335,9 @@ def test_expired_certificates_also_block_a_plain_join(tmp_path: Path) -> None:
 def test_expired_certificates_do_not_block_a_recovery_that_has_forced(tmp_path: Path) -> None:
     """A master that was unreachable at the forced start is back. Its certificates must not keep every host from joining."""
     old = "/etc/origin/master/admin.kubeconfig expired on Dec 19 2026"
-    survivor = replace(on(0, config(0)), api=answers(0, members(0)), marker=mark())
+    survivor = replace(on(0, config(0)), api=healthy_api(0, members(0)), marker=recovery_marker())
     back = replace(on(2, config(0, 1, 2), ended=(old,)), api=emptied(2).api, unit=emptied(2).unit)
-    forced = run_on(tmp_path, replace(survivor, forced_by=mark()), emptied(1), back)
+    forced = run_on(tmp_path, replace(survivor, forced_by=recovery_marker()), emptied(1), back)
     assert forced.diagnosis is not None
     assert (forced.diagnosis.verdict, forced.diagnosis.joiners) == (Verdict.UNFINISHED, names(1, 2))
     fixture = live.Masters(forced)
@@ -360,9 +372,9 @@ def test_master_missing_from_the_inventory_is_noted(tmp_path: Path) -> None:
     """Otherwise its API server would keep serving a stale cache unnoticed."""
     found = [replace(facts, machine=replace(facts.machine, is_master=True)) for facts in (healthy(0), healthy(1))]
     run = run_on(tmp_path, *found, healthy(2))
-    assert live.Masters(run).unnamed == []
+    assert live.Masters(run).unlisted_notes == []
     run.inventory = inventory()
-    (note,) = live.Masters(run).unnamed
+    (note,) = live.Masters(run).unlisted_notes
     assert f"in the inventory: {name(0)}, {name(1)}. " in note
     assert live.Masters(run).manual_tasks() == [note]
 
@@ -385,7 +397,7 @@ class FakeMasters(live.Masters):
 
 def test_watch_cache_is_compared_with_etcd(tmp_path: Path) -> None:
     run = run_on(tmp_path, *(on(n, config(0, 1, 2)) for n in range(3)))
-    [problem] = FakeMasters(run).stale(ClientHost(run, name(0)))
+    [problem] = FakeMasters(run).check_watch_cache(ClientHost(run, name(0)))
     assert problem.remedy.endswith("\n  master-restart api")
     assert problem.summary.splitlines()[1:] == [
         "b: revision 5 in the cache, 7 in etcd",
