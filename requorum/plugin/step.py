@@ -182,7 +182,7 @@ def _remedies(problems: Collection[Problem]) -> tuple[str, ...]:
     remedies = []
     for remedy in unique(problem.remedy for problem in problems):
         hosts = unique(problem.host for problem in problems if problem.remedy == remedy)
-        is_clear = all(host in remedy for host in hosts)
+        is_clear = all(host in remedy.partition("\n")[0] for host in hosts)
         remedies.append(remedy if is_clear else f"For {', '.join(hosts)}:\n{remedy}")
     return tuple(remedies)
 

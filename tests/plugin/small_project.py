@@ -69,7 +69,7 @@ def fake_survey(run, breaking=""):
     if faults.get("survey") == "problem":
         problem = Problem("too-few-hosts", "b", "Its data directory could not be read.", REMEDY)
         run.diagnosis = Diagnosis(
-            Verdict.UNPROVEN, ("Only a was inspected in full.", problem.headline), (problem.remedy,), path=False,
+            Verdict.UNPROVEN, ("Only a was inspected in full.", problem.headline), (problem.remedy,), may_continue=False,
             problems=(problem,),
         )
     PENDING["b"] = PendingRead(what="facts", since=time.monotonic())

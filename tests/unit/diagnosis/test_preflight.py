@@ -205,7 +205,9 @@ def test_force_flags_lists_files_and_processes() -> None:
     assert [problem.code for problem in check_not_forced(ours)] == ["force-still-enabled"]
 
 
-DATA_IN_SYSTEM = {"data_needed": ("/var/lib", "/var/lib/requorum", "/var/lib/docker", "/var/lib/dpkg", "/var/lib")}
+DATA_IN_SYSTEM = {
+    "system_dirs_in_data": ("/var/lib", "/var/lib/requorum", "/var/lib/docker", "/var/lib/dpkg", "/var/lib")
+}
 
 
 def test_system_directory_as_data_directory_is_refused() -> None:

@@ -147,7 +147,7 @@ def test_a_uid_without_a_name_is_used_as_the_name(home: Path) -> None:
     program = (
         "import os; os.getuid = lambda: 4242424\n"
         "from requorum.inventory import ssh_config\n"
-        "print(ssh_config.read_config().lookup('a')['hostname'], ssh_config.own_name())\n"
+        "print(ssh_config.read_config().lookup('a')['hostname'], ssh_config.current_user())\n"
     )
     environment = {key: value for key, value in os.environ.items() if key not in ("LOGNAME", "USER", "USERNAME")}
     ended = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True)
