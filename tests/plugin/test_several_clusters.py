@@ -66,7 +66,7 @@ def test_a_killed_check_does_not_exit_with_zero(tmp_path: Path) -> None:
     (tmp_path / "killed.py").write_text(
         "import os, sys\nif sys.argv.count('--inventory') == 1 and 'prod' in sys.argv[-1]: os.kill(os.getpid(), 9)\n"
     )
-    result = run(CHECKS, "-p", "killed", *given, PYTHONPATH=f"{ROOT}:{tmp_path}")
+    result = run(CHECKS, "-p", "killed", f"--reports={tmp_path}/reports", *given, PYTHONPATH=f"{ROOT}:{tmp_path}")
     assert result.exit == INTERRUPTED, result.output
     assert "clusters  prod: killed" in result.output
     assert "test: not started" not in result.output

@@ -304,7 +304,7 @@ def test_unit_masked_outside_requorum() -> None:
 @pytest.mark.parametrize(
     ("more", "code"),
     [
-        ({"further": (PARKED,)}, "manifest-over-fence"),
+        ({"other_manifests": (PARKED,)}, "manifest-over-fence"),
         ({"strays": (f"{PODS}/copy.yaml",)}, "manifest-duplicate"),
     ],
 )

@@ -210,7 +210,7 @@ def test_snapshot_of_a_pod_on_a_master_goes_through_the_api() -> None:
          f"its manifest is {MANIFEST}"),
         ("static-pod", CONTAINER_HOST, "runs as a container: etcd_container.service runs a container"),
         ("container", facts(0), "runs as a service: etcd.service runs it"),
-        ("auto", facts(0, unit=pod_unit(beside=("etcd.service",))), "but etcd.service is also active or enabled"),
+        ("auto", facts(0, unit=pod_unit(other_units=("etcd.service",))), "but etcd.service is also active or enabled"),
         ("auto", facts(0, unit=pod_unit(strays=("/etc/origin/node/pods/etcd.yaml.bak",))), "etcd.yaml.bak is a second"),
         ("auto", facts(0, unit=pod_unit(other_manifests=(PARKED,))), f"A recovery moved one to {PARKED}"),
     ],

@@ -232,7 +232,7 @@ def test_lost_host_does_not_keep_fenced_members_from_being_started() -> None:
 
 @pytest.mark.parametrize("declared", [(), (0,)])
 def test_survivor_that_listens_is_running_even_if_declared_lost(declared: tuple[int, ...]) -> None:
-    found = refused(unreachable(0), fenced(1, heard=(peer(0),)), fenced(2), lost=declared)
+    found = refused(unreachable(0), fenced(1, listening_peer_urls=(peer(0),)), fenced(2), lost=declared)
     assert f"{peer(0)} accepts connections from {name(1)}" in proof(found)
     assert f"{name(0)}: Fix SSH" in advice(found)
     assert not any("lost: true" in line for line in found.advice)

@@ -311,7 +311,7 @@ def test_moved_master_manifests_are_reported_with_etcds(tmp_path: Path) -> None:
 def test_serving_api_is_not_restarted_with_expired_certificates(tmp_path: Path) -> None:
     """Without quorum no API server is serving, and recovering etcd comes first."""
     old = "/etc/origin/master/master.etcd-client.crt expired on Dec 19 2026"
-    serves, follows = on(0, config(0, 1, 2), ended=(old,)), on(1, config(0, 1, 2))
+    serves, follows = on(0, config(0, 1, 2), expired=(old,)), on(1, config(0, 1, 2))
     (problem,) = live.Masters(run_on(tmp_path, serves, follows, emptied(2))).problems(name(0))
     assert problem.code == "master-certificate-expired"
     assert problem.summary.startswith(old)
@@ -323,7 +323,9 @@ def test_serving_api_is_not_restarted_with_expired_certificates(tmp_path: Path) 
 def test_expired_certificates_also_block_a_plain_join(tmp_path: Path) -> None:
     """The member was removed by hand. But if a forced start has left a restart pending, etcd comes first again."""
     old = "/etc/origin/master/master.etcd-client.crt expired on Dec 19 2026"
-    serves, follows = (replace(on(n, config(0, 1, 2), ended=(old,)), api=healthy_api(n, members(0, 1))) for n in (0, 1))
+    serves, follows = (
+        replace(on(n, config(0, 1, 2), expired=(old,)), api=healthy_api(n, members(0, 1))) for n in (0, 1)
+    )
     run = run_on(tmp_path, serves, follows, emptied(2))
     assert run.diagnosis is not None
     assert (run.diagnosis.verdict, run.diagnosis.joiners) == (Verdict.UNFINISHED, names(2))
@@ -336,7 +338,7 @@ def test_expired_certificates_do_not_block_a_recovery_that_has_forced(tmp_path: 
     """A master that was unreachable at the forced start is back. Its certificates must not keep every host from joining."""
     old = "/etc/origin/master/admin.kubeconfig expired on Dec 19 2026"
     survivor = replace(on(0, config(0)), api=healthy_api(0, members(0)), marker=recovery_marker())
-    back = replace(on(2, config(0, 1, 2), ended=(old,)), api=emptied(2).api, unit=emptied(2).unit)
+    back = replace(on(2, config(0, 1, 2), expired=(old,)), api=emptied(2).api, unit=emptied(2).unit)
     forced = run_on(tmp_path, replace(survivor, forced_by=recovery_marker()), emptied(1), back)
     assert forced.diagnosis is not None
     assert (forced.diagnosis.verdict, forced.diagnosis.joiners) == (Verdict.UNFINISHED, names(1, 2))
