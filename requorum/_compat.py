@@ -171,7 +171,7 @@ MODULES: dict[str, dict[str, str]] = {
     },
     "runtimes": {"wants_every_member": "requorum.diagnosis.runtime.probe_needs_all_members"},
     "space": {
-        "LEFT": "requorum.diagnosis.capacity.NOSPACE_NOTE",
+        "LEFT": "requorum._compat._NOSPACE_CLEARED",
         "NOSPACE": "requorum.diagnosis.capacity.NOSPACE",
         "cannot_hold": "requorum.diagnosis.capacity.check_capacity",
         "is_raised": "requorum.diagnosis.capacity.has_alarm",
@@ -187,7 +187,7 @@ MODULES: dict[str, dict[str, str]] = {
         "LOST": "requorum.plugin.LOST",
         "QUORUM": "requorum.plugin.QUORUM",
         "action": "requorum._compat._action",
-        "eventually": "requorum.plugin.eventually",
+        "eventually": "requorum._compat._Eventually",
         "note": "requorum._compat._note",
         "postcondition": "requorum.plugin.postcondition",
         "precondition": "requorum.plugin.precondition",
@@ -356,6 +356,7 @@ AS_CONSTANT = frozenset(
 # Advice that old steps add to a failure. Today each problem has its own remedy.
 _LEAVE_OUT = "or leave the host out for now by listing the others under `rejoin:` in the inventory"
 _NOSPACE = "compact, defragment one member at a time, raise the quota if necessary, then run `etcdctl alarm disarm`"
+_NOSPACE_CLEARED = "The NOSPACE alarm is cleared. At full membership, compact the database and defragment each member."
 _INSPECT_MASTER = "Inspect the master's API server and controllers, correct the fault, and rerun."
 _STALE_CACHE = "The API server's watch cache differs from etcd. Restart that API server, then rerun."
 _EDIT_FAILED = "Check the host for a full or read-only file system, correct it, and rerun."
@@ -508,6 +509,23 @@ def _step(*args: Any, **kwargs: Any) -> Callable[[Callable[..., None]], Callable
         return resolve_name("requorum.api.step")(*args, **kwargs)(old_step)
 
     return decorate
+
+
+class _Eventually:
+    """A value that is polled while it is compared: ``assert eventually(read, within=60) == expected``."""
+
+    def __init__(self, read: Callable[[], object], *, within: float) -> None:
+        self._read, self.within = read, within
+        self.last: object = None
+
+    def __eq__(self, expected: object) -> bool:
+        self.last, self.within = resolve_name("requorum.plugin.waiting.poll")(self._read, expected, self.within)
+        return bool(self.last == expected)
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __repr__(self) -> str:
+        return f"{getattr(self.last, 'found', self.last)} (waited {self.within:.0f} s)"
 
 
 def _action(text: str, *, way_back: Callable[..., str] | None = None, **kwargs: Any) -> Any:

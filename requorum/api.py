@@ -12,10 +12,10 @@ from requorum import operations
 from requorum.audit.records import NoteTopic
 from requorum.diagnosis.capacity import (
     NOSPACE,
-    NOSPACE_NOTE,
     check_capacity,
     check_quota,
     has_alarm,
+    nospace_note,
     nospace_remedy,
     seconds_to_load,
 )
@@ -103,7 +103,6 @@ __all__ = [
     "CERTIFICATE_DAYS",
     "LOST",
     "NOSPACE",
-    "NOSPACE_NOTE",
     "QUORUM",
     "AnsibleGroup",
     "Authority",
@@ -165,6 +164,7 @@ __all__ = [
     "host_binary_note",
     "inventory_cleanup_notes",
     "liveness_probe",
+    "nospace_note",
     "nospace_remedy",
     "not_compared_note",
     "note",

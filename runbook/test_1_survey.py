@@ -39,7 +39,7 @@ from requorum.api import (
 def test_verdict(cluster: Cluster, authority: Authority) -> None:
     """Stop unless the facts from all hosts establish a verdict under which it is safe to continue."""
     diagnosis = cluster.diagnosis
-    with precondition(f"the verdict ({diagnosis.verdict.value}) allows the run to continue"):
+    with precondition("a verdict that allows the run to continue"):
         if not diagnosis.may_continue:
             require(diagnosis.problems)
         assert diagnosis.may_continue, "The diagnosis refuses to continue."
@@ -100,7 +100,7 @@ def test_can_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> N
 
 @step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS)
 def test_same_data(cluster: Cluster) -> None:
-    """Quorum does not imply equal data: a emptied member may have rejoined under its old ID (etcd issue 10254)."""
+    """Quorum does not imply equal data: an emptied member may have rejoined under its old ID (etcd issue 10254)."""
     with precondition(
         "all healthy members have the same hash",
         otherwise="Do not continue manually. Find out which members contain your data, and stop the others.",

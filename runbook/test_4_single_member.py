@@ -6,7 +6,6 @@ from requorum.api import (
     ACTS,
     LOST,
     NOSPACE,
-    NOSPACE_NOTE,
     Cluster,
     EtcdMember,
     Role,
@@ -24,6 +23,7 @@ from requorum.api import (
     do_not_force_advice,
     has_alarm,
     liveness_probe,
+    nospace_note,
     nospace_remedy,
     not_compared_note,
     note,
@@ -140,7 +140,7 @@ def test_restart_without_force(etcd: EtcdMember) -> None:
         executor.apply(operations.etcd.restart_without_force(etcd.read_facts("process"), seconds_to_load(facts)))
         executor.apply(operations.etcd.disarm_nospace(facts))
     if has_alarm(facts, NOSPACE):
-        note(NOSPACE_NOTE)
+        note(nospace_note(facts.conf))
     with postcondition("--force-new-cluster is neither configured nor in use"):
         require(check_not_forced(etcd.read_facts("unit", "process")))
     with postcondition(

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 
+from requorum.diagnosis.wording import etcdctl, lines
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
@@ -28,24 +29,35 @@ _UNLIMITED = 1 << 63
 """A negative quota disables the limit."""
 _QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?(-?\d+)")
 
-NOSPACE_NOTE = (
-    "The database had reached its quota, and the NOSPACE alarm is now cleared. "
-    "Once the cluster is at full membership, compact it and defragment each member:\n"
-    "  ETCDCTL_API=3 etcdctl compact REVISION\n"
-    "  ETCDCTL_API=3 etcdctl defrag"
-)
+
+def nospace_note(conf: EtcdConfig) -> str:
+    """Return what is left to do after the recovery has cleared the NOSPACE alarm."""
+    return lines(
+        "The database had reached its quota, and the NOSPACE alarm is now cleared. "
+        "Reclaim the space once the cluster is at full membership.",
+        _reclaim_space(conf),
+    )
 
 
 def nospace_remedy(conf: EtcdConfig) -> str:
     """Return how to clear the NOSPACE alarm of a cluster that has a quorum."""
-    return (
-        "Compact the database on one member, then defragment each member in turn:\n"
-        "  ETCDCTL_API=3 etcdctl compact REVISION\n"
-        "  ETCDCTL_API=3 etcdctl defrag\n"
+    return lines(
+        _reclaim_space(conf),
         f"If the quota is too small, raise {conf.locate(QUOTA)}. "
-        "Restart the members one at a time, each after the previous one responds.\n"
-        "Then clear the alarm:\n"
-        "  ETCDCTL_API=3 etcdctl alarm disarm"
+        "Restart the members one at a time, each after the previous one responds.",
+        "Then clear the alarm:",
+        etcdctl(conf, "alarm disarm"),
+    )
+
+
+def _reclaim_space(conf: EtcdConfig) -> str:
+    return lines(
+        f"On the host of member {conf.name}, read the current revision:",
+        etcdctl(conf, "endpoint status -w json"),
+        "Compact the database at that revision:",
+        etcdctl(conf, "compact REVISION"),
+        "Defragment that member, then each of the others with its own endpoint:",
+        etcdctl(conf, "defrag"),
     )
 
 

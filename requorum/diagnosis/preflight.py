@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
@@ -146,6 +147,13 @@ def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
     ]
 
 
+def _unforce_advice(facts: HostFacts) -> str:
+    advice = "Remove the setting. If it was in a unit or a drop-in, reload systemd:\n  systemctl daemon-reload"
+    if facts.forced:
+        advice += f"\nThen restart etcd:\n  {facts.unit.advisor.restart_command(facts)}"
+    return advice
+
+
 def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
     if places := manual_force_flags(facts):
         return [
@@ -154,7 +162,7 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
                 facts.name,
                 f"A new cluster is already forced here, and not by Requorum: {', '.join(places)}. "
                 "At its next start, etcd would remove every other member.",
-                "Remove the setting, run `systemctl daemon-reload`, and restart etcd.",
+                _unforce_advice(facts),
             )
         ]
     if will_start and facts.has_flag(FORCE_FLAG):
@@ -213,8 +221,9 @@ def _check_access(facts: HostFacts) -> list[Problem]:
                 "path-not-writable",
                 facts.name,
                 f"Cannot write to {', '.join(machine.unwritable)}.",
-                "Mount it read-write, or make it a directory that root owns. "
-                "If `lsattr -d` shows an i, it is immutable: clear that with `chattr -i`.",
+                "Mount it read-write, or make it a directory that root owns. If it is immutable, this shows an i:\n"
+                f"  lsattr -d {shlex.join(machine.unwritable)}\n"
+                f"To clear that attribute:\n  chattr -i {shlex.join(machine.unwritable)}",
             )
         )
     if cause := machine.inaccessible:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable
 
+from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
@@ -23,6 +25,19 @@ def lines(*parts: str) -> str:
 def command(text: str) -> str:
     """Return a shell command as an indented line."""
     return f"  {text}"
+
+
+def etcdctl(conf: EtcdConfig, arguments: str) -> str:
+    """Return an etcdctl command for a member's own host as an indented line, with its endpoint and certificates."""
+    prefix = "peer-" if conf.get("peer-cert-file") else ""
+    options = {
+        "endpoints": next(iter(conf.client_urls), ""),
+        "cacert": conf.get("trusted-ca-file") or conf.get("cert-file"),
+        "cert": conf.get(f"{prefix}cert-file"),
+        "key": conf.get(f"{prefix}key-file"),
+    }
+    flags = [f"--{name}={shlex.quote(value)}" for name, value in options.items() if value]
+    return command(" ".join(["ETCDCTL_API=3 etcdctl", arguments, *flags]))
 
 
 def as_sentence(text: str) -> str:

@@ -31,7 +31,7 @@ from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.describe import describe_host
 from requorum.engine.lock import Lock, LockedError
 from requorum.engine.platform import Platform
-from requorum.engine.roles import CONTROL_NODE, Roles
+from requorum.engine.roles import CONTROL_NODE, Role, Roles
 from requorum.engine.survey import ClientHostSurveyor, PendingRead, Surveyor
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -182,7 +182,7 @@ class Run:
     @property
     def backed_up(self) -> list[HostFacts]:
         """The hosts whose configuration is copied to the backup directory."""
-        names = {*self.hosts("touched"), *self.hosts("authority")}
+        names = {*self.hosts(Role.AFFECTED), *self.hosts(Role.CA_HOSTS)}
         return [facts for name, facts in self.reached.items() if name in names]
 
     def has_lost_marker(self, host: str) -> bool:

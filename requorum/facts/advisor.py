@@ -53,6 +53,9 @@ class RuntimeAdvisor(Protocol):
     def keep_stopped_command(self, facts: HostFacts) -> str:
         """Return the command that stops etcd and keeps it stopped across reboots."""
 
+    def restart_command(self, facts: HostFacts) -> str:
+        """Return the command that restarts a running etcd."""
+
     def log_command(self, facts: HostFacts) -> str:
         """Return the command that shows etcd's service log."""
 

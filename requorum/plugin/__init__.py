@@ -4,7 +4,7 @@ from requorum.changes.executor import Executor
 from requorum.diagnosis.verdict import Verdict
 from requorum.plugin.assertions import require
 from requorum.plugin.step import action, note, postcondition, precondition, record_backup, step
-from requorum.plugin.waiting import becomes_true, eventually, wait_for, wait_until
+from requorum.plugin.waiting import becomes_true, wait_for, wait_until
 
 # Sets of verdicts for `step(when=...)`.
 LOST = frozenset({Verdict.LOST})
@@ -30,7 +30,6 @@ __all__ = [
     "Executor",
     "action",
     "becomes_true",
-    "eventually",
     "note",
     "postcondition",
     "precondition",

@@ -40,7 +40,7 @@ def describe_mismatch(found: object, expected: object, waited: float = 0) -> lis
     """Return the lines that explain why `found` does not equal `expected`. Nothing is truncated."""
     suffix = f" (waited {waited:.0f} s)" if waited else ""
     if isinstance(found, _COLLECTIONS) and isinstance(expected, _COLLECTIONS) and not expected:
-        return [f"these, where none were expected{suffix}:", *map(str, found)]
+        return [f"the following{suffix}:", *map(str, found)]
     if isinstance(found, RemoteError) or isinstance(expected, bool):
         return [f"{_describe(found)}{suffix}"]
     return [f"{_describe(found)}{suffix}; expected {_describe(expected)}"]

@@ -36,7 +36,8 @@ def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
     elif run.diagnosis is not None and not run.diagnosis.may_continue:
         advice = run.diagnosis.advice
     problems = [f"[{p.code}] {p.headline}" for p in blocking_problems(run) if not is_shown(p.headline)]
-    advice = [message for message in unique(advice) if not is_shown(message)]
+    shown = {f"{p.host}: {p.remedy}" for p in blocking_problems(run) if p.remedy and is_shown(p.remedy)}
+    advice = [message for message in unique(advice) if message not in shown and not is_shown(message)]
     return [labelled(label, *messages) for label, messages in (("reason", problems), ("next", advice)) if messages]
 
 

@@ -22,7 +22,6 @@ from requorum.plugin.layout import flatten
 from requorum.plugin.ordering import Place
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes
 from requorum.plugin.step import ATTRIBUTE, Step, StepContext, StepSkippedError, journal_failure, set_current_step
-from requorum.plugin.waiting import eventually
 from requorum.problems import Problem
 from requorum.remote import RemoteError
 
@@ -198,8 +197,6 @@ class StepRunner:
         """Explain a failed ``==`` in plain words and in full: the operator has nothing else to go by."""
         if op != "==":
             return None
-        if isinstance(left, eventually):
-            return describe_mismatch(left.last, right, left.within)
         return describe_mismatch(left, right)
 
     @pytest.hookimpl(wrapper=True)

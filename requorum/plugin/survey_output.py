@@ -19,7 +19,7 @@ FIRST_REPORT_SECONDS, REPORT_SECONDS = 2.0, 5.0
 SLOW_HOST_SECONDS = 1.0
 
 _MEANINGS = {
-    Verdict.HEALTHY: "The cluster has quorum and needs no recovery.",
+    Verdict.HEALTHY: "The cluster has quorum.",
     Verdict.DEGRADED: "The cluster has quorum, but a member has failed.",
     Verdict.RESTARTABLE: "The cluster can be brought back without forcing a new one.",
     Verdict.UNFINISHED: "No new cluster has to be forced, but recovery steps are pending.",

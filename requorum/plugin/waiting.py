@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from requorum.audit.records import WaitBegan
 from requorum.plugin.assertions import ProblemsFoundError, describe_mismatch
@@ -39,7 +39,7 @@ def wait_for(read: Callable[[], object], expected: object, timeout: float = 30) 
     Example:
         wait_for(etcd.voter_names, ["etcd-0"], timeout=60)
     """
-    last, waited = _poll(read, expected, timeout)
+    last, waited = poll(read, expected, timeout)
     if last == expected:
         return
     if isinstance(last, (list, tuple)) and last and all(isinstance(item, Problem) for item in last):
@@ -49,10 +49,10 @@ def wait_for(read: Callable[[], object], expected: object, timeout: float = 30) 
 
 def becomes_true(condition: Callable[[], object], timeout: float = 30) -> bool:
     """Return whether `condition()` becomes true within `timeout` seconds. Unlike `wait_until`, this never fails."""
-    return _poll(lambda: bool(condition()), True, timeout)[0] is True
+    return poll(lambda: bool(condition()), True, timeout)[0] is True
 
 
-def _poll(read: Callable[[], Value], expected: object, timeout: float) -> tuple[Value | RemoteError, float]:
+def poll(read: Callable[[], Value], expected: object, timeout: float) -> tuple[Value | RemoteError, float]:
     """Read until the value is the expected one or time is up. Return the last result and the timeout that applied."""
     context = current_step()
     timeout = timeout if context.run.changes else 0
@@ -71,27 +71,3 @@ def _poll(read: Callable[[], Value], expected: object, timeout: float) -> tuple[
             announced = True
         time.sleep(interval)
         interval = min(MAX_INTERVAL, interval * 1.2)
-
-
-class eventually(Generic[Value]):  # noqa: N801 (used like a function)
-    """A value that is polled while it is compared: ``assert eventually(read, within=60) == expected``.
-
-    It exists for runbooks written for the first release. New steps use `wait_for`.
-    """
-
-    def __init__(self, read: Callable[[], Value], *, within: float) -> None:
-        self._read = read
-        self.within = within
-        """The timeout in seconds; 0 after a comparison in a mode that changes nothing."""
-        self.last: Value | RemoteError | None = None
-        """The last value read, or the error that prevented reading it; None before the comparison."""
-
-    def __eq__(self, expected: object) -> bool:
-        self.last, self.within = _poll(self._read, expected, self.within)
-        return self.last == expected
-
-    __hash__ = None  # type: ignore[assignment]
-
-    def __repr__(self) -> str:
-        shown = self.last.found if isinstance(self.last, RemoteError) else repr(self.last)
-        return f"{shown} (waited {self.within:.0f} s)"

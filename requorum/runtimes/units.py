@@ -120,6 +120,9 @@ class UnitRuntime(ABC):
             command = f"systemctl stop {short} && mv {unit.fragment} /root/ && systemctl daemon-reload"
         return " && ".join((command, *map(stop_command, stray_processes(facts))))
 
+    def restart_command(self, facts: HostFacts) -> str:
+        return f"systemctl restart {facts.unit.runtime.short}"
+
     def log_command(self, facts: HostFacts) -> str:
         return f"journalctl -u {facts.unit.runtime.short}"
 

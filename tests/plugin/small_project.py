@@ -72,6 +72,9 @@ def fake_survey(run, breaking=""):
             Verdict.UNPROVEN, ("Only a was inspected in full.", problem.headline), (problem.remedy,), may_continue=False,
             problems=(problem,),
         )
+    if faults.get("survey") == "shared remedy":
+        problems = [Problem("host-unreachable", host, "It is unreachable.", "Bring the host up, then rerun.") for host in "bc"]
+        run.diagnosis = Diagnosis(Verdict.UNPROVEN, ()).refused(problems)
     PENDING["b"] = PendingRead(what="facts", since=time.monotonic())
     while faults.get("survey") == "wait" and not (HERE / "go").exists() and time.monotonic() < end:
         time.sleep(0.01)

@@ -106,7 +106,7 @@ def test_a_failure_shows_everything_that_was_found(project: Project, args: tuple
     expected = f'    with precondition("all the same"):\n        assert {found!r} == []\n    run_phases(20, etcd.name)'
     steps.write_text(STEPS.replace("    run_phases(20, etcd.name)", expected))
     result = project.run(*args)
-    result.assert_output(6, "found:    these, where none were expected:", *found)
+    result.assert_output(6, "found:    the following:", *found)
     assert "..." not in result.output
 
 
@@ -183,6 +183,11 @@ def test_a_refusal_prints_its_evidence_and_its_remedy_once(project: Project, arg
         assert result.flat.count(message) == 1, result.output
     command = "mount -o ro,noatime /dev/mapper/a-volume-group-with-a-long-name-etcd--data /var/lib/etcd"
     assert command in map(str.strip, result.output.splitlines()), "a command is on one line of its own"
+
+
+def test_a_remedy_for_several_hosts_is_printed_once(project: Project) -> None:
+    result = project.run(survey="shared remedy")
+    assert (result.exit, result.flat.count("Bring the host up, then rerun.")) == (6, 1), result.output
 
 
 @both

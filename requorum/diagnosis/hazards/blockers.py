@@ -14,7 +14,7 @@ from requorum.diagnosis.unreachable import (
     login_advice,
     reached_hosts,
 )
-from requorum.diagnosis.wording import RERUN, command, lines, names_of, set_lost
+from requorum.diagnosis.wording import RERUN, command, etcdctl, lines, names_of, set_lost
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import release_of
@@ -57,7 +57,8 @@ def duplicate_machines(hosts: Sequence[AnyFacts], earlier: Sequence[AnyFacts], n
             "hostname-mismatch",
             facts.name,
             f"Its address leads to a machine whose host name is {facts.machine.hostname}.",
-            f"Check whether the addresses of {facts.name} and {owner} are swapped, and correct them in the inventory.",
+            f"Check whether the addresses of {' and '.join(sorted((facts.name, owner)))} are swapped, "
+            "and correct them in the inventory.",
         )
         for facts in hosts
         if (owner := match_host_name(facts.machine.hostname, names)) not in ("", facts.name)
@@ -85,7 +86,7 @@ def _unsupported(facts: HostFacts, inventory: Inventory) -> Iterator[Problem]:
             "Requorum cannot log in to etcd, so it could not verify its changes.",
             lines(
                 "If the cluster has quorum, disable authentication until the recovery has ended:",
-                command("ETCDCTL_API=3 etcdctl --user root auth disable"),
+                etcdctl(facts.conf, "--user root auth disable"),
                 "If it has no quorum, recover it by hand.",
             ),
         )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from requorum.diagnosis.wording import etcdctl
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import ManifestError
 from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST, PARKED, PODS
@@ -14,10 +15,11 @@ def manifest_missing(facts: HostFacts) -> Problem:
     While its etcd is still running, the manifest must go back to the directory that the node service runs.
     """
     if facts.processes:
-        move = f"Move it back under its usual name:\n  mv FILE {MANIFEST}"
+        move = f"Move that file (FILE below) back under its usual name:\n  mv FILE {MANIFEST}"
     else:
         move = (
-            f"Move it to where Requorum finds it and nothing runs it:\n  mkdir -p {ASIDE_DIRECTORY} && mv FILE {ASIDE}"
+            "Move that file (FILE below) to where Requorum finds it and nothing runs it:\n"
+            f"  mkdir -p {ASIDE_DIRECTORY} && mv FILE {ASIDE}"
         )
     return Problem(
         "manifest-missing",
@@ -66,7 +68,9 @@ def _choose_manifest(facts: HostFacts) -> str:
     if facts.marker is not None:
         return f"A {remove_new}"
     return (
-        "Run `etcdctl member list` on another member. If this host is listed, remove the recovery's copy:\n"
+        "List the members on the host of another member, with that member's endpoint:\n"
+        f"{etcdctl(facts.conf, 'member list')}\n"
+        "If this host is listed, remove the recovery's copy:\n"
         f"  mv {PARKED} /root/\n"
         f"If it is not listed, a {remove_new}"
     )

@@ -136,6 +136,9 @@ class StaticPod:
             return _END_POD
         return f"mkdir -p {ASIDE_DIRECTORY} && mv --backup=numbered -T {runtime.manifest} {ASIDE} && {_END_POD}"
 
+    def restart_command(self, facts: HostFacts) -> str:
+        return "master-restart etcd"
+
     def log_command(self, facts: HostFacts) -> str:
         return "master-logs etcd etcd"
 

@@ -17,8 +17,8 @@ NO_SPACE = RemoteError("a", expected="an answer", found="database space exceeded
 @pytest.mark.parametrize(
     ("left", "right", "lines"),
     [
-        ((ETCD,), (), ["these, where none were expected (waited 60 s):", str(ETCD)]),
-        ({2379}, set(), ["these, where none were expected (waited 60 s):", "2379"]),
+        ((ETCD,), (), ["the following (waited 60 s):", str(ETCD)]),
+        ({2379}, set(), ["the following (waited 60 s):", "2379"]),
         (["m0", "m1"], ["m0"], ["m0, m1 (waited 60 s); expected m0"]),
         ([], ["m0"], ["none (waited 60 s); expected m0"]),
         ("", "etcd-0", ["nothing (waited 60 s); expected etcd-0"]),
