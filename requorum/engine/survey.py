@@ -310,7 +310,7 @@ class ClientHostSurveyor:
         outputs = self.remotes[name].batch(batch, together=_quick_facts(self.platforms))
         if late := [fact for fact, output in outputs.items() if _is_incomplete(output)]:
             found, advice = f"no complete output in time ({', '.join(late)})", "Check whether the host is overloaded."
-            raise RemoteError(name, expected="readable facts", found=found, advice=advice)
+            raise RemoteError(name, expected="complete output from the survey commands", found=found, advice=advice)
         clients = _parse_clients(name, outputs, self.platforms, {})
         return ClientHostFacts(
             name=name,
@@ -475,8 +475,12 @@ def _parse(
         return parse(as_file(output) if fact == "conf" else output.stdout)
     except ValueError as error:
         found = f"{error}" + (f"; {output.stderr.strip()}" if output.stderr.strip() else "")
-        advice = error.advice if isinstance(error, marker.DamagedMarkerError) else "Fix this on the host."
-        raise UnexpectedOutputError(name, expected=f"readable facts: {fact}", found=found, advice=advice) from None
+        advice = "Correct this on the host, then rerun this command."
+        if isinstance(error, marker.DamagedMarkerError):
+            advice = error.advice
+        raise UnexpectedOutputError(
+            name, expected=f"valid information about {fact}", found=found, advice=advice
+        ) from None
 
 
 def _is_incomplete(output: Output) -> bool:
