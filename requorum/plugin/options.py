@@ -86,6 +86,8 @@ def add_options(parser: pytest.Parser) -> None:
     )
     group.addoption("--confirm", metavar="CLUSTER", help="confirm the changes to this cluster without a prompt")
     group.addoption("--break-lock", metavar="RUN", help="break the host locks of this run, whose control node is dead")
+    group.addoption("--ask-pass", action="store_true", help="ask for the SSH password")
+    group.addoption("--ask-become-pass", action="store_true", help="ask for the sudo password")
     group.addoption("--reports", metavar="DIR", help="the directory for reports (default: reports/ in the checkout)")
 
 

@@ -1,0 +1,26 @@
+"""The argument parser that every subcommand uses."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
+
+USAGE_ERROR = 4
+"""The exit code for a wrong command line or inventory. It is pytest's; argparse's own 2 means an interrupted run."""
+
+
+class Parser(argparse.ArgumentParser):
+    """A parser that keeps the layout of examples, accepts no abbreviated options and exits with `USAGE_ERROR`."""
+
+    def __init__(self, **settings: Any) -> None:
+        super().__init__(**{"formatter_class": argparse.RawDescriptionHelpFormatter, "allow_abbrev": False, **settings})
+
+    def error(self, message: str) -> NoReturn:
+        """Print the error and where to find help, and exit."""
+        self.exit(USAGE_ERROR, f"ERROR: {message}\n       See `{self.prog} --help`.\n")
+
+
+if TYPE_CHECKING:
+    Subparsers: TypeAlias = argparse._SubParsersAction[Parser]
+else:
+    Subparsers = argparse._SubParsersAction  # not subscriptable before Python 3.11
