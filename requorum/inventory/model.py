@@ -114,6 +114,8 @@ class Inventory:
     backup: Backup = field(default_factory=Backup)
     confirm: bool = True
     nodes: Nodes | None = None
+    steps: tuple[Path, ...] = ()
+    """The absolute directories with the site's own `runbook/` and `checks/`, in file order."""
 
     @property
     def client_hosts(self) -> tuple[MasterHost | NodeHost, ...]:

@@ -26,9 +26,10 @@ from requorum.inventory.model import (
     Ssh,
 )
 from requorum.inventory.problem import Problems, quoted
+from requorum.inventory.steps import read_steps
 from requorum.inventory.value import Value
 
-_TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm")
+_TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm", "steps")
 _RUNTIMES: tuple[Runtime, ...] = get_args(Runtime)
 _CERTIFICATE_POLICIES: tuple[CertificatePolicy, ...] = get_args(CertificatePolicy)
 _CLUSTER = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
@@ -76,12 +77,13 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     ansible = _ansible(fields.get("ansible_inventory"), base_dir)
     backup = _backup(fields.get("backup"))
     confirm = _boolean(fields, "confirm", default=True)
+    steps = read_steps(fields.get("steps"), base_dir)
     error = problems.error()
     if error is not None:
         raise error
     if cluster is None or etcd is None:
         raise RuntimeError(f"{path}: a field was dropped without a reported problem; this is a bug in Requorum")
-    return Inventory(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes)
+    return Inventory(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes, steps)
 
 
 def _required(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
