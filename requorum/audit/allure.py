@@ -45,11 +45,12 @@ _NAMESPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
 
 _STATUS: dict[Outcome, str] = {
     "passed": Status.PASSED, "failed": Status.FAILED, "interrupted": Status.BROKEN, "blocked": Status.SKIPPED,
-    "deferred": Status.SKIPPED, "not reached": Status.SKIPPED,
+    "deferred": Status.SKIPPED, "skipped": Status.SKIPPED, "not reached": Status.SKIPPED,
 }  # fmt: skip
 
 _CATEGORIES = (
     ("Blocked: an earlier step failed", Status.SKIPPED, "(?s)^BLOCKED.*"),
+    ("Skipped: not evaluated", Status.SKIPPED, "(?s)^SKIPPED.*"),
     ("Not reached", Status.SKIPPED, "(?s)^NOT REACHED.*"),
     ("Interrupted: the state may be unknown", Status.BROKEN, "(?s).*"),
     ("Precondition: the step changed nothing", Status.FAILED, "(?s)^precondition.*"),

@@ -127,6 +127,10 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
             "If it used to contain data, every member has lost it: restore a snapshot."
         )
         return "warn", "HEALTHY BUT EMPTY", changes, explanation
+    skipped = sum(step.outcome == "skipped" for step in report.steps)
+    if run.mode == "checks" and skipped:
+        explanation = f"No check failed, but {_count(skipped, 'check')} could not be evaluated. The reasons are below."
+        return "warn", "NO CHECK FAILED", changes, explanation
     if run.mode == "checks":
         return "good", "CHECKS PASSED", changes, "The checks found no problem."
     if run.mode in ("preconditions", "plan") and _is_healthy(report):

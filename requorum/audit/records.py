@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Literal, get_args
 
 Phase = Literal["precondition", "action", "postcondition"]
-StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred"]
+StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", "skipped"]
 ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
 NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "manual-task"]
 Mode = Literal["recovery", "abort", "preconditions", "plan", "checks"]

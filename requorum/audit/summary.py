@@ -25,6 +25,15 @@ class UnknownChange:
 
 
 @dataclass(frozen=True, slots=True)
+class SkippedStep:
+    """A step or check that was skipped on one host."""
+
+    step: str
+    host: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
 class Summary:
     """The fields of summary.json, as docs/reference/summary.md describes them. An empty value means unknown."""
 
@@ -44,6 +53,7 @@ class Summary:
     changes_made: int
     unknown_changes: tuple[UnknownChange, ...]
     steps: dict[str, int]
+    skipped: tuple[SkippedStep, ...]
     report: str
     journal_records: int
     journal_head: str
@@ -78,6 +88,7 @@ def summarize(report: Report, page: str = "report.html") -> Summary:
         changes_made=len(report.effective_changes) - len(report.unknown_changes),
         unknown_changes=tuple(UnknownChange(c.step, c.host, c.change, c.shown) for c in report.unknown_changes),
         steps=dict(sorted(Counter(step.outcome for step in report.steps).items())),
+        skipped=tuple(SkippedStep(s.id, s.host, s.reason) for s in report.steps if s.outcome == "skipped"),
         report=page,
         journal_records=chain.records,
         journal_head=chain.head,

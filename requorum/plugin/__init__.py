@@ -3,7 +3,7 @@
 from requorum.changes.executor import Executor
 from requorum.diagnosis.verdict import Verdict
 from requorum.plugin.assertions import require
-from requorum.plugin.step import action, note, postcondition, precondition, record_backup, step
+from requorum.plugin.step import action, note, postcondition, precondition, record_backup, skip, step
 from requorum.plugin.waiting import becomes_true, wait_for, wait_until
 
 # Sets of verdicts for `step(when=...)`.
@@ -35,6 +35,7 @@ __all__ = [
     "precondition",
     "record_backup",
     "require",
+    "skip",
     "step",
     "wait_for",
     "wait_until",

@@ -171,6 +171,9 @@ class StepRunner:
                 result = True
             self._record_end(nodeid, "deferred" if context.deferred else "passed", context.deferred)
             return result
+        except pytest.skip.Exception as skipped:
+            self._record_end(nodeid, "skipped", _skip_reason(skipped))
+            raise
         except StepFailedError as error:
             failure = error.failure
             with suppress(JournalError):  # the failure still reaches the terminal
@@ -201,11 +204,13 @@ class StepRunner:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(
-        self, call: pytest.CallInfo[None]
+        self, item: pytest.Item, call: pytest.CallInfo[None]
     ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         """Replace the traceback with a failure block. Only a bug in Requorum keeps its traceback."""
         report = yield
         error = call.excinfo.value if call.excinfo else None
+        if call.when == "setup" and isinstance(error, pytest.skip.Exception) and self._may_be_left_out(item):
+            self._record_end(item.nodeid, "skipped", _skip_reason(error))
         if not isinstance(error, (StepFailedError, RemoteError, pytest.UsageError)):
             return report
         changed = describe_run_changes(self.run.journal)
@@ -222,12 +227,20 @@ class StepRunner:
         report.longrepr = visible(block)
         return report
 
+    def _may_be_left_out(self, item: pytest.Item) -> bool:
+        """Return whether a mark, a fixture or a plugin may skip the item. A recovery must start each of its own steps."""
+        return not (self.run.changes and item.path.is_relative_to(options.RUNBOOK))
+
     def pytest_unconfigure(self) -> None:
         """Close the connections and release the lock."""
         self.run.close()
 
 
 _ALL_ARE_STEPS = "Every test in runbook/ and checks/ must be a step."
+
+
+def _skip_reason(skipped: BaseException) -> str:
+    return str(skipped) or "no reason was given"
 
 
 def _as_function(item: pytest.Item) -> pytest.Function:

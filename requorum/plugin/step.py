@@ -10,7 +10,9 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from types import TracebackType
-from typing import TypeVar
+from typing import NoReturn, TypeVar
+
+import pytest
 
 from requorum.audit.journal import JOURNAL_REMEDY, JournalError
 from requorum.audit.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
@@ -143,6 +145,11 @@ def note(text: str, topic: NoteTopic = "") -> None:
     context.run.journal.add(Noted(context.id, context.host, text, topic))
 
 
+def skip(reason: str) -> NoReturn:
+    """End the step as skipped, because it cannot be evaluated or does not apply. Later steps still run."""
+    raise pytest.skip.Exception(reason)
+
+
 def record_backup(place: PurePosixPath, copy: Path | None, holds: str) -> None:
     """Record a verified backup in the journal.
 
@@ -216,6 +223,9 @@ class _Phase:
 
     def _finish(self, error: BaseException | None, effect: Effect) -> None:
         """End the phase. Raises StepFailedError if `error` is an expected one."""
+        if isinstance(error, pytest.skip.Exception):
+            self._end("skipped")
+            return
         if not isinstance(error, _EXPECTED_ERRORS):
             self._end("passed" if error is None else "interrupted")
             return
