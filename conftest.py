@@ -6,15 +6,14 @@ The fixture has to be here. Anywhere else, testinfra's own `host` takes preceden
 from __future__ import annotations
 
 import pytest
-import testinfra.host
 
+from requorum.engine.host import Host
 from requorum.plugin.state import run_of
-from requorum.remote import testinfra_host
 
 pytest_plugins = ("requorum.plugin.hooks",)
 
 
 @pytest.fixture
-def host(request: pytest.FixtureRequest, target: str) -> testinfra.host.Host:
-    """Return the step's host as a testinfra host that uses Requorum's SSH connection."""
-    return testinfra_host(run_of(request.config).remotes[target])
+def host(request: pytest.FixtureRequest, target: str) -> Host:
+    """Return the step's host as a testinfra host, with `facts` and `etcd`."""
+    return Host(run_of(request.config), target)

@@ -53,6 +53,7 @@ from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmark
 from requorum.engine.ca import Authority
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import Cluster, EtcdMember, commit_wal_advice
+from requorum.engine.host import Host
 from requorum.engine.join import Learner, unhealthy_peers
 from requorum.engine.join_rollback import dropped_voter, require_no_other_voters
 from requorum.engine.roles import Role
@@ -113,6 +114,7 @@ __all__ = [
     "EtcdMember",
     "Executor",
     "FlannelHosts",
+    "Host",
     "HostBaseline",
     "HostFacts",
     "Learner",

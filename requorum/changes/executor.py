@@ -8,13 +8,17 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 from requorum.audit.journal import Journal, JournalError
 from requorum.audit.records import ChangeEnded, ChangeIntended, ChangeResult
 from requorum.changes import Change, ChangeFailedError, ClientChange, RemoveFile, Shell, WriteFile
+from requorum.changes.command import RunCommand
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.host import HostFacts
-from requorum.remote import ConnectionLostError, RemoteError
+from requorum.remote import ConnectionLostError, RemoteError, Result, redact
+
+_Reply = TypeVar("_Reply")
 
 
 class OrphanedError(Exception):
@@ -77,8 +81,7 @@ class Executor:
             JournalError: The intent could not be journaled. The change was not started.
         """
         for change in changes:
-            if self._is_closed:
-                raise RuntimeError(f"a change outside of the step's action: {change.describe()}")
+            self._require_open(change)
             if self._model is not None:
                 self._simulate(change, self._model)
             else:
@@ -95,6 +98,27 @@ class Executor:
         except ChangeStoppedError as stopped:
             return stopped.found
         return ""
+
+    def run_command(self, host_name: str, command: str, seconds: float) -> Result:
+        """Run a command as a change, and return its result. Under `--plan`, list it and return an empty success.
+
+        A non-zero exit code is journaled as a failed change and returned, not raised. Raises as `apply` does.
+        """
+        change = RunCommand(host_name, command, seconds)
+        self._require_open(change)
+        if self._model is not None:
+            self._record_outcome(change, "planned")
+            return Result(command, 0, "", "", 0)
+        result = self._send(change, change.send)
+        if result.exit == 0:
+            self._record_result(change, "done")
+        else:
+            self._record_result(change, "failed", f"exit {result.exit}: {redact(result.stderr).strip()[-2000:]}")
+        return result
+
+    def _require_open(self, change: Change) -> None:
+        if self._is_closed:
+            raise RuntimeError(f"a change outside of the step's action: {change.describe()}")
 
     def _describe(self, change: Change) -> str:
         """Describe a change, with paths inside the run's directory made relative: the report may be read elsewhere."""
@@ -128,6 +152,11 @@ class Executor:
         self._record_outcome(change, "planned")
 
     def _execute(self, change: Change) -> None:
+        was_needed = self._send(change, lambda shell: change.do(shell))
+        self._record_result(change, "done" if was_needed else "held")
+
+    def _send(self, change: Change, send: Callable[[Shell], _Reply]) -> _Reply:
+        """Journal the intent and send the change. If there is no usable reply, journal that and stop."""
         if not self._has_controller():
             raise OrphanedError(f"Process {os.getpid()} has lost its controller. It makes no further changes.")
         self._journal.add(
@@ -135,15 +164,17 @@ class Executor:
         )
         self.began = True
         try:
-            was_needed = change.do(self._shells[change.host])
+            return send(self._shells[change.host])
         except ConnectionLostError as error:
             self._record_outcome(change, "unknown", str(error))
             raise ChangeStoppedError(change, str(error)) from error
         except (ChangeFailedError, RemoteError) as error:
             self._record_outcome(change, "failed", str(error))
             raise ChangeStoppedError(change, str(error)) from error
+
+    def _record_result(self, change: Change, result: ChangeResult, detail: str = "") -> None:
         try:
-            self._record_outcome(change, "done" if was_needed else "held")
+            self._record_outcome(change, result, detail)
         except JournalError as error:
             found = f"The change was applied, but the journal could not record that: {error}"
             raise ChangeStoppedError(change, found) from error

@@ -1,26 +1,74 @@
-"""A testinfra backend that runs every command through `Remote`.
+"""testinfra over Requorum's connections. Every command of a host and of its modules passes through `Backend.run`.
 
-It does not derive from testinfra's paramiko backend. That one hangs when stderr fills up, reports a dropped connection
-as exit code -1, only warns about unknown host keys, and ignores ProxyJump.
+The backend does not derive from testinfra's paramiko backend. That one hangs when stderr fills up, reports a dropped
+connection as exit code -1, only warns about unknown host keys, and ignores ProxyJump.
 """
 
 from __future__ import annotations
 
+import platform
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import cached_property
+from pathlib import PurePath
+from typing import TYPE_CHECKING, Any
+
 from testinfra.backend.base import BaseBackend, CommandResult
 from testinfra.host import Host
+from testinfra.modules.file import GNUFile
+from testinfra.modules.service import SystemdService
+from testinfra.modules.systeminfo import SystemInfo
 
 from requorum.remote.client import Remote
-from requorum.remote.result import as_text
+from requorum.remote.local import LocalRunner
+from requorum.remote.redact import redact
+from requorum.remote.result import Result, as_text
 
 COMMAND_SECONDS = 30
 
+READ_TAG = "\n# testinfra"
+"""The last line of every read, by which the journal shows that it came from `host`."""
+
+CommandTaker = Callable[[str, str, float], Result]
+"""Takes a host's name, a command and its timeout in seconds, and returns the result."""
+
+_PRINTS_SECRETS = re.compile(r"\b(cat --|getent shadow) ")
+"""How testinfra reads a file's content and a user's password."""
+
+_taker: CommandTaker | None = None
+"""A module global, not a context variable, because threads do not inherit context variables."""
+
+
+@contextmanager
+def commands_go_to(taker: CommandTaker | None) -> Iterator[None]:
+    """Within the block, hand the commands of every testinfra host in this process to `taker`. With None they are reads.
+
+    Example:
+        with commands_go_to(executor.run_command):
+            host.run("systemctl stop cron")
+    """
+    global _taker
+    previous, _taker = _taker, taker
+    try:
+        yield
+    finally:
+        _taker = previous
+
+
+def run_for_step(runner: Remote | LocalRunner, command: str, seconds: float, *, change: bool) -> Result:
+    """Run a command that a step gave to `host`. Of a file's content, the journal gets only the size and checksum."""
+    if isinstance(runner, Remote):
+        return runner.run(command, seconds=seconds, change=change, clients_data=bool(_PRINTS_SECRETS.search(command)))
+    return runner.run(command, seconds=seconds, change=change)
+
 
 class Backend(BaseBackend):
-    """A testinfra backend over one `Remote`. Use it only for reads: a command is retried if its connection drops."""
+    """A testinfra backend for one host or for the control node."""
 
     NAME = "requorum"
 
-    def __init__(self, remote: Remote) -> None:
+    def __init__(self, remote: Remote | LocalRunner) -> None:
         super().__init__(remote.name)
         self.remote = remote
 
@@ -43,19 +91,104 @@ class Backend(BaseBackend):
             return str(self.quote("sudo -n -- /bin/sh -c %s", command))
         return str(self.quote("sudo -n -u %s -- /bin/sh -c %s", sudo_user, command))
 
-    def run(self, command: str, *args: str, **kwargs: object) -> CommandResult:
+    def run(self, command: str, *args: str, timeout: float | None = None, **kwargs: object) -> CommandResult:
         """Run one command and return its result, whatever the exit code. Each `%s` is replaced by a quoted argument.
 
+        Outside `commands_go_to` the command is a read, and is retried if its connection drops.
         Raises the errors of `Remote.run`.
         """
-        full = str(self.get_command(command, *args))
-        result = self.remote.run(full, seconds=COMMAND_SECONDS)
-        return self.result(result.exit, full.encode(), result.stdout_bytes, result.stderr_bytes)
+        full, seconds = str(self.get_command(command, *args)), COMMAND_SECONDS if timeout is None else timeout
+        if _taker is not None:
+            result = _taker(self.hostname, full, seconds)
+        else:
+            result = run_for_step(self.remote, full + READ_TAG, seconds, change=False)
+        stdout, stderr = result.stdout_bytes or result.stdout, result.stderr_bytes or result.stderr
+        return self.result(result.exit, full.encode(), stdout, stderr)
 
 
-def testinfra_host(remote: Remote) -> Host:
+class File(GNUFile):
+    """testinfra's file, which also takes a `Path`. If it cannot be read, the phase fails with the host's message."""
+
+    def __init__(self, path: str | PurePath) -> None:
+        self.path = str(path)
+
+    def _get_content(self, decode: bool) -> str | bytes:
+        result = self._host.run_expect([0], "cat -- %s", self.path)
+        return result.stdout if decode else result.stdout_bytes
+
+    def listdir(self) -> list[str]:
+        """Return the names in the directory, except those that start with a dot."""
+        return self._host.run_expect([0], "ls -1 -q -- %s", self.path).stdout.splitlines()
+
+
+class _SystemInfo(SystemInfo):
+    """Knows the kind of system, which most modules ask for, without a round trip."""
+
+    @property
+    def type(self) -> str:
+        is_local = isinstance(getattr(self._host.backend, "remote", None), LocalRunner)
+        return platform.system().lower() if is_local else "linux"
+
+    @cached_property
+    def sysinfo(self) -> Any:
+        with commands_go_to(None):
+            return super().sysinfo
+
+
+class TestinfraHost(Host):
+    """A testinfra host with timeouts and plain failure messages.
+
+    Hosts run Linux with systemd, so the common modules need no round trip to choose their implementation.
+    """
+
+    __test__ = False
+    has_command_v = True  # commands run in bash
+
+    if TYPE_CHECKING:
+        file: Callable[[str | PurePath], File]
+
+    def __init__(self, runner: Remote | LocalRunner) -> None:
+        super().__init__(Backend(runner))
+        self.backend.set_host(self)
+        self._known_modules: dict[str, type] = {"system_info": _SystemInfo}
+        if isinstance(runner, Remote):
+            self._known_modules |= {"file": File, "service": SystemdService}
+        elif platform.system() == "Linux":
+            self._known_modules |= {"file": File}
+
+    def __getattr__(self, name: str) -> Any:
+        """Load a testinfra module. Choosing its implementation is always a read, even during an action."""
+        known = vars(self).get("_known_modules", {}).get(name)
+        if known is None:
+            with commands_go_to(None):
+                return super().__getattr__(name)
+        module = type(known.__name__, (known,), {"_host": self})
+        setattr(self, name, module() if known is _SystemInfo else module)
+        return vars(self)[name]
+
+    def run(self, command: str, *args: object, timeout: float | None = None, **kwargs: Any) -> CommandResult:
+        """Run a command in bash and return its result. Each `%s` is replaced by a quoted argument.
+
+        The command is killed after `timeout` seconds (30 by default), which fails the phase.
+        """
+        return self.backend.run(command, *map(str, args), timeout=timeout, **kwargs)
+
+    def run_expect(self, expected: list[int], command: str, *args: object, **kwargs: Any) -> CommandResult:
+        """Like `run`, but raise AssertionError unless the exit code is one of `expected`."""
+        result = self.run(command, *args, **kwargs)
+        if result.rc not in expected:
+            shown = as_text(result.command)
+            output = result.stderr or ("" if _PRINTS_SECRETS.search(shown) else result.stdout)
+            raise AssertionError(
+                f"`{redact(shown)}` exited with code {result.rc}: {redact(output).strip()[-2000:] or 'no output'}"
+            )
+        return result
+
+    def check_output(self, command: str, *args: object, **kwargs: Any) -> str:
+        """Return a command's output without the final newline. Raises AssertionError if the command fails."""
+        return self.run_expect([0], command, *args, **kwargs).stdout.rstrip("\r\n")
+
+
+def testinfra_host(remote: Remote) -> TestinfraHost:
     """Return a testinfra `Host` whose modules (`.file`, `.service`, `.run` and so on) use `remote`."""
-    backend = Backend(remote)
-    host = Host(backend)
-    backend.set_host(host)
-    return host
+    return TestinfraHost(remote)

@@ -1,0 +1,63 @@
+"""The object behind the `host` fixture."""
+
+from __future__ import annotations
+
+from requorum.engine.client_host import ClientHost
+from requorum.engine.cluster import EtcdMember
+from requorum.engine.roles import CONTROL_NODE
+from requorum.engine.run import Run
+from requorum.facts.host import HostFacts, MissingFactError
+from requorum.remote import CONTROL_NODE_LABEL, LocalRunner
+from requorum.remote.testinfra import TestinfraHost
+
+
+class Host(TestinfraHost):
+    """A step's host: a testinfra host that also knows the survey and etcd. For the control node, commands run locally.
+
+    testinfra's modules always read the real machine, even under `--plan`. Inside `action`, every command is a change.
+
+    Example:
+        assert host.file(host.facts.conf.data_dir).is_directory
+        wait_until(host.etcd.is_healthy, timeout=60)
+    """
+
+    def __init__(self, run: Run, name: str) -> None:
+        super().__init__(LocalRunner(name, run._record_command) if name == CONTROL_NODE else run.remotes[name])
+        self._run = run
+        self.name = name
+        """The name in the inventory."""
+
+    def __repr__(self) -> str:
+        return CONTROL_NODE_LABEL if self.is_control_node else self.name
+
+    @property
+    def is_control_node(self) -> bool:
+        """This is the machine that runs Requorum."""
+        return self.name == CONTROL_NODE
+
+    @property
+    def is_etcd_host(self) -> bool:
+        """The inventory lists this host under `etcd.hosts`. Only then does it have `facts` and `etcd`."""
+        return self.name in self._run.inventory.host_names
+
+    @property
+    def etcd(self) -> EtcdMember:
+        """The etcd member on this host, read live. Raises MissingFactError unless this is an etcd host."""
+        if not self.is_etcd_host:
+            raise MissingFactError(repr(self), "an etcd host", "a host that is not listed under `etcd.hosts`")
+        return EtcdMember(self._run, self.name)
+
+    @property
+    def facts(self) -> HostFacts:
+        """What the survey read at the start of the run. Raises MissingFactError unless it reached this etcd host."""
+        facts = self._run.survey.get(self.etcd.name)
+        if not isinstance(facts, HostFacts):
+            raise MissingFactError(self.name, "the facts of a host", "a host that was unreachable during the survey")
+        return facts
+
+    @property
+    def client(self) -> ClientHost:
+        """This host as the place where clients of etcd run. `client.surveyed` has the facts of a client-only host too."""
+        if self.is_control_node:
+            raise MissingFactError(repr(self), "a host of the inventory", "the control node")
+        return ClientHost(self._run, self.name)
