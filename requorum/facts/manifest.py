@@ -14,6 +14,8 @@ import yaml
 from yaml.constructor import SafeConstructor
 
 from requorum.facts.mounts import Volumes
+from requorum.parsing import bounded_yaml
+from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG
 from requorum.parsing.tabs import without_tabs
 from requorum.parsing.yaml_errors import NO_YAML, locate_error
 
@@ -135,6 +137,7 @@ def is_of_etcd(text: str) -> bool:
     A manifest that cannot be parsed counts as etcd's, because the node service accepts more than this parser does.
     """
     try:
+        bounded_yaml.check_limits(without_tabs(text), MAX_ALIASED_IN_CONFIG)
         found = next(iter(yaml.safe_load_all(without_tabs(text))), None)
     except (yaml.YAMLError, ValueError):
         return True
@@ -174,7 +177,7 @@ def _end_of_lines(text: str, value: yaml.Node) -> int:
 
 def _differ_only_by_probe(text: str, edited: str) -> bool:
     try:
-        before, after = (yaml.safe_load(without_tabs(one)) for one in (text, edited))
+        before, after = (bounded_yaml.load(without_tabs(one)) for one in (text, edited))
     except yaml.YAMLError:
         return False
     for one in before["spec"]["containers"]:
@@ -184,7 +187,7 @@ def _differ_only_by_probe(text: str, edited: str) -> bool:
 
 def _root(text: str, path: str = "") -> yaml.Node:
     try:
-        root = yaml.compose(without_tabs(text), Loader=yaml.SafeLoader)
+        root = bounded_yaml.compose(without_tabs(text), max_aliased=MAX_ALIASED_IN_CONFIG)
     except NO_YAML as error:
         line, found = locate_error(text, error)
         raise ManifestError(f"{path}, line {line}: expected YAML, found {found}") from None

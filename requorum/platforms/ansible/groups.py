@@ -9,7 +9,10 @@ import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from requorum.platforms.ansible.patterns import remaining
+from requorum.parsing.host_patterns import remaining
+
+MAX_MEMBERSHIPS = 200_000
+"""The limit on the hosts of all groups together, with ranges expanded."""
 
 _EOL = re.compile(r"(\r\n|\n|\r)\Z")
 
@@ -20,6 +23,10 @@ class MalformedError(ValueError):
     def __init__(self, line: int, expected: str, found: str) -> None:
         super().__init__(f"expected {expected}, found {found}")
         self.line = line
+
+
+class TooLargeError(MalformedError):
+    """The file exceeds a limit, which the message names."""
 
 
 class NotEditableError(ValueError):
@@ -53,6 +60,14 @@ class Groups:
     children: dict[str, list[str]] = field(default_factory=dict)
     headers: dict[str, int] = field(default_factory=dict)
     """The line of each group's section header (INI only)."""
+    _memberships: int = field(default=0, init=False, repr=False, compare=False)
+
+    def add(self, entry: Entry) -> None:
+        """Append an entry. Raises TooLargeError."""
+        self._memberships += len(entry.hosts)
+        if self._memberships > MAX_MEMBERSHIPS:
+            raise TooLargeError(entry.line, f"at most {MAX_MEMBERSHIPS:,} hosts in all groups together", "more")
+        self.entries.append(entry)
 
     def of(self, group: str) -> list[Entry]:
         """Return the entries that are directly in a group."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 import shlex
 
+from requorum.parsing.host_patterns import PatternError, expand
 from requorum.platforms.ansible.groups import Entry, Groups, MalformedError
-from requorum.platforms.ansible.patterns import PatternError, expand
 
 _SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")
 _GROUP_NAME = re.compile(r"([^:\]\s]+)\s*(?:#.*)?")
@@ -41,7 +41,7 @@ def parse(text: str) -> Groups:
         elif line.startswith("[") and line.endswith("]"):
             raise MalformedError(number, "a section without spaces, such as [etcd]", line)
         elif state == "hosts":
-            groups.entries.append(_host(raw, number, group))
+            groups.add(_host(raw, number, group))
         elif state == "vars":
             if "=" not in line:
                 raise MalformedError(number, f"name=value in [{group}:vars]", line)

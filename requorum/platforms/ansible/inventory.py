@@ -10,7 +10,7 @@ from pathlib import PurePath
 
 from requorum.platforms.ansible import ini as ansible_ini
 from requorum.platforms.ansible import yaml as ansible_yaml
-from requorum.platforms.ansible.groups import Groups, MalformedError, NotEditableError, restore, without
+from requorum.platforms.ansible.groups import Groups, MalformedError, NotEditableError, TooLargeError, restore, without
 
 GROUP = "etcd"
 _YAML = ("", ".yaml", ".yml", ".json")
@@ -84,7 +84,7 @@ def _format(path: PurePath, text: str) -> Parse:
     try:
         if ansible_yaml.is_mapping(text):
             return ansible_yaml.parse
-    except MalformedError:
-        if path.suffix:
+    except MalformedError as error:
+        if path.suffix or isinstance(error, TooLargeError):
             raise
     return ansible_ini.parse if not path.suffix else ansible_yaml.parse

@@ -5,14 +5,16 @@ The file is edited line by line and never dumped again, because no YAML library 
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any
 
 import yaml
 
+from requorum.parsing.bounded_yaml import YamlLimitError, compose
+from requorum.parsing.host_patterns import PatternError, expand
 from requorum.parsing.tabs import without_tabs
 from requorum.parsing.yaml_errors import NO_YAML, locate_error
-from requorum.platforms.ansible.groups import Entry, Groups, MalformedError, NotEditableError
-from requorum.platforms.ansible.patterns import PatternError, expand
+from requorum.platforms.ansible.groups import Entry, Groups, MalformedError, NotEditableError, TooLargeError
 
 _ALIAS = "!requorum-alias"
 _NULL = "tag:yaml.org,2002:null"
@@ -24,7 +26,7 @@ class _Loader(yaml.SafeLoader):
     """Compose nodes without resolving aliases, so that an alias keeps its own position."""
 
     def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node:
-        if self.check_event(yaml.AliasEvent):
+        if self.check_event(yaml.AliasEvent) and self.peek_event().anchor in self.anchors:  # type: ignore[no-untyped-call]
             event = self.get_event()  # type: ignore[no-untyped-call]
             return yaml.ScalarNode(_ALIAS, event.anchor, event.start_mark, event.end_mark)
         return super().compose_node(parent, index)
@@ -48,17 +50,17 @@ def parse(text: str) -> Groups:
     return reader.groups
 
 
+@lru_cache(maxsize=2)
 def _root(text: str) -> yaml.Node | None:
     text = without_tabs(text)
     try:
-        yaml.compose(text, yaml.SafeLoader)  # Rejects an alias without an anchor.
-        root = _Loader(text).get_single_node()
+        return compose(text, loader=_Loader)
     except NO_YAML as error:
         line, found = locate_error(text, error)
-        raise MalformedError(line, "YAML", found) from None
-    except (RecursionError, ValueError, OverflowError) as error:
-        raise MalformedError(1, "YAML", str(error) or "nesting that is too deep") from None
-    return root if isinstance(root, yaml.Node) else None
+        kind = TooLargeError if isinstance(error, YamlLimitError) else MalformedError
+        raise kind(line, "YAML", found) from None
+    except (ValueError, OverflowError) as error:
+        raise MalformedError(1, "YAML", str(error)) from None
 
 
 def _line(node: yaml.Node | None) -> int:
@@ -93,7 +95,7 @@ class _Reader:
                 hosts = expand(pattern)
             except PatternError as error:
                 raise MalformedError(_line(key), "a host name or a range", str(error)) from None
-            self.groups.entries.append(self._entry(group, pattern, hosts, key, value, flow))
+            self.groups.add(self._entry(group, pattern, hosts, key, value, flow))
 
     def _entry(
         self, group: str, pattern: str, hosts: tuple[str, ...], key: yaml.Node, value: yaml.Node, flow: bool

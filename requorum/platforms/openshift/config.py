@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
+from requorum.parsing.bounded_yaml import FAST_LOADER, MAX_ALIASED_IN_CONFIG, compose
 from requorum.parsing.tabs import without_tabs
 from requorum.parsing.urls import host_of
 from requorum.parsing.yaml_errors import NO_YAML, locate_error
@@ -30,7 +31,7 @@ _ADDRESS = "servingInfo.bindAddress"
 _BREAKS = "\r\n"
 _TRIAL_URL = "https://added.example.com:2379"
 """The URL that `uneditable` adds in its trial edits."""
-_LOADERS = (yaml.SafeLoader, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+_LOADERS = (yaml.SafeLoader, FAST_LOADER)
 """The loader that locates edits, and the one that verifies them.
 
 The second is libyaml, on which OpenShift's parser is modelled. It is eight times faster, but its positions are not
@@ -112,8 +113,8 @@ class MasterConfig:
         try:
             content = {one.field: one.urls for one in parse(text, verifying=True).lists}
             rest_unchanged = _content_without(text, wanted) == _content_without(self.text, wanted)
-        except (MasterConfigError, yaml.YAMLError, RecursionError):
-            # This includes text that only libyaml rejects, and recursive aliases.
+        except (MasterConfigError, yaml.YAMLError):
+            # This includes text that only libyaml rejects.
             content, rest_unchanged = {}, False
         wrong = next((one for one in self.lists if content.get(one.field) != wanted[one.field]), None)
         if wrong or not rest_unchanged:
@@ -163,8 +164,7 @@ def _content_without(text: str, fields: Collection[str]) -> object:
 @lru_cache(maxsize=128)
 def _composed(text: str, verifying: bool) -> yaml.Node | None:
     """Parse YAML into nodes. Cached, because `uneditable` rereads its trial texts and masters often have identical files."""
-    root: yaml.Node | None = yaml.compose(without_tabs(text), Loader=_LOADERS[verifying])
-    return root
+    return compose(without_tabs(text), loader=_LOADERS[verifying], max_aliased=MAX_ALIASED_IN_CONFIG)
 
 
 def _with_list(text: str, found: UrlList, keep: Callable[[str], bool], added: Sequence[str]) -> str:

@@ -102,7 +102,6 @@ UNEDITABLE = {
     "a comment before a comma": (f"etcdClientInfo:\n  urls: [{A}  # rack 1\n    , {B}]\n", 2),
     "a question mark": (f"etcdClientInfo:\n  ? urls\n  : - {A}\n    - {B}\n", 3),
     "an anchor": (f"etcdClientInfo:\n  urls:\n  - &own {A}\n  - {B}\nkind: *own\n", 3),
-    "a recursive alias": (f"etcdClientInfo:\n  urls:\n  - {A}\n  - {B}\nkind: &own [*own]\n", 3),
     "rejected by libyaml": (f"%YAML 1.3\n---\netcdClientInfo:\n  urls:\n  - {A}\n  - {B}\n", 5),
 }
 

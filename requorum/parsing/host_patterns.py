@@ -1,4 +1,4 @@
-"""Host patterns of an Ansible inventory: ranges such as ``etcd-[0:2].example.com``, with an optional port. No I/O.
+"""Ansible's host patterns: ranges such as ``etcd-[0:2].example.com``, with an optional port. No I/O.
 
 Ranges follow ansible-core's `expand_hostname_range`.
 """
@@ -13,12 +13,19 @@ from string import ascii_letters
 MAX_HOSTS = 10_000
 """A pattern that expands to more hosts than this is treated as a typing error."""
 
+_MAX_LENGTH = 300
+"""A DNS name has at most 253 characters. The limit also bounds the number of ranges and the size of their numbers."""
+_BRACKETED = re.compile(r"\[(?P<host>(?:[^\[\]]|\[[^\[\]]*\])+)\](?P<port>:[0-9]+)")
 _PORT = re.compile(r"(?P<host>\[.+\]|(?:[^:\[\]]|\[[^\]]*\])*):(?P<port>[0-9]+)")
 _RANGE = re.compile(r"(?P<head>[^\[]*)\[(?P<first>[^:\]]*):(?P<last>[^:\]]+)(?::(?P<step>[0-9]+))?\](?P<tail>.*)")
 
 
 class PatternError(ValueError):
     """Ansible could not read the pattern either."""
+
+
+class TooManyHostsError(PatternError):
+    """The pattern expands to more than MAX_HOSTS hosts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,23 +47,32 @@ class _Range:
 
 def expand(pattern: str) -> tuple[str, ...]:
     """Return the host names of a pattern, in order and without the port. Raises PatternError."""
-    names = _names(_split_port(pattern)[0])
-    if not all(names) or any(character in name for name in names for character in "'\"\\,|"):
+    if len(pattern) > _MAX_LENGTH:
+        raise PatternError(f"{pattern[:40]!r}… is longer than {_MAX_LENGTH} characters")
+    names = _names(_split_port(pattern)[1])
+    if not all(names) or any(character in pattern for character in "'\"\\,|"):
         raise PatternError(f"{pattern!r} is not a host name")
     return names
 
 
+def has_port(pattern: str) -> bool:
+    """Return whether the pattern ends in a port."""
+    return bool(_split_port(pattern)[2])
+
+
 def remaining(pattern: str, keep: Collection[str]) -> list[str]:
     """Return the fewest patterns, in order, that cover the pattern's hosts in `keep`. Each keeps the port."""
-    host, port = _split_port(pattern)
-    return [found + port for found in _remaining(host, keep)]
+    before, host, after = _split_port(pattern)
+    return [before + found + after for found in _remaining(host, keep)]
 
 
-def _split_port(pattern: str) -> tuple[str, str]:
+def _split_port(pattern: str) -> tuple[str, str, str]:
+    """Return the text before the host, the host, and the text after it. With a port, the host may be in brackets."""
+    found = _BRACKETED.fullmatch(pattern)
+    if found and not _RANGE.fullmatch(f"[{found['host']}]"):
+        return "[", found["host"], "]" + found["port"]
     found = _PORT.fullmatch(pattern)
-    if found is None:
-        return pattern, ""
-    return found["host"], f":{found['port']}"
+    return ("", found["host"], f":{found['port']}") if found else ("", pattern, "")
 
 
 def _names(pattern: str) -> tuple[str, ...]:
@@ -67,7 +83,7 @@ def _names(pattern: str) -> tuple[str, ...]:
     for value in found.values:
         names += _names(found.head + value + found.tail)
         if len(names) > MAX_HOSTS:
-            raise PatternError(f"{pattern!r} expands to more than {MAX_HOSTS} hosts")
+            raise TooManyHostsError(f"{pattern!r} expands to more than {MAX_HOSTS} hosts")
     return tuple(names)
 
 
@@ -120,6 +136,6 @@ def _range_values(pattern: str, first: str, last: str, step: int) -> tuple[str, 
     numbers = range(int(first), int(last) + 1, step)
     if not numbers:
         raise PatternError(f"{pattern!r} runs backwards, from {first} to {last}")
-    if len(numbers) > MAX_HOSTS:
-        raise PatternError(f"{pattern!r} expands to more than {MAX_HOSTS} hosts")
+    if numbers[MAX_HOSTS:]:
+        raise TooManyHostsError(f"{pattern!r} expands to more than {MAX_HOSTS} hosts")
     return tuple(str(number).zfill(width) for number in numbers)

@@ -1,0 +1,100 @@
+"""Parse YAML within limits on nesting and aliases. Every YAML file that Requorum reads passes `check_limits`.
+
+A few lines of aliases can stand for billions of values. The limits are checked on the parser's events, so nothing is
+expanded, and a document that passes can be walked recursively.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+import yaml
+
+MAX_DEPTH = 100
+"""The limit on levels of nesting, including those reached through aliases."""
+MAX_ALIASED = 1_000_000
+"""The default limit on the values that aliases stand for. It allows thousands of hosts that share their variables."""
+MAX_ALIASED_IN_CONFIG = 50_000
+"""The limit for a configuration file, whose values are all visited, some of them many times."""
+FAST_LOADER: type[yaml.SafeLoader] = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+"""libyaml, if it is installed. It is much faster, but its character offsets are not consistent."""
+
+_CHARACTERS_PER_VALUE = 100
+"""A long text counts as several values."""
+
+
+class YamlLimitError(yaml.MarkedYAMLError):
+    """The text exceeds a limit. `problem` names the limit, and `problem_mark` has the line."""
+
+
+@dataclass(slots=True)
+class _Extent:
+    """The size of a node if its aliases were written out."""
+
+    values: int = 1
+    levels: int = 0
+    is_open: bool = False
+
+
+def compose(
+    text: str, *, loader: type[yaml.SafeLoader] = yaml.SafeLoader, max_aliased: int = MAX_ALIASED
+) -> yaml.Node | None:
+    """Return the root node of the single document, or None if there is none. Raises yaml.YAMLError."""
+    check_limits(text, max_aliased)
+    root: yaml.Node | None = yaml.compose(text, loader)
+    return root
+
+
+def load(text: str, *, loader: type[yaml.SafeLoader] = yaml.SafeLoader, max_aliased: int = MAX_ALIASED) -> Any:
+    """Return the data of the single document. Raises yaml.YAMLError, or ValueError for a value such as a wrong date."""
+    check_limits(text, max_aliased)
+    return yaml.load(text, loader)
+
+
+def check_limits(text: str, max_aliased: int = MAX_ALIASED) -> None:
+    """Raise YamlLimitError if the text exceeds a limit. Syntax errors are left to the loader that follows."""
+    # PyYAML's own parser accepts some text that libyaml rejects, and must then be checked in its place.
+    for loader in (FAST_LOADER, yaml.SafeLoader):
+        exceeded = None
+        with suppress(yaml.YAMLError, ValueError, OverflowError):
+            exceeded = _first_excess(text, loader, max_aliased)
+            if exceeded is None:
+                return
+        if exceeded is not None:
+            raise exceeded
+
+
+def _first_excess(text: str, loader: type[yaml.SafeLoader], max_aliased: int) -> YamlLimitError | None:
+    anchors: dict[str | None, _Extent] = {}
+    parents, aliased = [_Extent()], 0
+    for event in yaml.parse(text, loader):
+        if isinstance(event, yaml.ScalarEvent):
+            node = anchors[event.anchor] = _Extent(1 + len(event.value) // _CHARACTERS_PER_VALUE)
+        elif isinstance(event, yaml.CollectionStartEvent):
+            anchors[event.anchor] = _Extent(levels=1, is_open=True)
+            parents.append(anchors[event.anchor])
+            node = _Extent(values=0)
+        elif isinstance(event, yaml.CollectionEndEvent):
+            node = parents.pop()
+            node.is_open = False
+        elif isinstance(event, yaml.AliasEvent):
+            node = anchors.get(event.anchor, _Extent())
+            aliased += node.values
+            if node.is_open:
+                return _excess(event, f"an alias inside its own anchor, which exceeds the limit of {MAX_DEPTH} levels")
+            if aliased > max_aliased:
+                return _excess(event, f"aliases that expand to more than the limit of {max_aliased:,} values")
+        else:
+            continue
+        if len(parents) - 1 + node.levels > MAX_DEPTH:
+            return _excess(event, f"nesting deeper than the limit of {MAX_DEPTH} levels")
+        parents[-1].values += node.values
+        parents[-1].levels = max(parents[-1].levels, node.levels + 1)
+    return None
+
+
+def _excess(event: yaml.Event, problem: str) -> YamlLimitError:
+    at: Any = event.start_mark
+    return YamlLimitError(problem=problem, problem_mark=yaml.Mark(at.name, at.index, at.line, at.column, None, 0))
