@@ -169,7 +169,7 @@ class Follower:
         if record.outcome == "blocked":
             self._blocked += 1
             return
-        status = _STATUS[record.outcome]
+        status = _STATUS.get(record.outcome, record.outcome)
         if record.outcome == "passed":
             status = _DRY_RUN_STATUS.get(self._mode, status)
         elif record.outcome == "interrupted" and any(step == record.step for step, _ in self._pending):
