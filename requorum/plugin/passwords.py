@@ -1,0 +1,86 @@
+"""Get passwords and passphrases once, before any output, and pass them to workers and child runs through pipes."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import subprocess
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import pytest
+
+from requorum.inventory import Inventory
+from requorum.plugin import options
+from requorum.remote import credentials
+
+if TYPE_CHECKING:
+    from xdist.workermanage import WorkerController
+
+_WORKER_INPUT_KEY = "requorum_logins"
+_PIPE_VARIABLE = "REQUORUM_LOGINS_FD"
+"""The number of the descriptor from which a child run reads its parent's logins."""
+_INHERITED = pytest.StashKey[bool]()
+
+
+def receive(config: pytest.Config) -> None:
+    """Take over the parent process's logins, or the passwords in the environment. Raises UsageError.
+
+    Call this before any child process starts, so that none inherits a password.
+    """
+    state = getattr(config, "workerinput", {}).pop(_WORKER_INPUT_KEY, None)
+    if descriptor := os.environ.pop(_PIPE_VARIABLE, ""):
+        with open(int(descriptor), "rb") as pipe:
+            state = credentials.Secret(pipe.read())
+    if state:
+        # Safe to unpickle: our own parent process has just sent it through a private pipe.
+        credentials.use(pickle.loads(state))
+        config.stash[_INHERITED] = True
+        return
+    try:
+        credentials.collect()
+    except credentials.CredentialsError as error:
+        raise options.usage_error(str(error), "Nothing was changed.") from None
+
+
+def prepare(config: pytest.Config, inventories: Sequence[Inventory]) -> None:
+    """Ask for what the logins to these hosts need, unless the parent process has. Raises UsageError."""
+    config.pluginmanager.register(_Workers())
+    if config.stash.get(_INHERITED, False):
+        return
+    try:
+        credentials.collect(
+            ask_pass=config.getoption("ask_pass", False), ask_become_pass=config.getoption("ask_become_pass", False)
+        )
+    except credentials.CredentialsError as error:
+        raise options.usage_error(str(error), "Nothing was changed.") from None
+
+
+def start_child(argv: Sequence[str]) -> subprocess.Popen[bytes]:
+    """Start another run that takes over this process's logins."""
+    reader, writer = os.pipe()
+
+    def send() -> None:
+        with suppress(BrokenPipeError), open(writer, "wb") as pipe:  # the child reports its own early exit
+            pipe.write(_state())
+
+    threading.Thread(target=send, daemon=True).start()
+    try:
+        return subprocess.Popen(argv, pass_fds=[reader], env={**os.environ, _PIPE_VARIABLE: str(reader)})
+    finally:
+        os.close(reader)
+
+
+def _state() -> bytes:
+    return pickle.dumps(credentials.current())
+
+
+class _Workers:
+    """The plugin that passes the logins to xdist's workers."""
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_configure_node(self, node: WorkerController) -> None:
+        """Add the logins to what the worker receives when it starts."""
+        node.workerinput[_WORKER_INPUT_KEY] = _state()
