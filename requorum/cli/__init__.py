@@ -10,26 +10,66 @@ import importlib
 import sys
 from collections.abc import Sequence
 
-from requorum import __version__
-from requorum.cli.parser import Parser
+from requorum import __version__, bundle, invocation
+from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
 
-COMMANDS: tuple[str, ...] = ()
+COMMANDS = ("check", "plan", "recover", "abort", "completion")
 """The subcommands, in the order of the help. Each has a module of the same name in this package."""
+
+_EPILOG = f"""\
+examples:
+  requorum init --from-ansible hosts.ini -o prod.yaml
+  requorum check -i prod.yaml
+  requorum plan -i prod.yaml
+  requorum recover -i prod.yaml
+
+`requorum COMMAND --help` lists the options of a command.
+In an outage, follow {bundle.ROOT / "docs/incident-guide.md"}
+"""
+_MODE_FLAGS = {"--plan": "plan", "--abort": "abort"}
+"""Options of the pytest form that are subcommands here."""
 
 
 def build_parser() -> Parser:
     """Return the parser of the whole command line."""
-    parser = Parser(prog="requorum", description="Recover an etcd cluster that has lost quorum.")
+    parser = Parser(prog="requorum", description="Recover an etcd cluster that has lost quorum.", epilog=_EPILOG)
     parser.add_argument("--version", action="version", version=f"requorum {__version__}")
     subparsers = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     for name in COMMANDS:
         module = importlib.import_module(f"{__name__}.{name}")
         module.add_parser(subparsers)
-        subparsers.choices[name].set_defaults(run=module.run)
+        subparser = subparsers.choices[name]
+        subparser.set_defaults(run=module.run, parser=subparser, root_parser=parser)
     return parser
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command and return its exit code."""
-    args = build_parser().parse_args(sys.argv[1:] if arguments is None else arguments)
-    return int(args.run(args))
+def main(arguments: Sequence[str] | None = None, program: Sequence[str] = invocation.COMMAND) -> int:
+    """Run the command and return its exit code.
+
+    Args:
+        program: the words that the operator typed before the arguments.
+    """
+    words = list(sys.argv[1:] if arguments is None else arguments)
+    parser = build_parser()
+    if not words:
+        parser.print_help(sys.stderr)
+        return USAGE_ERROR
+    end = words.index("--") if "--" in words else len(words)
+    args, unknown = parser.parse_known_args(words[:end])
+    if "pytest_arguments" in args:
+        args.pytest_arguments = words[end + 1 :]
+        for flag in _MODE_FLAGS.keys() & {*unknown, *args.pytest_arguments}:
+            args.parser.error(f"{flag} is not an option here. Use `requorum {_MODE_FLAGS[flag]}`.")
+    else:
+        unknown += words[end + 1 :]
+    if unknown:
+        hint = (
+            "\n       Options for pytest go after `--`." if "pytest_arguments" in args and unknown[0][:1] == "-" else ""
+        )
+        args.parser.error(f"unrecognized arguments: {' '.join(unknown)}{hint}")
+    with invocation.remembering([*program, *words]):
+        try:
+            return int(args.run(args))
+        except KeyboardInterrupt:
+            sys.stderr.write("\nInterrupted.\n")
+            return INTERRUPTED

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
+INTERRUPTED = 2
 USAGE_ERROR = 4
 """The exit code for a wrong command line or inventory. It is pytest's; argparse's own 2 means an interrupted run."""
 

@@ -10,12 +10,15 @@ from types import FrameType
 
 import pytest
 
+from requorum import invocation
 from requorum.inventory import Inventory
 from requorum.plugin import options
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, NONE_CHOSEN
 from requorum.plugin.uncaptured import uncaptured
 
 OPTION = "--inventory"
+_PYTEST_WITH_PATH = "import sys; sys.path[:] = {!r}; import pytest; sys.exit(pytest.console_main())"
+"""Unlike `python -m pytest`, this imports nothing from the current directory, which may be another project."""
 _RESULTS = {
     DONE: "every check passed",
     FAILED: "a check failed",
@@ -65,7 +68,8 @@ def _run(args: Sequence[str]) -> int:
 
     Ctrl-C reaches it directly and SIGTERM is forwarded, so that it reports its own outcome.
     """
-    child = subprocess.Popen([sys.executable, "-m", "pytest", *args])
+    start = ("-c", _PYTEST_WITH_PATH.format(sys.path)) if invocation.is_command() else ("-m", "pytest")
+    child = subprocess.Popen([sys.executable, *start, *args])
 
     def forward(number: int, frame: FrameType | None) -> None:
         if number == signal.SIGTERM:

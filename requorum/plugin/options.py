@@ -10,12 +10,13 @@ from typing import Literal
 
 import pytest
 
+from requorum import bundle, invocation
 from requorum.audit.records import Mode
 from requorum.inventory import Inventory, InventoryError, load, unresolvable
 from requorum.plugin.layout import wrap
 
-PROJECT = Path(__file__).resolve().parents[2]
-"""The checkout. pytest's rootdir cannot be used, because an inventory in another directory can move it."""
+PROJECT = bundle.ROOT
+"""The checkout or its installed copy. pytest's rootdir cannot be used: an inventory in another directory can move it."""
 
 RUNBOOK, CHECKS = PROJECT / "runbook", PROJECT / "checks"
 
@@ -113,6 +114,11 @@ def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
             if others
             else "Give only one of them."
         )
+        if invocation.is_command():
+            raise usage_error(
+                f"{(others or config.args)[-1]} is not an option of pytest.",
+                "Only options may follow `--`. If it is an inventory, give it with -i.",
+            )
         raise usage_error("runbook/ and checks/ must each be run alone.", what)
     ours = [f"--{name}" for name in ("inventory", "confirm", "break-lock", "reports") if _is_given(config, name)]
     ours += [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
@@ -163,7 +169,10 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
     if where == "checks":
         given = [*chosen, *(f"--{name}" for name in ("confirm", "break-lock") if _is_given(config, name))]
         if given:
-            raise usage_error(f"{given[0]} applies only to runbook/.", "checks/ never changes anything.")
+            raise usage_error(
+                f"{given[0]} applies only to {invocation.name('recovery')}.",
+                f"{invocation.name('checks')} never changes anything.",
+            )
         return "checks"
     if len(chosen) > 1:
         raise usage_error(f"{' and '.join(chosen)} cannot be combined.", "Give only one of them.")
@@ -174,7 +183,8 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
             raise usage_error(f"--break-lock cannot be used with {dry_run}, which takes no locks.", "Omit it.")
         if not option.break_lock.strip():
             raise usage_error(
-                "--break-lock needs the name of a run.", "The refusal, or --plan, shows which run holds the lock."
+                "--break-lock needs the name of a run.",
+                f"The refusal, or {invocation.name('plan')}, shows which run holds the lock.",
             )
     if dry_run:
         return mode
@@ -183,13 +193,15 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
             raise usage_error(
                 f"{flag} is refused for a run that changes hosts.",
                 "A recovery must run every step, in order.",
-                f"You can use {flag} with --preconditions, --plan, --collect-only and checks/.",
+                f"You can use {flag} with --preconditions, {invocation.name('plan')}, --collect-only "
+                f"and {invocation.name('checks')}.",
             )
     parts = [arg for arg in config.args if (config.invocation_params.dir / arg).resolve() != RUNBOOK]
     if parts:
+        whole = "Omit that path." if invocation.is_command() else "Use `pytest runbook/`."
         raise usage_error(
             f"{parts[0]} is only part of the runbook.",
-            "A recovery must run every step, in order. Use `pytest runbook/`.",
+            "A recovery must run every step, in order. " + whole,
         )
     return mode
 
@@ -257,11 +269,13 @@ def inventory_of(config: pytest.Config) -> Inventory:
     if not given:
         raise usage_error(
             "No inventory was given.",
-            "Name the cluster's file with `--inventory FILE`. To create one, copy inventories/external.yaml.",
+            "Name the cluster's file with `--inventory FILE`. To create one, run `requorum init` or copy "
+            f"{bundle.shown('inventories/external.yaml')}.",
         )
     if len(given) > 1:
         raise usage_error(
-            "--inventory was given more than once.", "The runbook works on one cluster. Only checks/ accepts several."
+            "--inventory was given more than once.",
+            f"The runbook works on one cluster. Only {invocation.name('checks')} accepts several.",
         )
     (inventory,) = inventories_of(config)
     confirm = config.option.confirm
@@ -270,7 +284,14 @@ def inventory_of(config: pytest.Config) -> Inventory:
             f"`--confirm {confirm}` does not match the inventory's cluster, {inventory.cluster}.",
             "Nothing was changed.",
         )
+    invocation.remember_cluster(given[0], _shared_options(config))
     return inventory
+
+
+def _shared_options(config: pytest.Config) -> list[str]:
+    """Return the options that an advised command must repeat to reach the same hosts and the same reports."""
+    reports = ["--reports", config.option.reports] if config.option.reports else []
+    return [*reports, *(flag for flag in ("--ask-pass", "--ask-become-pass") if config.getoption(flag))]
 
 
 def inventories_of(config: pytest.Config) -> list[Inventory]:
@@ -295,5 +316,7 @@ def inventories_of(config: pytest.Config) -> list[Inventory]:
 
 def reports_of(config: pytest.Config) -> Path:
     """Return the directory that contains the runs' directories."""
-    chosen = config.option.reports
-    return (config.invocation_params.dir / chosen).resolve() if chosen else PROJECT / "reports"
+    chosen: str | None = config.option.reports
+    if chosen or invocation.is_command() or bundle.IS_INSTALLED:
+        return (config.invocation_params.dir / (chosen or "reports")).resolve()
+    return PROJECT / "reports"

@@ -1,0 +1,18 @@
+"""Where the runbook, the checks, the example inventories and the documentation are."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+_PACKAGE = Path(__file__).resolve().parent
+
+IS_INSTALLED = (_PACKAGE / "_bundle").is_dir()
+"""Whether this is a wheel's copy of Requorum. An editable install is the checkout itself."""
+
+ROOT = _PACKAGE / "_bundle" if IS_INSTALLED else _PACKAGE.parent
+"""The directory that contains runbook/, checks/, inventories/, docs/ and conftest.py."""
+
+
+def shown(path: str) -> str:
+    """Return how a message refers to a file of the project. Without a checkout, the user needs its full path."""
+    return str(ROOT / path) if IS_INSTALLED else path

@@ -1,0 +1,47 @@
+"""`requorum completion`: print a completion script for a shell."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Iterator
+
+from requorum.cli.parser import Subparsers
+
+_EXAMPLES = """\
+examples:
+  eval "$(requorum completion bash)"    # in ~/.bashrc
+  eval "$(requorum completion zsh)"     # in ~/.zshrc, after compinit
+  requorum completion fish > ~/.config/fish/completions/requorum.fish
+"""
+
+
+def add_parser(subparsers: Subparsers) -> None:
+    """Add the subcommand."""
+    parser = subparsers.add_parser(
+        "completion",
+        help="print a shell completion script",
+        description="Print a script that completes commands, options and file names.",
+        epilog=_EXAMPLES,
+    )
+    parser.add_argument("shell", choices=("bash", "zsh", "fish"), help="the shell that will load the script")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the script. An option whose value is called FILE or DIR completes such names."""
+    import shtab
+
+    paths = {"FILE": shtab.FILE, "DIR": shtab.DIRECTORY}
+    for action in _actions(args.root_parser):
+        if action.metavar in paths:
+            vars(action)["complete"] = paths[action.metavar]
+    sys.stdout.write(shtab.complete(args.root_parser, args.shell) + "\n")
+    return 0
+
+
+def _actions(parser: argparse.ArgumentParser) -> Iterator[argparse.Action]:
+    for action in parser._actions:
+        yield action
+        if isinstance(action, argparse._SubParsersAction):
+            for subparser in action.choices.values():
+                yield from _actions(subparser)

@@ -1,0 +1,79 @@
+"""What `check`, `plan`, `recover` and `abort` share: their options, and the call of pytest."""
+
+from __future__ import annotations
+
+import argparse
+import os
+
+from requorum import bundle
+from requorum.cli.parser import Parser, Subparsers
+
+_PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
+"""The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
+_VALUES = ("confirm", "break-lock", "reports", "numprocesses")
+_FLAGS = ("preconditions", "ask-pass", "ask-become-pass")
+
+
+def add_command(
+    subparsers: Subparsers, name: str, summary: str, details: str, examples: str, *, several: bool = False
+) -> Parser:
+    """Add a subcommand that runs pytest, with the options that all of them have.
+
+    Args:
+        summary: its line in the list of commands.
+        details: the text at the top of its own help.
+        several: whether it accepts several inventories.
+    """
+    parser = subparsers.add_parser(
+        name,
+        help=summary,
+        usage=f"%(prog)s -i FILE {'[-i FILE ...] ' if several else ''}[options] [-- PYTEST OPTIONS]",
+        description=details,
+        epilog=f"examples:\n{examples}",
+    )
+    inventory = "the cluster's inventory" + ("; repeat it for several clusters" if several else "")
+    parser.add_argument("-i", "--inventory", action="append", metavar="FILE", help=inventory)
+    parser.add_argument("--reports", metavar="DIR", help="where to write reports (default: ./reports)")
+    parser.add_argument(
+        "-n", dest="numprocesses", metavar="N", help="work on up to N hosts at once, where that is safe"
+    )
+    parser.add_argument("-v", "--verbose", action="count", default=0, help="show more detail")
+    parser.add_argument("--ask-pass", action="store_true", help="ask for the SSH password")
+    parser.add_argument("--ask-become-pass", action="store_true", help="ask for the sudo password")
+    parser.set_defaults(pytest_arguments=[])
+    return parser
+
+
+def add_change_options(parser: Parser) -> None:
+    """Add the options of a subcommand that changes hosts."""
+    parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
+    parser.add_argument("--break-lock", metavar="RUN", help="break the host locks of a run whose machine is dead")
+
+
+def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> list[str]:
+    """Return pytest's command line. Naming the configuration file keeps pytest from looking for another project's."""
+    given = {name: getattr(args, name.replace("-", "_"), None) for name in (*_VALUES, *_FLAGS)}
+    return [
+        str(bundle.ROOT / directory),
+        f"--config-file={bundle.ROOT / 'pytest.ini'}",
+        "--disable-plugin-autoload",
+        *(word for plugin in _PLUGINS for word in ("-p", plugin)),
+        *mode,
+        *(f"--inventory={os.path.expanduser(path)}" for path in args.inventory),
+        *(f"--{name}={given[name]}" for name in _VALUES if given[name] is not None),
+        *(f"--{name}" for name in _FLAGS if given[name]),
+        *["-v"] * args.verbose,
+        *args.pytest_arguments,
+    ]
+
+
+def run_pytest(args: argparse.Namespace, directory: str, *mode: str) -> int:
+    """Run the tests in `directory` of the bundle, and return pytest's exit code."""
+    if not args.inventory:
+        args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
+    for variable in ("PYTEST_ADDOPTS", "PYTEST_PLUGINS"):  # they are meant for the operator's own tests
+        os.environ.pop(variable, None)
+
+    import pytest
+
+    return int(pytest.main(pytest_arguments(args, directory, *mode)))

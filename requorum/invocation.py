@@ -1,0 +1,113 @@
+"""Render commands in the form that the operator typed: `requorum plan -i FILE` or `pytest runbook/ --plan ...`.
+
+What was typed is kept in environment variables, so that pytest's workers and the run of each cluster inherit it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import PurePath
+
+COMMAND = ("requorum",)
+MODULE = ("python", "-m", "requorum")
+
+_TYPED, _CLUSTER = "_REQUORUM_TYPED", "_REQUORUM_CLUSTER"
+_FORMS = {
+    "checks": (("check",), ("checks/",)),
+    "preconditions": (("recover", "--preconditions"), ("runbook/", "--preconditions")),
+    "plan": (("plan",), ("runbook/", "--plan")),
+    "recovery": (("recover",), ("runbook/",)),
+    "abort": (("abort",), ("runbook/", "--abort")),
+}
+"""For each mode, the arguments of `requorum` and those of `pytest`."""
+_MODE_FLAGS = ("--preconditions", "--plan", "--abort")
+
+
+@contextmanager
+def remembering(argv: Sequence[str]) -> Iterator[None]:
+    """Record the command line of `requorum` while it runs. It begins with `COMMAND` or `MODULE`."""
+    os.environ[_TYPED] = json.dumps(list(argv))
+    try:
+        yield
+    finally:
+        for variable in (_TYPED, _CLUSTER):
+            os.environ.pop(variable, None)
+
+
+def remember_cluster(inventory: str, options: Sequence[str]) -> None:
+    """Record the inventory, and the options that any other command on the same cluster needs too."""
+    os.environ[_CLUSTER] = json.dumps([inventory, *options])
+
+
+def typed() -> tuple[str, ...]:
+    """Return the operator's command line."""
+    return tuple(json.loads(os.environ[_TYPED]) if is_command() else sys.argv)
+
+
+def is_command() -> bool:
+    """Return whether this run was started by `requorum` rather than by `pytest`."""
+    return _TYPED in os.environ
+
+
+def name(mode: str) -> str:
+    """Return what a sentence calls a mode: `requorum abort`, or --abort."""
+    if is_command():
+        return f"`{_render(_program(typed()), mode)}`"
+    return _FORMS[mode][1][-1]
+
+
+def command(mode: str) -> str:
+    """Return the command that runs in another mode on this run's cluster, ready to paste."""
+    return _render(_program(typed()), mode, *json.loads(os.environ.get(_CLUSTER, "[]")))
+
+
+def command_like(argv: Sequence[str], mode: str, inventory: str) -> str:
+    """Return the command for a mode and an inventory, in the form of a recorded command line."""
+    return _render(_program(argv), mode, inventory)
+
+
+def repeated(argv: Sequence[str]) -> str:
+    """Return a recorded command line, ready to paste."""
+    return shlex.join(_without_path(argv))
+
+
+def as_recovery(argv: Sequence[str]) -> str:
+    """Return the recovery that has the same options as a recorded plan, precondition-only run or abort."""
+    words = [word for word in _without_path(argv) if word not in _MODE_FLAGS]
+    if program := _program(argv):
+        words[len(program)] = "recover"
+    return shlex.join(words)
+
+
+def subcommand(arguments: str) -> str:
+    """Return a command that has no pytest form, such as `requorum init`."""
+    return " ".join([*(_program(typed()) or COMMAND), arguments])
+
+
+def python() -> str:
+    """Return the interpreter that can import Requorum. After `pipx install`, that is not the one on the PATH."""
+    return shlex.quote(sys.executable) if _program(typed()) == COMMAND else "python"
+
+
+def _program(argv: Sequence[str]) -> tuple[str, ...]:
+    """Return the words that start `requorum` in a command line; none if it is pytest's."""
+    return next((words for words in (COMMAND, MODULE) if tuple(argv[: len(words)]) == words), ())
+
+
+def _without_path(argv: Sequence[str]) -> list[str]:
+    if _program(argv):
+        return list(argv)
+    first = argv[0] if argv else ""
+    is_pytest = PurePath(first).name in ("pytest", "py.test") or first.endswith("pytest/__main__.py")
+    return ["pytest", *(argv[1:] if is_pytest else argv)]
+
+
+def _render(program: tuple[str, ...], mode: str, *cluster: str) -> str:
+    ours, pytests = _FORMS[mode]
+    words = [*program, *ours] if program else ["pytest", *pytests]
+    return shlex.join([*words, "-i" if program else "--inventory", *cluster] if cluster else words)
