@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from pathlib import PurePosixPath
 
-from requorum import operations
+from requorum import invocation, operations
 from requorum.diagnosis.client_hosts import client_differences
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import EtcdMember
@@ -69,7 +69,7 @@ class HostBaseline:
             f"etcd has written to the WAL since the recovery committed it: {', '.join(segments)}. "
             "That commit cannot be rolled back."
         )
-        remedy = "Finish the recovery: run the same command without `--abort`."
+        remedy = f"Finish the recovery: run `{invocation.command('recovery')}`."
         return [Problem("abort-wal-written", self._facts.name, summary, remedy)]
 
     def _check_settings(self) -> list[Problem]:

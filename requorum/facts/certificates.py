@@ -13,6 +13,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from requorum import bundle
 from requorum.etcd.config.env_file import PATH, EnvFile
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.ca import public_pem
@@ -31,7 +32,7 @@ RENAME_CA_SETTINGS = (
 )
 """The command that replaces the deprecated CA settings. They also required client certificates, so it keeps that on."""
 
-RENEWAL = "docs/certificates.md, *Renewing expired certificates*"
+RENEWAL = f"{bundle.shown('docs/certificates.md')}, *Renewing expired certificates*"
 """The page and heading that describe how to renew certificates."""
 _RENEW = f"Renew it. The commands are in {RENEWAL}."
 _CHECK_CLOCK = "Check the host's clock."

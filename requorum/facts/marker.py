@@ -31,7 +31,7 @@ class DamagedMarkerError(ValueError):
         super().__init__(f"the recovery marker {path} is empty or damaged: {found}")
         if path == PATH:
             fallback = (
-                "If that report is lost, remove the file and finish the recovery. --abort is then no longer possible."
+                "If that report is lost, remove the file and finish the recovery. It can then no longer be rolled back."
             )
         else:
             fallback = "If that report is lost, remove the file once no host that the forced start removed can return."

@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from requorum import bundle
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.api import MemberList
 from requorum.facts.machine import release_of
@@ -123,7 +124,7 @@ NOT_QUERIED = V2()
 
 MANUAL_V2_ADVICE = (
     "If members are missing, recover this cluster manually, ending with `member remove ID` and `member add NAME URL`. "
-    "docs/v2.md has the commands, with and without quorum."
+    f"{bundle.shown('docs/v2.md')} has the commands, with and without quorum."
 )
 """The advice for an etcd that has only the v2 API."""
 

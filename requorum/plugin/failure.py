@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
+from requorum import bundle
 from requorum.audit.records import Phase
 from requorum.plugin.layout import unique, wrap
 from requorum.problems import Problem
@@ -13,7 +14,7 @@ from requorum.problems import Problem
 Effect = Literal["nothing changed", "state unknown", "changed, but not as required", "rolled back"]
 """What a failed step did to the hosts."""
 
-TROUBLESHOOTING = "docs/troubleshooting.md"
+TROUBLESHOOTING = bundle.shown("docs/troubleshooting.md")
 
 _EFFECTS: dict[Effect, str] = {
     "nothing changed": "This step changed nothing.",
