@@ -19,7 +19,7 @@ from requorum.engine.v2_store import V2Store
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.openshift.fixture import Masters
-from requorum.plugin import barriers, multi_cluster, options, signals
+from requorum.plugin import barriers, multi_cluster, options, passwords, signals
 from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
 from requorum.plugin.runner import StepRunner
 from requorum.plugin.state import RUN, run_of
@@ -35,6 +35,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> int | None:
     """Refuse options that act before configuration, and run the checks of several clusters separately."""
+    passwords.receive(config)
     options.refuse_watching(config)
     return multi_cluster.check_each(config)
 
@@ -62,6 +63,7 @@ def pytest_configure(config: pytest.Config) -> None:
     inventory = options.inventory_of(config)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))
+    passwords.prepare(config, [inventory])
     _use_private_basetemp(config)
     _activate(config, Controller(config, mode, inventory))
 

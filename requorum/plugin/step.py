@@ -6,7 +6,7 @@ The current step is a module global, not a context variable, because threads do 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from types import TracebackType
@@ -28,6 +28,7 @@ from requorum.plugin.failure import Effect, Failure, StepFailedError
 from requorum.plugin.layout import sentence, unique
 from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
+from requorum.remote.testinfra import commands_go_to
 
 Function = TypeVar("Function", bound=Callable[..., None])
 Rollback = Callable[[Executor], str]
@@ -247,7 +248,8 @@ class _Phase:
         effect: Effect = "rolled back"
         topic: NoteTopic = "rolled-back"
         try:
-            result = f"Rolled back: {sentence(rollback(executor))}"
+            with commands_go_to(executor.run_command):
+                result = f"Rolled back: {sentence(rollback(executor))}"
         except _EXPECTED_ERRORS as error:
             cause = self._failure(error, "state unknown")
             result = f"THE ROLLBACK DID NOT FINISH.\nExpected: {sentence(cause.expected)}\nFound: {cause.found}"
@@ -325,6 +327,7 @@ class action(_Phase):  # noqa: N801 (used like a function)
     def __init__(self, text: str, *, otherwise: str = "", rollback: Rollback | None = None) -> None:
         super().__init__(text, otherwise)
         self.rollback = rollback
+        self._body = ExitStack()
 
     def __enter__(self) -> Executor:
         context = current_step()
@@ -338,9 +341,11 @@ class action(_Phase):  # noqa: N801 (used like a function)
             note(f"Point of no return: the old cluster {ends} here.")
         context.action_began, context.rollback = True, self.rollback
         self._executor = context.run.executor(context.id)
+        self._body.enter_context(commands_go_to(self._executor.run_command))
         return self._executor
 
     def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> None:
+        self._body.close()
         self._executor.close()
         self._finish(error, "state unknown" if self._executor.began else "nothing changed")
 
