@@ -49,6 +49,7 @@ from requorum.diagnosis.preflight import (
 )
 from requorum.diagnosis.runtime import probe_needs_all_members
 from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.engine import paths
 from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.ca import Authority
 from requorum.engine.client_host import ClientHost
@@ -160,7 +161,6 @@ __all__ = [
     "discard_advice",
     "do_not_force_advice",
     "dropped_voter",
-    "fence",
     "has_alarm",
     "host_addresses",
     "host_binary_note",
@@ -172,6 +172,7 @@ __all__ = [
     "note",
     "note_each",
     "operations",
+    "paths",
     "postcondition",
     "precondition",
     "probe_needs_all_members",
@@ -225,22 +226,6 @@ def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:
 
 
 # Parts of steps that several stages share
-
-
-def fence(etcd: EtcdMember, *, remove_probe: bool = False, otherwise: str = "") -> None:
-    """Stop etcd, keep it from starting again, and verify both. This is a step's action and postcondition.
-
-    Args:
-        etcd: the member to fence.
-        remove_probe: also remove a static pod's liveness probe, so that the pod later starts without it.
-        otherwise: what to do if the host cannot be fenced.
-    """
-    with action("fence the host and stop etcd", otherwise=otherwise) as executor:
-        executor.apply(operations.fence.fence_host(etcd.surveyed))
-        if remove_probe:
-            executor.apply(liveness_probe.remove_probe(etcd.surveyed))
-    with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
-        wait_until(etcd.is_fenced, timeout=30)
 
 
 def wait_until_writable(etcd: EtcdMember) -> None:

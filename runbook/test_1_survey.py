@@ -11,9 +11,10 @@ from requorum.api import (
     ANSWERS,
     Authority,
     Cluster,
-    EtcdMember,
+    Host,
     Role,
     Verdict,
+    action,
     check_advertised_address,
     check_backup_not_shared,
     check_capacity,
@@ -24,14 +25,16 @@ from requorum.api import (
     check_reaches_peer,
     check_unreachable_stopped,
     consistent_index_notes,
-    fence,
     note_each,
+    operations,
+    postcondition,
     precondition,
     require,
     step,
     stop_manually_advice,
     unknown_version_notes,
     wait_for,
+    wait_until,
 )
 
 
@@ -52,26 +55,32 @@ def test_verdict(cluster: Cluster, authority: Authority) -> None:
 
 
 @step(11, "Fence the removed member", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
-def test_fence_stale_member(etcd: EtcdMember) -> None:
+def test_fence_stale_member(host: Host) -> None:
     """A removed member that cannot reach the survivor may form the old quorum with other removed members."""
-    fence(etcd, otherwise=stop_manually_advice())
+    with action("fence the host and stop etcd", otherwise=stop_manually_advice()) as executor:
+        executor.apply(operations.fence.fence_host(host.facts))
+    with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
+        wait_until(host.etcd.is_fenced, timeout=30)
+    with postcondition("the fence is on disk, so it outlasts a reboot"):
+        fence = host.file(host.facts.unit.runtime.fence)
+        assert fence.is_file, f"{fence.path} is missing."
 
 
 @step(12, "Check that the host can be changed", on=Role.AFFECTED, when=ACTS, parallel=True)
-def test_can_be_changed(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_can_be_changed(host: Host, cluster: Cluster) -> None:
     """Check root access, etcdctl, the service, room for the backup, and that etcd has not been forced manually.
 
     The survivor must also be able to restart with its data, certificates and service, and then to accept writes.
     """
-    facts, diagnosis = etcd.surveyed, cluster.diagnosis
+    facts, diagnosis = host.facts, cluster.diagnosis
     with precondition("the host can be changed safely"):
         problems = check_host(facts, cluster.backup.directory, survivor=diagnosis.survivor)
         problems += check_backup_not_shared(facts, cluster.run.backed_up, cluster.backup.directory)
-        if etcd.name == diagnosis.survivor:
+        if host.name == diagnosis.survivor:
             problems += check_advertised_address(facts, cluster.run.inventory)
             if diagnosis.verdict is Verdict.LOST:
                 problems += check_forceable(facts)
-        if etcd.name in (diagnosis.survivor, *diagnosis.joiners):
+        if host.name in (diagnosis.survivor, *diagnosis.joiners):
             problems += check_quota(facts, cluster.survivor.surveyed)
         require(problems)
     note_each(unknown_version_notes(facts))
@@ -79,23 +88,25 @@ def test_can_be_changed(etcd: EtcdMember, cluster: Cluster) -> None:
 
 
 @step(13, "Check that the host can join", on=Role.JOINERS, when=ACTS, parallel=True)
-def test_can_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
+def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     """Check certificates, version, name, clock, disk space and network before anything changes.
 
     Step 39 issues missing certificates if the CA is available.
     """
-    facts, survivor = etcd.surveyed, cluster.survivor
+    facts, survivor = host.facts, cluster.survivor
     with precondition(
         "the host can become a member",
         otherwise="To leave this host out for now, list the other hosts under `rejoin:` in the inventory.",
     ):
-        problems = check_joinable(facts, survivor.surveyed, authority.problems(etcd), made=authority.kinds(etcd))
-        if etcd.name in cluster.diagnosis.others or not facts.has_data:  # Otherwise it keeps the data it has.
+        problems = check_joinable(
+            facts, survivor.surveyed, authority.problems(host.etcd), made=authority.kinds(host.etcd)
+        )
+        if host.name in cluster.diagnosis.others or not facts.has_data:  # Otherwise it keeps the data it has.
             problems += check_capacity(facts, survivor.surveyed)
         require(problems)
-    note_each(authority.notes(etcd))
+    note_each(authority.notes(host.etcd))
     with precondition("the host and the survivor can reach each other's peer port"):
-        require(check_reaches_peer(etcd, survivor) + check_reaches_peer(survivor, etcd))
+        require(check_reaches_peer(host.etcd, survivor) + check_reaches_peer(survivor, host.etcd))
 
 
 @step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS)

@@ -7,7 +7,7 @@ from requorum.api import (
     LOST,
     NOSPACE,
     Cluster,
-    EtcdMember,
+    Host,
     Role,
     V2Store,
     Verdict,
@@ -28,6 +28,7 @@ from requorum.api import (
     not_compared_note,
     note,
     operations,
+    paths,
     postcondition,
     precondition,
     require,
@@ -39,7 +40,7 @@ from requorum.api import (
 
 
 @step(40, "Stop etcd on the survivor", on=Role.SURVIVOR, when=LOST)
-def test_stop_survivor(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     """Every fence is verified first. Otherwise emptied peers would bootstrap a new cluster under the old IDs."""
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
@@ -47,28 +48,33 @@ def test_stop_survivor(etcd: EtcdMember, cluster: Cluster) -> None:
         "quorum is still lost, and the survivor is still the best choice", otherwise=do_not_force_advice()
     ):
         diagnosis = cluster.diagnose_again()
-        require(check_verdict(diagnosis, Verdict.LOST, survivor=etcd.name))
+        require(check_verdict(diagnosis, Verdict.LOST, survivor=host.name))
     with precondition("no host has come back since the survey", otherwise="Rerun. The new run fences that host first."):
         assert diagnosis.others == cluster.diagnosis.others
     with action(
         "stop etcd, so that it saves its commit index, and remove a pod's liveness probe",
-        otherwise=f"Check etcd's log and the free disk space on the host:\n{etcd.log_command}\ndf -h\n"
+        otherwise=f"Check etcd's log and the free disk space on the host:\n{host.etcd.log_command}\ndf -h\n"
         f"{unexpected_start_advice()}",
     ) as executor:
-        executor.apply(operations.etcd.stop(etcd.surveyed))
-        executor.apply(liveness_probe.remove_probe(etcd.surveyed))
+        executor.apply(operations.etcd.stop(host.facts))
+        executor.apply(liveness_probe.remove_probe(host.facts))
     with postcondition("etcd is stopped", otherwise=unexpected_start_advice()):
-        wait_for(etcd.leftover_processes, [], timeout=30)
+        wait_for(host.etcd.leftover_processes, [], timeout=30)
+        runtime = host.facts.unit.runtime
+        if runtime.kind == "static-pod":
+            assert not host.file(paths.MANIFEST).exists, f"{paths.MANIFEST} is back, so the pod will start."
+        else:
+            assert not host.service(runtime.unit).is_running, f"{runtime.unit} is active."
 
 
 @step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
-def test_commit_wal(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_commit_wal(host: Host, cluster: Cluster) -> None:
     """A forced start discards WAL entries above the saved commit index. That index lags behind acknowledged writes."""
     with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice()):
-        assert etcd.processes == ()
-    data, expected, keep_tail = etcd.data, None, cluster.keeps_tail
+        assert host.etcd.processes == ()
+    data, expected, keep_tail = host.etcd.data, None, cluster.keeps_tail
     with precondition("no leader has extended the survivor's WAL since the survey"):
-        require(check_wal_unchanged(etcd.surveyed.data, data, etcd.name))
+        require(check_wal_unchanged(host.facts.data, data, host.name))
     with precondition(
         "the survivor's resulting data can be predicted from its WAL", after=40, otherwise=commit_wal_advice()
     ):
@@ -82,22 +88,22 @@ def test_commit_wal(etcd: EtcdMember, cluster: Cluster) -> None:
         "commit the WAL, after testing the result on a copy in a sandbox etcd",
         otherwise=f"{commit_wal_advice()}\n{unexpected_start_advice()}",
     ) as executor:
-        executor.apply(operations.etcd.commit_wal(etcd.surveyed, data, cluster.backup, whole=keep_tail, proof=expected))
+        executor.apply(operations.etcd.commit_wal(host.facts, data, cluster.backup, whole=keep_tail, proof=expected))
     with postcondition("the WAL is intact, and every entry that must be kept is committed"):
-        result = etcd.data if executor.began else data
+        result = host.etcd.data if executor.began else data
         assert not result.error, result.error
         assert (result.commit or 0) >= (data.last_keepable_index if keep_tail else data.last_committed), (
             result.description
         )
-        if expected and etcd.uses_host_binary():
+        if expected and host.file(paths.NO_TOOLS).exists:
             note("The image's etcd could not be extracted. The test used the host's etcd, which has the same version.")
 
 
 @step(42, "Force a new cluster on the survivor", on=Role.SURVIVOR, when=LOST, destructive=True)
-def test_force_new_cluster(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
     """With --force-new-cluster etcd keeps its data and drops the other members. This is the point of no return."""
     with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice()):
-        assert etcd.processes == ()
+        assert host.etcd.processes == ()
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
     with precondition("no unreachable host has come back"):
@@ -107,52 +113,54 @@ def test_force_new_cluster(etcd: EtcdMember, cluster: Cluster) -> None:
     with precondition("the forced start would lose nothing that is in the survivor's database", after=40):
         require(cluster.check_survivor_data())
     with action("start etcd with --force-new-cluster") as executor:
-        executor.apply(operations.marker.write_force_marker(etcd.surveyed, cluster.marker))
-        executor.apply(operations.etcd.force_new_cluster(etcd.read_facts("unit"), seconds_to_load(etcd.surveyed)))
+        executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
+        executor.apply(operations.etcd.force_new_cluster(host.etcd.read_facts("unit"), seconds_to_load(host.facts)))
     with postcondition(
         "etcd is running with --force-new-cluster",
         otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
         "systemctl cat etcd",
     ):
-        assert etcd.is_forced(), "etcd is running without the flag."
+        assert host.etcd.is_forced(), "etcd is running without the flag."
     with postcondition("the survivor is the only voting member"):
-        wait_for(etcd.voter_names, [etcd.surveyed.conf.name], timeout=60)
+        wait_for(host.etcd.voter_names, [host.facts.conf.name], timeout=60)
+    with postcondition("the survivor has the record of the forced start, which identifies removed members later"):
+        assert host.file(paths.FORCE_MARKER).is_file, f"{paths.FORCE_MARKER} is missing."
 
 
 @step(43, "Remove leftover learners", on=Role.SURVIVOR, when=LOST)
-def test_remove_learners(etcd: EtcdMember) -> None:
+def test_remove_learners(host: Host) -> None:
     """A forced start of etcd 3.4 or 3.5 keeps learners, and no learner can be added while another exists."""
     with action("remove every other member") as executor:
-        executor.apply(operations.membership.remove_all_but_itself(etcd.read_facts("api")))
+        executor.apply(operations.membership.remove_all_but_itself(host.etcd.read_facts("api")))
     with postcondition("the survivor is the only member"):
-        assert etcd.member_names() == [etcd.surveyed.conf.name]
+        assert host.etcd.member_names() == [host.facts.conf.name]
 
 
 @step(44, "Restart without --force-new-cluster", on=Role.SURVIVOR, when=ACTS)
-def test_restart_without_force(etcd: EtcdMember) -> None:
+def test_restart_without_force(host: Host) -> None:
     """If the flag stayed, the next start would drop every member that has joined by then.
 
     The restart also verifies the forced start: the removals are not committed if etcd is killed before its election.
     A voter that was added manually in the meantime stays a member, and the two hold an election.
     """
-    facts = etcd.surveyed
+    facts = host.facts
     with action("remove --force-new-cluster and restart etcd") as executor:
-        executor.apply(operations.etcd.restart_without_force(etcd.read_facts("process"), seconds_to_load(facts)))
+        executor.apply(operations.etcd.restart_without_force(host.etcd.read_facts("process"), seconds_to_load(facts)))
         executor.apply(operations.etcd.disarm_nospace(facts))
     if has_alarm(facts, NOSPACE):
         note(nospace_note(facts.conf))
     with postcondition("--force-new-cluster is neither configured nor in use"):
-        require(check_not_forced(etcd.read_facts("unit", "process")))
+        require(check_not_forced(host.etcd.read_facts("unit", "process")))
     with postcondition(
         "the survivor accepts writes",
-        otherwise=f"Read etcd's log:\n{etcd.log_command}\nIf it reports NOSPACE:\n{nospace_remedy(facts.conf)}",
+        otherwise=f"Read etcd's log:\n{host.etcd.log_command}\nIf it reports NOSPACE:\n{nospace_remedy(facts.conf)}",
     ):
-        wait_until_writable(etcd)
+        wait_until_writable(host.etcd)
         note("The cluster accepts writes again.", topic="writable")
 
 
 @step(45, "Compare the survivor with the backup", on=Role.UNVERIFIED_SURVIVOR, when=ACTS)
-def test_compare_with_backup(etcd: EtcdMember, cluster: Cluster, v2: V2Store) -> None:
+def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
     """At the backup's revision the survivor must have the same keys as the backup.
 
     If the run that forced the cluster was interrupted earlier, the resumed run compares them before any host joins.
@@ -163,26 +171,26 @@ def test_compare_with_backup(etcd: EtcdMember, cluster: Cluster, v2: V2Store) ->
         if skipped:
             note(not_compared_note(skipped))
     with postcondition("no v2 key differs or is missing, unless it was written since"):
-        problems, skipped = v2.compare_with_backup(etcd)
+        problems, skipped = v2.compare_with_backup(host.etcd)
         require(problems)
         if skipped:
             note(skipped)
 
 
 @step(46, "Correct the survivor's peer URLs", on=Role.SURVIVOR, when=ACTS)
-def test_peer_urls(etcd: EtcdMember) -> None:
+def test_peer_urls(host: Host) -> None:
     """After a forced start the member list may give the peer URL as http://localhost:2380."""
     with action("update the peer URLs in the member list if they are not the advertised ones") as executor:
-        executor.apply(operations.membership.update_peer_urls(etcd.read_facts("api")))
+        executor.apply(operations.membership.update_peer_urls(host.etcd.read_facts("api")))
     with postcondition("the member list has the advertised peer URLs"):
-        assert etcd.peer_urls() == set(etcd.surveyed.conf.peer_urls)
+        assert host.etcd.peer_urls() == set(host.facts.conf.peer_urls)
 
 
 @step(47, "Compare the removed member's data", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
-def test_compare_stale_member(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_compare_stale_member(host: Host, cluster: Cluster) -> None:
     """Report whether the removed member accepted writes that the survivor lacks. Nothing is merged."""
     with postcondition("its keys have been compared with the survivor's"):
-        note(compare_stale_member(cluster, etcd))
+        note(compare_stale_member(cluster, host.etcd))
 
 
 def unexpected_start_advice() -> str:

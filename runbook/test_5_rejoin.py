@@ -10,6 +10,7 @@ from requorum.api import (
     Cluster,
     EtcdMember,
     Executor,
+    Host,
     Learner,
     Role,
     action,
@@ -17,6 +18,7 @@ from requorum.api import (
     dropped_voter,
     note,
     operations,
+    paths,
     postcondition,
     precondition,
     require,
@@ -30,25 +32,30 @@ from requorum.api import (
 
 
 @step(50, "Move the old data aside", on=Role.NEW_MEMBERS, when=ACTS, parallel=True)
-def test_move_data_aside(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_move_data_aside(host: Host, cluster: Cluster) -> None:
     """A new member needs an empty data directory. Nothing is deleted."""
     with precondition("the host is fenced", after=30):
-        assert etcd.is_fenced()
+        assert host.etcd.is_fenced()
     with action("move the contents of the data directory aside") as executor:
-        executor.apply(operations.etcd.move_data_aside(etcd.surveyed, cluster.recovery))
+        executor.apply(operations.etcd.move_data_aside(host.facts, cluster.recovery))
     with postcondition("the data directory contains nothing that etcd would read"):
-        assert etcd.left_in_data_directory() == []
+        conf = host.facts.conf
+        for directory in filter(None, (conf.data_dir, conf.own_wal_dir)):
+            if directory == conf.data_dir or host.file(directory).is_directory:
+                entries = host.check_output("ls -A %s", directory).splitlines()  # `listdir` would miss dotfiles
+                left = [name for name in entries if name != "lost+found" and not name.startswith(paths.BACKUP_STEM)]
+                assert not left, f"{directory} contains {', '.join(left)}."
 
 
 @step(51, "Join the cluster", on=Role.JOINERS, when=ACTS)
-def test_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
+def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     """Add the host as a learner first, so that a failed start cannot cost the cluster its quorum.
 
     With two voters, losing either one stops all writes, so a failure at any point in this step rolls the join back.
     If any member is older than etcd 3.4.14, a learner would break a later forced start. The host is then added as a
     voter, once everything else is ready for its start.
     """
-    survivor, learner = cluster.survivor, Learner(cluster, etcd)
+    survivor, learner = cluster.survivor, Learner(cluster, host.etcd)
     members = [cluster.member(name).surveyed for name in cluster.diagnosis.members]
     otherwise = (
         "Correct the fault on the host (see docs/incident-guide.md), then rerun.\n"
@@ -57,43 +64,49 @@ def test_join(etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
     with precondition("etcd is running on the survivor", after=44):
         assert survivor.processes
     with precondition("the host's certificates are valid", after=39):
-        require(authority.problems_now(etcd))
+        require(authority.problems_now(host.etcd))
     with precondition("the survivor accepts the host's peer certificate", after=44):
-        require(authority.check_accepted_by(etcd, survivor))
+        require(authority.check_accepted_by(host.etcd, survivor))
     with action(
         "add the member, configure it, remove its fence, start it, and promote it once it has caught up",
         otherwise=otherwise,
-        rollback=partial(roll_back_join, etcd, cluster),
+        rollback=partial(roll_back_join, host.etcd, cluster),
     ) as executor:
-        if (
-            etcd.surveyed.machine.saved_segment
-        ):  # It was an earlier run's survivor. Step 50 has moved a new member's WAL.
-            executor.apply(operations.etcd.restore_wal_for_rejoin(etcd.read_facts("machine")))
-        executor.apply(operations.membership.add_learner(survivor.surveyed, etcd.surveyed, members))
-        executor.apply(operations.etcd.clear_leftover_force(etcd.surveyed))
+        # It may have been an earlier run's survivor. Step 50 has moved a new member's WAL.
+        if host.facts.machine.saved_segment:
+            executor.apply(operations.etcd.restore_wal_for_rejoin(host.etcd.read_facts("machine")))
+        executor.apply(operations.membership.add_learner(survivor.surveyed, host.facts, members))
+        executor.apply(operations.etcd.clear_leftover_force(host.facts))
         listed = survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members_for_joiner(etcd.read_facts("conf"), listed))
-        executor.apply(operations.fence.unfence_host(etcd.surveyed))
-        executor.apply(operations.membership.add_voter(survivor.surveyed, etcd.surveyed, members))
+        executor.apply(operations.etcd.list_members_for_joiner(host.etcd.read_facts("conf"), listed))
+        executor.apply(operations.fence.unfence_host(host.facts))
+        executor.apply(operations.membership.add_voter(survivor.surveyed, host.facts, members))
         # The host's old data is out of use now, so no abort needs the record that it was once forced.
-        executor.apply(operations.marker.remove_force_marker(etcd.surveyed, listed))
-        executor.apply(operations.etcd.start_joiner(etcd.surveyed, survivor.surveyed))
+        executor.apply(operations.marker.remove_force_marker(host.facts, listed))
+        executor.apply(operations.etcd.start_joiner(host.facts, survivor.surveyed))
         # Some services count as started before etcd is serving.
         wait_for(learner.check_ready, [], timeout=30 + seconds_to_load(survivor.surveyed))
-        executor.apply(operations.membership.promote(survivor.surveyed, etcd.surveyed, members))
+        executor.apply(operations.membership.promote(survivor.surveyed, host.facts, members))
     with postcondition("the member serves a linearizable read", otherwise=otherwise):
-        wait_until(etcd.is_healthy, timeout=60)
+        wait_until(host.etcd.is_healthy, timeout=60)
+    with postcondition("the member's service or manifest is in place and starts it at boot", otherwise=otherwise):
+        runtime = host.facts.unit.runtime
+        if runtime.kind == "static-pod":
+            assert host.file(paths.MANIFEST).is_file, f"{paths.MANIFEST} is missing."
+        else:
+            assert host.service(runtime.unit).is_running, f"{runtime.unit} is not active."
+            assert host.service(runtime.unit).is_enabled, f"{runtime.unit} is not enabled."
     with postcondition("the member is in the survivor's cluster and has the same data", otherwise=otherwise):
-        wait_for(lambda: cluster.differing([survivor.name, etcd.name]), [], timeout=60)
+        wait_for(lambda: cluster.differing([survivor.name, host.name]), [], timeout=60)
 
 
 @step(58, "Remove the certificate requests", on=Role.HAS_CERTIFICATE_REQUESTS, when=ACTS)
-def test_remove_certificate_requests(etcd: EtcdMember) -> None:
+def test_remove_certificate_requests(host: Host) -> None:
     """Remove the requests and the second copy of the keys. Certificates that were replaced are kept."""
     with action("remove the directory of the requests") as executor:
-        executor.apply(operations.certificates.remove_requests(etcd.surveyed))
+        executor.apply(operations.certificates.remove_requests(host.facts))
     with postcondition("the directory is gone"):
-        assert not etcd.read_facts("issuing").issuing.there
+        assert not host.file(paths.CERTIFICATE_REQUESTS).exists, f"{paths.CERTIFICATE_REQUESTS} still exists."
 
 
 def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:

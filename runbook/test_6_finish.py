@@ -5,7 +5,7 @@ from __future__ import annotations
 from requorum.api import (
     ACTS,
     Cluster,
-    EtcdMember,
+    Host,
     Problem,
     Role,
     V2Store,
@@ -18,6 +18,7 @@ from requorum.api import (
     note,
     note_each,
     operations,
+    paths,
     postcondition,
     precondition,
     record_snapshot,
@@ -34,7 +35,7 @@ from requorum.api import (
 
 
 @step(59, "Restore the liveness probe", on=Role.FINAL_PODS, when=ACTS)
-def test_restore_probe(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_restore_probe(host: Host, cluster: Cluster) -> None:
     """Each edit restarts a pod, so they are made one at a time. Until every host is a member the probe may kill etcd."""
     if not cluster.ends_complete:
         note("The liveness probe is not restored until every host is a member.")
@@ -44,43 +45,45 @@ def test_restore_probe(etcd: EtcdMember, cluster: Cluster) -> None:
         otherwise="Read etcd's log on those hosts and start etcd there. Then rerun to restore the probe.",
     ):
         if cluster.ends_complete:
-            wait_for(lambda: unhealthy_peers(cluster, etcd), [], timeout=60)
+            wait_for(lambda: unhealthy_peers(cluster, host.etcd), [], timeout=60)
     with action("restore the original manifest if every host is a member") as executor:
         if cluster.ends_complete:
-            executor.apply(liveness_probe.restore_probe(etcd.read_facts("unit", "process")))
+            executor.apply(liveness_probe.restore_probe(host.etcd.read_facts("unit", "process")))
     with postcondition("etcd serves a linearizable read, and has its probe if every host is a member"):
-        wait_until(etcd.is_healthy, timeout=60)
+        wait_until(host.etcd.is_healthy, timeout=60)
         if cluster.ends_complete:
-            assert not etcd.unit.probe_removed
+            assert not host.file(paths.SAVED_MANIFEST).exists, f"The original is still in {paths.SAVED_MANIFEST}."
 
 
 @step(60, "Set initial-cluster to all members", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True)
-def test_list_all_members(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""
     with action("edit initial-cluster") as executor:
         listed = cluster.survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members(etcd.read_facts("conf"), listed))
+        executor.apply(operations.etcd.list_members(host.etcd.read_facts("conf"), listed))
     with postcondition("initial-cluster lists every member"):
-        assert {url for _, url in etcd.conf.initial_cluster} == {url for m in listed.members for url in m.peer_urls}
+        assert {url for _, url in host.etcd.conf.initial_cluster} == {
+            url for m in listed.members for url in m.peer_urls
+        }
 
 
 @step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True)
-def test_verify_member(etcd: EtcdMember) -> None:
+def test_verify_member(host: Host) -> None:
     """The member must accept writes, start at boot, and have neither a fence nor --force-new-cluster."""
     with action("remove any leftover fence or --force-new-cluster, and enable etcd at boot") as executor:
-        facts = etcd.read_facts("unit")
+        facts = host.etcd.read_facts("unit")
         executor.apply(operations.etcd.clear_force_and_fence(facts))
         executor.apply(operations.etcd.enable_at_boot(facts))
     with postcondition("etcd starts at boot, without a fence and without --force-new-cluster"):
         if executor.began:
-            facts = etcd.read_facts("unit")
-        assert not etcd.is_forced(), "etcd is running with --force-new-cluster."
+            facts = host.etcd.read_facts("unit")
+        assert not host.etcd.is_forced(), "etcd is running with --force-new-cluster."
         assert not facts.unit.forced, "etcd would start with --force-new-cluster."
         assert not facts.unit.fenced, "The host is still fenced."
         require(check_starts_at_boot(facts))
         note_each([boot_state_note(facts)])
     with postcondition("the member accepts writes and serves reads"):
-        wait_until_writable(etcd)
+        wait_until_writable(host.etcd)
 
 
 @step(62, "Compare the data of all members", on=Role.CONTROL_NODE, when=ACTS)
@@ -93,12 +96,12 @@ def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
 
 
 @step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=ACTS)
-def test_fresh_snapshot(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
     """Back up the recovered cluster."""
     with action("save a snapshot and fetch it") as executor:
-        executor.apply(operations.backup.save_snapshot(etcd.surveyed, cluster.backup, "after"))
+        executor.apply(operations.backup.save_snapshot(host.facts, cluster.backup, "after"))
     with postcondition("etcd's own tool can read the snapshot"):
-        record_snapshot(etcd, cluster, "after", cluster.snapshot_revision(etcd, "after"))
+        record_snapshot(host.etcd, cluster, "after", cluster.snapshot_revision(host.etcd, "after"))
 
 
 @step(73, "List the remaining manual tasks", on=Role.CONTROL_NODE, when=ACTS)
@@ -114,17 +117,19 @@ def test_list_manual_tasks(cluster: Cluster) -> None:
 
 
 @step(79, "Remove the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True)
-def test_remove_marker(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_remove_marker(host: Host, cluster: Cluster) -> None:
     """Nothing is pending on this host any more."""
     with action("remove the extracted tools, incomplete copies and the recovery marker") as executor:
-        executor.apply(operations.image_tools.remove_tools(etcd.surveyed))
-        facts = etcd.read_facts("mark")
+        executor.apply(operations.image_tools.remove_tools(host.facts))
+        facts = host.etcd.read_facts("mark")
         remove_partial_copies(executor, facts)
         executor.apply(
             operations.marker.remove_marker(facts, whole=cluster.ends_complete, reached=cluster.run.all_reached)
         )
-    with postcondition("the host has no recovery marker"):
-        assert etcd.marker is None
+    with postcondition("the host has neither a recovery marker nor extracted tools"):
+        assert not host.file(paths.RECOVERY_MARKER).exists, f"{paths.RECOVERY_MARKER} still exists."
+        if host.facts.unit.runtime.uses_image:
+            assert not host.file(paths.TOOLS).exists, f"{paths.TOOLS} still exists."
 
 
 @step(80, "Fence removed members that came back", on=Role.ANY_UNREACHABLE, when=ACTS)
@@ -133,11 +138,11 @@ def test_fence_returned_members(cluster: Cluster) -> None:
     with precondition("every removed member that came back can be inspected and locked"):
         returned = returned_stale_members(cluster)
     with action("fence each of these hosts and stop etcd") as executor:
-        errors = {host.name: executor.attempt(operations.fence.fence_host(host.surveyed)) for host in returned}
+        errors = {etcd.name: executor.attempt(operations.fence.fence_host(etcd.surveyed)) for etcd in returned}
         require(Problem("fence-failed", name, error, stop_manually_advice()) for name, error in errors.items() if error)
     with postcondition("on each of them etcd is stopped, its ports are closed, and the fence is active"):
-        wait_for(lambda: [host.name for host in returned if not host.is_fenced()], [], timeout=30)
-        for host in returned:
-            note(f"{host.name} came back and is now fenced. Rerun to compare its data with the cluster's.")
+        wait_for(lambda: [etcd.name for etcd in returned if not etcd.is_fenced()], [], timeout=30)
+        for etcd in returned:
+            note(f"{etcd.name} came back and is now fenced. Rerun to compare its data with the cluster's.")
     with postcondition("no etcd is listening on an unreachable host that is not a member"):
         require(check_unreachable_stopped(cluster))

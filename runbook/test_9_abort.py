@@ -8,16 +8,15 @@ from __future__ import annotations
 from requorum.api import (
     ABORT,
     ClientBaselines,
-    ClientHost,
     Cluster,
-    EtcdMember,
-    HostBaseline,
+    Host,
     Role,
     action,
     check_unmarked_survivor,
     liveness_probe,
     note_each,
     operations,
+    paths,
     postcondition,
     precondition,
     remove_partial_copies,
@@ -44,115 +43,120 @@ def test_can_roll_back(cluster: Cluster, former_clients: ClientBaselines) -> Non
 
 
 @step(91, "Check that the host can be restored", on=Role.MARKED, when=ABORT, parallel=True)
-def test_can_be_restored(former: HostBaseline) -> None:
+def test_can_be_restored(host: Host) -> None:
     """Nothing is guessed: the marker describes the original state, and the backup has the original files."""
     with precondition("only the recovery has changed the configuration and the WAL"):
-        require(former.problems())
+        require(host.baseline.problems())
 
 
 @step(92, "Remove --force-new-cluster", on=Role.MARKED, when=ABORT, parallel=True)
-def test_remove_force_flag(etcd: EtcdMember) -> None:
+def test_remove_force_flag(host: Host) -> None:
     """Undo step 42 if it was interrupted before etcd started."""
     with precondition("etcd is not running with --force-new-cluster"):
-        assert not etcd.is_forced()
+        assert not host.etcd.is_forced()
     with action("remove --force-new-cluster") as executor:
-        executor.apply(operations.etcd.clear_start_path(etcd.surveyed))
+        executor.apply(operations.etcd.clear_start_path(host.facts))
     with postcondition("etcd would start without --force-new-cluster"):
-        assert not etcd.unit.forced
+        assert not host.etcd.unit.forced
 
 
 @step(93, "Restore the WAL", on=Role.MARKED, when=ABORT, parallel=True)
-def test_restore_wal(etcd: EtcdMember) -> None:
+def test_restore_wal(host: Host) -> None:
     """Undo step 41 if it saved the original segment. Otherwise it committed only entries that were already applied."""
     with action("restore the original WAL segment, if one was saved") as executor:
-        executor.apply(operations.etcd.restore_wal(etcd.surveyed))
+        executor.apply(operations.etcd.restore_wal(host.facts))
+    with postcondition("no saved segment is left"):
+        if saved := operations.etcd.replaced_wal_directory(host.facts):
+            assert not host.file(saved).is_directory, f"{saved} still exists."
 
 
 @step(94, "Restore the configuration", on=Role.MARKED, when=ABORT)
-def test_restore_configuration(etcd: EtcdMember, former: HostBaseline, client: ClientHost) -> None:
+def test_restore_configuration(host: Host) -> None:
     """Undo steps 32, 33, 35, 39 and 61, and the manifest edits of steps 23, 30 and 40, before etcd starts.
 
     Hosts go one at a time because clients of etcd may be restarted here. The manifest of a running pod waits for step 96,
     so that the members do not all restart at once. Without quorum the pod is stopped for the edit instead.
     """
-    facts, original = etcd.surveyed, former.conf
+    facts, original = host.facts, host.baseline.conf
     with action("restore etcd's settings, client settings, certificates, manifest and boot state") as executor:
-        executor.apply(operations.backup.restore_configuration(facts, former.backup, original))
-        executor.apply(client.roll_back())
+        executor.apply(operations.backup.restore_configuration(facts, host.baseline.backup, original))
+        executor.apply(host.client.roll_back())
         executor.apply(operations.certificates.roll_back(facts))
         executor.apply(liveness_probe.stop_to_restore_probe(facts))
-        executor.apply(liveness_probe.restore_probe_while_parked(etcd.read_facts("unit")))
+        executor.apply(liveness_probe.restore_probe_while_parked(host.etcd.read_facts("unit")))
         executor.apply(operations.etcd.restore_boot_state(facts))
     with postcondition("etcd's configuration is the original one"):
-        assert etcd.conf.sha256 == former.original.conf
+        assert host.file(facts.conf.path).sha256sum == host.baseline.original.conf
 
 
 @step(95, "Start the survivor again", on=Role.ABORT_SURVIVOR, when=ABORT)
-def test_start_survivor(etcd: EtcdMember, former: HostBaseline) -> None:
+def test_start_survivor(host: Host) -> None:
     """Undo steps 23 and 40 before any other fence is removed. Emptied peers bootstrap a cluster if no member responds."""
     with action("start etcd if it was running before the recovery") as executor:
-        executor.apply(operations.fence.restore_fence(etcd.read_facts("unit")))
-        executor.apply(operations.etcd.restore_run_state(etcd.surveyed))
+        executor.apply(operations.fence.restore_fence(host.etcd.read_facts("unit")))
+        executor.apply(operations.etcd.restore_run_state(host.facts))
     with postcondition("one etcd is listening on the peer port, if it was running before the recovery"):
-        if former.original.starts:
-            wait_for(lambda: len(etcd.listeners()), 1, timeout=60)
+        if host.baseline.original.starts:
+            wait_for(lambda: len(host.etcd.listeners()), 1, timeout=60)
 
 
 @step(96, "Restore a running pod's liveness probe", on=Role.MARKED, when=ABORT)
-def test_restore_running_probe(etcd: EtcdMember) -> None:
+def test_restore_running_probe(host: Host) -> None:
     """Undo step 37. Each edit restarts a pod, so they are made one at a time and the others keep the quorum."""
     with action("restore the original manifest of a running pod") as executor:
-        executor.apply(liveness_probe.restore_probe(etcd.read_facts("unit", "process")))
+        executor.apply(liveness_probe.restore_probe(host.etcd.read_facts("unit", "process")))
     with postcondition("etcd serves a linearizable read, if it did when the abort began"):
-        if etcd.surveyed.api.is_healthy:
-            wait_until(etcd.is_healthy, timeout=60)
+        if host.facts.api.is_healthy:
+            wait_until(host.etcd.is_healthy, timeout=60)
 
 
 @step(97, "Move the data back", on=Role.ABORT_OTHERS, when=ABORT, parallel=True)
-def test_move_data_back(etcd: EtcdMember, former: HostBaseline) -> None:
+def test_move_data_back(host: Host) -> None:
     """Undo step 50. It precedes the point of no return only if the cluster has quorum and no member was removed.
 
     Any data left by a rolled-back join (step 51) is kept as well.
     """
     with action("move the old data back while the host is fenced, and keep any data from a failed join") as executor:
-        executor.apply(operations.etcd.restore_data(etcd.read_facts("unit", "process")))
+        executor.apply(operations.etcd.restore_data(host.etcd.read_facts("unit", "process")))
     with postcondition("the data directory contains its original data, or data that was restored since"):
-        facts = etcd.read_facts("machine")
-        assert facts.has_data == former.should_have_data
+        facts = host.etcd.read_facts("machine")
+        assert facts.has_data == host.baseline.should_have_data
         assert not facts.moved_aside
 
 
 @step(98, "Remove the fence", on=Role.ABORT_OTHERS, when=ABORT, parallel=True)
-def test_remove_fence(etcd: EtcdMember) -> None:
+def test_remove_fence(host: Host) -> None:
     """Undo steps 22 and 30. If step 51 removed a fence that existed before the recovery, restore that fence."""
     with action("restore the original fence state, and start etcd if it was running and has its data") as executor:
-        executor.apply(operations.fence.restore_fence(etcd.read_facts("unit")))
-        executor.apply(operations.etcd.restore_run_state(etcd.surveyed))
+        executor.apply(operations.fence.restore_fence(host.etcd.read_facts("unit")))
+        executor.apply(operations.etcd.restore_run_state(host.facts))
 
 
 @step(99, "Verify the host's original state", on=Role.MARKED, when=ABORT, parallel=True)
-def test_verify_original_state(former: HostBaseline) -> None:
+def test_verify_original_state(host: Host) -> None:
     """Compare the host with the recovery's first survey, which its marker records."""
     with postcondition("the configuration, service, data and etcd process are in their original state"):
-        wait_for(former.differences, [], timeout=30)
+        wait_for(host.baseline.differences, [], timeout=30)
 
 
 @step(101, "Restore the client-only host", on=Role.CLIENT_HOSTS, when=ABORT)
-def test_restore_client_host(client: ClientHost, former_clients: ClientBaselines) -> None:
+def test_restore_client_host(host: Host, former_clients: ClientBaselines) -> None:
     """Undo steps 33 and 35 on this host, and with quorum steps 48 and 49, before the markers are removed."""
     with action("restore the client settings that were edited") as executor:
-        executor.apply(client.roll_back())
-        executor.apply(operations.marker.clear_unfinished(client.surveyed))
+        executor.apply(host.client.roll_back())
+        executor.apply(operations.marker.clear_unfinished(host.client.surveyed))
     with postcondition("the settings are the original ones, and nothing is pending"):
-        require(former_clients.differences(client))
+        require(former_clients.differences(host.client))
 
 
 @step(102, "Remove the recovery marker", on=Role.MARKED, when=ABORT, parallel=True)
-def test_remove_marker_after_abort(etcd: EtcdMember) -> None:
+def test_remove_marker_after_abort(host: Host) -> None:
     """Undo step 20, which ends the recovery. The backups are kept."""
     with action("remove the extracted tools, incomplete copies and the recovery marker") as executor:
-        executor.apply(operations.image_tools.remove_tools(etcd.surveyed))
-        remove_partial_copies(executor, etcd.surveyed)
-        executor.apply(operations.marker.remove_marker_after_abort(etcd.surveyed))
-    with postcondition("the host has no recovery marker"):
-        assert etcd.marker is None
+        executor.apply(operations.image_tools.remove_tools(host.facts))
+        remove_partial_copies(executor, host.facts)
+        executor.apply(operations.marker.remove_marker_after_abort(host.facts))
+    with postcondition("the host has neither a recovery marker nor extracted tools"):
+        assert not host.file(paths.RECOVERY_MARKER).exists, f"{paths.RECOVERY_MARKER} still exists."
+        if host.facts.unit.runtime.uses_image:
+            assert not host.file(paths.TOOLS).exists, f"{paths.TOOLS} still exists."

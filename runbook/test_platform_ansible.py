@@ -9,6 +9,7 @@ from requorum.api import (
     ACTS,
     AnsibleGroup,
     Cluster,
+    Host,
     Role,
     action,
     note_each,
@@ -31,7 +32,7 @@ def test_ansible_inventory(ansible: AnsibleGroup) -> None:
 
 
 @step(26, "Back up the Ansible inventory", on=Role.ANSIBLE, when=ACTS)
-def test_back_up_ansible_inventory(ansible: AnsibleGroup) -> None:
+def test_back_up_ansible_inventory(host: Host, ansible: AnsibleGroup) -> None:
     """Copy the file, with its owner and mode, to the run's directory on the control node."""
     with action(
         "copy the Ansible inventory",
@@ -40,7 +41,7 @@ def test_back_up_ansible_inventory(ansible: AnsibleGroup) -> None:
         executor.apply(ansible.back_up())
     with postcondition("the copy is identical to the file"):
         if not ansible.manual_reason:
-            assert ansible.is_backed_up()
+            assert host.file(str(ansible.copy)).sha256sum == ansible.surveyed.sha256
             record_backup(PurePosixPath(ansible.surveyed.path), ansible.copy, "the original Ansible inventory")
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from requorum.api import (
     ACTS,
-    ClientHost,
     Cluster,
     FlannelHosts,
+    Host,
     Role,
     Verdict,
     action,
@@ -21,58 +21,63 @@ from requorum.api import (
 
 
 @step(17, "Check Flannel's configuration", on=Role.FLANNEL, when=ACTS, parallel=True)
-def test_flannel(client: ClientHost, flannel: FlannelHosts) -> None:
+def test_flannel(host: Host, flannel: FlannelHosts) -> None:
     """Flannel has its own list of etcd endpoints, and keeps its data in the v2 store."""
     with precondition("flanneld's endpoints are hosts of the inventory, and docker is not waiting for flanneld"):
-        require(flannel.problems(client))
-    note_each(flannel.notes(client))
+        require(flannel.problems(host.client))
+    note_each(flannel.notes(host.client))
 
 
 @step(35, "Point Flannel at remaining members", on=Role.FLANNEL, when=ACTS, parallel=True)
-def test_flannel_remaining_members(client: ClientHost, cluster: Cluster, flannel: FlannelHosts) -> None:
+def test_flannel_remaining_members(host: Host, cluster: Cluster, flannel: FlannelHosts) -> None:
     """The restart follows in step 71, once every available host is a member again."""
-    restart = cluster.diagnosis.verdict is Verdict.LOST or client.was_unreachable
+    restart = cluster.diagnosis.verdict is Verdict.LOST or host.client.was_unreachable
     with action(
         "edit /etc/sysconfig/flanneld, and record the leases and the pending restart",
         otherwise="Check the host for a full or read-only file system, correct it, and rerun.\n"
         "A host without etcd can instead be removed from the inventory. Edit and restart its flanneld manually afterwards.",
     ) as executor:
-        executor.apply(flannel.set_endpoints(client, flannel.remaining, restart=restart))
+        executor.apply(flannel.set_endpoints(host.client, flannel.remaining, restart=restart))
     with postcondition("flanneld's endpoints are exactly the remaining members"):
-        assert flannel.endpoint_hosts(client) == set(flannel.remaining)
+        assert flannel.endpoint_hosts(host.client) == set(flannel.remaining)
 
 
 @step(70, "Point Flannel at all members", on=Role.FLANNEL, when=ACTS, parallel=True)
-def test_flannel_all_members(client: ClientHost, flannel: FlannelHosts) -> None:
+def test_flannel_all_members(host: Host, flannel: FlannelHosts) -> None:
     """List every member again, in the order that this host originally had."""
     with action("edit /etc/sysconfig/flanneld, and record the leases and the pending restart") as executor:
-        executor.apply(flannel.set_all_endpoints(client))
+        executor.apply(flannel.set_all_endpoints(host.client))
     with postcondition("flanneld's endpoints are exactly the members"):
-        require(flannel.disagreements(client))
+        require(flannel.disagreements(host.client))
 
 
 @step(71, "Restart flanneld", on=Role.FLANNEL, when=ACTS)
-def test_restart_flannel(client: ClientHost, flannel: FlannelHosts) -> None:
+def test_restart_flannel(host: Host, flannel: FlannelHosts) -> None:
     """Restart a running flanneld once, one host at a time. A new subnet also restarts docker and a containerized etcd."""
     otherwise = (
         "Only Flannel is left to do. Inspect it on that host, correct the fault, and rerun:\n"
         "systemctl status flanneld\njournalctl -u flanneld"
     )
     with action("restart flanneld and find its lease in etcd", otherwise=otherwise) as executor:
-        executor.apply(flannel.restart(client))
+        should_run = flannel.now(host.client).should_run
+        executor.apply(flannel.restart(host.client))
+    with postcondition("flanneld is running, if it was restarted", otherwise=otherwise):
+        if executor.began and should_run:
+            wait_until(lambda: host.service("flanneld.service").is_running, timeout=30)
     with postcondition("the cluster has quorum, including this host's member if it has one", otherwise=otherwise):
-        wait_until(flannel.nearest_member(client).is_healthy, timeout=60)
+        wait_until(flannel.nearest_member(host.client).is_healthy, timeout=60)
     with postcondition("every recorded lease still exists or has expired"):
-        wait_for(lambda: flannel.lost_leases(client), [], timeout=15)
-        note_each(flannel.expired_leases(client))
+        wait_for(lambda: flannel.lost_leases(host.client), [], timeout=15)
+        note_each(flannel.expired_leases(host.client))
 
 
 @step(72, "Remove Flannel's saved state", on=Role.FLANNEL, when=ACTS, parallel=True)
-def test_remove_saved_flannel_state(client: ClientHost, cluster: Cluster, flannel: FlannelHosts) -> None:
+def test_remove_saved_flannel_state(host: Host, cluster: Cluster, flannel: FlannelHosts) -> None:
     """The saved configuration is kept while a host is missing, because it has this host's order of members."""
     with action("remove the recorded leases, and the saved configuration if every host is a member") as executor:
-        executor.apply(flannel.remove_saved_leases(client))
-        executor.apply(flannel.remove_original(client, complete=cluster.ends_complete))
+        executor.apply(flannel.remove_saved_leases(host.client))
+        executor.apply(flannel.remove_original(host.client, complete=cluster.ends_complete))
     with postcondition("the saved configuration is gone if every host is a member"):
         if cluster.ends_complete:
-            assert flannel.now(client).original is None
+            saved = host.file(flannel.surveyed(host.name).original_path)
+            assert not saved.exists, f"{saved.path} still exists."

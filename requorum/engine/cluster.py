@@ -184,11 +184,11 @@ class EtcdMember:
         return [m.name for m in self.members.voters]
 
     def left_in_data_directory(self) -> list[str]:
-        """Return the entries of the data directory and of a separate WAL directory, except for backups."""
+        """Return the entries of the data directory and of a separate WAL directory, except for backups and lost+found."""
         conf = self.surveyed.conf
         directories = [shlex.quote(path) for path in (conf.data_dir, conf.own_wal_dir) if path]
         entries = self._read("\n".join(f"! [ -d {path} ] || ls -A {path}" for path in directories), str.splitlines)
-        return [name for name in entries if not name.startswith(machine.BACKUP_STEM)]
+        return [name for name in entries if name != "lost+found" and not name.startswith(machine.BACKUP_STEM)]
 
     def wal_written_since(self, aside: str) -> list[str]:
         """Return the WAL segments that etcd has written to since their originals were saved in `aside`."""
@@ -202,12 +202,6 @@ class EtcdMember:
         """Return the output of `sha256sum` for the files of a backup that fail their checksum; empty if all are intact."""
         script = f"cd {shlex.quote(str(copy))} && {{ sha256sum --quiet --check {SUMS} 2>&1 || [ $? -eq 1 ]; }}"
         return self._read(script, str.splitlines, seconds=300)
-
-    def check_copy_intact(self, copy: PurePosixPath) -> list[Problem]:
-        """Return a problem if any file of a backup on this host fails its checksum."""
-        damaged = self.damaged_files_in(copy)
-        summary = "\n".join([f"The backup {copy} does not match its checksums.", *damaged])
-        return [Problem("backup-damaged", self.name, summary, discard_advice(copy))] if damaged else []
 
     def peer_urls(self) -> set[str]:
         """Return this member's peer URLs according to the member list."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from requorum.engine.baseline import HostBaseline
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import EtcdMember
 from requorum.engine.roles import CONTROL_NODE
@@ -54,6 +55,11 @@ class Host(TestinfraHost):
         if not isinstance(facts, HostFacts):
             raise MissingFactError(self.name, "the facts of a host", "a host that was unreachable during the survey")
         return facts
+
+    @property
+    def baseline(self) -> HostBaseline:
+        """This etcd host as it was before the recovery that `--abort` rolls back."""
+        return HostBaseline(self._run, self.facts.name)
 
     @property
     def client(self) -> ClientHost:

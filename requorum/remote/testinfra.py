@@ -121,6 +121,23 @@ class File(GNUFile):
         return self._host.run_expect([0], "ls -1 -q -- %s", self.path).stdout.splitlines()
 
 
+class Service(SystemdService):
+    """testinfra's systemd service. If systemd gives no answer, the phase fails: there is no fallback to SysV scripts."""
+
+    @property
+    def is_running(self) -> bool:
+        """The unit is active. It is not while it is `activating`, although it may have a process."""
+        return self._host.run_expect([0, 3, 4], "systemctl is-active %s", self.name).rc == 0
+
+    @property
+    def is_enabled(self) -> bool:
+        """`systemctl is-enabled` succeeds, as it also does for a `static` unit. False for a masked or missing one."""
+        result = self._host.run_expect([0, 1, 4], "systemctl is-enabled %s", self.name)
+        if result.failed and not result.stdout and not re.search("unit file state.*No such file", result.stderr):
+            raise AssertionError(f"systemd did not report the state of {self.name}: {result.stderr.strip()}")
+        return result.succeeded
+
+
 class _SystemInfo(SystemInfo):
     """Knows the kind of system, which most modules ask for, without a round trip."""
 
@@ -146,13 +163,14 @@ class TestinfraHost(Host):
 
     if TYPE_CHECKING:
         file: Callable[[str | PurePath], File]
+        service: Callable[[str], Service]
 
     def __init__(self, runner: Remote | LocalRunner) -> None:
         super().__init__(Backend(runner))
         self.backend.set_host(self)
         self._known_modules: dict[str, type] = {"system_info": _SystemInfo}
         if isinstance(runner, Remote):
-            self._known_modules |= {"file": File, "service": SystemdService}
+            self._known_modules |= {"file": File, "service": Service}
         elif platform.system() == "Linux":
             self._known_modules |= {"file": File}
 

@@ -82,7 +82,7 @@ def test_the_checker_finds_what_would_break(tmp_path: Path, isolated: Callable[.
         "def test(cluster: Cluster):\n"
         "    cluster.survivor.now('unit').unit.missing\n"
         "    cluster.member()\n"
-        "    cluster.survivor.check_copy_intact(None)\n"
+        "    cluster.check_survivor_data()\n"
     )
     faults, _ = isolated(find_faults, tmp_path)
     assert [fault.split(":")[1] for fault in faults] == ["3", "4", "5"]

@@ -111,7 +111,7 @@ def test_a_former_survivor_joins_with_its_wal_moved_aside(
     authority = SimpleNamespace(problems_now=lambda _: [], check_accepted_by=lambda *_: [])
     cluster = SimpleNamespace(survivor=SimpleNamespace(processes=(1,)), diagnosis=SimpleNamespace(members=()))
     with pytest.raises(FirstChangeError):
-        test_5_rejoin.test_join(etcd, cluster, authority)  # type: ignore[arg-type]
+        test_5_rejoin.test_join(SimpleNamespace(facts=surveyed, etcd=etcd), cluster, authority)  # type: ignore[arg-type]
     assert applied == [[]]
 
 
