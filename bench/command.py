@@ -6,7 +6,7 @@ import argparse
 import json
 import statistics
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -23,16 +23,21 @@ RATIO, OUTLINE = 1.25, 1.0
 def main(words: Sequence[str]) -> int:
     """Run the benchmark. Return 0 if it is within the limits, 1 if it is not or failed, and 130 after Ctrl-C."""
     arguments = _parser().parse_args(words)
+    return with_lab(arguments.name, lambda folder: _measure(arguments, folder))
+
+
+def with_lab(name: str, measure: Callable[[Path], int]) -> int:
+    """Call `measure` with a temporary directory, take the lab `name` down afterwards, and return the exit code."""
     try:
         requirements.require()
         # Keep a lab that existed before.
-        ours = arguments.name not in state.all_names()
+        ours = name not in state.all_names()
         try:
             with TemporaryDirectory(prefix="rq-bench-") as folder:
-                return _measure(arguments, Path(folder))
+                return measure(Path(folder))
         finally:
-            if ours and arguments.name in state.all_names():
-                Lab.attach(arguments.name).down()
+            if ours and name in state.all_names():
+                Lab.attach(name).down()
     except LabError as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
@@ -96,7 +101,7 @@ def _parser() -> argparse.ArgumentParser:
         "the survivor has no uncommitted WAL entries, so the times exclude the runbook's test of them on a copy."
     )
     parser = argparse.ArgumentParser(prog="python bench/recovery.py", description=text)
-    parser.add_argument("--rounds", type=_positive, default=4, help="number of rounds (default: 4)")
+    parser.add_argument("--rounds", type=positive, default=4, help="number of rounds (default: 4)")
     parser.add_argument("--members", type=int, default=3, choices=(3, 5, 7), help="all but one are lost (default: 3)")
     parser.add_argument("--tail", action="store_true", help="give the survivor uncommitted WAL entries")
     parser.add_argument("--name", default="bench", help="name of the lab; it is taken down unless it existed before")
@@ -105,7 +110,8 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _positive(text: str) -> int:
+def positive(text: str) -> int:
+    """Parse a number of at least 1, for argparse."""
     number = int(text) if text.isdecimal() else 0
     if number < 1:
         raise argparse.ArgumentTypeError(f"{text}: must be at least 1")

@@ -10,6 +10,7 @@ from pathlib import Path
 from bench import floor, runbook, tail
 from bench.first_write import FirstWrite
 from bench.runbook import Spent
+from bench.timed import PROJECT
 from lab import Lab, LabError, wait, writer
 
 WRITTEN = "bench-written"
@@ -95,11 +96,11 @@ class Bench:
         parts = tuple(Spent(what, seconds, seconds, 0) for what, seconds in floor.phases(done.output))
         return Leg(done.seconds, done.cpu, first.seconds, load, parts)
 
-    def runbook(self) -> Leg:
-        """Measure one recovery by the runbook."""
+    def runbook(self, project: Path = PROJECT) -> Leg:
+        """Measure one recovery by the runbook in `project`."""
         load = self._break_cluster()
         with FirstWrite(self.lab, self.survivor) as first:
-            done = runbook.recover(self.lab, self.reports)
+            done = runbook.recover(self.lab, self.reports, project)
         if self.tail:
             tail.require_kept(done.output)
         self._verify()

@@ -9,7 +9,7 @@ from datetime import datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench.timed import Timed, timed
+from bench.timed import PROJECT, Timed, timed
 from lab import Lab
 from lab.errors import LabError
 from requorum.audit.journal import Journal
@@ -36,10 +36,10 @@ class Spent:
     commands: int
 
 
-def recover(lab: Lab, reports: Path) -> Timed:
+def recover(lab: Lab, reports: Path, project: Path = PROJECT) -> Timed:
     """Run `pytest runbook/` on the lab, one host at a time. Raises LabError if the recovery fails."""
     inventory = ["--inventory", str(lab.inventory_path), "--reports", str(reports)]
-    return timed([sys.executable, "-m", "pytest", "runbook/", *inventory])
+    return timed([sys.executable, "-m", "pytest", "runbook/", *inventory], folder=project)
 
 
 def outline_seconds(lab: Lab, times: int = 5) -> tuple[float, float]:
