@@ -10,6 +10,7 @@ import platform
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import cached_property
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any
@@ -57,9 +58,13 @@ def commands_go_to(taker: CommandTaker | None) -> Iterator[None]:
 
 
 def run_for_step(runner: Remote | LocalRunner, command: str, seconds: float, *, change: bool) -> Result:
-    """Run a command that a step gave to `host`. Of a file's content, the journal gets only the size and checksum."""
+    """Run a command that a step gave to `host`. Of a file's content, the journal gets only a description."""
+    is_secret = bool(_PRINTS_SECRETS.search(command))
     if isinstance(runner, Remote):
-        return runner.run(command, seconds=seconds, change=change, clients_data=bool(_PRINTS_SECRETS.search(command)))
+        return runner.run(command, seconds=seconds, change=change, clients_data=is_secret)
+    if is_secret:
+        report = runner.on_command
+        runner = replace(runner, on_command=lambda ended: report(replace(ended, stdout="[content]")))
     return runner.run(command, seconds=seconds, change=change)
 
 

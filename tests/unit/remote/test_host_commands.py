@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from requorum.audit.journal import Journal
 from requorum.audit.records import ChangeEnded, ChangeIntended
 from requorum.changes.executor import ChangeStoppedError, Executor, Model
-from requorum.remote import CommandEnded, DeadlineError, LocalRunner, Remote
+from requorum.remote import CommandEnded, DeadlineError, LocalRunner, Remote, Result
 from requorum.remote.testinfra import TestinfraHost, commands_go_to
 
 
@@ -111,11 +112,32 @@ def test_a_read_takes_one_round_trip(
     assert len(reported) == 1
 
 
-def test_the_content_of_a_file_is_not_journaled(remote: Remote, reported: list[CommandEnded]) -> None:
-    assert "root:" in TestinfraHost(remote).file("/etc/passwd").content_string
+def test_the_content_of_a_file_is_not_journaled(runner: Remote | LocalRunner, reported: list[CommandEnded]) -> None:
+    assert "root:" in TestinfraHost(runner).file("/etc/passwd").content_string
     assert "root:" not in reported[0].stdout
 
 
 def test_an_unreadable_file_fails_in_plain_words(runner: Remote | LocalRunner) -> None:
     with pytest.raises(AssertionError, match="^`cat -- /no/such` exited with code 1: cat: /no/such: No such file"):
         _ = TestinfraHost(runner).file("/no/such").content
+
+
+@pytest.mark.parametrize(
+    ("read", "reply", "expected"),
+    [
+        ("is_running", (0, "active\n", ""), True),
+        ("is_running", (3, "activating\n", ""), False),
+        ("is_running", (1, "", "Failed to connect to bus"), None),
+        ("is_enabled", (0, "enabled\n", ""), True),
+        ("is_enabled", (1, "masked\n", ""), False),
+        ("is_enabled", (1, "", "Failed to get unit file state for a.service: No such file or directory"), False),
+        ("is_enabled", (1, "", "Failed to connect to bus: No such file or directory"), None),
+    ],
+)
+def test_a_service_has_no_state_unless_systemd_reports_one(
+    remote: Remote, read: str, reply: tuple[int, str, str], expected: bool | None
+) -> None:
+    service = TestinfraHost(remote).service("a.service")
+    fails = pytest.raises(AssertionError, match="connect to bus") if expected is None else nullcontext()
+    with commands_go_to(lambda _, command, __: Result(command, *reply, 0)), fails:  # a fake systemctl
+        assert getattr(service, read) is expected

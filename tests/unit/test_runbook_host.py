@@ -1,0 +1,80 @@
+"""The runbook's steps take `host`, and their assertions on files can fail. The files are real and on this machine."""
+
+from __future__ import annotations
+
+import inspect
+import subprocess
+from contextlib import nullcontext
+from importlib import import_module
+from pathlib import Path, PurePosixPath
+from types import ModuleType, SimpleNamespace
+from typing import Any
+
+import pytest
+
+from requorum.api import Host, Role, paths
+from requorum.engine.roles import CONTROL_NODE
+from requorum.facts.host import MissingFactError
+from requorum.plugin.step import ATTRIBUTE
+from requorum.remote import LocalRunner
+from requorum.remote.testinfra import TestinfraHost
+from runbook import test_2_backup, test_5_rejoin
+
+MODULES = [import_module(f"runbook.{path.stem}") for path in Path(test_2_backup.__file__).parent.glob("test_*.py")]
+STEPS = [one for module in MODULES for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
+ON_CONTROL_NODE = (Role.CONTROL_NODE, Role.ANSIBLE, Role.ANY_UNREACHABLE)
+
+
+def test_every_step_on_a_host_takes_host() -> None:
+    on_hosts = [one for one in STEPS if getattr(one, ATTRIBUTE).on not in ON_CONTROL_NODE]
+    assert len(on_hosts) > 50
+    assert [one.__name__ for one in on_hosts if "host" not in inspect.signature(one).parameters] == []
+
+
+def local_host(**facts: object) -> Any:
+    """Return this machine as a host, with fake facts and a fake member that is fenced."""
+    host: Any = TestinfraHost(LocalRunner("etcd-0", lambda _: None))
+    host.name, host.facts, host.etcd = "etcd-0", SimpleNamespace(**facts), SimpleNamespace(is_fenced=lambda: True)
+    return host
+
+
+def without_action(monkeypatch: pytest.MonkeyPatch, module: ModuleType) -> None:
+    """Run a module's steps outside the plugin, with an executor that applies nothing."""
+    for phase in ("precondition", "action", "postcondition"):
+        monkeypatch.setattr(module, phase, lambda *_, **__: nullcontext(SimpleNamespace(apply=lambda _: None)))
+
+
+@pytest.mark.parametrize("left", ["", "data/member", "data/.hidden", "wal/0.wal"])
+def test_only_backups_and_lost_and_found_may_stay_in_an_emptied_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, left: str
+) -> None:
+    without_action(monkeypatch, test_5_rejoin)
+    for name in ("data/lost+found", "data/openshift-backup-requorum-r1", left):
+        (tmp_path / name).mkdir(parents=True, exist_ok=True)
+    host = local_host(name="etcd-0", conf=SimpleNamespace(data_dir=f"{tmp_path}/data", own_wal_dir=f"{tmp_path}/wal"))
+    with pytest.raises(AssertionError, match=f"contains {Path(left).name}.") if left else nullcontext():
+        test_5_rejoin.test_move_data_aside(host, SimpleNamespace(recovery="r1"))
+
+
+def test_a_damaged_backup_is_a_problem_with_a_remedy(tmp_path: Path) -> None:
+    (tmp_path / "etcd.conf").write_text("ETCD_NAME=a\n")
+    (tmp_path / paths.CHECKSUMS).write_bytes(subprocess.check_output(["sha256sum", "etcd.conf"], cwd=tmp_path))
+    assert test_2_backup.check_copy_intact(local_host(), PurePosixPath(tmp_path)) == []
+    (tmp_path / "etcd.conf").write_text("ETCD_NAME=b\n")
+    [problem] = test_2_backup.check_copy_intact(local_host(), PurePosixPath(tmp_path))
+    assert problem.code == "backup-damaged"
+    assert "etcd.conf: FAILED" in problem.summary
+    assert f"mv -T {tmp_path} " in problem.remedy
+
+
+def test_the_control_node_runs_commands_locally_and_has_no_etcd(tmp_path: Path) -> None:
+    recorded: list[object] = []
+    run: Any = SimpleNamespace(
+        _record_command=recorded.append, survey={}, inventory=SimpleNamespace(host_names=("etcd-0",))
+    )
+    host = Host(run, CONTROL_NODE)
+    assert host.file(tmp_path).is_directory
+    assert len(recorded) == 1
+    for name in ("facts", "etcd", "client", "baseline"):
+        with pytest.raises(MissingFactError, match="control node"):
+            getattr(host, name)
