@@ -72,6 +72,7 @@ from requorum.engine.v2_store import V2Store
 from requorum.engine.verify_backup import check_copy_complete, discard_advice, verified_revision
 from requorum.engine.verify_survivor import compare_with_backup, not_compared_note
 from requorum.facts.host import HostFacts
+from requorum.invocation import command as command_for
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.openshift.fixture import Masters
@@ -154,6 +155,7 @@ __all__ = [
     "check_unreachable_stopped",
     "check_verdict",
     "check_wal_unchanged",
+    "command_for",
     "commit_wal_advice",
     "compare_stale_member",
     "compare_with_backup",
