@@ -1,0 +1,71 @@
+"""`requorum init`: write an inventory."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from pathlib import Path
+
+from requorum.cli.parser import USAGE_ERROR, Subparsers
+
+_DETAILS = """\
+Write a commented inventory. Without a source, write a template to edit.
+Logs in to the hosts to detect whether sudo is needed. Changes nothing on them,
+and never overwrites a file."""
+_EXAMPLES = """\
+examples:
+  requorum init --from-ansible hosts.ini -o prod.yaml
+  requorum init --from-host ops@etcd-0.example.com -o prod.yaml
+  requorum init --from-host '[2001:db8::10]:2222' --identity-file ~/.ssh/etcd
+"""
+_FAILED = 1
+
+
+def add_parser(subparsers: Subparsers) -> None:
+    """Add the subcommand."""
+    parser = subparsers.add_parser(
+        "init",
+        help="write an inventory",
+        usage="%(prog)s [--from-ansible FILE | --from-host [USER@]HOST[:PORT]] [options]",
+        description=_DETAILS,
+        epilog=_EXAMPLES,
+    )
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument("--from-ansible", metavar="FILE", type=_path, help="read an Ansible inventory (INI or YAML)")
+    source.add_argument("--from-host", metavar="HOST", help="read the member list on one host, even without quorum")
+    add = parser.add_argument
+    add("-o", "--output", metavar="FILE", type=_path, default="requorum.yaml", help="default: %(default)s")
+    add("--cluster", metavar="NAME", help="the cluster's name (default: from the file names)")
+    add("--group", metavar="NAME", help="the Ansible group of the etcd hosts (default: etcd)")
+    add("-u", "--user", metavar="USER", help="the SSH user for all hosts")
+    add("--identity-file", metavar="FILE", type=_path, help="the SSH private key for all hosts")
+    add("--known-hosts", metavar="FILE", type=_path, help="the file with the hosts' keys")
+    add("--ask-pass", action="store_true", help="ask for the SSH password")
+    add("--ask-become-pass", action="store_true", help="ask for the sudo password")
+    add("--no-connect", action="store_true", help="contact no host; infer sudo from the user")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Write the inventory, and print what to review and what to run next."""
+    from requorum.init.command import Request, init
+    from requorum.init.errors import InitError, MemberListError
+    from requorum.plugin.layout import wrap
+
+    if args.group is not None and args.from_ansible is None:
+        args.parser.error("--group needs --from-ansible.")
+    if args.no_connect and args.from_host is not None:
+        args.parser.error("--from-host has to contact the host. Leave out --no-connect.")
+    request = Request(**{name: getattr(args, name) for name in Request.__dataclass_fields__})
+    try:
+        init(request, lambda text: print(text, flush=True))
+    except InitError as error:
+        sys.stderr.write(wrap(f"{error}\nNo file was written.", "ERROR: ") + "\n")
+        return _FAILED if isinstance(error, MemberListError) else USAGE_ERROR
+    return 0
+
+
+def _path(text: str) -> Path:
+    if not text:
+        raise argparse.ArgumentTypeError("expected a path, found an empty value")
+    return Path(os.path.expanduser(text))

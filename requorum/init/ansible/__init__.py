@@ -1,0 +1,1 @@
+"""Read hosts and their connection settings from an Ansible inventory, by Ansible's rules but without running it."""

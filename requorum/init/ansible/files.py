@@ -1,0 +1,92 @@
+"""Read Ansible's files: text, YAML, and the directories group_vars/ and host_vars/.
+
+No error shows a file's content, because any line may contain a password.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from requorum.init.errors import InitError
+from requorum.parsing import bounded_yaml
+from requorum.parsing.tabs import without_tabs
+from requorum.parsing.yaml_errors import NO_YAML, locate_error
+from requorum.platforms.ansible.inventory import VAULT
+from requorum.platforms.ansible.reader import MAX_BYTES
+
+YAML_SUFFIXES = ("", ".yml", ".yaml", ".json")
+"""In the order in which Ansible looks for a file of variables."""
+_QUOTED_CONTENT = re.compile(r"(?:(?<=alias)|(?<=tag)|(?<=anchor)|(?<=handle)) ['\"].*")
+"""An unquoted password that begins with `*`, `!` or `&`, as PyYAML's messages show it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Encrypted:
+    """A `!vault` value."""
+
+
+class _Loader(yaml.SafeLoader):
+    """Accept Ansible's tags. Dates and `=` stay text, so that a variable of no interest here cannot fail to load."""
+
+
+_Loader.add_constructor("!vault", lambda loader, node: Encrypted())
+_Loader.add_constructor("!vault-encrypted", lambda loader, node: Encrypted())
+for _tag in ("!unsafe", "tag:yaml.org,2002:timestamp", "tag:yaml.org,2002:value"):
+    _Loader.add_constructor(_tag, lambda loader, node: node.value if isinstance(node, yaml.ScalarNode) else None)
+
+
+def read_text(path: Path) -> str:
+    """Return a file's text. Raises InitError if it is unreadable, too large or encrypted."""
+    try:
+        found = path.stat()
+        if not stat.S_ISREG(found.st_mode) and not stat.S_ISFIFO(found.st_mode):
+            raise InitError(f"{path} is not a regular file.")
+        with path.open("rb") as file:
+            data = file.read(MAX_BYTES + 1)
+    except OSError as error:
+        raise InitError(f"{path} cannot be read: {error.strerror or error}.") from None
+    if len(data) > MAX_BYTES:
+        raise InitError(f"{path} is larger than the limit of {MAX_BYTES >> 20} MiB.")
+    if data.startswith(VAULT.encode()):
+        raise InitError(f"{path} is encrypted with ansible-vault.")
+    return data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig", "replace")
+
+
+def parse_yaml(path: Path, text: str) -> object:
+    """Return the data of a YAML or JSON file. Raises InitError."""
+    text = without_tabs(text.expandtabs() if path.suffix == ".json" else text)
+    try:
+        return bounded_yaml.load(text, loader=_Loader)
+    except NO_YAML as error:
+        line, found = locate_error(text, error)
+        raise InitError(f"{path}:{line}: expected YAML, found {_QUOTED_CONTENT.sub('', found)}.") from None
+    except (RecursionError, ValueError, OverflowError, LookupError):
+        raise InitError(f"{path}: invalid YAML: a malformed value, or nesting that is too deep.") from None
+
+
+def variable_files(directory: Path, name: str) -> list[Path]:
+    """Return the files with the variables of a group or host, in the order in which Ansible applies them."""
+    for path in (directory / f"{name}{suffix}" for suffix in YAML_SUFFIXES):
+        if os.path.exists(path):
+            return _files_below(path) if os.path.isdir(path) else [path]
+    return []
+
+
+def _files_below(directory: Path) -> list[Path]:
+    try:
+        entries = sorted(directory.iterdir())
+    except OSError:
+        return [directory]  # reading it reports the error
+    found = []
+    for path in (one for one in entries if not one.name.startswith(".") and not one.name.endswith("~")):
+        if os.path.isdir(path) and not path.suffix:
+            found += _files_below(path)
+        elif os.path.isfile(path) and path.suffix in YAML_SUFFIXES:
+            found.append(path)
+    return found

@@ -1,0 +1,168 @@
+"""The groups, hosts and variables that one Ansible inventory file declares."""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import warnings
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from shlex import quote
+
+from requorum.init.ansible.files import YAML_SUFFIXES, parse_yaml, read_text
+from requorum.init.errors import InitError
+from requorum.parsing.host_patterns import PatternError, expand
+from requorum.platforms.ansible import ini
+from requorum.platforms.ansible.groups import MalformedError
+
+Variables = dict[str, object]
+
+MAX_ENTRIES = 100_000
+"""The limit on groups and hosts, each counted as often as it is listed. Ranges and aliases multiply them."""
+
+_SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")
+_PORT = re.compile(r"(?:\[.+\]|(?:[^:\[\]]|\[[^\]]*\])*):([0-9]{1,9})")
+
+
+@dataclass
+class Group:
+    """A group's own hosts, child groups and variables, in file order."""
+
+    hosts: dict[str, None] = field(default_factory=dict)
+    children: dict[str, None] = field(default_factory=dict)
+    variables: Variables = field(default_factory=dict)
+
+
+@dataclass
+class Source:
+    """A parsed inventory file."""
+
+    path: Path
+    groups: dict[str, Group] = field(default_factory=lambda: {"all": Group(), "ungrouped": Group()})
+    hosts: dict[str, Variables] = field(default_factory=dict)
+    """Every host, with the variables that the file sets on it directly."""
+    _entries: int = 0
+
+    def hosts_of(self, name: str) -> list[str]:
+        """Return the hosts of a group and of its descendants, in Ansible's order. An unknown group has none."""
+        if name == "all":
+            return list(self.hosts)
+        names = [name] if name in self.groups else []
+        for one in names:  # the list grows: breadth first
+            names += [child for child in self.groups[one].children if child not in names]
+        return list(dict.fromkeys(host for one in names for host in self.groups[one].hosts))
+
+    def add_group(self, name: str) -> Group:
+        """Return the group with this name, creating it if necessary."""
+        self._count(1)
+        return self.groups.setdefault(name, Group())
+
+    def add_hosts(self, group: str, pattern: str, variables: Variables) -> None:
+        """Add the hosts of a pattern to a group. Raises PatternError."""
+        names, port = expand(pattern), _PORT.fullmatch(pattern)
+        self._count(len(names))
+        for name in (one.strip("[]") for one in names):
+            # As in Ansible, a port after the name counts only where the host is first listed.
+            self.hosts.setdefault(name, {"ansible_port": int(port[1])} if port else {}).update(variables)
+            self.groups.setdefault(group, Group()).hosts[name] = None
+
+    def _count(self, entries: int) -> None:
+        self._entries += entries
+        if self._entries > MAX_ENTRIES:
+            raise InitError(f"{self.path} expands to more than the limit of {MAX_ENTRIES:,} groups and hosts.")
+
+
+def read_source(path: Path) -> Source:
+    """Read an inventory in INI, YAML or JSON format. Raises InitError."""
+    export = f"Export it with this command, and give that file:\n  ansible-inventory -i {quote(str(path))} --list -y > hosts.yml"
+    if os.path.isdir(path):
+        raise InitError(f"{path} is a directory. Give the file in it that lists the etcd hosts.")
+    try:
+        text = read_text(path)
+    except InitError as error:
+        raise InitError(*error.args, *[export] * ("ansible-vault" in str(error))) from None
+    if text.startswith("#!"):
+        raise InitError(f"{path} is a dynamic inventory, which Requorum does not run.", export)
+    data: object = None
+    if path.suffix in YAML_SUFFIXES:
+        try:
+            data = parse_yaml(path, text)
+        except InitError:
+            if path.suffix and not any(_SECTION.fullmatch(line) for line in text.splitlines()):
+                raise
+    if not isinstance(data, dict):
+        return _from_ini(path, text)
+    if "plugin" in data or "_meta" in data:
+        raise InitError(f"{path} belongs to a dynamic inventory, which Requorum does not run.", export)
+    if isinstance(data.get("cluster"), str) and "etcd" in data:
+        raise InitError(f"{path} is already a Requorum inventory. Run:", f"  requorum check -i {quote(str(path))}")
+    source = Source(path)
+    for name, content in data.items():
+        if content is None or isinstance(content, dict):  # Ansible skips anything else
+            _add_yaml_group(source, str(name), content, ())
+    return source
+
+
+def _from_ini(path: Path, text: str) -> Source:
+    try:
+        parsed = ini.parse(text)
+    except MalformedError as error:
+        expected, _, found = str(error).partition(", found ")
+        is_harmless = expected.endswith(("a range", "declared in this file"))  # other lines may contain a password
+        raise InitError(f"{path}:{error.line}: {expected}{f', found {found}' * is_harmless}.") from None
+    source = Source(path)
+    for name in parsed.headers:
+        source.add_group(name)
+    for entry in parsed.entries:
+        source.add_hosts(entry.group, entry.pattern, {name: _literal(value) for name, value in entry.variables})
+    for name, children in parsed.children.items():
+        for child in children:
+            source.add_group(child)
+            source.add_group(name).children[child] = None
+    group: Group | None = None
+    for line in map(str.strip, text.splitlines()):
+        if section := _SECTION.fullmatch(line):
+            group = source.add_group(section[1]) if section[2] == "vars" else None
+        elif group is not None and line and line[0] not in "#;":
+            name, _, value = line.partition("=")
+            group.variables[name.strip()] = _literal(value.strip())
+    return source
+
+
+def _literal(text: str) -> object:
+    """Return an INI value as Ansible reads it: a Python literal if it is one, otherwise text."""
+    with warnings.catch_warnings(), suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
+        warnings.simplefilter("ignore")
+        return ast.literal_eval(text)
+    return text
+
+
+def _add_yaml_group(source: Source, name: str, content: object, parents: tuple[str, ...]) -> None:
+    if name in parents:
+        raise InitError(f"{source.path}: the group {name} contains itself.")
+    group, parts = source.add_group(name), _mapping(source, content, f"the group {name}")
+    for part, value in parts.items():
+        if part == "vars":
+            group.variables |= _mapping(source, value, f"the vars of {name}")
+        elif part == "children":
+            for child, below in _mapping(source, value, f"the children of {name}").items():
+                group.children[child] = None
+                _add_yaml_group(source, child, below, (*parents, name))
+        elif part == "hosts":
+            for pattern, variables in _mapping(source, value, f"the hosts of {name}").items():
+                try:
+                    source.add_hosts(name, pattern, _mapping(source, variables or None, f"the host {pattern}"))
+                except PatternError as error:
+                    raise InitError(f"{source.path}: {error}.") from None
+
+
+def _mapping(source: Source, value: object, what: str) -> Variables:
+    if value is None:
+        return {}
+    if isinstance(value, str):  # Ansible reads `hosts: name` as one host
+        return {value: None}
+    if not isinstance(value, dict):
+        raise InitError(f"{source.path}: Ansible expects a mapping (`name:` on each line) for {what}.")
+    return {str(key): inner for key, inner in value.items()}

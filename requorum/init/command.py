@@ -1,0 +1,147 @@
+"""The course of `requorum init`: check the options, draft, probe, validate, write and report."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from requorum import invocation
+from requorum.init import output, summary
+from requorum.init.draft import Draft, DraftHost, is_unprivileged, template
+from requorum.init.errors import InitError
+from requorum.init.from_ansible import draft_from_ansible
+from requorum.init.from_host import draft_from_host
+from requorum.init.probe import Probe, apply_probes, probe_all
+from requorum.init.render import render
+from requorum.init.target import parse_target
+from requorum.inventory import InventoryProblem, Ssh
+from requorum.inventory.address import name_fault
+from requorum.inventory.ssh_config import current_user
+from requorum.platforms.ansible.inventory import GROUP
+from requorum.remote import SudoRefusedError, credentials
+
+_GENERIC_NAMES = ("", "requorum", "inventory", "hosts", "host")
+_ENVIRONMENT_DIRS = ("inventory", "inventories", "environments")
+"""Ansible projects have a directory for each environment in one of these."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """The options of the command, by the same names."""
+
+    output: Path
+    from_ansible: Path | None = None
+    from_host: str | None = None
+    cluster: str | None = None
+    group: str | None = None
+    user: str | None = None
+    identity_file: Path | None = None
+    known_hosts: Path | None = None
+    ask_pass: bool = False
+    ask_become_pass: bool = False
+    no_connect: bool = False
+
+
+def init(request: Request, say: Callable[[str], None]) -> None:
+    """Write the inventory, and pass progress and the summary to `say`. Raises InitError if nothing was written."""
+    cluster = default_cluster(request) if request.cluster is None else request.cluster
+    key, known_hosts = (path and path.absolute() for path in (request.identity_file, request.known_hosts))
+    ssh = Ssh(request.user, None, key, known_hosts, is_unprivileged(request.user))
+    output.require_creatable(request.output)
+    probes: dict[str, Probe] = {}
+    passwords: Collection[str] = ()
+    try:
+        if request.from_host is not None:
+            given = _given_host(request.from_host, ssh)
+            _require_valid_options(given.ssh, cluster)
+            credentials.collect(ask_pass=request.ask_pass, ask_become_pass=request.ask_become_pass)
+            say(f"Reading the member list on {given.address} ...")
+            draft, probes = draft_from_host(given)
+        elif request.from_ansible is not None:
+            _require_valid_options(ssh, cluster)
+            draft, passwords = draft_from_ansible(request.from_ansible, request.group or GROUP, ssh, _key_fault)
+            _valid_text(draft, cluster, ())
+            if not request.no_connect:
+                credentials.collect(ask_pass=request.ask_pass, ask_become_pass=request.ask_become_pass)
+                say("Logging in to the hosts to detect whether sudo is needed ...")
+                # Without a user, Ansible logs in as the local one, and Requorum as root.
+                probes = probe_all(
+                    [h for h in draft.hosts if h in draft.etcd or h.name in draft.masters], current_user()
+                )
+        else:
+            _require_valid_options(ssh, cluster)
+            draft = template(ssh)
+    except credentials.CredentialsError as error:
+        raise InitError(str(error)) from None
+    draft = apply_probes(draft, probes)
+    words = ["-i", _as_argument(request.output), *_password_options(request, passwords, probes)]
+    check, plan, recover = (invocation.subcommand(shlex.join([verb, *words])) for verb in ("check", "plan", "recover"))
+    commands = (f"{check}      # changes nothing", f"{plan}       # changes nothing", recover)
+    output.create(request.output, _valid_text(draft, cluster, commands))
+    say(summary.describe(draft, cluster, request.output, probes, check))
+
+
+def default_cluster(request: Request) -> str:
+    """Return the name of the output file or of the Ansible environment, whichever is specific; otherwise `etcd`."""
+    names = [request.output.stem]
+    if (source := request.from_ansible) is not None and source.is_file():
+        directory = source.absolute().parent
+        names += [directory.name] if directory.parent.name in _ENVIRONMENT_DIRS else [source.stem]
+    plain = (re.sub(r"[^A-Za-z0-9._-]+", "-", name).strip("._-")[:63] for name in names)
+    return next((name for name in plain if name.lower() not in _GENERIC_NAMES), "etcd")
+
+
+def _given_host(text: str, ssh: Ssh) -> DraftHost:
+    target = parse_target(text)
+    if target.user and ssh.user and target.user != ssh.user:
+        raise InitError("--from-host and --user give different users. Keep one of them.")
+    name = target.host if name_fault(target.host) is None else "host-" + re.sub(r"\W+", "-", target.host).strip("-")
+    return DraftHost(name, target.host, replace(ssh, user=target.user or ssh.user, port=target.port))
+
+
+def _require_valid_options(ssh: Ssh, cluster: str) -> None:
+    """Let the loader judge the options, before any host is contacted."""
+    if problems := output.find_problems(render(template(ssh), cluster, ())):
+        options = ("--" + one.field.rpartition(".")[2].replace("_", "-") for one in problems)
+        raise InitError(*(f"{option}: {_fault(one)}" for option, one in zip(options, problems, strict=True)))
+
+
+def _key_fault(path: Path) -> str:
+    problems = output.find_problems(render(template(Ssh(identity_file=path)), "etcd", ()))
+    return problems[0].found if problems else ""
+
+
+def _valid_text(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
+    text = render(draft, cluster, commands)
+    if problems := output.find_problems(text):
+        raise InitError(
+            f"The inventory {draft.origin} would not be valid:",
+            *(f"{one.field}: {_fault(one)}" for one in problems[:10]),
+            "Correct the source, or run `requorum init` alone to get a template.",
+        )
+    return text
+
+
+def _fault(problem: InventoryProblem) -> str:
+    found = re.sub(r",? in line \d+", "", problem.found)  # of a file that the operator never sees
+    return f"expected {problem.expected}, found {found}; fix: {problem.fix}."
+
+
+def _as_argument(path: Path) -> str:
+    return f"./{path}" if str(path).startswith("-") else str(path)
+
+
+def _password_options(request: Request, in_source: Collection[str], probes: Mapping[str, Probe]) -> list[str]:
+    """Return the options that the next command needs to ask for passwords."""
+    held, found = credentials.current(), probes.values()
+    needs_login = "--ask-pass" in in_source and not any(one.logged_in for one in found)
+    needs_sudo = "--ask-become-pass" in in_source and all(one.error for one in found)
+    needs_sudo |= any(isinstance(one.error, SudoRefusedError) and "password" in one.error.found for one in found)
+    wanted = {
+        "--ask-pass": request.ask_pass or (needs_login and held.ssh_password is None),
+        "--ask-become-pass": request.ask_become_pass or (needs_sudo and held.become_password is None),
+    }
+    return [option for option, is_wanted in wanted.items() if is_wanted]

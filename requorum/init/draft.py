@@ -1,0 +1,64 @@
+"""An inventory that has not been written yet."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from requorum.inventory import Ssh
+
+
+@dataclass(frozen=True, slots=True)
+class DraftHost:
+    """A host of the new inventory. `Remote` accepts it."""
+
+    name: str
+    address: str
+    ssh: Ssh
+    remarks: tuple[str, ...] = ()
+    """Comments that are written above the host."""
+    is_guess: bool = False
+    """The source does not determine the address, so the host is not contacted."""
+
+    def with_remark(self, remark: str) -> DraftHost:
+        """Return the host with one more comment."""
+        return replace(self, remarks=(*self.remarks, remark))
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """The content of the new inventory."""
+
+    origin: str
+    """Where the hosts come from, as it continues the words "Written by requorum init"."""
+    etcd: tuple[DraftHost, ...]
+    masters: tuple[str, ...] = ()
+    """The names of the OpenShift masters, each of which is in `etcd` or in `clients`."""
+    clients: tuple[DraftHost, ...] = ()
+    """The client-only hosts. Those that are not masters are nodes."""
+    ansible_inventory: Path | None = None
+    """The file to suggest for `ansible_inventory`, which is written as a comment."""
+    notes: tuple[str, ...] = ()
+    """What the operator should review. Notes are printed, and written at the top of the file."""
+
+    @property
+    def hosts(self) -> tuple[DraftHost, ...]:
+        """All hosts: the etcd hosts, then the client-only hosts."""
+        return (*self.etcd, *self.clients)
+
+    def with_hosts(self, changed: list[DraftHost]) -> Draft:
+        """Return the draft with these hosts in place of those with the same names."""
+        by_name = {host.name: host for host in changed}
+        etcd, clients = (tuple(by_name.get(one.name, one) for one in hosts) for hosts in (self.etcd, self.clients))
+        return replace(self, etcd=etcd, clients=clients)
+
+
+def template(ssh: Ssh) -> Draft:
+    """Return a draft with three placeholder hosts."""
+    hosts = tuple(DraftHost(f"etcd-{n}.example.com", f"192.0.2.{10 + n}", ssh, is_guess=True) for n in range(3))
+    return Draft("as a template", hosts, notes=("The hosts are placeholders. Replace their names and addresses.",))
+
+
+def is_unprivileged(user: str | None) -> bool:
+    """Return whether a login user is expected to need sudo. Without a user, Requorum logs in as root."""
+    return user not in (None, "root")

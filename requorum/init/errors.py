@@ -1,0 +1,14 @@
+"""The errors of `requorum init`. No inventory is written when one is raised."""
+
+from __future__ import annotations
+
+
+class InitError(Exception):
+    """The command line, or a file that it refers to, cannot be used. Each argument is a line of the message."""
+
+    def __str__(self) -> str:
+        return "\n".join(self.args)
+
+
+class MemberListError(InitError):
+    """The member list could not be read from the host."""

@@ -1,0 +1,97 @@
+"""Draft an inventory from an Ansible inventory."""
+
+from __future__ import annotations
+
+import difflib
+import os
+from collections.abc import Callable, Sequence
+from functools import cache
+from pathlib import Path
+
+from requorum.init.ansible.config import read_defaults
+from requorum.init.ansible.login import Translator, is_true
+from requorum.init.ansible.source import Source, read_source
+from requorum.init.ansible.variables import Resolver
+from requorum.init.draft import Draft, DraftHost
+from requorum.init.errors import InitError
+from requorum.inventory import Ssh
+from requorum.inventory.address import canonical_address
+from requorum.platforms.ansible.inventory import GROUP
+
+MAX_HOSTS = 1000
+"""The most hosts that an inventory may have."""
+_MAX_LISTED = 8
+
+
+def draft_from_ansible(
+    path: Path, group: str, options: Ssh, key_fault: Callable[[Path], str]
+) -> tuple[Draft, set[str]]:
+    """Return the draft, and the options that ask for the passwords in the file. No host is contacted.
+
+    Args:
+        path: the Ansible inventory.
+        group: the group of the etcd hosts.
+        options: settings that override the file's.
+        key_fault: returns why a file is not a usable private key; empty if it is one.
+
+    Raises InitError.
+    """
+    source = read_source(path)
+    resolver, names = Resolver(source), source.hosts_of(group)
+    if not names:
+        raise _no_hosts_error(source, group)
+    first, masters, nodes = resolver.variables(names[0]), [], []
+    # Other installers also have a group [masters], but a recovery could not treat their hosts as OpenShift's.
+    if "OSEv3" in source.groups or "openshift_deployment_type" in first:
+        masters = source.hosts_of("masters")
+        if any(is_true(resolver.variables(name).get("openshift_use_flannel")) for name in (names[0], *masters[:1])):
+            nodes = source.hosts_of("nodes")
+    wanted = list(dict.fromkeys([*names, *masters, *nodes]))
+    if len(wanted) > MAX_HOSTS:
+        raise InitError(f"{path} has {len(wanted):,} hosts to list, more than the limit of {MAX_HOSTS:,}.")
+    notes = []
+    try:
+        defaults = read_defaults()
+    except InitError as error:
+        defaults = {}
+        notes.append(f"{error} Its login settings were not copied.")
+    translator = Translator(options, defaults, path.absolute().parent, cache(key_fault))
+    hosts = {name: translator.host(name, resolver.variables(name)) for name in wanted}
+    machines: dict[tuple[str, int], DraftHost] = {}
+    for name, host in hosts.items():  # Ansible may know one machine under a name for each of its roles
+        same = machines.setdefault((canonical_address(host.address), host.ssh.port or 22), host)
+        hosts[name] = host if name in names else same
+    notes += [f"{reason} Any login settings in it were not copied." for reason in resolver.skipped]
+    notes += [
+        note if len(affected) == len(wanted) else f"{_listed(affected)}: {note}"
+        for note, affected in translator.notes.items()
+    ]
+    etcd = tuple(hosts[name] for name in names)
+    draft = Draft(
+        origin=f"from the group [{group}] of {path}",
+        etcd=etcd,
+        masters=tuple(dict.fromkeys(hosts[name].name for name in masters)),
+        clients=tuple(host for host in dict.fromkeys(hosts.values()) if host not in etcd),
+        ansible_inventory=path.absolute() if group == GROUP and os.path.isfile(path) else None,
+        notes=tuple(notes),
+    )
+    return draft, translator.password_options
+
+
+def _no_hosts_error(source: Source, group: str) -> InitError:
+    found = (
+        f"The group [{group}] of {source.path} is empty."
+        if group in source.groups
+        else f"{source.path} has no group [{group}]."
+    )
+    if not source.hosts:
+        return InitError(f"{source.path} lists no hosts.", "Check that it is an Ansible inventory.")
+    others = [name for name in source.groups if source.hosts_of(name)]
+    near = [name for name in others if group.lower() in name.lower()] or difflib.get_close_matches(group, others)
+    groups = _listed(list(dict.fromkeys([*near, *others])))
+    return InitError(found, f"Give the group of the etcd hosts with --group NAME. These have hosts: {groups}.")
+
+
+def _listed(names: Sequence[str]) -> str:
+    rest = len(names) - _MAX_LISTED
+    return ", ".join(names[:_MAX_LISTED]) + (f" and {rest} more" if rest > 0 else "")

@@ -1,0 +1,79 @@
+"""Log in to the hosts of a draft to detect whether sudo is needed. Nothing is changed on a host."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass, replace
+from shlex import quote
+
+from requorum.facts.runtime import MASTER_CONFIG
+from requorum.init.draft import Draft, DraftHost
+from requorum.remote import LoginRefusedError, Remote, RemoteError
+
+CONNECT_SECONDS = 5
+"""Shorter than a run's, because dead hosts are expected and their settings can be inferred."""
+_CONCURRENT = 16
+_IS_MASTER = f"[ -e {quote(MASTER_CONFIG)} ]"
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """The result of logging in to one host."""
+
+    host: DraftHost
+    """The host, with the settings that were detected."""
+    logged_in: bool
+    error: RemoteError | None = None
+    """Why the login failed or, after a login, why sudo did."""
+    is_master: bool = False
+
+
+def probe(host: DraftHost, other_user: str | None = None) -> Probe:
+    """Log in to a host, and verify sudo unless the user is root.
+
+    `other_user` is tried if the host has no user and refuses the default one.
+    """
+    detected: DraftHost | None = None
+    try:
+        with closing(Remote(_with_sudo(host, False), connect_seconds=CONNECT_SECONDS)) as remote:
+            detected = _with_sudo(host, remote.run('[ "$EUID" = 0 ]').exit != 0)
+            if not detected.ssh.sudo:
+                return Probe(detected, True, is_master=remote.run(_IS_MASTER).exit == 0)
+        with closing(Remote(detected, connect_seconds=CONNECT_SECONDS)) as remote:
+            return Probe(detected, True, is_master=remote.run(_IS_MASTER).exit == 0)
+    except RemoteError as error:
+        if isinstance(error, LoginRefusedError) and not error.jump and other_user and host.ssh.user is None:
+            second = probe(replace(host, ssh=replace(host.ssh, user=other_user)))
+            if second.logged_in:
+                return second
+        return Probe(detected or host, detected is not None, error)
+
+
+def probe_all(hosts: Sequence[DraftHost], other_user: str | None = None) -> dict[str, Probe]:
+    """Probe the hosts concurrently, except those whose address is a guess. Return the results by name."""
+    known = [host for host in hosts if not host.is_guess]
+    with ThreadPoolExecutor(_CONCURRENT) as pool:
+        return {found.host.name: found for found in pool.map(lambda host: probe(host, other_user), known)}
+
+
+def apply_probes(draft: Draft, probes: Mapping[str, Probe]) -> Draft:
+    """Return the draft with the detected settings. Other hosts follow a detected one that had the same user."""
+    by_user = {
+        h.ssh.user: probes[h.name].host.ssh for h in draft.hosts if h.name in probes and probes[h.name].logged_in
+    }
+    hosts = []
+    for host in draft.hosts:
+        found = probes.get(host.name)
+        if found and found.logged_in:
+            hosts.append(replace(host, ssh=found.host.ssh))
+            continue
+        like = by_user.get(host.ssh.user, host.ssh)
+        inferred = replace(host, ssh=replace(host.ssh, user=like.user, sudo=like.sudo))
+        hosts.append(inferred.with_remark("The login failed when this file was written.") if found else inferred)
+    return draft.with_hosts(hosts)
+
+
+def _with_sudo(host: DraftHost, sudo: bool) -> DraftHost:
+    return replace(host, ssh=replace(host.ssh, sudo=sudo))

@@ -1,0 +1,119 @@
+"""Render a draft as commented YAML. No I/O."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterable, Sequence
+
+import yaml
+
+from requorum.init.draft import Draft, DraftHost
+from requorum.inventory.problem import printable
+
+_WIDTH = 110
+_Settings = dict[str, object]
+
+_SSH_EXAMPLES = {
+    "user": ("root", "default: from your ssh_config, otherwise root"),
+    "port": ("22", ""),
+    "identity_file": ("~/.ssh/id_ed25519", "relative paths start at this file's directory"),
+    "known_hosts": ("~/.ssh/known_hosts", "a host whose key is not listed is refused"),
+    "sudo": ("true", "needed unless the user is root"),
+}
+
+_HOSTS = """\
+etcd:
+  # Every current, former and future member, including dead ones. Omitting a host does not declare it lost.
+  # An unreachable host may still be running, with newer data. If you know that it is gone, add `lost: true`:
+  #
+  #   etcd-9.example.com: {address: 192.0.2.19, lost: true}
+  hosts:"""
+
+_SURVIVOR = """
+  # survivor: auto    # whose data is kept: a host's name, or auto for the most up-to-date member"""
+
+_BACKUP = """
+# Where configuration and data are backed up before any change. Each etcd host needs room for three times its data.
+# backup:
+#   directory: /backup
+#   fetch: true       # also copy the backup to the control node"""
+
+
+def render(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
+    """Return the inventory's text. `commands` are the commands to suggest at its top."""
+    shared = _shared_settings(draft.hosts)
+    lines = [*_comment(f"Requorum inventory, written by `requorum init` {draft.origin}."), "#"]
+    lines += [f"#     {printable(command)}" for command in commands]
+    for note in draft.notes:
+        lines += ["#", *_comment(f"Review: {note}")]
+    lines += ["", "# You type this name to confirm a recovery. It also names the directory under reports/."]
+    lines += [f"cluster: {_flow(cluster)}", "", *_ssh_section(shared), "", _HOSTS]
+    lines += [*_host_lines(draft.etcd, shared), _SURVIVOR]
+    if draft.masters:
+        lines += ["", "# OpenShift masters. A recovery edits their lists of etcd endpoints and restarts them."]
+        lines += [
+            "masters:",
+            "  hosts:",
+            *(f"    {_flow(h.name)}: {{}}" for h in draft.etcd if h.name in draft.masters),
+        ]
+        lines += _host_lines((host for host in draft.clients if host.name in draft.masters), shared)
+    if nodes := [host for host in draft.clients if host.name not in draft.masters]:
+        lines += ["", "# Other hosts that run Flannel.", "nodes:", "  hosts:", *_host_lines(nodes, shared)]
+    if draft.ansible_inventory:
+        lines += [
+            "",
+            "# Uncomment this to let a recovery edit that file, so that its group [etcd] follows the member list.",
+        ]
+        lines += [f"# ansible_inventory: {_flow(str(draft.ansible_inventory))}"]
+    return "\n".join([*lines, _BACKUP, ""])
+
+
+def _settings(host: DraftHost) -> _Settings:
+    values = {key: getattr(host.ssh, key) for key in _SSH_EXAMPLES}
+    return {key: value if isinstance(value, int) else str(value) for key, value in values.items() if value is not None}
+
+
+def _shared_settings(hosts: Sequence[DraftHost]) -> _Settings:
+    """Return the most common value of each setting that every host has. A host can override one, but not unset it."""
+    shared: _Settings = {}
+    for key in _SSH_EXAMPLES:
+        values = [_settings(host).get(key) for host in hosts]
+        common = max(values, key=values.count)
+        if None not in values and values.count(common) >= min(2, len(values)):
+            shared[key] = common
+    return {"sudo": False} | shared
+
+
+def _ssh_section(shared: _Settings) -> list[str]:
+    lines = [
+        "# How to log in. A host can override these in its own `ssh:`. The rest comes from your ssh_config and ssh-agent.",
+        "# Passwords do not belong here: use --ask-pass and --ask-become-pass.",
+        "ssh:",
+    ]
+    for key, (example, remark) in _SSH_EXAMPLES.items():
+        line = f"  {key}: {_flow(shared[key])}" if key in shared else f"  # {key}: {example}"
+        lines.append(f"{line:38}  # {remark}" if remark and (key not in shared or key == "sudo") else line)
+    return lines
+
+
+def _host_lines(hosts: Iterable[DraftHost], shared: _Settings) -> list[str]:
+    lines = []
+    for host in hosts:
+        fields: _Settings = {} if host.address == host.name else {"address": host.address}
+        if own := {key: value for key, value in _settings(host).items() if value != shared.get(key)}:
+            fields["ssh"] = own
+        lines += [line for remark in host.remarks for line in _comment(remark, "    ")]
+        lines.append(f"    {_flow(host.name)}: {_flow(fields)}")
+    return lines
+
+
+def _flow(value: object) -> str:
+    """Return a value as YAML on one line, quoted where it would otherwise be read as something else."""
+    text = yaml.safe_dump([value], default_flow_style=True, sort_keys=False, width=1 << 20)
+    return text.strip()[1:-1]
+
+
+def _comment(text: str, indent: str = "") -> list[str]:
+    prefix = f"{indent}# "
+    wrapper = textwrap.TextWrapper(_WIDTH, prefix, prefix, break_long_words=False, break_on_hyphens=False)
+    return [line for part in text.split("\n") for line in wrapper.wrap(printable(part))]
