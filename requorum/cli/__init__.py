@@ -24,7 +24,8 @@ examples:
   requorum recover -i prod.yaml
 
 `requorum COMMAND --help` lists the options of a command.
-In an outage, follow {bundle.ROOT / "docs/incident-guide.md"}
+In an outage, follow docs/incident-guide.md. Example inventories are in
+inventories/. Both are in {bundle.ROOT}
 """
 _MODE_FLAGS = {"--plan": "plan", "--abort": "abort"}
 """Options of the pytest form that are subcommands here."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+from contextlib import suppress
 
 from requorum import bundle
 from requorum.cli.parser import Parser, Subparsers
@@ -76,4 +77,15 @@ def run_pytest(args: argparse.Namespace, directory: str, *mode: str) -> int:
 
     import pytest
 
-    return int(pytest.main(pytest_arguments(args, directory, *mode)))
+    try:
+        return int(pytest.main(pytest_arguments(args, directory, *mode)))
+    finally:
+        if bundle.IS_INSTALLED:
+            _remove_pytest_bytecode()
+
+
+def _remove_pytest_bytecode() -> None:
+    """Remove what pytest has cached in the package. `pip uninstall` would leave it, and it would hide an editable install."""
+    for cached in bundle.ROOT.parent.rglob("*-pytest-*.pyc"):
+        with suppress(OSError):
+            cached.unlink()

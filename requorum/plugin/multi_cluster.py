@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import subprocess
 import sys
 from collections.abc import Sequence
 from types import FrameType
@@ -12,7 +11,7 @@ import pytest
 
 from requorum import invocation
 from requorum.inventory import Inventory
-from requorum.plugin import options
+from requorum.plugin import options, passwords
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, NONE_CHOSEN
 from requorum.plugin.uncaptured import uncaptured
 
@@ -40,6 +39,7 @@ def check_each(config: pytest.Config) -> int | None:
     arguments, given = _without_inventories(config.invocation_params.args)
     if len(given) != len(inventories):
         raise options.usage_error(f"Give every {OPTION} on the command line itself, not in PYTEST_ADDOPTS.")
+    passwords.prepare(config, inventories)
     codes: dict[str, int] = {}
     with uncaptured(config):
         for path, inventory in zip(given, inventories, strict=True):
@@ -69,7 +69,7 @@ def _run(args: Sequence[str]) -> int:
     Ctrl-C reaches it directly and SIGTERM is forwarded, so that it reports its own outcome.
     """
     start = ("-c", _PYTEST_WITH_PATH.format(sys.path)) if invocation.is_command() else ("-m", "pytest")
-    child = subprocess.Popen([sys.executable, *start, *args])
+    child = passwords.start_child([sys.executable, *start, *args])
 
     def forward(number: int, frame: FrameType | None) -> None:
         if number == signal.SIGTERM:

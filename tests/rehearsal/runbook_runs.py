@@ -123,11 +123,23 @@ def run(
         reports: another reports directory, to simulate another operator's control node.
         beside: extra environment variables.
     """
+    words = command(lab, *arguments, inventory=inventory, reports=reports)
+    return _finish(lab, words, PROJECT, environment() | dict(beside or {}), reports)
+
+
+def run_installed(lab: Lab, venv: Path, directory: Path, *arguments: str) -> Done:
+    """Run a virtual environment's `requorum ARGUMENTS -i INVENTORY` in a directory, with its default for reports."""
+    words = [str(venv / "bin/requorum"), *arguments, "-i", str(lab.inventory_path)]
+    variables = {name: value for name, value in environment().items() if name != "PYTHONPATH"}
+    return _finish(lab, words, directory, variables, directory / "reports")
+
+
+def _finish(lab: Lab, words: list[str], directory: Path, variables: dict[str, str], reports: Path | None) -> Done:
     before, began = folders(lab, reports), time.monotonic()
     done = subprocess.run(
-        command(lab, *arguments, inventory=inventory, reports=reports),
-        cwd=PROJECT,
-        env=environment() | dict(beside or {}),
+        words,
+        cwd=directory,
+        env=variables,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

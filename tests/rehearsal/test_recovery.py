@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from lab import Lab, checksums
 from lab.spec import Host
 from lab.writer import Write
+from tests import installs
 from tests.rehearsal.hazards import firewall
 from tests.rehearsal.meetings import remove_firewall, run_with_pause
 from tests.rehearsal.runbook_runs import (
@@ -23,6 +25,7 @@ from tests.rehearsal.runbook_runs import (
     keep,
     left_behind,
     run,
+    run_installed,
     state,
     written,
 )
@@ -60,9 +63,19 @@ def recovered(lab: Lab) -> list[Write]:
     return state(lab, "recovered", make)
 
 
-def test_two_of_three_lose_power_and_data(lab3: Lab) -> None:
+def test_two_of_three_lose_power_and_data(lab3: Lab, tmp_path: Path) -> None:
+    """The operator has no checkout: only the wheel, in a new virtual environment, and an empty directory."""
+    venv = installs.with_dependencies(tmp_path / "venv", installs.build_wheel(tmp_path))
+    (empty := tmp_path / "empty").mkdir()
+    requorum = partial(run_installed, lab3, venv, empty)
     writes = broken(lab3, lost_hosts(lab3), "destroyed")
-    assert_recovered(lab3, run(lab3), writes)
+    advice = f"requorum plan -i {lab3.inventory_path}"
+    assert_outcome(requorum("check"), exit=1, outcome="failed", verdict="lost", says=[advice])
+    assert_outcome(requorum("plan"), exit=0, outcome="plan", verdict="lost", says=["`requorum abort` undoes"])
+    assert_recovered(lab3, requorum("recover", "-n", "2"), writes)
+    assert_outcome(requorum("check"), exit=0, outcome="checks", verdict="healthy")
+    assert_outcome(requorum("abort"), exit=0, outcome="aborted", verdict="healthy")
+    assert [path.name for path in empty.iterdir()] == ["reports"]
     keep(lab3, "recovered", writes)
 
 

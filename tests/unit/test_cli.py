@@ -1,0 +1,138 @@
+"""The `requorum` command: what it passes to pytest, its own errors, its help and its completion."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from requorum import __version__, bundle, cli, invocation
+
+USAGE = 4
+
+
+@pytest.fixture
+def passed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The arguments that a fake of `pytest.main` received. It exits with 6."""
+    received: list[str] = []
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    monkeypatch.setattr(pytest, "main", lambda arguments: received.extend(arguments) or 6)
+    return received
+
+
+@pytest.mark.parametrize(
+    ("line", "directory", "options"),
+    [
+        ("check -i a -i b -n 3", "checks", "--inventory=a --inventory=b --numprocesses=3"),
+        ("check -i a -- -k certificate", "checks", "--inventory=a -k certificate"),
+        ("plan --inventory a -vv --reports r", "runbook", "--plan --inventory=a --reports=r -v -v"),
+        ("recover -i a --preconditions", "runbook", "--inventory=a --preconditions"),
+        ("recover -i a --ask-pass --ask-become-pass", "runbook", "--inventory=a --ask-pass --ask-become-pass"),
+        ("recover -i a --confirm= --break-lock=", "runbook", "--inventory=a --confirm= --break-lock="),
+        ("abort -i a --confirm p --break-lock r", "runbook", "--abort --inventory=a --confirm=p --break-lock=r"),
+    ],
+)
+def test_a_command_is_a_call_of_pytest(passed: list[str], line: str, directory: str, options: str) -> None:
+    assert cli.main(line.split()) == 6
+    assert passed[0] == str(bundle.ROOT / directory)
+    assert passed[passed.index("allure_pytest") + 1 :] == options.split()
+    assert not invocation.is_command()
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("check", "requorum init"),
+        ("check prod.yaml", "unrecognized arguments: prod.yaml"),
+        ("check -i", "expected one argument"),
+        ("check -i a -k certificate", "Options for pytest go after `--`"),
+        ("recovr -i a", "invalid choice"),
+        ("plan -i a --confirm prod", "unrecognized arguments: --confirm"),
+        ("recover -i a --precond", "unrecognized arguments: --precond"),
+        ("recover -i a --plan", "Use `requorum plan`"),
+        ("recover -i a -- --abort", "Use `requorum abort`"),
+        ("completion bash -- -v", "unrecognized arguments: -v"),
+    ],
+)
+def test_a_wrong_command_line_runs_nothing(
+    passed: list[str], capsys: pytest.CaptureFixture[str], line: str, message: str
+) -> None:
+    with pytest.raises(SystemExit) as raised:
+        cli.main(line.split())
+    assert (raised.value.code, passed) == (USAGE, [])
+    assert message in capsys.readouterr().err
+
+
+def test_no_arguments_show_the_help(capsys: pytest.CaptureFixture[str]) -> None:
+    assert cli.main([]) == USAGE
+    assert "requorum recover -i prod.yaml" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", cli.COMMANDS)
+def test_each_help_is_short_and_its_examples_parse(capsys: pytest.CaptureFixture[str], name: str) -> None:
+    with pytest.raises(SystemExit, match="0"):
+        cli.main([name, "--help"])
+    lines = capsys.readouterr().out.splitlines()
+    assert len(lines) <= 40
+    examples = [line for line in lines if line.startswith(f"  requorum {name} ")]
+    assert examples
+    for example in examples:
+        cli.build_parser().parse_args(shlex.split(example.partition(" -- ")[0].partition(" > ")[0], comments=True)[1:])
+
+
+def test_the_version_needs_no_slow_import() -> None:
+    words = [sys.executable, "-X", "importtime", "-m", "requorum", "--version"]
+    done = subprocess.run(words, cwd=bundle.ROOT, capture_output=True, text=True, check=True)
+    assert done.stdout == f"requorum {__version__}\n"
+    imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
+    assert "requorum.cli" in imported
+    assert not imported & {"pytest", "paramiko", "yaml", "shtab", "cryptography"}
+
+
+@pytest.mark.parametrize(
+    ("typed", "offered"), [("rec", "recover"), ("recover --pre", "--preconditions"), ("check -i pr", "prod.yaml")]
+)
+def test_bash_completes(capsys: pytest.CaptureFixture[str], tmp_path: Path, typed: str, offered: str) -> None:
+    assert cli.main(["completion", "bash"]) == 0
+    (tmp_path / "prod.yaml").touch()
+    script = f"""{capsys.readouterr().out}
+COMP_WORDS=(requorum {typed}) COMP_CWORD={len(typed.split())} COMP_LINE='requorum {typed}'
+COMP_POINT=${{#COMP_LINE}}
+_shtab_requorum
+echo "${{COMPREPLY[@]}}"
+"""
+    done = subprocess.run(["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert done.stdout.split() == [offered]
+
+
+@pytest.mark.parametrize("shell", ["zsh", "fish"])
+def test_other_shells_get_a_script(capsys: pytest.CaptureFixture[str], shell: str) -> None:
+    assert cli.main(["completion", shell]) == 0
+    assert "break-lock" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("typed", "recovery"),
+    [
+        ("requorum plan -i plan -v", "requorum recover -i plan -v"),
+        ("requorum recover --preconditions -i a", "requorum recover -i a"),
+        ("python -m requorum abort -i a", "python -m requorum recover -i a"),
+        ("/usr/bin/pytest runbook/ --abort --inventory a", "pytest runbook/ --inventory a"),
+    ],
+)
+def test_the_recovery_keeps_the_form_and_the_options(typed: str, recovery: str) -> None:
+    assert invocation.as_recovery(typed.split()) == recovery
+
+
+def test_advice_has_the_form_that_was_typed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    invocation.remember_cluster("my site.yaml", ["--ask-pass"])
+    assert invocation.command("abort") == "pytest runbook/ --abort --inventory 'my site.yaml' --ask-pass"
+    assert invocation.name("abort") == "--abort"
+    with invocation.remembering(["requorum", "check"]):
+        assert invocation.command("abort") == "requorum abort -i 'my site.yaml' --ask-pass"
+        assert invocation.name("abort") == "`requorum abort`"
