@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import dataclass
-from pathlib import PurePath
 from typing import Literal
 
+from requorum import invocation
 from requorum.audit.model import ChangeReport, Effect, Report, StepReport
 from requorum.audit.records import ABORT_TOO_LATE, Ended, Run
 
@@ -64,7 +63,7 @@ def conclude(report: Report) -> Conclusion:
     next_command = _next_command(report, tone)
     if report.run and ABORT_TOO_LATE in codes:
         explanation = "The recovery can no longer be rolled back. Finish it with the command below."
-        next_command = rerun_command(report.run, "--abort")
+        next_command = invocation.as_recovery(report.run.argv)
     finished = [step for step in report.steps if step.ended and step.outcome == "passed"]
     return Conclusion(
         tone=tone,
@@ -83,13 +82,9 @@ def conclude(report: Report) -> Conclusion:
     )
 
 
-def rerun_command(run: Run, *without: str) -> str:
-    """Return the operator's command as ``pytest ...``, leaving out the options in `without`."""
-    arguments = list(run.argv)
-    program = arguments[0] if arguments else ""
-    if PurePath(program).name in ("pytest", "py.test") or program.endswith("pytest/__main__.py"):
-        del arguments[0]
-    return shlex.join(["pytest", *(argument for argument in arguments if argument not in without)])
+def rerun_command(run: Run) -> str:
+    """Return the operator's command, ready to paste."""
+    return invocation.repeated(run.argv)
 
 
 def _outcome(report: Report, stopped_by: tuple[StepReport, ...]) -> _Outcome:
@@ -220,11 +215,11 @@ def _next_command(report: Report, tone: Tone) -> str:
     if run is None:
         return ""
     if report.chain.fault:
-        return shlex.join(["pytest", "checks/", "--inventory", run.inventory])
+        return invocation.command_like(run.argv, "checks", run.inventory)
     if tone != "good":
         return rerun_command(run)
     if run.mode in ("preconditions", "plan") and not _is_healthy(report):
-        return rerun_command(run, "--preconditions", "--plan")
+        return invocation.as_recovery(run.argv)
     return ""
 
 

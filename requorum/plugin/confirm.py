@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
-from requorum import operations
+from requorum import invocation, operations
 from requorum.audit.records import Confirmed
 from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.rollback import member_lines
@@ -159,7 +159,7 @@ def _point_of_no_return(run: Run, diagnosis: Diagnosis) -> str:
     survivor = run.reached.get(diagnosis.survivor)
     original = survivor.marker.members if survivor and survivor.marker else ()
     if survivor and original and member_lines(survivor) not in ((), original):
-        return "The point of no return has passed: the member list has changed. --abort cannot undo this recovery."
+        return "The point of no return has passed: the member list has changed. This recovery cannot be rolled back."
     if diagnosis.verdict is Verdict.LOST:
         what = "forcing the new cluster"
     elif diagnosis.removals:
@@ -170,7 +170,7 @@ def _point_of_no_return(run: Run, diagnosis: Diagnosis) -> str:
         what = "adding the first member"
     else:
         return "The member list will not change."
-    return f"The point of no return is {what}.\nUntil then, --abort undoes everything. After that, it cannot."
+    return f"The point of no return is {what}.\nUntil then, {invocation.name('abort')} undoes everything. After that, it cannot."
 
 
 def _broken_locks(run: Run) -> Iterator[Item]:
