@@ -11,6 +11,7 @@ import hashlib
 from pathlib import Path
 
 from requorum.inventory.document import compose, read
+from requorum.inventory.host_list import MAX_HOSTS
 from requorum.inventory.model import (
     Backup,
     Etcd,
@@ -29,6 +30,7 @@ from requorum.inventory.resolve import unresolvable
 from requorum.inventory.schema import read_inventory
 
 __all__ = [
+    "MAX_HOSTS",
     "Backup",
     "Etcd",
     "EtcdHost",
@@ -50,7 +52,7 @@ __all__ = [
 def load(path: Path) -> Inventory:
     """Read and validate an inventory, without contacting a host or resolving a name.
 
-    Relative paths in the file start at its directory, and `~` is the current user's home. Raises InventoryError if the
+    Relative paths in the file start at its directory, and `~` and `$NAME` are expanded. Raises InventoryError if the
     file is missing or not YAML, or with the problems of all invalid fields.
     """
     data = read(path)

@@ -6,6 +6,7 @@ import ipaddress
 import re
 from dataclasses import dataclass
 
+from requorum.inventory.hints import missing_space
 from requorum.inventory.problem import invisible_advice
 
 _LABEL = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)")
@@ -44,14 +45,28 @@ def address_fault(text: str) -> AddressFault | None:
         if ip.is_unspecified or ip.is_multicast or text == "255.255.255.255":
             return AddressFault("the address of one host", "write the address that SSH should connect to")
         return None
+    if fix := missing_space(text):
+        return AddressFault(expected, fix)
+    if re.search(r"\s[\w-]+=", text):
+        return AddressFault(expected, "write a host's settings in YAML: `name: {address: …}`")
+    if re.search(r"[\s,;]", text):
+        return AddressFault(expected, "write one name or address, without spaces; each host has its own entry")
     if "@" in text:
         return AddressFault(expected, "put the user in ssh: {user: …}")
+    if re.fullmatch(r"[0-9A-Fa-f.:]+/[0-9]+", text):
+        return AddressFault(expected, "remove the prefix length")
     if "://" in text or "/" in text:
         return AddressFault(expected, "write the host only, without scheme or path")
     if text.startswith("["):
-        return AddressFault(expected, "write an IPv6 address without brackets; put the port in ssh: {port: …}")
-    if ":" in text:
+        return AddressFault(expected, "write the address without brackets; a port belongs in ssh: {port: …}")
+    if re.fullmatch(r"(?:[^:\[]|\[[^\]]*\])+:[0-9]+", text):
         return AddressFault(expected, "put the port in ssh: {port: …}")
+    if "[" in text:
+        return AddressFault(expected, "write one address; only the name of a host can be a range")
+    if text.count(":") == 1:
+        return AddressFault(expected, "for `name: address`, a space is missing after the colon")
+    if ":" in text:
+        return AddressFault(expected, "an IPv6 address has eight groups of hexadecimal digits, or fewer and one `::`")
     if text.endswith("."):
         return AddressFault(expected, "remove the trailing dot")
     labels = text.split(".")

@@ -2,22 +2,36 @@
 
 from __future__ import annotations
 
-import difflib
 import re
+import shlex
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 import yaml
 
-from requorum.inventory.problem import InventoryError, InventoryProblem, invisible_advice, printable
+from requorum.inventory import encoding, hints
+from requorum.inventory.host_list import MAX_HOSTS
+from requorum.inventory.problem import (
+    InventoryError,
+    InventoryProblem,
+    invisible_advice,
+    password_problem,
+    printable,
+    quoted,
+)
+from requorum.parsing.bounded_yaml import FAST_LOADER, MAX_ALIASED_IN_CONFIG, YamlLimitError, check_limits
 
 MAX_BYTES = 1 << 18
 """The size limit. An inventory of a hundred hosts takes about 10 KiB."""
 
+_LARGE = 1 << 14
+"""A longer text is given to libyaml first. PyYAML's own parser describes errors better, but is slow."""
 _FILE_FIELD = "inventory"
-_SECTION = re.compile(r"\[[\w.-]+(:(children|vars))?\]\s*(#.*)?")
-"""The first line of an Ansible inventory in INI format."""
-_EXAMPLE = "start from inventories/external.yaml"
+_ANSIBLE_TEXT = re.compile(r"^(\[[\w.-]+(:(children|vars))?\] *(#.*)?$|[^\s#]+ +ansible_\w+=|all: *$)", re.MULTILINE)
+"""A section or a host of an Ansible inventory in INI format, or the top group of one in YAML."""
+_OWN_TEXT = re.compile(r"^cluster *:", re.MULTILINE | re.IGNORECASE)
+_EXAMPLE = "write an inventory with `requorum init`"
 
 
 def read(path: Path) -> bytes:
@@ -32,7 +46,10 @@ def read(path: Path) -> bytes:
                 path, "a regular file", "a pipe or a device", "save the inventory to a file and give its path"
             )
         if found.st_size > MAX_BYTES:
-            raise _file_error(path, f"at most {MAX_BYTES} bytes", f"{found.st_size} bytes", "is this the right file?")
+            with path.open("rb") as file:
+                _refuse_ansible_text(path, encoding.decode(file.read(MAX_BYTES)))
+            expected = f"at most {MAX_BYTES} bytes and {MAX_HOSTS:,} hosts"
+            raise _file_error(path, expected, f"{found.st_size} bytes", "is this the right file?")
         return path.read_bytes()
     except FileNotFoundError:
         raise _file_error(path, "a file", "no such file", _suggest_file(path)) from None
@@ -49,63 +66,99 @@ def read(path: Path) -> bytes:
 
 
 def compose(path: Path, data: bytes) -> yaml.Node:
-    """Return the single YAML document in `data`. Raises InventoryError unless there is exactly one valid document."""
-    text = _decode(path, data)
-    first = next((line for line in text.splitlines() if line.strip() and line.strip()[0] not in "#;"), "")
-    if _SECTION.fullmatch(first.strip()):
+    """Return the YAML document in `data`. Raises InventoryError unless exactly one document has content."""
+    original = encoding.decode(data)
+    if "\0" in original:
+        line = original.count("\n", 0, original.index("\0")) + 1
+        raise _file_error(path, "UTF-8 text", "binary data", "is this the right file?", line)
+    try:
+        roots = _documents(path, encoding.for_yaml(original))
+    except InventoryError as error:
+        _refuse_ansible_text(path, original)
+        _refuse_forbidden(path, original, error.problems[0].line, before="#")
+        raise
+    if not roots:
+        raise _file_error(path, "an inventory", "no content" if original.strip() else "an empty file", _EXAMPLE)
+    if len(roots) > 1:
+        fix = "keep one cluster per file; if both parts belong together, remove the line `---` between them"
+        raise _file_error(path, "one YAML document", "a second one", fix, roots[1].start_mark.line + 1)
+    if not isinstance(roots[0], yaml.MappingNode):
+        _refuse_ansible_text(path, original)
+    elif _has_ansible_groups(roots[0]):
         raise _ansible_error(path)
+    if encoding.first_forbidden(original):
+        for node in _scalars(roots[0]):
+            if encoding.PLACEHOLDER in node.value:
+                for line in range(node.start_mark.line, node.end_mark.line + 1):
+                    _refuse_forbidden(path, original, line + 1)
+    return roots[0]
+
+
+def _documents(path: Path, text: str) -> list[yaml.Node]:
+    """Return the documents that have content."""
     try:
-        loader = yaml.SafeLoader(text)
-    except yaml.reader.ReaderError as error:
-        line = text.count("\n", 0, error.position) + 1
-        raise _file_error(path, "text", "a control character", "remove it (`cat -A` shows it)", line) from None
+        check_limits(text, MAX_ALIASED_IN_CONFIG)
+    except YamlLimitError as error:
+        line = error.problem_mark.line + 1 if error.problem_mark else 1
+        raise _file_error(path, "simple YAML", str(error.problem), "write the fields out", line) from None
+    if len(text) > _LARGE:
+        with suppress(yaml.YAMLError):
+            return _with_content(FAST_LOADER(text))
+    loader = yaml.SafeLoader(text)
     try:
-        root = loader.get_node() if loader.check_node() else None
-        second = loader.get_node() if loader.check_node() else None
+        return _with_content(loader)
     except yaml.MarkedYAMLError as error:
         raise _syntax_error(path, text, error, _open_bracket(loader, text)) from None
-    except RecursionError:
-        raise _file_error(path, "YAML a few levels deep", "hundreds of levels", _EXAMPLE) from None
     except (ValueError, OverflowError):  # PyYAML raises these for escapes and directives with out-of-range numbers
         raise _file_error(
             path, "YAML", "an escape or a directive with an out-of-range number", "remove it", loader.line + 1
         ) from None
-    if second is not None:
-        raise _file_error(
-            path,
-            "one YAML document",
-            "a second one",
-            "keep one; remove the line `---` between them",
-            second.start_mark.line + 1,
-        )
-    if root is None or (isinstance(root, yaml.ScalarNode) and root.tag.endswith(":null")):
-        raise _file_error(path, "an inventory", "an empty file" if not data.strip() else "no content", _EXAMPLE)
-    if isinstance(root, yaml.MappingNode) and [key.value for key, _ in root.value] == ["all"]:
-        raise _ansible_error(path)
-    return root
+
+
+def _with_content(loader: yaml.SafeLoader) -> list[yaml.Node]:
+    roots = []
+    while loader.check_node():
+        root = loader.get_node()
+        if root is not None and not root.tag.endswith(":null"):
+            roots.append(root)
+    return roots
+
+
+def _scalars(node: yaml.Node) -> list[yaml.Node]:
+    if isinstance(node, yaml.ScalarNode):
+        return [node]
+    children = [one for pair in node.value for one in pair] if isinstance(node, yaml.MappingNode) else node.value
+    return [scalar for child in children for scalar in _scalars(child)]
+
+
+def _refuse_forbidden(path: Path, text: str, line: int, before: str = "\n") -> None:
+    """Raise InventoryError if a line has a character that YAML forbids, ahead of any `before`."""
+    content = "".join(text.split("\n")[line - 1 : line]).partition(before)[0]
+    if fault := encoding.first_forbidden(content):
+        raise _file_error(path, "UTF-8 text", *fault, line) from None
+
+
+def _refuse_ansible_text(path: Path, text: str) -> None:
+    if _ANSIBLE_TEXT.search(text) and not _OWN_TEXT.search(text):
+        raise _ansible_error(path) from None
+
+
+def _has_ansible_groups(root: yaml.MappingNode) -> bool:
+    """Return whether a mapping has no cluster name, and a group that only an Ansible inventory would have."""
+    groups = {key.value.lower(): value for key, value in root.value if isinstance(key, yaml.ScalarNode)}
+    if "cluster" in groups or "<<" in groups:
+        return False
+    for name, group in groups.items():
+        keys = [key.value for key, _ in group.value] if isinstance(group, yaml.MappingNode) else []
+        is_own = name.startswith("x-") or hints.likely_meant(name, hints.TOP_FIELDS)
+        if name == "all" or "children" in keys or "vars" in keys or ("hosts" in keys and not is_own):
+            return True
+    return False
 
 
 def _ansible_error(path: Path) -> InventoryError:
-    """Return the error for an Ansible inventory, which an OpenShift administrator may well pass by mistake."""
-    fix = f"copy inventories/static-pod.yaml, and refer to this file there: `ansible_inventory: {printable(str(path))}`"
+    fix = f"convert it: `requorum init --from-ansible {printable(shlex.quote(str(path)))}`"
     return _file_error(path, "a Requorum inventory", "an Ansible inventory", fix)
-
-
-def _decode(path: Path, data: bytes) -> str:
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        raise _file_error(path, "UTF-8 text", "UTF-16", "save the file as UTF-8")
-    if b"\0" in data:
-        line = data.count(b"\n", 0, data.index(b"\0")) + 1
-        raise _file_error(path, "UTF-8 text", "binary data", "is this the right file?", line)
-    try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = error.object.count(b"\n", 0, error.start) + 1  # error.object excludes any byte order mark
-        byte = error.object[error.start]
-        found, fix = f"the byte 0x{byte:02x}", "save the file as UTF-8"
-        if byte == 0xED:  # the first byte of an encoded surrogate, which UTF-8 forbids
-            found, fix = "a lone surrogate", "remove it by retyping the line"
-        raise _file_error(path, "UTF-8 text", found, fix, line) from None
 
 
 def _open_bracket(loader: yaml.SafeLoader, text: str) -> yaml.Mark | None:
@@ -119,21 +172,35 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
     line = mark.line + 1 if mark else 1
     lines = text.splitlines()
     source_line = lines[line - 1] if line <= len(lines) else ""
+    begun = (
+        error.context_mark.line + 1 if error.context_mark and error.context == "while scanning a simple key" else line
+    )
+    # The parser's message may quote a part of the password.
+    for number in (line, begun, error.context_mark.line + 1 if error.context_mark else line):
+        if number <= len(lines) and hints.has_password(lines[number - 1]):
+            return InventoryError((password_problem(path, number, _FILE_FIELD),))
     if "\t" in source_line and (
         "\\t" in found or source_line[: len(source_line) - len(source_line.lstrip())].count("\t")
     ):
-        return _file_error(
-            path, "spaces", "a tab", "replace tabs with spaces, including those between a name and its value", line
-        )
-    # A no-break space joins two lines into one scalar, and the parser reports the second line.
+        return _file_error(path, "spaces", "a tab", "replace the tabs with spaces", line)
+    # A name that is not followed by a colon and a space is joined to the next line, and the parser reports that line.
+    for number in (begun, line - 1):
+        if 0 < number <= len(lines) and (fix := hints.missing_space(lines[number - 1].lstrip(" -"))):
+            return _file_error(path, "`name: value`", quoted(lines[number - 1].strip()), fix, number)
     for number in (line, line - 1):
-        if 0 < number <= len(lines) and not lines[number - 1].startswith("#") and invisible_advice(lines[number - 1]):
-            return _file_error(path, "YAML", f"a syntax error ({found})", invisible_advice(lines[number - 1]), number)
+        if 0 < number <= len(lines) and (fix := invisible_advice(lines[number - 1].partition("#")[0])):
+            return _file_error(path, "YAML", f"a syntax error ({found})", fix, number)
     if "undefined alias" in found:
         fix = "define it first (`&name`), or quote a value that begins with `*`"
     elif error.context == "while scanning a quoted scalar" and error.context_mark and "end of stream" in found:
         line = error.context_mark.line + 1
         fix = f"close the quote that opens here, in column {error.context_mark.column + 1}"
+    elif opened and mark and re.match(r"\[\w+:\w+", text[mark.index :]):
+        fix = "put a name that has a range in quotes when it is inside brackets or braces"
+    elif opened and mark and text[: mark.index + 1].endswith("${"):
+        fix = "put a path that has `${NAME}` in quotes when it is inside brackets or braces"
+    elif begun != line:
+        line, fix = begun, "add the colon and a space after the name (`name: value`), or a dash before a list item"
     elif opened and error.problem and ("expected ',' or" in error.problem or "stream end" in error.problem):
         # The parser notices an unclosed bracket further down. Point to where it was opened.
         at = "" if line == opened.line + 1 else " at the end" if line > len(lines) else f" in line {line}"
@@ -150,8 +217,10 @@ def _suggest_file(path: Path) -> str:
         siblings = [entry.name for entry in path.parent.iterdir() if entry.is_file()]
     except OSError:
         return f"the directory {printable(str(path.parent))} cannot be read either; check the path"
-    near = difflib.get_close_matches(path.name, siblings, n=1)
-    return f"did you mean {printable(str(path.parent / near[0]))}?" if near else f"check the path, or {_EXAMPLE}"
+    # A merely similar name, such as prod-b.yaml for prod-a.yaml, is probably another cluster's inventory.
+    stem = hints.fold(path.stem)
+    near = [name for name in siblings if name.endswith((".yaml", ".yml")) and hints.fold(Path(name).stem) == stem]
+    return f"did you mean {printable(str(path.parent / min(near)))}?" if near else f"check the path, or {_EXAMPLE}"
 
 
 def _file_error(path: Path, expected: str, found: str, fix: str, line: int = 1) -> InventoryError:

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import base64
 import binascii
-import stat
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
 
+from requorum.inventory.hints import SSH_FIELDS
 from requorum.inventory.model import Ssh
+from requorum.inventory.paths import read_file_path
 from requorum.inventory.problem import printable
 from requorum.inventory.value import Value
 
 _PUBLIC_KEY_PREFIXES = (b"ssh-", b"ecdsa-sha2-", b"sk-", b"---- BEGIN SSH2 PUBLIC KEY")
 _MAX_KEY_BYTES = 1 << 16
+_SUDO_FIX = "write true or false; for a sudo password use --ask-become-pass or REQUORUM_BECOME_PASSWORD"
+"""The value is not shown, because it may be the password."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +46,7 @@ class Login:
 
 def read_login(value: Value | None, base_dir: Path) -> Login:
     """Return the settings of an `ssh:` mapping. Relative paths start at `base_dir`."""
-    fields = value.fields(("user", "port", "identity_file", "known_hosts", "sudo")) if value else None
+    fields = value.fields(SSH_FIELDS) if value else None
     if fields is None:
         return Login()
     user, port, sudo = fields.get("user"), fields.get("port"), fields.get("sudo")
@@ -52,7 +56,7 @@ def read_login(value: Value | None, base_dir: Path) -> Login:
         port=port.port() if port else None,
         identity_file=_identity(identity, base_dir) if identity else None,
         known_hosts=_known_hosts(known, base_dir) if known else None,
-        sudo=sudo.boolean() if sudo else None,
+        sudo=sudo.boolean(_SUDO_FIX, "another value") if sudo else None,
     )
 
 
@@ -61,42 +65,13 @@ def has_distinct_ports(one: Ssh, other: Ssh) -> bool:
     return one.port is not None and other.port is not None and one.port != other.port
 
 
-def read_path(value: Value, base_dir: Path, expected: str, fix: str) -> Path | None:
-    """Return the path of a readable regular file on the control node. `~` is expanded; others start at `base_dir`."""
-    text = value.text(expected)
-    if text is None:
-        return None
-    try:
-        path = base_dir / Path(text).expanduser()
-        mode = path.stat().st_mode
-        is_regular = stat.S_ISREG(mode)
-        if is_regular:  # opening a pipe would block until it has a writer
-            with path.open("rb") as file:
-                file.read(1)
-    except RuntimeError:  # expanduser: no such user
-        value.reject(expected, "write the full path")
-        return None
-    except FileNotFoundError:
-        value.reject(expected, fix, f"nothing at {printable(str(path))}")
-        return None
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else str(error)
-        value.reject(expected, fix, f"{printable(str(path))}, which cannot be read ({printable(reason or '')})")
-        return None
-    if not is_regular:
-        kind = "a directory, " if stat.S_ISDIR(mode) else ""
-        value.reject(expected, fix, f"{printable(str(path))}, which is {kind}not a regular file")
-        return None
-    return path
-
-
 def _user(value: Value) -> str | None:
     user = value.text("a user name")
     # `anna@corp.example.com` is a valid account on hosts joined to a domain, but root is never a domain account.
     at_host = user is not None and user.startswith("root@")
     if user is not None and (at_host or user.startswith("-") or any(c.isspace() or c in ":/'\"" for c in user)):
         fix = "write the SSH login name" + ", without '@' and the host, which belongs in etcd.hosts" * at_host
-        value.reject("a user name", fix)
+        value.reject("a user name", fix, "text with a colon" if ":" in user else "")  # as in user:password
         return None
     return user
 
@@ -104,14 +79,14 @@ def _user(value: Value) -> str | None:
 def _identity(value: Value, base_dir: Path) -> Path | None:
     expected = "a private key file"
     fix = "write the path of a key that the hosts accept; without this field ssh_config, ssh-agent and ~/.ssh are used"
-    path = read_path(value, base_dir, expected, fix)
+    path = read_file_path(value, base_dir, expected, fix)
     if path is None:
         return None
     with path.open("rb") as file:
         data = file.read(_MAX_KEY_BYTES)
     where = printable(str(path))
     if data.startswith(_PUBLIC_KEY_PREFIXES):
-        fix = "use the private key: the same path without .pub"
+        fix = "use the private key" + ": the same path without .pub" * (path.suffix == ".pub")
         value.reject(expected, fix, f"a public key, {where}")
     elif not data.strip():
         value.reject(expected, fix, f"{where}, which is empty")
@@ -125,6 +100,7 @@ def _identity(value: Value, base_dir: Path) -> Path | None:
     return None
 
 
+@lru_cache(maxsize=16)
 def _has_private_key(data: bytes) -> bool:
     """Return whether the data contains a private key. An encrypted key counts; no passphrase is requested."""
     for load in (load_ssh_private_key, load_pem_private_key):
@@ -144,7 +120,7 @@ def _known_hosts(value: Value, base_dir: Path) -> Path | None:
         "write the path of the file with the hosts' keys; without this field ~/.ssh/known_hosts and "
         "/etc/ssh/ssh_known_hosts are used"
     )
-    path = read_path(value, base_dir, expected, fix)
+    path = read_file_path(value, base_dir, expected, fix)
     if path is None:
         return None
     lines = [line for line in path.read_bytes().splitlines() if line.strip() and not line.lstrip().startswith(b"#")]

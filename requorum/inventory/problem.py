@@ -2,16 +2,31 @@
 
 from __future__ import annotations
 
+import re
 import unicodedata
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.inventory.hints import PASSWORD_FIX
+
 _MAX_LENGTH = 80
 _MAX_LISTED = 3
+_SECRETS = (
+    re.compile(r"((?:pass|passw(?:or)?d|passphrase|pwd?|secret)[:=]|PRIVATE KEY-----).+", re.IGNORECASE | re.DOTALL),
+    re.compile(r"(:)(?!//)[^\s:]+(?=@)"),
+)
+"""A password that is joined to its name, a pasted private key, and the password in `user:password@host`."""
+
+
+def _without_secrets(text: str) -> str:
+    for secret in _SECRETS:
+        text = secret.sub(r"\1…", text)
+    return text
 
 
 def quoted(text: str) -> str:
-    """Return the text quoted, shortened and escaped for a terminal."""
+    """Return the text quoted, shortened and escaped for a terminal, without any password in it."""
+    text = _without_secrets(text)
     shortened = text if len(text) <= _MAX_LENGTH else text[: _MAX_LENGTH - 1] + "…"
     return f"'{printable(shortened)}'"
 
@@ -52,8 +67,14 @@ class InventoryProblem:
     fix: str
 
     def __str__(self) -> str:
-        where = f"{printable(str(self.path))}:{self.line}: {printable(self.field)[:_MAX_LENGTH]}"
+        where = f"{printable(str(self.path))}:{self.line}: {printable(_without_secrets(self.field))[:_MAX_LENGTH]}"
         return f"{where}: expected {self.expected}, found {self.found}; fix: {self.fix}"
+
+
+def password_problem(path: Path, line: int, field: str) -> InventoryProblem:
+    """Return the problem of a password in the inventory. It does not contain the password."""
+    field = re.split(r"[\s:=]", field)[0] or "inventory"
+    return InventoryProblem(path, line, field, "no password in an inventory", "one", PASSWORD_FIX)
 
 
 class InventoryError(Exception):
@@ -73,13 +94,19 @@ class Problems:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._all: list[InventoryProblem] = []
+        self._passwords: dict[int, InventoryProblem] = {}
 
     def add(self, line: int, field: str, expected: str, found: str, fix: str) -> None:
         """Record one problem. `line` counts from 1."""
         self._all.append(InventoryProblem(self.path, line, field, expected, found, fix))
 
+    def add_password(self, line: int, field: str) -> None:
+        """Record a password. No other problem of its line is reported, as that might show a part of the password."""
+        self._passwords.setdefault(line, password_problem(self.path, line, field))
+
     def error(self) -> InventoryError | None:
         """Return one error with all distinct problems in file order, or None if there are none."""
-        if not self._all:
+        problems = [*(one for one in self._all if one.line not in self._passwords), *self._passwords.values()]
+        if not problems:
             return None
-        return InventoryError(tuple(sorted(dict.fromkeys(self._all), key=lambda problem: problem.line)))
+        return InventoryError(tuple(sorted(dict.fromkeys(problems), key=lambda problem: problem.line)))

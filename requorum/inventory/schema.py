@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
-from typing import get_args
+from typing import TypeVar, get_args
 
 import yaml
 
 from requorum.inventory.address import address_fault, canonical_address, name_fault
-from requorum.inventory.login import Login, has_distinct_ports, read_login, read_path
+from requorum.inventory.hints import BACKUP_FIELDS, CLIENT_FIELDS, ETCD_FIELDS, HOST_FIELDS, TOP_FIELDS
+from requorum.inventory.host_list import (
+    HOSTS_FIX,
+    HostEntry,
+    expand_names,
+    read_hosts,
+    require_within_limit,
+    split_names,
+)
+from requorum.inventory.login import Login, has_distinct_ports, read_login
 from requorum.inventory.model import (
     Backup,
     CertificatePolicy,
@@ -25,11 +33,11 @@ from requorum.inventory.model import (
     Runtime,
     Ssh,
 )
+from requorum.inventory.paths import read_file_path
 from requorum.inventory.problem import Problems, quoted
 from requorum.inventory.steps import read_steps
 from requorum.inventory.value import Value
 
-_TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm", "steps")
 _RUNTIMES: tuple[Runtime, ...] = get_args(Runtime)
 _CERTIFICATE_POLICIES: tuple[CertificatePolicy, ...] = get_args(CertificatePolicy)
 _CLUSTER = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
@@ -39,8 +47,11 @@ _CONFIG_DIR = "/etc/etcd"
 """etcd's configuration and certificates. A backup must not be stored inside what it copies."""
 _SYSTEM_DIRS = ("/bin", "/boot", "/etc", "/lib", "/lib32", "/lib64", "/libx32", "/sbin", "/usr", "/var/lib/requorum")
 """Directories whose files other programs read or run (units, static pods), and Requorum's own state."""
+_MAX_LISTED = 7
 _MAX_NAME_BYTES, _MAX_PATH_BYTES = 255, 3072
 """Limits for one path component and for the directory, which leaves room within PATH_MAX for the backup's files."""
+
+_Keyword = TypeVar("_Keyword", bound=str)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +63,9 @@ class _Declared:
     lost: bool
     ssh: Ssh
     value: Value
-    certificates: CertificatePolicy = "keep"
+    certificates: CertificatePolicy
+    given: frozenset[str]
+    """The fields that are written at the host itself, without those merged from shared defaults."""
 
     @property
     def line(self) -> int:
@@ -67,7 +80,7 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     """Return the inventory that the document describes. Raises InventoryError with every problem found."""
     problems = Problems(path)
     top = Value(root, "", root.start_mark.line + 1, problems)
-    fields = top.fields(_TOP_FIELDS) or {}
+    fields = top.fields(TOP_FIELDS) or {}
     base_dir = path.absolute().parent
     login = read_login(fields.get("ssh"), base_dir)
     cluster = _cluster(_required(top, fields, "cluster", "name it: `cluster: prod`"))
@@ -88,7 +101,7 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
 
 def _required(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
     found = fields.get(name)
-    if found is None and isinstance(parent.node, yaml.MappingNode):
+    if found is None and (parent.is_mapping or parent.is_empty):
         field = f"{parent.field}.{name}" if parent.field else name
         parent.problems.add(parent.line, field, f"the field '{name}'", "no such field", fix)
     return found
@@ -100,6 +113,9 @@ def _boolean(fields: dict[str, Value], name: str, *, default: bool) -> bool:
 
 
 def _cluster(value: Value | None) -> str | None:
+    if value and (value.is_null or (value.is_scalar and not value.word)):
+        value.reject("the cluster's name", "name it: `cluster: prod`")
+        return None
     name = value.text("the cluster's name") if value else None
     if value and name is not None and not _CLUSTER.fullmatch(name):
         value.reject(
@@ -110,11 +126,14 @@ def _cluster(value: Value | None) -> str | None:
 
 
 def _etcd(value: Value | None, login: Login, base_dir: Path) -> Etcd | None:
-    fields = value.fields(("hosts", "runtime", "survivor", "accept_loss", "rejoin", "keep_tail")) if value else None
+    fields = _section(value, ETCD_FIELDS) if value else None
     if value is None or fields is None:
         return None
-    runtime = _runtime(fields.get("runtime"))
-    declared = _hosts(_required(value, fields, "hosts", _HOSTS_FIX), login, base_dir, is_etcd=True)
+    runtime = _keyword(fields, "runtime", _RUNTIMES, "write auto to detect how etcd runs")
+    listed = _required(value, fields, "hosts", HOSTS_FIX)
+    if listed is not None and listed.is_empty:
+        listed.reject("at least one host", HOSTS_FIX, "no host")
+    declared = _hosts(listed, HOST_FIELDS, login, base_dir)
     _check_distinct(declared)
     if declared and all(host.lost for host in declared):
         fix = "remove `lost: true` from a host that has data; if none has, restore the cluster from a backup"
@@ -130,181 +149,160 @@ def _etcd(value: Value | None, login: Login, base_dir: Path) -> Etcd | None:
     if accept_loss and survivor is None:
         fields["accept_loss"].reject(
             "`accept_loss: true` only together with a named survivor",
-            "remove it: with `survivor: auto` the member with the newest data is chosen",
+            "name the survivor, or remove this field: with `survivor: auto` the member with the newest data is chosen",
             "no named survivor",
         )
     hosts = tuple(EtcdHost(d.name, d.address, d.lost, d.ssh, d.value.line, d.certificates) for d in declared)
     return Etcd(runtime, hosts, survivor, rejoin, accept_loss, _boolean(fields, "keep_tail", default=True))
 
 
-_HOSTS_FIX = "write each host as `name: {address: …}` below `hosts:`, indented"
+def _section(value: Value, known: tuple[str, ...]) -> dict[str, Value] | None:
+    """Return the fields of `etcd:`, `masters:` or `nodes:`. A list in their place is the list of hosts."""
+    return {"hosts": value} if value.is_list else value.fields(known)
 
 
-def _hosts(value: Value | None, login: Login, base_dir: Path, *, is_etcd: bool) -> tuple[_Declared, ...]:
-    entries = value.entries("a mapping of host names", _HOSTS_FIX, bracketed=True) if value else None
-    if value is None or entries is None:
-        return ()
-    if not entries and not value.node.value:
-        value.reject("at least one host", _HOSTS_FIX, "no host")
-    return tuple(_host(name, host, login, base_dir, is_etcd) for name, host in entries.items())
+def _keyword(fields: dict[str, Value], name: str, known: tuple[_Keyword, ...], fix: str) -> _Keyword:
+    """Return a field that is one of `known`. The first is the default."""
+    return (fields[name].keyword(known, fix) if name in fields else None) or known[0]
 
 
-def _host(name: str, value: Value, login: Login, base_dir: Path, is_etcd: bool) -> _Declared:
-    if (fault := name_fault(name)) is not None:
-        value.reject(fault.expected, fault.fix, quoted(name))
-    known = ("address", "lost", "certificates", "ssh") if is_etcd else ("address", "ssh")
-    if isinstance(value.node, yaml.ScalarNode) and value.node.tag.endswith(":null"):
-        value.reject(f"a mapping with {', '.join(known)}", "write {} for a host without settings")
-        fields = None
-    else:
-        fields = value.fields(known)
-    fields = fields or {}
-    address = fields["address"].text("a host name or an IP address") if "address" in fields else None
-    if address is not None and (fault := address_fault(address)) is not None:
+def _hosts(value: Value | None, known: tuple[str, ...], login: Login, base_dir: Path) -> tuple[_Declared, ...]:
+    return tuple(_host(entry, login, base_dir) for entry in (read_hosts(value, known) if value else ()))
+
+
+def _host(entry: HostEntry, login: Login, base_dir: Path) -> _Declared:
+    name, fields, expected = entry.name, entry.fields, "a host name or an IP address"
+    address = fields["address"].text(expected) if "address" in fields else None
+    if address is not None and fields["address"].is_boolean:
+        fields["address"].reject(expected, "write the address, or leave the field out to use the host's name")
+    elif address is not None and (fault := address_fault(address)) is not None:
         fields["address"].reject(fault.expected, fault.fix)
     elif "address" not in fields and name_fault(name) is None and address_fault(name) is not None:
-        value.reject(
+        entry.value.reject(
             "the field 'address'", "add the address to connect to; this name is not a valid address", "no such field"
         )
     ssh = read_login(fields.get("ssh"), base_dir).with_defaults(login)
-    policy = _certificate_policy(fields.get("certificates"))
-    return _Declared(name, address or name, _boolean(fields, "lost", default=False), ssh, value, policy)
-
-
-def _certificate_policy(value: Value | None) -> CertificatePolicy:
-    expected = f"one of {', '.join(_CERTIFICATE_POLICIES)}"
-    given = value.text(expected) if value else None
-    if value is None or given is None:
-        return "keep"
-    for policy in _CERTIFICATE_POLICIES:
-        if policy == given:
-            return policy
-    value.reject(expected, "write make to replace unusable certificates, or leave the field out")
-    return "keep"
+    fix = "write make to replace unusable certificates, or leave the field out"
+    policy = _keyword(fields, "certificates", _CERTIFICATE_POLICIES, fix)
+    given = frozenset(key for key, value in fields.items() if not value.is_empty and not value.is_merged)
+    return _Declared(name, address or name, _boolean(fields, "lost", default=False), ssh, entry.value, policy, given)
 
 
 def _check_distinct(hosts: tuple[_Declared, ...], known: tuple[_Known, ...] = ()) -> None:
     """Reject duplicate names and addresses. One machine listed twice would be treated as two hosts."""
-    for number, host in enumerate(hosts):
-        for other in (*known, *hosts[:number]):
-            if host.name.lower() == other.name.lower():
-                found = f"{quoted(host.name)}, which is {quoted(other.name)} in line {other.line}: names are case-insensitive"
-                host.value.reject("a unique name for every host", "give it its own name, or remove it", found)
-                break
-            is_same = canonical_address(host.address) == canonical_address(other.address)
-            if is_same and not has_distinct_ports(host.ssh, other.ssh):
+    names: dict[str, _Known] = {}
+    addresses: dict[str, list[_Known]] = {}
+    for number, host in enumerate((*known, *hosts), start=1):
+        sharing = addresses.setdefault(canonical_address(host.address), [])
+        if number > len(known):
+            value = hosts[number - len(known) - 1].value
+            require_within_limit(value, number)
+            if other := names.get(host.name.lower()):
+                found = f"{quoted(host.name)} a second time; the first is in line {other.line}"
+                if host.name != other.name:
+                    found = f"{quoted(host.name)}, which is {quoted(other.name)} in line {other.line}: names are case-insensitive"
+                value.reject("a unique name for every host", "give it its own name, or remove it", found)
+            elif other := next((one for one in sharing if not has_distinct_ports(host.ssh, one.ssh)), None):
                 found = f"{quoted(host.address)}, also used by {quoted(other.name)} in line {other.line}"
-                host.value.reject(
-                    "a unique address for every host",
-                    "correct one of them, or remove the duplicate host",
-                    found,
-                )
-                break
-
-
-def _runtime(value: Value | None) -> Runtime:
-    expected = f"one of {', '.join(_RUNTIMES)}"
-    given = value.text(expected) if value else None
-    if value is None or given is None:
-        return "auto"
-    for runtime in _RUNTIMES:
-        if runtime == given:
-            return runtime
-    value.reject(expected, _suggest(given, _RUNTIMES, "write auto to detect how etcd runs"))
-    return "auto"
+                fix = "correct one of them, or remove the duplicate host"
+                value.reject("a unique address for every host", fix, found)
+        names.setdefault(host.name.lower(), host)
+        sharing.append(host)
 
 
 def _survivor(value: Value | None, hosts: tuple[_Declared, ...]) -> str | None:
-    name = value.text("auto or a host of this inventory") if value else None
-    if value is None or name is None or name == "auto":
+    expected = "auto or a host of this inventory"
+    name = value.text(expected) if value else None
+    if value is None or name is None:
         return None
-    host = _find_host(value, name, hosts, "auto or a host of this inventory")
+    if name == "auto" or (value.word == "auto" and all(host.name != name for host in hosts)):
+        return None
+    host = _find_host(value, name, hosts, expected)
     if host is not None and host.lost:
         value.reject(
             "a survivor that is not lost",
             f"choose another host or auto, or remove `lost: true` in line {host.value.line}",
             f"{quoted(name)}, declared lost",
         )
-    return name
+    return host.name if host else name
 
 
 def _rejoin(value: Value | None, hosts: tuple[_Declared, ...]) -> tuple[str, ...] | None:
-    items = value.items("a list of host names", "write `[name, name]`, or [] for none") if value else None
-    if items is None:
+    if value is None:
         return None
-    names: list[str] = []
-    for item in items:
-        name = item.text("a host of this inventory")
-        if name is None:
-            continue
-        if name in names:
-            item.reject("each host once", "remove one of them", f"{quoted(name)} a second time")
-        else:
-            _find_host(item, name, hosts, "a host of this inventory")
-            names.append(name)
+    is_host = any(host.name.lower() == value.word for host in hosts)
+    if value.is_null or (not is_host and (value.is_boolean or value.word in ("all", "none", "auto"))):
+        value.reject("a list of host names", "write [] to add no host, or leave the field out to add all")
+        return None
+    expected, names = "a host of this inventory", list[str]()
+    patterns = [(item, written) for item in value.items() for written in split_names(item, expected)]
+    for item, written in patterns:
+        for name in expand_names(item, written):
+            host = _find_host(item, name, hosts, expected)
+            if host is None:
+                break
+            if host.name in names:
+                item.reject("each host once", "remove one of them", f"{quoted(name)} a second time")
+                return tuple(names)
+            names.append(host.name)
     return tuple(names)
 
 
 def _find_host(value: Value, name: str, hosts: tuple[_Declared, ...], expected: str) -> _Declared | None:
-    for host in hosts:
-        if host.name == name:
-            return host
-    names = tuple(host.name for host in hosts)
-    value.reject(
-        expected,
-        _suggest(name, names, "write a name exactly as in etcd.hosts"),
-        f"{quoted(name)}, which is not in etcd.hosts",
-    )
+    """Return the host of this name. A similar name is never suggested, because etcd-1 is no misspelling of etcd-7."""
+    if found := next((host for host in hosts if host.name.lower() == name.lower()), None):
+        return found
+    if not hosts:
+        return None  # already reported
+    label = name.lower().partition(".")[0]
+    same = [host.name for host in hosts if host.address.lower() == name.lower()] or [
+        host.name for host in hosts if host.name.lower().partition(".")[0] == label and not label.isdigit()
+    ]
+    listed = ", ".join(quoted(host.name) for host in hosts[:_MAX_LISTED]) + ", …" * (len(hosts) > _MAX_LISTED)
+    fix = f"did you mean {quoted(same[0])}?" if len(same) == 1 else f"write a name from etcd.hosts: {listed}"
+    value.reject(expected, fix, f"{quoted(name)}, which is not in etcd.hosts")
     return None
 
 
-def _suggest(name: str, known: tuple[str, ...], otherwise: str) -> str:
-    near = difflib.get_close_matches(name, known, n=1)
-    return f"did you mean {quoted(near[0])}?" if near else otherwise
+def _client_hosts(value: Value | None, login: Login, base_dir: Path) -> tuple[_Declared, ...]:
+    """Return the hosts of `masters:` or `nodes:`. An empty section has none."""
+    fields = _section(value, ("hosts",)) if value else None
+    return _hosts((fields or {}).get("hosts"), CLIENT_FIELDS, login, base_dir)
 
 
 def _masters(value: Value | None, etcd: Etcd | None, login: Login, base_dir: Path) -> Masters | None:
     """Read `masters:`. A master that is also an etcd host takes its address and SSH settings from `etcd.hosts`."""
-    fields = value.fields(("hosts",)) if value else None
-    if value is None or fields is None:
+    declared = _client_hosts(value, login, base_dir)
+    if etcd is None or not declared:
         return None
-    declared = _hosts(_required(value, fields, "hosts", _HOSTS_FIX), login, base_dir, is_etcd=False)
-    if etcd is None:
-        return None
-    members = {host.name: host for host in etcd.hosts}
-    _check_distinct(tuple(host for host in declared if host.name not in members), etcd.hosts)
-    found = []
+    members = {host.name.lower(): host for host in etcd.hosts}
+    _check_distinct(tuple(host for host in declared if host.name.lower() not in members), etcd.hosts)
+    found: dict[str, MasterHost] = {}
     for host in declared:
-        member = members.get(host.name)
+        member = members.get(host.name.lower())
         if member is None:
-            found.append(MasterHost(host.name, host.address, host.ssh, host.line))
+            found[host.name] = MasterHost(host.name, host.address, host.ssh, host.line)
             continue
-        given = _given_fields(host)
-        if "address" in given and canonical_address(host.address) != canonical_address(member.address):
+        if member.name in found:
+            twice = f"{quoted(host.name)} a second time; the first is in line {found[member.name].line}"
+            host.value.reject("each master once", "keep one of them", twice)
+        if "address" in host.given and canonical_address(host.address) != canonical_address(member.address):
             fix = "correct one of them, or write {} to use the address in etcd.hosts"
             host.value.reject(f"{quoted(member.address)}, as in line {member.line}", fix, quoted(host.address))
-        if "ssh" in given:
+        if "ssh" in host.given and host.ssh != member.ssh:
             fix = f"move the SSH settings to line {member.line}, and write {{}} here"
-            host.value.reject("no field 'ssh' for a host that is in etcd.hosts", fix, "separate SSH settings")
-        found.append(MasterHost(host.name, member.address, member.ssh, host.line))
-    return Masters(tuple(found))
-
-
-def _given_fields(host: _Declared) -> set[str]:
-    """Return the names of the fields that the file sets for a host."""
-    node = host.value.node
-    keys = [key for key, _ in node.value] if isinstance(node, yaml.MappingNode) else []
-    return {key.value for key in keys if isinstance(key, yaml.ScalarNode)}
+            host.value.reject("the SSH settings that this host has in etcd.hosts", fix, "separate SSH settings")
+        found[member.name] = MasterHost(member.name, member.address, member.ssh, host.line)
+    return Masters(tuple(found.values()))
 
 
 def _nodes(
     value: Value | None, etcd: Etcd | None, masters: Masters | None, login: Login, base_dir: Path
 ) -> Nodes | None:
     """Read `nodes:`, the hosts that run neither etcd nor a master and are inspected only for Flannel."""
-    fields = value.fields(("hosts",)) if value else None
-    if value is None or fields is None:
+    declared = _client_hosts(value, login, base_dir)
+    if not declared:
         return None
-    declared = _hosts(_required(value, fields, "hosts", _HOSTS_FIX), login, base_dir, is_etcd=False)
     members = {host.name: host for host in (etcd.hosts if etcd else ())}
     known: dict[str, EtcdHost | MasterHost] = {h.name: h for h in (masters.hosts if masters else ())} | members
     for host in declared:
@@ -324,11 +322,11 @@ def _ansible(value: Value | None, base_dir: Path) -> Path | None:
         "write the path of the file with the group [etcd]; if it is on another machine, run Requorum there or copy it here; "
         "or remove this field and edit that group manually afterwards"
     )
-    return read_path(value, base_dir, "an Ansible inventory file", fix)
+    return read_file_path(value, base_dir, "an Ansible inventory file", fix)
 
 
 def _backup(value: Value | None) -> Backup:
-    fields = value.fields(("directory", "fetch")) if value else None
+    fields = value.fields(BACKUP_FIELDS) if value else None
     if fields is None:
         return Backup()
     fetch = _boolean(fields, "fetch", default=Backup().fetch)
@@ -338,7 +336,8 @@ def _backup(value: Value | None) -> Backup:
         return Backup(fetch=fetch)
     directory = PurePosixPath("/" + text.lstrip("/")) if text.startswith("/") else PurePosixPath(text)
     if not directory.is_absolute() or ".." in directory.parts or len(directory.parts) < 2:
-        fields["directory"].reject(expected + ", without '..', below /", "write a path such as /backup")
+        fix = "write a path such as /backup" + "; `~` and variables are not expanded on the hosts" * (text[0] in "~$")
+        fields["directory"].reject(expected + ", without '..', below /", fix)
     elif any(map(directory.is_relative_to, _VOLATILE_DIRS)):
         fields["directory"].reject(
             "a directory on persistent storage", "choose a directory that a reboot does not empty"

@@ -1,22 +1,31 @@
 """Typed readers for one value of an inventory.
 
+A scalar is read as it is written, whatever type YAML would give it: `1.10` is not 1.1, and `"22"` is a port.
 A reader that finds an invalid value records the problem and returns None.
 """
 
 from __future__ import annotations
 
-import difflib
 import re
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TypeVar
 
 import yaml
 
-from requorum.inventory.problem import Problems, invisible_advice, printable, quoted
+from requorum.inventory import hints
+from requorum.inventory.problem import InventoryError, InventoryProblem, Problems, invisible_advice, printable, quoted
 
 _YAML = "tag:yaml.org,2002:"
-_BOOLEANS = {"yes": True, "true": True, "on": True, "no": False, "false": False, "off": False}
+_BOOLEANS = dict.fromkeys(("true", "yes", "on", "y", "1"), True) | dict.fromkeys(
+    ("false", "no", "off", "n", "0"), False
+)
 _KINDS = {"int": "the number", "float": "the number", "bool": "the boolean", "timestamp": "the date"}
-_MERGE_DEPTH = 8
+_SCALAR_TAGS = frozenset(_YAML + kind for kind in (*_KINDS, "str"))
+_USUAL_TAGS = _SCALAR_TAGS | {_YAML + kind for kind in ("null", "map", "seq", "merge", "value")}
+_BLANKS = " \t\r\n"
+
+_Keyword = TypeVar("_Keyword", bound=str)
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,80 +36,141 @@ class Value:
     field: str
     line: int
     problems: Problems
+    is_merged: bool = False
+    """The field comes from a merge key (`<<`)."""
+
+    @property
+    def is_null(self) -> bool:
+        """Whether the field has no value."""
+        return self.node.tag == _YAML + "null"
+
+    @property
+    def is_scalar(self) -> bool:
+        """Whether the value is a text, a number, a boolean or a date."""
+        return _is_scalar(self.node)
+
+    @property
+    def is_boolean(self) -> bool:
+        """Whether the value is a word such as `true` or `no`, without quotes."""
+        return self.node.tag == _YAML + "bool"
+
+    @property
+    def is_list(self) -> bool:
+        """Whether the value is a list."""
+        return _is_list(self.node)
+
+    @property
+    def is_mapping(self) -> bool:
+        """Whether the value is a mapping."""
+        return _is_mapping(self.node)
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the value is nothing, `{}` or `[]`."""
+        return self.is_null or self.node.value == []
+
+    @property
+    def word(self) -> str:
+        """A scalar in lower case, without surrounding space. Empty for any other value."""
+        return str(self.node.value).strip(_BLANKS).lower() if self.is_scalar else ""
 
     def reject(self, expected: str, fix: str, found: str = "") -> None:
         """Record a problem with this value. `found` defaults to a description of the value."""
-        self._add_problem(self.line, expected, found or _describe(self.node), fix)
+        if self.is_scalar and hints.has_password(self.node.value):
+            self.problems.add_password(self.line, self.field)
+        else:
+            self._add_problem(self.line, expected, found or _describe(self.node), fix)
+
+    def reject_key(self, name: str, expected: str, fix: str, found: str) -> None:
+        """Record a problem with the name of this field."""
+        if hints.is_password(name):
+            self.problems.add_password(self.line, self.field)
+        else:
+            self._add_problem(self.line, expected, found, invisible_advice(name) or fix)
+
+    def fatal(self, expected: str, fix: str, found: str) -> InventoryError:
+        """Return the error for a problem after which the file is not read any further."""
+        return InventoryError((InventoryProblem(self.problems.path, self.line, self.field, expected, found, fix),))
 
     def text(self, expected: str = "text") -> str | None:
-        """Return the value as text that is not empty and has no control characters or surrounding space."""
-        if not _is_scalar(self.node, "str"):
-            self._reject_type(
-                expected, f'put it in quotes: "{printable(str(self.node.value))}"' if self._is_quotable() else ""
-            )
+        """Return the value as text that is not empty and has no control characters, without surrounding space."""
+        if not self.is_scalar:
+            self._reject_type(expected, "write a single value, without dashes, brackets or braces")
             return None
-        text = str(self.node.value)
-        if not text.strip():
-            self.reject(expected, "write a value, or leave the field out", "empty text")
-            return None
-        if fix := invisible_advice(text):
+        text = str(self.node.value).strip(_BLANKS)
+        if not text:
+            self.reject(expected, "write a value, or leave it out", "empty text")
+        elif fix := invisible_advice(text):
             self.reject(f"{expected} without invisible characters", fix)
-            return None
-        if text != text.strip() or not text.isprintable():
-            self.reject(f"{expected}, on one line, without space around it", "remove line breaks and stray spaces")
-            return None
-        return text
-
-    def boolean(self) -> bool | None:
-        """Return the value as a boolean."""
-        if _is_scalar(self.node, "bool") and str(self.node.value).lower() in _BOOLEANS:
-            return _BOOLEANS[str(self.node.value).lower()]
-        is_quoted = _is_scalar(self.node, "str") and str(self.node.value).lower() in _BOOLEANS
-        self._reject_type("true or false", "remove the quotes" if is_quoted else "write true or false")
+        elif not text.isprintable():
+            self.reject(f"{expected}, on one line", "remove the line breaks and tabs")
+        elif text[0] in "\u201c\u201d\u201e\u2018\u2019":
+            self.reject(expected, "remove the typographic quotes")
+        else:
+            return text
         return None
+
+    def boolean(self, fix: str = "write true or false", found: str = "") -> bool | None:
+        """Return the value as a boolean."""
+        if self.word not in _BOOLEANS:
+            self._reject_type("true or false", fix, found)
+        return _BOOLEANS.get(self.word)
 
     def port(self) -> int | None:
         """Return the value as a TCP port. Only decimal is accepted, because YAML reads 022 as 18 and 1:20 as 80."""
-        written = str(self.node.value)
-        if _is_scalar(self.node, "int") and re.fullmatch(r"[1-9][0-9]{0,4}", written) and int(written) < 65536:
-            return int(written)
-        is_quoted = _is_scalar(self.node, "str") and re.fullmatch(r"[0-9]+", written)
-        fix = "remove the quotes" if is_quoted else "write a decimal number, such as 22"
-        self._reject_type("a port from 1 to 65535", fix)
+        if re.fullmatch(r"[1-9][0-9]{0,4}", self.word) and int(self.word) < 65536:
+            return int(self.word)
+        self._reject_type("a port from 1 to 65535", "write a decimal number in that range without leading zeros")
         return None
 
-    def items(self, expected: str, fix: str) -> tuple[Value, ...] | None:
-        """Return the items of a list, each with its own line."""
-        if not isinstance(self.node, yaml.SequenceNode) or self.node.tag != _YAML + "seq":
-            self._reject_type(expected, fix)
+    def keyword(self, known: Sequence[_Keyword], fix: str) -> _Keyword | None:
+        """Return the one of `known` that the value spells, in any letter case."""
+        expected = f"one of {', '.join(known)}"
+        text = self.text(expected)
+        if text is None:
             return None
+        found = next((one for one in known if hints.fold(one) == hints.fold(text)), None)
+        if found is None:
+            meant = hints.likely_meant(text, known)
+            self.reject(expected, f"did you mean '{meant}'?" if meant else fix)
+        return found
+
+    def items(self) -> tuple[Value, ...]:
+        """Return the items of a list, each with its own line. Any other value is a list of one."""
+        if not self.is_list:
+            return () if self.is_null else (self,)
         return tuple(Value(node, self.field, node.start_mark.line + 1, self.problems) for node in self.node.value)
 
-    def fields(self, known: tuple[str, ...]) -> dict[str, Value] | None:
-        """Return the value as a mapping, rejecting any key that is not in `known`."""
-        found = self.entries(f"a mapping with {', '.join(known)}", f"write `{known[0]}: …` below it, indented")
-        if found is None:
+    def fields(self, known: tuple[str, ...], aliases: Mapping[str, str] | None = None) -> dict[str, Value] | None:
+        """Return the value as a mapping with the keys in `known`, in any letter case or by one of their `aliases`.
+
+        A section without content has no fields. Keys that begin with `x-` are ignored, and all others are rejected.
+        """
+        if self.is_empty:
+            return {}
+        if not self.is_mapping:
+            fix = hints.missing_space(self.word) or f"write `{known[0]}: …`" + " below it, indented" * bool(self.field)
+            self._reject_type(f"a mapping with {', '.join(known)}", fix)
             return None
+        spellings = {
+            hints.fold(name): field for name, field in (*zip(known, known, strict=True), *(aliases or {}).items())
+        }
+        found = self._pairs(self.node, False, spellings, {})
         for name, value in found.items():
-            if name not in known:
-                near = difflib.get_close_matches(name.lower(), known, n=1, cutoff=0.5)
-                hint = f"did you mean '{near[0]}'?" if near else "remove it"
-                fix = invisible_advice(name) or hint
-                value.reject(f"one of {', '.join(known)}", fix, f"the unknown field {quoted(name)}")
+            if name not in known and not name.lower().startswith("x-"):
+                fix = hints.field_advice(name, known) or "correct its name, or remove it"
+                value.reject_key(name, f"one of {', '.join(known)}", fix, f"the unknown field {quoted(name)}")
         return {name: value for name, value in found.items() if name in known}
 
-    def entries(self, expected: str, fix: str, *, bracketed: bool = False) -> dict[str, Value] | None:
-        """Return the value as a mapping with text keys in file order, with merge keys (`<<`) resolved.
+    def entries(self, *, bracketed: bool = False) -> dict[str, Value]:
+        """Return the entries of a mapping in file order, with merge keys (`<<`) resolved.
 
         Set `bracketed` if the keys are host names, so that problems cite `hosts[name]` instead of `hosts.name`.
         """
-        if not _is_mapping(self.node):
-            self._reject_type(expected, fix)
-            return None
-        return self._pairs(self.node, bracketed, {}, ())
+        return self._pairs(self.node, bracketed, {}, {})
 
     def _pairs(
-        self, node: yaml.Node, bracketed: bool, cache: dict[int, dict[str, Value]], ancestors: tuple[int, ...]
+        self, node: yaml.Node, bracketed: bool, spellings: Mapping[str, str], cache: dict[int, dict[str, Value]]
     ) -> dict[str, Value]:
         if id(node) in cache:
             return cache[id(node)]
@@ -108,45 +178,32 @@ class Value:
         merged: dict[str, Value] = {}
         lines: dict[str, int] = {}
         for key, child in node.value:
-            line, name, is_merge = key.start_mark.line + 1, str(key.value), key.tag == _YAML + "merge"
-            if not is_merge and not _is_scalar(key, "str"):
-                fix = f'put it in quotes: "{printable(name)}":' if _is_plain(key) else "write a plain name"
-                self._add_problem(line, "a name (text) before the colon", _describe(key), fix)
-            elif name in lines:
+            line, is_merge = key.start_mark.line + 1, key.tag == _YAML + "merge"
+            if not isinstance(key, yaml.ScalarNode) or not (is_merge or _is_scalar(key)):
+                self._add_problem(line, "a name (text) before the colon", _describe(key), "write a plain name")
+                continue
+            written = key.value.strip(_BLANKS)
+            name = spellings.get(hints.fold(written), written) if spellings else written
+            field = self._child_field(written, bracketed)
+            if name in lines:
                 found = f"{quoted(name)} a second time; the first is in line {lines[name]}"
-                self.problems.add(
-                    line, self._child_field(name, bracketed), "each name once in a mapping", found, "keep one of them"
-                )
+                self.problems.add(line, field, "each name once in a mapping", found, "keep one of them")
             elif is_merge:
-                merged = self._merge(child, line, bracketed, cache, (*ancestors, id(node)))
+                for source in child.value if _is_list(child) else [child]:
+                    if _is_mapping(source):
+                        # The first of several merged mappings wins (https://yaml.org/type/merge.html).
+                        merged = {**self._pairs(source, bracketed, spellings, cache), **merged}
+                    else:
+                        expected = "a mapping to merge (`<<: *name`)"
+                        self._add_problem(line, expected, _describe(source), "refer to a mapping")
             else:
-                own[name] = Value(child, self._child_field(name, bracketed), line, self.problems)
+                own[name] = Value(child, field, line, self.problems)
             lines.setdefault(name, line)
-        cache[id(node)] = {**own, **{name: value for name, value in merged.items() if name not in own}}
+        cache[id(node)] = {
+            **own,
+            **{name: replace(one, is_merged=True) for name, one in merged.items() if name not in own},
+        }
         return cache[id(node)]
-
-    def _merge(
-        self,
-        node: yaml.Node,
-        line: int,
-        bracketed: bool,
-        cache: dict[int, dict[str, Value]],
-        ancestors: tuple[int, ...],
-    ) -> dict[str, Value]:
-        listed = isinstance(node, yaml.SequenceNode) and node.tag == _YAML + "seq"
-        sources: list[yaml.Node] = node.value if listed else [node]
-        pairs: dict[str, Value] = {}
-        for source in sources:
-            if not _is_mapping(source):
-                self._add_problem(line, "a mapping to merge (`<<: *name`)", _describe(source), "refer to a mapping")
-            elif id(source) in ancestors or len(ancestors) > _MERGE_DEPTH:
-                found = "a mapping that merges itself, or too many levels"
-                self._add_problem(line, "a merge of limited depth", found, "write the fields out")
-                return pairs
-            else:
-                # The first of several merged mappings wins (https://yaml.org/type/merge.html).
-                pairs = {**self._pairs(source, bracketed, cache, ancestors), **pairs}
-        return pairs
 
     def _add_problem(self, line: int, expected: str, found: str, fix: str) -> None:
         self.problems.add(line, self.field or "inventory", expected, found, fix)
@@ -156,43 +213,35 @@ class Value:
             return f"{self.field}[{name}]"
         return f"{self.field}.{name}" if self.field else name
 
-    def _is_quotable(self) -> bool:
-        return _is_plain(self.node) and bool(self.node.value)
-
-    def _reject_type(self, expected: str, fix: str) -> None:
-        if _is_scalar(self.node, "null"):
-            self.reject(expected, "write a value, or leave the field out")
-        elif _has_custom_tag(self.node):
+    def _reject_type(self, expected: str, fix: str, found: str = "") -> None:
+        if self.is_null:
+            self.reject(expected, "write a value, or leave it out")
+        elif self.node.tag not in _USUAL_TAGS:
             self.reject(expected, "remove the tag; an inventory may contain only plain YAML")
         else:
-            self.reject(expected, fix or "write it as text")
+            self.reject(expected, fix, found)
 
 
-def _is_scalar(node: yaml.Node, kind: str) -> bool:
-    return isinstance(node, yaml.ScalarNode) and node.tag == _YAML + kind
+def _is_scalar(node: yaml.Node) -> bool:
+    return isinstance(node, yaml.ScalarNode) and node.tag in _SCALAR_TAGS
+
+
+def _is_list(node: yaml.Node) -> bool:
+    return isinstance(node, yaml.SequenceNode) and node.tag == _YAML + "seq"
 
 
 def _is_mapping(node: yaml.Node) -> bool:
     return isinstance(node, yaml.MappingNode) and node.tag == _YAML + "map"
 
 
-def _is_plain(node: yaml.Node) -> bool:
-    return isinstance(node, yaml.ScalarNode) and any(node.tag == _YAML + kind for kind in _KINDS)
-
-
-def _has_custom_tag(node: yaml.Node) -> bool:
-    usual = {*_KINDS, "str", "null", "map", "seq", "merge", "value"}
-    return node.tag not in {_YAML + kind for kind in usual}
-
-
 def _describe(node: yaml.Node) -> str:
-    if _has_custom_tag(node):
+    if node.tag not in _USUAL_TAGS:
         return f"the tag {quoted(node.tag.replace(_YAML, '!!'))}"
     if isinstance(node, yaml.MappingNode):
         return "a mapping"
     if isinstance(node, yaml.SequenceNode):
         return "a list" if node.value else "an empty list"
-    if _is_scalar(node, "null"):
+    if node.tag == _YAML + "null":
         return "nothing (null)"
     kind = _KINDS.get(node.tag.replace(_YAML, ""))
     return f"{kind} {printable(str(node.value))[:80]}" if kind else quoted(str(node.value))

@@ -74,17 +74,16 @@ def load_error(path: Path) -> InventoryError:
 @pytest.mark.parametrize(
     ("data", "line", "found", "fix"),
     [
-        (b"", 1, "an empty file", "inventories/external.yaml"),
-        (b" \n\n", 1, "an empty file", "inventories/external.yaml"),
+        (b"", 1, "an empty file", "requorum init"),
+        (b" \n\n", 1, "an empty file", "requorum init"),
         (b"cluster: a\n\x7fELF\0\0", 2, "binary data", "right file"),
-        ("cluster: prod\n".encode("utf-16"), 1, "UTF-16", "save the file as UTF-8"),
         ("cluster: x\nuser: größe\n".encode("latin-1"), 2, "the byte 0xf6", "save the file as UTF-8"),
-        (b"cluster: a\xed\xa0\x80\n", 1, "a lone surrogate", "remove it"),
-        (b"cluster: a\n# \x1b[31m\n", 2, "a control character", "cat -A"),
-        (b"[" * 5000, 1, "hundreds of levels", "external.yaml"),
+        (b"cluster: a\xed\xa0\x80\n", 1, "the byte 0xed", "save the file as UTF-8"),
+        (b"cluster: a\nuser: \x1b[31m\n", 2, "a control character", "cat -A"),
+        (b"[" * 5000, 1, "the limit of 100 levels", "write the fields out"),
         (b"# " + b"x" * (1 << 18), 1, "262146 bytes", "right file"),
     ],
-    ids=["empty", "blank", "binary", "utf-16", "latin-1", "surrogate", "control", "deep", "large"],
+    ids=["empty", "blank", "binary", "latin-1", "surrogate", "control", "deep", "large"],
 )
 def test_a_file_that_is_not_yaml_is_rejected(tmp_path: Path, data: bytes, line: int, found: str, fix: str) -> None:
     path = tmp_path / "prod.yaml"
@@ -101,7 +100,7 @@ def test_a_missing_file_suggests_a_similar_name(tmp_path: Path) -> None:
         f"{tmp_path}/prod.yml:1: inventory: expected a file, found no such file; "
         f"fix: did you mean {tmp_path}/prod.yaml?"
     )
-    assert "external.yaml" in str(load_error(tmp_path / "zzz"))
+    assert "requorum init" in str(load_error(tmp_path / "prod2.yaml"))  # may be another cluster
     assert "cannot be read either" in str(load_error(tmp_path / "no-folder/prod.yaml"))
 
 
@@ -145,7 +144,7 @@ PUBLIC = KEY.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
 @pytest.mark.parametrize(
     ("data", "found", "fix"),
     [
-        (PUBLIC + b" ops\n", "a public key", "without .pub"),
+        (PUBLIC + b" ops\n", "a public key", "use the private key"),
         (b"", "which is empty", "a key that the hosts accept"),
         (b" \n", "which is empty", "a key that the hosts accept"),
         (b"garbage\n", "no private key", "a key that the hosts accept"),
@@ -226,7 +225,8 @@ def test_deeply_nested_merges_are_rejected_quickly(tmp_path: Path) -> None:
     levels = ["    h0: &h0 {lost: no, address: a0}"]
     levels += [f"    h{n}: &h{n} {{<<: [{', '.join([f'*h{n - 1}'] * 200)}], address: a{n}}}" for n in range(1, 50)]
     path.write_text("cluster: a\netcd:\n  hosts:\n" + "\n".join(levels) + "\n")
-    assert {problem.expected for problem in load_error(path).problems} == {"a merge of limited depth"}
+    (problem,) = load_error(path).problems
+    assert "the limit of 50,000 values" in problem.found
 
 
 @pytest.mark.parametrize("seed", range(40))

@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts[b.example.com].address | empty text | leave the field out
+# expect: 6 | etcd.hosts[b.example.com].address | empty text | leave it out
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts[b.example.com].address | the number 192.0 | "192.0"
+# expect: 6 | etcd.hosts[b.example.com].address | the number 192.0 | four numbers
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 1 | inventory | an Ansible inventory | copy inventories/static-pod.yaml
+# expect: 1 | inventory | an Ansible inventory | requorum init --from-ansible
 
 [OSEv3:children]
 masters

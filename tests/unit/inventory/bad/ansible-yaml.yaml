@@ -1,4 +1,4 @@
-# expect: 1 | inventory | an Ansible inventory | ansible_inventory
+# expect: 1 | inventory | an Ansible inventory | requorum init --from-ansible
 all:
   children:
     etcd:

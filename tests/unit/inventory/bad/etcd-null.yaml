@@ -1,3 +1,3 @@
-# expect: 3 | etcd | nothing (null) | write a value
+# expect: 3 | etcd.hosts | no such field | name: {address
 cluster: prod
 etcd:

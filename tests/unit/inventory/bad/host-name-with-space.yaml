@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts[b example] | 'b example' | letters, digits
+# expect: 6 | etcd.hosts[b example] | 'b example' | without spaces
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 4 | etcd.hosts | nothing (null) | write a value
+# expect: 4 | etcd.hosts | no host | name: {address
 cluster: prod
 etcd:
   hosts:

@@ -3,11 +3,11 @@
 # expect: 8 | ssh.port | 99999 | decimal
 # expect: 11 | etcd.hosts[a.example.com].lost | 'maybe' | true
 # expect: 12 | etcd.survivor | 'z' | etcd.hosts
-# expect: 13 | confirm | the number 1 | true
+# expect: 13 | confirm | the number 2 | true
 clustr: prod
 ssh: {port: 99999}
 etcd:
   hosts:
     a.example.com: {lost: maybe}
   survivor: z
-confirm: 1
+confirm: 2

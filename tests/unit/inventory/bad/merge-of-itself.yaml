@@ -1,4 +1,4 @@
-# expect: 6 | etcd.hosts[b.example.com] | merges itself | write the fields out
+# expect: 6 | inventory | inside its own anchor | write the fields out
 cluster: prod
 etcd:
   hosts:

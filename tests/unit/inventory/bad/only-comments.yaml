@@ -1,2 +1,2 @@
-# expect: 1 | inventory | no content | external.yaml
+# expect: 1 | inventory | no content | requorum init
 # nothing here

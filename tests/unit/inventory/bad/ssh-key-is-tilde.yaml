@@ -1,4 +1,4 @@
-# expect: 2 | ssh.identity_file | nothing (null) | leave the field out
+# expect: 2 | ssh.identity_file | nothing (null) | leave it out
 ssh: {identity_file: ~}
 cluster: prod
 etcd:

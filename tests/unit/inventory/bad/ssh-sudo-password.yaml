@@ -1,4 +1,4 @@
-# expect: 2 | ssh.sudo | 'ask' | true or false
+# expect: 2 | ssh.sudo | another value | --ask-become-pass
 ssh: {sudo: ask}
 cluster: prod
 etcd:

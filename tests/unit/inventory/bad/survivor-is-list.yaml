@@ -1,4 +1,4 @@
-# expect: 8 | etcd.survivor | a list | text
+# expect: 8 | etcd.survivor | a list | a single value
 cluster: prod
 etcd:
   hosts:

@@ -1,4 +1,4 @@
-# expect: 8 | etcd.survivor | 'd.example.com', which is not | did you mean
+# expect: 8 | etcd.survivor | 'd.example.com', which is not | etcd.hosts: 'a.example.com', 'b.example.com'
 cluster: prod
 etcd:
   hosts:

@@ -1,6 +1,6 @@
-# expect: 3 | ssh.identityfile | 'identityfile' | 'identity_file'
-# expect: 3 | ssh.Port | 'Port' | 'port'
-ssh: {identityfile: x, Port: 22}
+# expect: 3 | ssh.identiy_file | 'identiy_file' | 'identity_file'
+# expect: 3 | ssh.Prot | 'Prot' | 'port'
+ssh: {identiy_file: x, Prot: 22}
 cluster: prod
 etcd:
   hosts:

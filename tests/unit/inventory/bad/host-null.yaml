@@ -1,6 +1,0 @@
-# expect: 6 | etcd.hosts[b.example.com] | nothing (null) | {}
-cluster: prod
-etcd:
-  hosts:
-    a.example.com: {address: 192.0.2.1}
-    b.example.com:

@@ -1,4 +1,0 @@
-# expect: 2 | inventory | a tab | spaces
-cluster:	prod
-etcd:
-	 hosts: {}
