@@ -23,6 +23,7 @@ MAX_ENTRIES = 100_000
 """The limit on groups and hosts, each counted as often as it is listed. Ranges and aliases multiply them."""
 
 _SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")
+_YAML_KEY = re.compile(r"^[\w-]+:(\s|$)", re.MULTILINE)
 _PORT = re.compile(r"(?:\[.+\]|(?:[^:\[\]]|\[[^\]]*\])*):([0-9]{1,9})")
 
 
@@ -90,7 +91,8 @@ def read_source(path: Path) -> Source:
         try:
             data = parse_yaml(path, text)
         except InitError:
-            if path.suffix and not any(_SECTION.fullmatch(line) for line in text.splitlines()):
+            is_ini = any(_SECTION.fullmatch(line.strip()) for line in text.splitlines())
+            if not is_ini and (path.suffix or _YAML_KEY.search(text)):
                 raise
     if not isinstance(data, dict):
         return _from_ini(path, text)

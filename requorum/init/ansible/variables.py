@@ -1,7 +1,8 @@
 """Resolve a host's variables with Ansible's precedence.
 
 From lowest to highest: group variables in the file, group_vars/, host variables in the file, host_vars/. Among groups,
-`all` is lowest, a child overrides its parents, and `ansible_group_priority` and then the name decide a tie.
+`all` is lowest, a child overrides its parents, and `ansible_group_priority` and then the name decide a tie. The two
+directories are read next to the file, and then in the working directory, which stands for the playbook's.
 """
 
 from __future__ import annotations
@@ -42,8 +43,8 @@ class Resolver:
         direct = {name for name, group in source.groups.items() if host in group.hosts} - {"all", "ungrouped"}
         groups = sorted(set[str]().union(*(self._ancestry[name] for name in direct or ["ungrouped"])), key=self._rank)
         layers = [source.groups[name].variables for name in groups]
-        layers += [layer for name in groups for layer in self._from_files("group_vars", name)]
-        layers += [source.hosts[host], *self._from_files("host_vars", host)]
+        layers += [*self._from_files("group_vars", groups[:1]), *self._from_files("group_vars", groups[1:])]
+        layers += [source.hosts[host], *self._from_files("host_vars", [host])]
         return {name: value for layer in layers for name, value in layer.items()}
 
     def _rank(self, group: str) -> tuple[int, int, str]:
@@ -53,8 +54,9 @@ class Resolver:
             priority = 1
         return self._depth[group], priority, group
 
-    def _from_files(self, directory: str, name: str) -> list[Variables]:
-        paths = variable_files(self._source.path.parent / directory, name)
+    def _from_files(self, directory: str, names: list[str]) -> list[Variables]:
+        bases = dict.fromkeys((self._source.path.parent, Path()))
+        paths = [path for base in bases for name in names for path in variable_files(base / directory, name)]
         for path in (one for one in paths if one not in self._files):
             self._files[path] = {}
             try:

@@ -1,0 +1,137 @@
+"""`--from-host`: its argument, and the inventory for given facts. No host is contacted."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.diagnosis.lineage import host_of
+from requorum.facts.api import Member
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import line_of
+from requorum.init.draft import Draft, DraftHost
+from requorum.init.errors import InitError, MemberListError
+from requorum.init.from_host import draft_from_members, with_masters
+from requorum.init.members import find_members
+from requorum.init.probe import Probe
+from requorum.init.render import render
+from requorum.init.target import Target, parse_target
+from requorum.inventory import Inventory, Ssh, load
+from requorum.remote import UnreachableError
+from tests.unit import builders as b
+
+PEERS = ["10.0.0.10", "10.0.0.11", "10.0.0.12"]
+
+
+@pytest.mark.parametrize(
+    ("text", "target"),
+    [
+        ("etcd-0", Target(None, "etcd-0", None)),
+        ("ops@192.0.2.1:2222", Target("ops", "192.0.2.1", 2222)),
+        ("anna@corp.example.com@etcd-0", Target("anna@corp.example.com", "etcd-0", None)),
+        ("ops@2001:db8::22", Target("ops", "2001:db8::22", None)),
+        ("[2001:db8::1]", Target(None, "2001:db8::1", None)),
+        ("ssh://ops@[2001:db8::1]:22", Target("ops", "2001:db8::1", 22)),
+    ],
+)
+def test_target(text: str, target: Target) -> None:
+    assert parse_target(text) == target
+
+
+@pytest.mark.parametrize(
+    "text", ["", "@a", "a:", "a:0", "a:65536", "a:2379", "a b", "-oX", "[::1", "https://a", "u:CANARY@a"]
+)
+def test_wrong_target(text: str) -> None:
+    with pytest.raises(InitError) as error:
+        parse_target(text)
+    assert "CANARY" not in str(error.value)
+
+
+def drafted(facts: HostFacts, address: str = PEERS[0]) -> Draft:
+    return draft_from_members(find_members(facts), DraftHost("given", address, Ssh("ops", 2222, sudo=True)))
+
+
+def loaded(draft: Draft) -> Inventory:
+    Path("out.yaml").write_text(render(draft, "prod", ()))
+    return load(Path("out.yaml"))
+
+
+def addresses(draft: Draft) -> list[str]:
+    return [host.address for host in loaded(draft).etcd.hosts]
+
+
+def test_running_member_and_data_outrank_initial_cluster() -> None:
+    listed = b.members(0, 1, 3)
+    for facts in (b.healthy(0, listed), b.stopped(0, b.data(0, listed))):
+        draft = drafted(facts)
+        assert addresses(draft) == ["10.0.0.10", "10.0.0.11", "10.0.0.13"]
+        assert "no member: m2 (10.0.0.12)" in draft.notes[0]
+        assert {host.ssh for host in draft.etcd} == {Ssh("ops", 2222, sudo=True)}
+
+
+def test_emptied_host_falls_back_on_initial_cluster() -> None:
+    draft = drafted(b.emptied(1), PEERS[1])
+    assert addresses(draft) == PEERS
+    assert "may be out of date" in draft.notes[0]
+
+
+def test_host_without_any_member_list() -> None:
+    with pytest.raises(MemberListError, match="another member"):
+        find_members(replace(b.emptied(0), conf=b.conf(0, among=())))
+
+
+def test_hosts_that_a_recovery_has_removed_are_listed() -> None:
+    marker = replace(
+        b.recovery_marker(), members=tuple(line_of(b.node(n), [b.peer(n)], learner=False) for n in range(3))
+    )
+    draft = drafted(b.healthy(0, b.members(0), marker=marker))
+    assert ([host.name for host in draft.etcd], addresses(draft), draft.notes) == (["m0", "m1", "m2"], PEERS, ())
+
+
+def listed(names: list[str], peers: list[str] = PEERS) -> tuple[Member, ...]:
+    return tuple(
+        Member(b.node(n), name, (f"https://{peers[n]}:2380",), (f"https://192.0.2.{n + 1}:2379",), False)
+        for n, name in enumerate(names)
+    )
+
+
+SHORT, FULL = ["a", "b", "c"], ["a.example.com", "b.example.com", "c.example.com"]
+IPV6 = ["2001:db8::1", "2001:db8::2", "2001:db8::3"]
+
+
+@pytest.mark.parametrize(
+    ("members", "given", "expected", "is_noted"),
+    [
+        (listed(SHORT), "192.0.2.1", ["192.0.2.1", "192.0.2.2", "192.0.2.3"], False),
+        (listed(SHORT), "a", SHORT, False),
+        (listed(SHORT), FULL[0], FULL, False),
+        (listed(FULL), "a", SHORT, False),
+        (listed(SHORT), "198.51.100.1", ["198.51.100.1", *PEERS[1:]], True),
+        (listed(["a", "", "no host name"]), "a", ["a", *PEERS[1:]], False),
+        (listed(["default"] * 3), "192.0.2.1", ["192.0.2.1", *PEERS[1:]], False),
+        (listed(["default"] * 3, [f"[{one}]" for one in IPV6]), IPV6[0], IPV6, False),
+    ],
+)
+def test_addresses_follow_the_given_one_and_match_when_hosts_are_dead(members, given, expected, is_noted) -> None:
+    draft = drafted(replace(b.healthy(0, members), conf=b.conf(0, among=())), given)
+    inventory = loaded(draft)
+    assert sorted(addresses(draft)) == sorted(expected)
+    assert bool(draft.notes) == is_noted
+    dead = {name: UnreachableHost(name, "down", "") for name in inventory.host_names}
+    assert [inventory.host(host_of(member, inventory, dead)).address for member in members] == expected
+
+
+def test_forwarded_port_applies_only_to_the_given_host() -> None:
+    assert [host.ssh.port for host in loaded(drafted(b.healthy(0), "127.0.0.1")).etcd.hosts] == [2222, None, None]
+
+
+@pytest.mark.parametrize(
+    ("inspected", "masters"), [((False, False), ()), ((True, False), ("m0",)), ((True, True), ("m0", "m1", "m2"))]
+)
+def test_masters(inspected: tuple[bool, bool], masters: tuple[str, ...]) -> None:
+    draft = drafted(b.healthy(0))
+    probes = {host.name: Probe(host, True, is_master=found) for host, found in zip(draft.etcd, inspected, strict=False)}
+    probes["m2"] = Probe(draft.etcd[2], False, UnreachableError("m2", expected="", found="", advice=""))
+    assert loaded(with_masters(draft, probes)).master_names == masters

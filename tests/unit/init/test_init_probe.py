@@ -1,0 +1,83 @@
+"""Detecting sudo, with real SSH servers on loopback. The sudo is a fake."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from requorum.init import command
+from tests.unit.init.conftest import Done, Init, write
+from tests.unit.remote.loopback_sshd import Sshd, Start, free_port
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the servers run commands as root or as nobody")
+
+AS_NOBODY = 'exec setpriv --reuid=65534 /bin/bash --norc -c "$SSH_ORIGINAL_COMMAND"'
+FAKE_SUDO = """\
+case $SSH_ORIGINAL_COMMAND in sudo\\ *)
+  sudo() {{ {}; }}
+  eval "$SSH_ORIGINAL_COMMAND"; exit
+esac
+"""
+WORKING = FAKE_SUDO.format('while [ "$1" != -- ]; do shift; done; shift; "$@"') + AS_NOBODY
+REFUSING = FAKE_SUDO.format("echo 'sudo: a password is required' >&2; return 1") + AS_NOBODY
+
+
+def probed(init: Init, server: Sshd, variables: str = "", known_hosts: Path | None = None) -> Done:
+    """Convert an inventory of the server and of a host that is down."""
+    hosts = f"up ansible_port={server.port}\ndown ansible_port={free_port()}\n"
+    write({"hosts": f"[etcd]\n{hosts}[etcd:vars]\nansible_host=127.0.0.1\n{variables}\n"})
+    known = known_hosts or server.known_hosts
+    return init("--from-ansible", "hosts", "--identity-file", server.user_key, "--known-hosts", known)
+
+
+def sudo(done: Done) -> list[bool]:
+    return [host.ssh.sudo for host in done.inventory.etcd.hosts]
+
+
+def test_root_needs_no_sudo_whatever_ansible_says(init: Init, sshd: Sshd) -> None:
+    done = probed(init, sshd, "ansible_become=true")
+    assert sudo(done) == [False, False]
+    assert "down: the login failed, so sudo could not be detected" in done.output
+    assert "up: " not in done.output
+    assert not any(host.lost for host in done.inventory.etcd.hosts)
+
+
+def test_unprivileged_user_needs_sudo(init: Init, start_sshd: Start) -> None:
+    done = probed(init, start_sshd(force=WORKING))
+    assert sudo(done) == [True, True]
+    assert "up: " not in done.output
+    assert done.output.endswith("requorum check -i requorum.yaml")
+
+
+def test_sudo_that_wants_a_password(init: Init, start_sshd: Start) -> None:
+    done = probed(init, start_sshd(force=REFUSING))
+    assert sudo(done) == [True, True]
+    assert "up: sudo failed" in done.output
+    assert done.output.endswith("requorum check -i requorum.yaml --ask-become-pass")
+
+
+def test_unknown_host_key_does_not_prevent_the_file(init: Init, sshd: Sshd) -> None:
+    write({"empty": ""})
+    done = probed(init, sshd, "ansible_become=true", Path("empty"))
+    assert sudo(done) == [True, True]
+    assert "up: the login failed" in done.output
+    assert "SHA256:" in done.output
+    assert Path("empty").read_text() == ""
+
+
+def test_local_user_is_tried_if_the_default_is_refused(
+    init: Init, sshd: Sshd, operator_home: Path, monkeypatch
+) -> None:
+    from requorum.remote import endpoint
+
+    monkeypatch.setattr(endpoint, "DEFAULT_USER", "no-such-user")
+    monkeypatch.setattr(command, "current_user", lambda: "root")
+    assert [host.ssh.user for host in probed(init, sshd).inventory.etcd.hosts] == ["root", "root"]
+
+
+def test_from_host_that_is_down_writes_nothing(init: Init) -> None:
+    done = init("--from-host", f"127.0.0.1:{free_port()}")
+    assert (done.exit, os.listdir()) == (1, [])
+    assert "could not be read from 127.0.0.1" in done.output
