@@ -14,12 +14,10 @@ from requorum.init.ansible.source import Source, read_source
 from requorum.init.ansible.variables import Resolver
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import InitError
-from requorum.inventory import Ssh
+from requorum.inventory import MAX_HOSTS, Ssh
 from requorum.inventory.address import canonical_address
 from requorum.platforms.ansible.inventory import GROUP
 
-MAX_HOSTS = 1000
-"""The most hosts that an inventory may have."""
 _MAX_LISTED = 8
 
 

@@ -13,7 +13,7 @@ from requorum.facts.certificates import is_address
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.errors import MemberListError
 from requorum.init.members import Membership, Peer, find_members, read_facts, unreadable_error
-from requorum.init.probe import Probe, probe, probe_all
+from requorum.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.parsing.urls import THIS_MACHINE
 
@@ -22,7 +22,7 @@ _AddressOf = Callable[[Peer], str]
 
 def draft_from_host(given: DraftHost) -> tuple[Draft, dict[str, Probe]]:
     """Read the members from the given host, and probe their hosts. Raises MemberListError."""
-    first = probe(given)
+    first = probe(given, seconds=2 * PROBE_SECONDS)
     if first.error is not None:
         raise unreadable_error(first.error)
     draft = draft_from_members(find_members(read_facts(first.host)), first.host)

@@ -12,8 +12,8 @@ from requorum.facts.runtime import MASTER_CONFIG
 from requorum.init.draft import Draft, DraftHost
 from requorum.remote import LoginRefusedError, Remote, RemoteError
 
-CONNECT_SECONDS = 5
-"""Shorter than a run's, because dead hosts are expected and their settings can be inferred."""
+PROBE_SECONDS = 5
+"""The deadline for connecting. It is shorter than a run's: dead hosts are expected, and their settings can be inferred."""
 _CONCURRENT = 16
 _IS_MASTER = f"[ -e {quote(MASTER_CONFIG)} ]"
 
@@ -30,22 +30,22 @@ class Probe:
     is_master: bool = False
 
 
-def probe(host: DraftHost, other_user: str | None = None) -> Probe:
+def probe(host: DraftHost, other_user: str | None = None, seconds: float = PROBE_SECONDS) -> Probe:
     """Log in to a host, and verify sudo unless the user is root.
 
     `other_user` is tried if the host has no user and refuses the default one.
     """
     detected: DraftHost | None = None
     try:
-        with closing(Remote(_with_sudo(host, False), connect_seconds=CONNECT_SECONDS)) as remote:
+        with closing(Remote(_with_sudo(host, False), connect_seconds=seconds)) as remote:
             detected = _with_sudo(host, remote.run('[ "$EUID" = 0 ]').exit != 0)
             if not detected.ssh.sudo:
                 return Probe(detected, True, is_master=remote.run(_IS_MASTER).exit == 0)
-        with closing(Remote(detected, connect_seconds=CONNECT_SECONDS)) as remote:
+        with closing(Remote(detected, connect_seconds=seconds)) as remote:
             return Probe(detected, True, is_master=remote.run(_IS_MASTER).exit == 0)
     except RemoteError as error:
         if isinstance(error, LoginRefusedError) and not error.jump and other_user and host.ssh.user is None:
-            second = probe(replace(host, ssh=replace(host.ssh, user=other_user)))
+            second = probe(replace(host, ssh=replace(host.ssh, user=other_user)), seconds=seconds)
             if second.logged_in:
                 return second
         return Probe(detected or host, detected is not None, error)
