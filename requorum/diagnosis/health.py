@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from requorum import invocation
 from requorum.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
 from requorum.diagnosis.preflight import check_joinable
 from requorum.facts import certificate_requests, manifest, marker
@@ -19,11 +20,6 @@ CERTIFICATE_DAYS = 30
 _CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
 """The values of systemd's `UnitFileState` that show whether a unit starts at boot."""
 
-_FINISH_RECOVERY = (
-    "If a recovery is unfinished, run the runbook again to finish it.\n"
-    "For a preview that changes nothing, replace `checks/` in this command with `runbook/ --preconditions`."
-)
-
 
 def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Problem]:
     """Return a problem if a host could not be surveyed. `lost` means that the inventory declares it lost."""
@@ -36,7 +32,7 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
     summary += " It is declared lost (`lost: true`), so the cluster runs with less redundancy."
     remedy = (
         "Bring the host up, empty or reprovisioned under the same name.\n"
-        "Then run `pytest runbook/` with the same --inventory to make it a member again.\n"
+        f"Then run `{invocation.command('recovery')}` to make it a member again.\n"
         "If it should not be a member any more, remove it from etcd.hosts."
     )
     if facts.alive:
@@ -100,7 +96,7 @@ def check_no_leftovers(facts: HostFacts) -> list[Problem]:
         summaries.append(
             f"A recovery has removed etcd's liveness probe. The original manifest is {manifest.SAVED_MANIFEST}."
         )
-    remedy = f"{_FINISH_RECOVERY}\nUndo manual changes by hand."
+    remedy = f"{_finish_recovery()}\nUndo manual changes by hand."
     leftovers = [Problem("recovery-leftover", facts.name, summary, remedy) for summary in summaries]
     return leftovers + check_no_pending_restarts(facts)
 
@@ -112,7 +108,7 @@ def check_no_pending_restarts(facts: AnyFacts) -> list[Problem]:
             "client-restart-pending",
             facts.name,
             f"A restart of {client.describe_process(process)} is pending ({client.restart_files[process]}).",
-            _FINISH_RECOVERY,
+            _finish_recovery(),
         )
         for client in facts.clients.values()
         for process in client.pending_restarts
@@ -208,3 +204,10 @@ def check_compatible(facts: HostFacts, others: Sequence[HostFacts]) -> list[Prob
     """Return what would prevent a host from joining the others: its version, name, machine ID or clock."""
     problems = [problem for other in others if other is not facts for problem in check_joinable(facts, other, ())]
     return list(dict.fromkeys(problems))
+
+
+def _finish_recovery() -> str:
+    return (
+        f"If a recovery is unfinished, finish it with `{invocation.command('recovery')}`.\n"
+        f"For a preview that changes nothing, run `{invocation.command('plan')}`."
+    )

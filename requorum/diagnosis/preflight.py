@@ -47,7 +47,7 @@ _WAL_ENTRY = re.compile(rf".*\.(wal|tmp|broken|bak|old)|({BACKUP_STEM}|lost\+fou
 """The same for a separate WAL directory."""
 
 
-def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "") -> list[Problem]:
+def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "", assumed: bool = False) -> list[Problem]:
     """Return why nothing may be changed on this host.
 
     Args:
@@ -55,8 +55,10 @@ def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "") -
         backup: The backup directory.
         survivor: The survivor's name. Unless it is healthy and not forced, its etcd will be restarted with its present
             data, so that must be possible too.
+        assumed: The outage is only assumed. The survivor would then be restarted although it is healthy now, and may
+            have uncommitted WAL entries.
     """
-    will_start = facts.name == survivor and (facts.forced or not facts.api.is_healthy)
+    will_start = facts.name == survivor and (assumed or facts.forced or not facts.api.is_healthy)
     problems = _check_not_system_directory(facts) or _check_backup_location(facts, backup)
     if facts.machine.uid != 0:
         problems.append(not_root(facts.name))
@@ -73,7 +75,7 @@ def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "") -
     problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
     if facts.name == survivor:
         problems += _check_member_name(facts)
-    return [*problems, *_check_access(facts), *_check_backup_space(facts)]
+    return [*problems, *_check_access(facts), *_check_backup_space(facts, may_have_tail=assumed)]
 
 
 def not_root(host: str) -> Problem:
@@ -231,7 +233,7 @@ def _check_access(facts: HostFacts) -> list[Problem]:
     return problems
 
 
-def _check_backup_space(facts: HostFacts) -> list[Problem]:
+def _check_backup_space(facts: HostFacts, *, may_have_tail: bool) -> list[Problem]:
     """Return what prevents a backup, and the sandbox etcd that v2 data or uncommitted WAL entries require."""
     machine, problems = facts.machine, []
     needed = 2 * machine.data_used
@@ -245,7 +247,7 @@ def _check_backup_space(facts: HostFacts) -> list[Problem]:
         needed += machine.data_used + SANDBOX_BYTES
         purpose = f"A backup, a backup of the v2 data, and a sandbox etcd to read them need {needed} bytes."
         problems += _check_sandbox_tools(facts, "reads the backup of the v2 data")
-    elif facts.data is not None and facts.data.has_tail:
+    elif may_have_tail or (facts.data is not None and facts.data.has_tail):
         needed += SANDBOX_BYTES
         purpose = f"A backup and a sandbox etcd that runs on a second copy need {needed} bytes."
         problems += _check_sandbox_tools(facts, "verifies the uncommitted WAL entries")

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from requorum import invocation
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.blockers import duplicate_machines, find_blockers
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
@@ -23,8 +24,6 @@ from requorum.facts.marker import PATH, REWRITE_ADVICE, Marker, id_of, line_of, 
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
-
-_FINISH = "Finish the recovery: run the same command without --abort."
 
 
 @dataclass(frozen=True)
@@ -227,7 +226,7 @@ def _describe_remaining_fence(facts: HostFacts) -> list[str]:
     unmarked = "" if facts.marker else " It has no recovery marker."
     return [
         f"{facts.name} stays fenced, because its member was removed or is not meant to rejoin.{unmarked} "
-        "Do not start etcd there. Run the same command without --abort to see what to do."
+        f"Do not start etcd there. To see what to do, run `{invocation.command('plan')}`."
     ]
 
 
@@ -275,7 +274,7 @@ def _check_all_inspected(unreachable: Sequence[UnreachableHost], inventory: Inve
             if host.alive
             else f"Bring up {host.name}, then abort again.\n"
             "If it will not come back, set `lost: true` for it under etcd.hosts.\n"
-            "It is then left as it is, and you can roll it back with --abort if it returns.",
+            f"It is then left as it is, and you can roll it back with {invocation.name('abort')} if it returns.",
         )
         for host in unreachable
         if host.alive or not inventory.host(host.name).lost
@@ -309,7 +308,7 @@ def _check_survivor_marked(marker: Marker, survey: Survey) -> list[Problem]:
 
 
 def _missing_marker_advice(survivor: str, recovery: str) -> str:
-    return f"{_FINISH}\nOr restore {PATH} on {survivor} (recovery {recovery}), then abort again.\n{REWRITE_ADVICE}"
+    return f"{_finish()}\nOr restore {PATH} on {survivor} (recovery {recovery}), then abort again.\n{REWRITE_ADVICE}"
 
 
 def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Problem]:
@@ -321,7 +320,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         remedy = f"Bring up {marker.survivor}, then abort again."
         return [Problem("abort-survivor-unreachable", marker.survivor, summary, remedy)]
     if survivor.forced:
-        return [Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", _FINISH)]
+        return [Problem("abort-too-late", marker.survivor, "etcd is running with --force-new-cluster.", _finish())]
     reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
     # If the other members were started again, they could form the old quorum next to the cluster that removed them.
     if removers := ", ".join(removed_by(survivor, reached)):
@@ -329,7 +328,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
             f"The point of no return has passed. {removers} has permanently removed the member on {marker.survivor}, "
             "as a manual forced start does, and may have accepted writes since."
         )
-        return [Problem("abort-too-late", "", summary, _FINISH)]
+        return [Problem("abort-too-late", "", summary, _finish())]
     healthy = [facts for facts in reached if facts.api.is_healthy]
     return _check_member_list_unchanged(marker, survivor if survivor.api.is_healthy or not healthy else healthy[0])
 
@@ -349,7 +348,7 @@ def _check_member_list_unchanged(marker: Marker, facts: HostFacts) -> list[Probl
                 "",
                 f"{unknown} The point of no return may have passed.",
                 "Fix whatever prevents the member list from being read, then abort again.\n"
-                "Or finish the recovery: run the same command without --abort.",
+                f"Or finish the recovery: run `{invocation.command('recovery')}`.",
             )
         ]
     # Markers written by early versions also list members whose addition etcd had rejected.
@@ -365,7 +364,7 @@ def _check_member_list_unchanged(marker: Marker, facts: HostFacts) -> list[Probl
         *(f"Removed: {line}" for line in removed),
         *(f"Added: {line}" for line in added),
     ]
-    return [Problem("abort-too-late", "", "\n".join(lines), _FINISH)]
+    return [Problem("abort-too-late", "", "\n".join(lines), _finish())]
 
 
 def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Survey) -> list[Problem]:
@@ -406,7 +405,7 @@ def _check_restorable(facts: HostFacts) -> list[Problem]:
                 facts.name,
                 "The recovery marker does not record the host's original state. "
                 "It was written by an older version, or it replaces a marker that was lost.",
-                f"{_FINISH}\nOr roll back by hand, using the backups of recovery {facts.marker.recovery}.",
+                f"{_finish()}\nOr roll back by hand, using the backups of recovery {facts.marker.recovery}.",
             )
         ]
     stays_disabled = (facts.unit.fenced or facts.moved_aside) and not (baseline.fenced or baseline.starts)
@@ -416,3 +415,7 @@ def _check_restorable(facts: HostFacts) -> list[Problem]:
         remedy = f"Unmask it on {facts.name}, then abort again:\n  systemctl unmask {facts.unit.runtime.short}"
         return [Problem("abort-unit-masked", facts.name, "etcd was masked outside Requorum.", remedy)]
     return []
+
+
+def _finish() -> str:
+    return f"Finish the recovery: run `{invocation.command('recovery')}`."

@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
+from requorum import bundle
 from requorum.changes.certificates import ISSUED, VALID
 from requorum.diagnosis.certificates import CertificateOrder, describe_missing_ca, host_time, reissue_advice
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
@@ -25,7 +26,10 @@ class Authority:
 
     def __init__(self, run: Run) -> None:
         self._run = run
-        self._orders = {order.host: order for order in run.orders()}
+
+    @property
+    def _orders(self) -> dict[str, CertificateOrder]:
+        return {order.host: order for order in self._run.orders()}
 
     def __repr__(self) -> str:
         return f"the CA of {self._run.inventory.cluster}"
@@ -132,7 +136,7 @@ class Authority:
         summary = f"A TLS connection to {url} on {survivor.name} with this host's peer certificate failed:\n{failure}"
         remedy = (
             "Check that each host trusts the other's CA, and that the certificate includes this host's source address.\n"
-            f"See docs/certificates.md. Then rerun.\n{LEAVE_OUT}"
+            f"See {bundle.shown('docs/certificates.md')}. Then rerun.\n{LEAVE_OUT}"
         )
         return [Problem("peer-handshake-failed", etcd.name, summary, remedy)]
 

@@ -7,8 +7,9 @@ import platform
 import secrets
 import socket
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 from functools import partial
@@ -31,6 +32,7 @@ from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.describe import describe_host
 from requorum.engine.lock import Lock, LockedError
 from requorum.engine.platform import Platform
+from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
 from requorum.engine.survey import ClientHostSurveyor, PendingRead, Surveyor
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
@@ -85,6 +87,8 @@ class Run:
     platforms: Sequence[Platform] = ()
     local_state: dict[str, object] = field(default_factory=dict)
     """What each platform read on the control node, by platform name."""
+    assumed: Diagnosis | None = None
+    """The outage that the current step assumes in place of `diagnosis`. See `checks_readiness`."""
 
     def __post_init__(self) -> None:
         self._connect()
@@ -147,10 +151,33 @@ class Run:
 
     @property
     def current_diagnosis(self) -> Diagnosis:
-        """The diagnosis. Raises RuntimeError before the survey."""
+        """The diagnosis, or the assumed outage if there is one. Raises RuntimeError before the survey."""
         if self.diagnosis is None:
             raise RuntimeError("the cluster has not been surveyed yet")
-        return self.diagnosis
+        return self.assumed or self.diagnosis
+
+    @property
+    def checks_readiness(self) -> bool:
+        """This is `--preconditions` on a healthy cluster, so the steps are evaluated for assumed outages."""
+        found = self.diagnosis
+        is_healthy = found is not None and found.verdict is Verdict.HEALTHY and found.may_continue
+        return self.mode == "preconditions" and is_healthy
+
+    @contextmanager
+    def assuming(self, outage: Diagnosis) -> Iterator[None]:
+        """Within the block, roles and fixtures follow this diagnosis. Raises RuntimeError unless `checks_readiness`."""
+        if not self.checks_readiness:
+            raise RuntimeError("an outage can be assumed only by --preconditions on a healthy cluster")
+        self.assumed = outage
+        try:
+            yield
+        finally:
+            self.assumed = None
+
+    def defer_if_assumed(self, reason: str = NEEDS_LOST_QUORUM) -> None:
+        """Raise DeferredError if the outage is only assumed. Call this before a read that needs a real one."""
+        if self.assumed is not None:
+            raise DeferredError(reason)
 
     @property
     def changes(self) -> bool:

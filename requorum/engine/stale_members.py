@@ -18,6 +18,7 @@ from mmap import ACCESS_READ, mmap
 from typing import TypeVar
 from urllib.parse import urlsplit
 
+from requorum import invocation
 from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.unreachable import Survey, likely_urls
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
@@ -45,7 +46,7 @@ PROBE_SECONDS = 2.0
 
 def do_not_force_advice() -> str:
     """Return the warning for a recovery that stops before the forced start because the situation has changed."""
-    return "Do not force a new cluster manually. To undo the changes so far, rerun with `--abort`."
+    return f"Do not force a new cluster manually. To undo the changes so far, run `{invocation.command('abort')}`."
 
 
 def stop_manually_advice() -> str:
@@ -79,6 +80,7 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
     A refused connection is not a sign of life: a host that was declared lost may well be running without etcd.
     """
     run, reached = cluster.run, cluster.reached
+    run.defer_if_assumed()
     unreachable = _unreachable_hosts(run)
     if not unreachable:
         return []
@@ -99,6 +101,7 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
 
 def check_quorum_still_lost(cluster: Cluster) -> list[Problem]:
     """Return a problem if the verdict is no longer `lost`. Surveys again only if some host was unreachable."""
+    cluster.run.defer_if_assumed()
     if not _unreachable_hosts(cluster.run):
         return []
     diagnosis = cluster.diagnose_again()
@@ -116,6 +119,7 @@ def check_no_data_returned(cluster: Cluster) -> list[Problem]:
         script = f"ls {shlex.quote(facts.conf.wal_dir)} 2>/dev/null | grep '[.]wal$' || true"
         return bool(cluster.run.remotes[facts.name].run(script, seconds=30).stdout.strip())
 
+    cluster.run.defer_if_assumed()
     emptied = [facts for facts in cluster.reached if facts.name in cluster.diagnosis.others and not facts.has_data]
     lines = [f"{facts.name} has data again." for facts in emptied if has_wal(facts)]
     diagnosis = cluster.diagnose_again() if lines else cluster.diagnosis

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pickle
-import sys
+import shlex
 import tempfile
 import time
 from contextlib import suppress
@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import pytest
 
+from requorum import invocation
 from requorum.audit.journal import JOURNAL_REMEDY, JournalError
 from requorum.audit.records import Mode, StepOutcome
 from requorum.audit.text import visible
@@ -27,6 +28,7 @@ from requorum.plugin.failure import failure_block
 from requorum.plugin.layout import labelled, sentence
 from requorum.plugin.other_runs import refuse_if_locked
 from requorum.plugin.outcome import RERUN, UNCHANGED, end_of, has_begun, outcome, tally
+from requorum.plugin.readiness_output import ASSUMPTION
 from requorum.plugin.runner import StepRunner, failure_of, step_id
 from requorum.plugin.screen import Screen
 from requorum.plugin.survey_output import describe_abort, describe_survey, reporting_progress
@@ -52,7 +54,7 @@ class Controller(StepRunner):
     def __init__(self, config: pytest.Config, mode: Mode, inventory: Inventory) -> None:
         reports = self._reports_directory(config)
         try:
-            run = new_run(mode, inventory, reports, tuple(sys.argv), platforms_for(inventory))
+            run = new_run(mode, inventory, reports, invocation.typed(), platforms_for(inventory))
         except OSError as error:
             raise options.usage_error(
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
@@ -96,6 +98,8 @@ class Controller(StepRunner):
             self._refuse(session, str(error), error.advice)
         except JournalError as error:
             self._refuse(session, str(error), JOURNAL_REMEDY)
+        if self.run.checks_readiness and not self._config.option.collectonly:
+            self._write(f"\n{labelled('assuming', ASSUMPTION)}")
         self._write("")
         option = self._config.option
         if not option.collectonly:  # otherwise no step runs, and the journal would be deleted while it is followed
@@ -106,6 +110,7 @@ class Controller(StepRunner):
                 refusals=getattr(option, "dist", "no") != "no",
                 verbose=option.verbose > 0,
                 columns=self._screen.columns,
+                readiness=self.run.checks_readiness,
             )
             self._follower.start()
 
@@ -323,9 +328,12 @@ class Controller(StepRunner):
             hint = "" if self._config.option.verbose > 0 else "\nAdd -v to see the contents of the changed files."
             self._write(f"\n{self._plan_summary}{hint}")
         lines = last_block.unshown_refusal(self.run, self._screen.is_shown)
-        with suppress(JournalError):  # the outcome matters more than the list of failed steps
-            lines = [*last_block.failed_steps(tally(self.run.journal).failed), *lines]
-        lines += last_block.cluster_state(self.run, ended, self._final)
+        counts: list[str] = []
+        with suppress(JournalError):  # the outcome matters more than the lists of steps
+            total = tally(self.run.journal)
+            lines = [*last_block.failed_steps(total.failed), *last_block.skipped_steps(total.skipped), *lines]
+            counts = last_block.counts(self.run, total)
+        lines += [*last_block.cluster_state(self.run, ended, self._final), *counts]
         answer = ended.answer
         if self.mode == "abort" and self.run.acts:  # the confirmation has listed what is left unchanged
             answer = answer.removesuffix("".join(f"\n{line}" for line in self.run.rollback_plan.left))
@@ -350,5 +358,5 @@ def _write_reports(directory: Path) -> Path:
 def _unwritten_report(directory: Path, error: OSError) -> str:
     return (
         f"The report of run {directory.name} was not written: {error}.\n"
-        f"To write it from the journal, run:\n  python -m requorum.audit {directory}"
+        f"To write it from the journal, run:\n  {invocation.python()} -m requorum.audit {shlex.quote(str(directory))}"
     )

@@ -7,8 +7,9 @@ from collections.abc import Callable, Sequence
 from requorum.audit.records import Ended, PlannedStep
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine.run import Run
-from requorum.plugin.layout import labelled, unique
-from requorum.plugin.outcome import DONE, NONE_CHOSEN
+from requorum.plugin.layout import labelled, sentence, unique
+from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
+from requorum.plugin.readiness_output import Readiness
 from requorum.plugin.terminal import display_name
 from requorum.problems import Problem
 
@@ -48,6 +49,27 @@ def failed_steps(steps: Sequence[PlannedStep]) -> list[str]:
         hosts.setdefault(step.number, []).append(display_name(step.host))
     lines = [f"Step {number} on {', '.join(names)}." for number, names in hosts.items()]
     return [labelled("failed", *lines, 'See "found" and "next" above.')] if lines else []
+
+
+def skipped_steps(steps: Sequence[tuple[PlannedStep, str]]) -> list[str]:
+    """Return which steps were skipped on which hosts, and why. Steps with the same reason share a line."""
+    lines = []
+    for reason in unique(reason for _, reason in steps):
+        same = [step for step, why in steps if why == reason]
+        numbers, hosts = unique(str(step.number) for step in same), unique(display_name(step.host) for step in same)
+        where = f" on {', '.join(hosts)}" if len(same) == len(numbers) * len(hosts) else ""
+        lines.append(f"Step{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}{where}: {sentence(reason)}")
+    return [labelled("skipped", *lines)] if lines else []
+
+
+def counts(run: Run, total: Tally) -> list[str]:
+    """Return how many checks, or how many preconditions of a healthy cluster, ended in each way. Raises JournalError."""
+    if run.mode == "checks":
+        return [labelled("checks", f"{total.passed} passed, {len(total.failed)} failed, {len(total.skipped)} skipped")]
+    if run.checks_readiness:
+        found = Readiness(entry.record for entry in run.journal.entries())
+        return [labelled("total", f"preconditions: {found.describe_counts()}")]
+    return []
 
 
 def cluster_state(run: Run, ended: Ended, final: Diagnosis | None) -> list[str]:

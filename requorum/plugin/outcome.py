@@ -38,6 +38,9 @@ class Tally:
     """What a run's journal says has happened so far."""
 
     failed: list[PlannedStep] = field(default_factory=list)
+    skipped: list[tuple[PlannedStep, str]] = field(default_factory=list)
+    """The skipped steps, each with its reason."""
+    passed: int = 0
     blocked: int = 0
     interrupted: int = 0
     left_out: int = 0
@@ -66,6 +69,9 @@ def tally(journal: Journal) -> Tally:
             step = unfinished.pop(record.step, None) or PlannedStep(record.step, 0, record.step, record.host, "", "")
             if record.outcome == "failed":
                 total.failed.append(step)
+            elif record.outcome == "skipped":
+                total.skipped.append((step, record.reason))
+            total.passed += record.outcome == "passed"
             total.blocked += record.outcome == "blocked"
             total.interrupted += record.outcome == "interrupted"
         elif isinstance(record, ChangeIntended):
@@ -150,6 +156,8 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
     elif status == pytest.ExitCode.NO_TESTS_COLLECTED:
         result, code = run.mode, NONE_CHOSEN
         answer = ["None of the selected steps applies to this cluster in its current state.", UNCHANGED]
+    elif run.mode == "checks" and total.skipped and not total.passed:
+        result, code, answer = run.mode, NONE_CHOSEN, ["Every selected check was skipped.", UNCHANGED]
     elif run.mode != "recovery":
         result, code, answer = run.mode, DONE, [_dry_run(run, total), UNCHANGED, *_empty_store_warning(first)]
     elif final is None:
@@ -199,6 +207,8 @@ def _unsuccessful(
         return "interrupted", INTERRUPTED, [f"{RERUN} It will inspect the hosts and resume."]
     if failed and run.mode == "checks":
         return "failed", FAILED, ["A check failed.", UNCHANGED]
+    if failed and run.checks_readiness:
+        return "refused", REFUSED, ["The cluster is healthy, but a recovery could be refused here.", UNCHANGED]
     if failed and not total.changed and not total.unknown:
         return "refused", REFUSED, ["It is not safe to continue.", UNCHANGED]
     if failed and run.mode == "recovery" and not total.blocked and count:
@@ -213,10 +223,18 @@ def _unsuccessful(
 
 def _dry_run(run: Run, total: Tally) -> str:
     """Return what a successful run that changes nothing has shown."""
+    if run.mode == "checks" and total.skipped:
+        return f"No check failed, but {len(total.skipped)} of {total.passed + len(total.skipped)} did not complete."
     if run.mode == "checks":
         return "Every check passed."
+    if run.checks_readiness:
+        unreachable = [name for name in run.inventory.all_names if name not in run.all_reached]
+        left_out = f"\nUnreachable, and so not evaluated: {_short_names(unreachable, run)}." if unreachable else ""
+        return f"Every precondition that can be evaluated on a healthy cluster is met.{left_out}"
     if not run.acts:
         return "There is nothing to do."
+    if run.mode == "preconditions" and total.skipped:
+        return "No precondition failed, but not every step was evaluated."
     if run.mode == "preconditions":
         return "Every precondition is met now, or will be met by an earlier step."
     hosts = {change.host for change in total.simulated}

@@ -17,7 +17,14 @@ from requorum.plugin.layout import flatten
 Write = Callable[[str, str], None]
 """Prints a text in a tone: a step outcome, "bold", or "" for plain."""
 
-_MARKUP = {"failed": "red", "interrupted": "red", "blocked": "yellow", "passed": "green", "bold": "bold"}
+_MARKUP = {
+    "failed": "red",
+    "interrupted": "red",
+    "blocked": "yellow",
+    "skipped": "yellow",
+    "passed": "green",
+    "bold": "bold",
+}
 _MIN_MESSAGE_LENGTH = 20
 """Shorter texts never count as shown: they could match part of another message by chance."""
 

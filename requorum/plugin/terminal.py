@@ -26,13 +26,15 @@ from requorum.audit.records import (
 from requorum.audit.text import title_of
 from requorum.engine.roles import CONTROL_NODE
 from requorum.plugin.layout import LABEL_WIDTH, WIDTH, is_command, labelled, plural, wrap
+from requorum.plugin.readiness_output import Readiness
 from requorum.plugin.screen import Write
 
 POLL_SECONDS = 0.1
 SLOW_CHANGE_SECONDS = 1.5
 """A change that takes longer than this gets a "waiting" line."""
 
-_STATUS = {"passed": "ok", "failed": "FAILED", "blocked": "blocked", "interrupted": "stopped", "deferred": "later"}
+_STATUS = {"passed": "ok", "failed": "FAILED", "interrupted": "stopped", "deferred": "later"}
+"""How outcomes are shown. The others are shown as they are."""
 _DRY_RUN_STATUS = {"plan": "planned", "preconditions": "ready"}
 """These replace "ok" for a step that was only simulated or checked, so that a log does not suggest it was applied."""
 _SHOWN_ELSEWHERE = ("manual-task", "rolled-back", "rollback-failed")
@@ -59,6 +61,7 @@ class Follower:
         refusals: also print why the steps were refused. pytest prints that itself unless a worker found the reason.
         verbose: in a plan, show the contents of the files that would change.
         columns: the terminal's width. Without one, a step's result always stays on one line, for grep.
+        readiness: print one line for each precondition, instead of one for each step and host.
     """
 
     def __init__(
@@ -70,9 +73,11 @@ class Follower:
         refusals: bool = False,
         verbose: bool = False,
         columns: int | None = None,
+        readiness: bool = False,
     ) -> None:
         self._tail, self._write, self._mode = Tail(journal.path), write, mode
         self._refusals, self._verbose, self._columns = refusals, verbose, columns
+        self._readiness = Readiness() if readiness else None
         self._steps: dict[str, PlannedStep] = {}
         self._began: dict[str, str] = {}
         self._blocked = 0
@@ -113,7 +118,7 @@ class Follower:
     def _prefix(self, status: str, entry: Entry, step: str) -> str:
         planned = self._steps.get(step)
         number, host = (planned.number, display_name(planned.host)) if planned else ("", "")
-        return f"{entry.at[11:19]}Z {status:8}{number:>3}  {host}: "
+        return f"{entry.at[11:19]}Z {status:7}{number:>4}  {host}: "
 
     def _print_message(self, status: str, entry: Entry, step: str, text: str) -> None:
         self._write(wrap(text, self._prefix(status, entry, step), _INDENT), "")
@@ -127,7 +132,10 @@ class Follower:
 
     def _print(self, entry: Entry) -> None:
         record = entry.record
-        if isinstance(record, Planned):
+        if self._readiness is not None and not (isinstance(record, Noted) and not record.step):
+            for text, tone in self._readiness.add(record):
+                self._write(text, tone)
+        elif isinstance(record, Planned):
             self._steps = {step.step: step for step in record.steps}
         elif isinstance(record, StepBegan):
             self._began[record.step] = entry.at
@@ -178,6 +186,9 @@ class Follower:
         title = planned.title if planned else record.step
         duration = _duration(self._began[record.step], entry.at) if record.step in self._began else ""
         prefix = self._prefix(status, entry, record.step)
+        if record.outcome == "skipped":
+            self._write(wrap(f"{title} ({record.reason.rstrip('.')})", prefix, _INDENT), record.outcome)
+            return
         line = prefix + title + duration
         if self._columns is not None and len(line) > self._columns and not is_command(title):
             # The underscore keeps the number and its unit on one line.

@@ -33,7 +33,7 @@ BEFORE_FORCED_START = "test_force_new_cluster[etcd-0.example.com] change 7"
 FORCED = "test_force_new_cluster[etcd-0.example.com] change 8"
 FLAG_REMOVED = "test_restart_without_force[etcd-0.example.com] change 7"
 UNDONE = ("Every host is back in its original state.", "The backups stay on the hosts: /backup/etcd-*-")
-FINISH = "Finish the recovery: run the same command without --abort."
+FINISH = "Finish the recovery: run `pytest runbook/ --inventory"
 
 full = pytest.mark.full
 

@@ -36,7 +36,9 @@ FORCE = f"test_force_new_cluster[{SURVIVOR}.example.com]"
 FORCE_IS_SET = f"{FORCE} change 7"
 """After this change, etcd's next start uses --force-new-cluster. The next change starts it."""
 FORCED_START = f"{FORCE} change 8"
-DO_NOT_FORCE = "Do not force a new cluster manually. To undo the changes so far, rerun with `--abort`."
+DO_NOT_FORCE = (
+    "Do not force a new cluster manually. To undo the changes so far, run `pytest runbook/ --abort --inventory"
+)
 REVISIONS_NOTE = re.compile(
     r"note 47 (\S+): The removed member is at revision \d+, the survivor at \d+\.".replace(" ", r"\s+")
 )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from requorum import invocation
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.diagnosis.start_failures import lacks_usable_data, start_command
 from requorum.diagnosis.unreachable import Survey, connection_problems, reached_hosts
@@ -22,7 +23,6 @@ PURGE_SECONDS = 30
 _REJOIN = lines(
     "Then replace such members one at a time, and only while all other members are healthy.",
     "For each, stop etcd, move the contents of its data directory away, and let the host rejoin:",
-    command("pytest runbook/"),
 )
 
 
@@ -96,7 +96,7 @@ def check_data_directory(facts: HostFacts) -> list[Problem]:
     if process is None:
         return []
     alone = facts.api.members is not None and len(facts.api.members.voters) == 1
-    replace_member = lines(_recreate_directories(facts), _REJOIN)
+    replace_member = lines(_recreate_directories(facts), _REJOIN, command(invocation.command("recovery")))
     remedy = _repair_steps(facts, process) or (_self_restore_steps(facts, process) if alone else replace_member)
     return [_deleted(facts, process, "The member works now, but loses its data at its next restart.", remedy)]
 

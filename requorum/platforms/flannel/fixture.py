@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timezone
 from typing import ClassVar
 
+from requorum import bundle
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import check_endpoints_known
 from requorum.engine.client_host import ClientHost
@@ -118,7 +119,7 @@ class FlannelHosts(ClientFixture[Flannel]):
             notes.append(
                 f"Flannel leases that belong to no host of the inventory: {len(unknown)} "
                 f"({', '.join(unknown[:_MAX_ADDRESSES])}). {flannel.path} is not edited on those nodes. "
-                "This matters if a member is removed permanently. See docs/design/platforms.md."
+                f"This matters if a member is removed permanently. See {bundle.shown('docs/design/platforms.md')}."
             )
         return notes
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from pathlib import PurePosixPath
 from typing import ClassVar, TypeVar
 
+from requorum import bundle
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import check_endpoints_known
 from requorum.diagnosis.verdict import Verdict
@@ -57,7 +58,8 @@ _UNLISTED = (
     "These hosts are OpenShift masters, but are not listed under `masters:` in the inventory: {names}. "
     "Their master-config.yaml is not edited, and their API servers are not restarted. "
     "After a loss of quorum, those may keep serving cached objects that etcd no longer has.\n"
-    "List the hosts as in inventories/static-pod.yaml. Or update them by hand after the recovery, one at a time:\n"
+    f"List the hosts as in {bundle.shown('inventories/static-pod.yaml')}. "
+    "Or update them by hand after the recovery, one at a time:\n"
     "  master-restart api\n"
     "  master-restart controllers\n"
     "Up to OpenShift 3.9, restart both systemd units instead."
@@ -165,6 +167,8 @@ class Masters(ClientFixture[Master]):
         unreachable at the forced start and is back.
         """
         found = self._cluster.diagnosis
+        if self._run.assumed is not None:  # the cluster is healthy
+            return True
         if found.down or found.verdict not in (Verdict.DEGRADED, Verdict.UNFINISHED):
             return False
         forced = any(facts.own_marker and facts.forced_by_marker for facts in self._cluster.reached)

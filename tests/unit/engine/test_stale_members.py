@@ -80,7 +80,9 @@ def cluster(
     listed = Inventory(Path("prod.yaml"), "0" * 64, "prod", Etcd("auto", (host,)))
     surveyor = Surveyor({name(1): cast("Remote", SimpleNamespace(batch=batch))}, "/backup", lost=frozenset({name(1)}))
     remotes = {name(0): Shell(), name(1): Shell()}
-    run = SimpleNamespace(survey=survey, inventory=listed, remotes=remotes, surveyor=surveyor)
+    run = SimpleNamespace(
+        survey=survey, inventory=listed, remotes=remotes, surveyor=surveyor, defer_if_assumed=lambda: None
+    )
     return cast("Cluster", SimpleNamespace(run=run, reached=reached, diagnose_again=lambda: now))
 
 

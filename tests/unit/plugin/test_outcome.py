@@ -18,6 +18,7 @@ from requorum.audit.records import (
     PlannedStep,
     StepBegan,
     StepEnded,
+    StepOutcome,
 )
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
@@ -43,6 +44,7 @@ from tests.unit.builders import (
 )
 
 STEP = "test_step[etcd-0.example.com]"
+READY = "Every precondition that can be evaluated on a healthy cluster is met."
 
 
 def run(folder: Path, verdict: Verdict, *survey: HostFacts) -> Run:
@@ -113,13 +115,13 @@ def test_the_answer_says_what_missing_members_are_waiting_for(
     ("mode", "result", "expected"),
     [
         ("recovery", "healthy", "3 of 3 members are healthy. There is nothing to do. Nothing was changed."),
-        ("preconditions", "preconditions", "There is nothing to do. Nothing was changed."),
+        ("preconditions", "preconditions", f"{READY} Nothing was changed."),
         ("plan", "plan", "There is nothing to do. Nothing was changed."),
         ("checks", "checks", "Every check passed. Nothing was changed."),
     ],
 )
 def test_an_empty_cluster_is_healthy_but_gets_a_warning(tmp_path: Path, mode: Mode, result: str, expected: str) -> None:
-    current = replace(run(tmp_path, Verdict.HEALTHY), mode=mode)
+    current = replace(run(tmp_path, Verdict.HEALTHY, *map(facts, range(3))), mode=mode)
     complete = replace(current.diagnosis, members=current.inventory.host_names)  # type: ignore[type-var]
     assert flatten(outcome(current, complete, stopped=False).answer) == expected
     empty = replace(current, diagnosis=replace(complete, never_written=True))  # type: ignore[type-var]
@@ -225,10 +227,30 @@ def test_a_host_that_responds_but_cannot_be_inspected_is_not_awaited(tmp_path: P
     )
 
 
-@pytest.mark.parametrize("mode", ["plan", "preconditions"])
-def test_a_dry_run_on_a_healthy_cluster_promises_no_recovery(tmp_path: Path, mode: Mode) -> None:
-    current = replace(run(tmp_path, Verdict.HEALTHY), mode=mode)
+def test_a_plan_on_a_healthy_cluster_promises_no_recovery(tmp_path: Path) -> None:
+    current = replace(run(tmp_path, Verdict.HEALTHY), mode="plan")
     assert flatten(outcome(current, None, stopped=False).answer) == "There is nothing to do. Nothing was changed."
+
+
+def test_preconditions_on_a_healthy_cluster_list_the_hosts_that_were_not_evaluated(tmp_path: Path) -> None:
+    current = replace(run(tmp_path, Verdict.HEALTHY, facts(0), facts(1)), mode="preconditions")
+    expected = f"{READY} Unreachable, and so not evaluated: etcd-2. Nothing was changed."
+    assert flatten(outcome(current, None, stopped=False).answer) == expected
+
+
+@pytest.mark.parametrize(
+    ("first", "code", "expected"),
+    [
+        ("passed", 0, "No check failed, but 1 of 2 did not complete."),
+        ("skipped", 5, "Every selected check was skipped."),
+    ],
+)
+def test_skipped_checks_are_not_claimed_as_passed(tmp_path: Path, first: StepOutcome, code: int, expected: str) -> None:
+    current = replace(run(tmp_path, Verdict.HEALTHY), mode="checks")
+    current.journal.add(StepEnded("test_10[a]", "a", first, ""))
+    current.journal.add(StepEnded("test_20[a]", "a", "skipped", "the file is encrypted"))
+    ended = outcome(current, current.diagnosis, stopped=False)
+    assert (ended.exit, flatten(ended.answer)) == (code, f"{expected} Nothing was changed.")
 
 
 def test_steps_without_a_recorded_result_fail_the_run(tmp_path: Path) -> None:

@@ -1,0 +1,46 @@
+"""The outages that `--preconditions` assumes on a healthy cluster. No I/O.
+
+Any member may be the survivor or a joiner one day, so there is one assumed outage per member. Only the diagnosis is
+assumed: the steps still read the real hosts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from requorum.diagnosis.members import may_join
+from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.inventory import Inventory
+
+NEEDS_LOST_QUORUM = "needs lost quorum"
+_SMALLEST_WITH_SPARE = 3
+"""The fewest members that keep their quorum when one fails."""
+
+
+class DeferredError(Exception):
+    """A condition cannot be evaluated in an assumed outage. The message says why. This is not a failure."""
+
+
+def assumed_outages(inventory: Inventory, healthy: Diagnosis, reached: Collection[str]) -> list[Diagnosis]:
+    """Return a loss of quorum with each member as the survivor, followed by the failure of each single member."""
+    members = healthy.members
+
+    def outage(verdict: Verdict, remaining: tuple[str, ...]) -> Diagnosis:
+        others = tuple(name for name in reached if name not in remaining)
+        joiners = tuple(name for name in others if may_join(inventory, name))
+        missing = tuple(name for name in inventory.host_names if name not in (*remaining, *joiners))
+        roles = replace(healthy, survivor=remaining[0], members=remaining, others=others, joiners=joiners)
+        return replace(roles, verdict=verdict, missing=missing)
+
+    outages = [outage(Verdict.LOST, (name,)) for name in members]
+    if len(members) >= _SMALLEST_WITH_SPARE:
+        outages += [outage(Verdict.DEGRADED, members[i + 1 :] + members[:i]) for i in range(len(members))]
+    return outages
+
+
+def describe_outage(outage: Diagnosis) -> str:
+    """Return what is assumed, as a sentence."""
+    if outage.verdict is Verdict.LOST:
+        return f"Assuming that quorum is lost and {outage.survivor} is the survivor."
+    return f"Assuming that {', '.join(outage.others)} has failed and the cluster has quorum."
