@@ -8,14 +8,10 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from paramiko.ssh_exception import SSHException
-
 from requorum.inventory.address import canonical_address
 from requorum.inventory.model import EtcdHost, Inventory, MasterHost, NodeHost
 from requorum.inventory.problem import InventoryProblem, printable, quoted
-from requorum.inventory.ssh_config import read_config
-
-_SSH_PORT = 22
+from requorum.inventory.ssh_config import Settings, look_up
 
 _Host = EtcdHost | MasterHost | NodeHost
 
@@ -103,22 +99,15 @@ def _field(host: _Host) -> str:
 
 
 def _targets(inventory: Inventory) -> dict[str, _Target]:
-    """Return what the control node must resolve for each host, leaving out the hosts behind a proxy."""
-    hosts = (*inventory.etcd.hosts, *inventory.client_hosts)
-    targets: dict[str, _Target] = {}
-    try:
-        config = read_config()
-        for host in hosts:
-            found = config.lookup(host.address)
-            settings = (found, config.lookup(host.name))  # the connection uses settings for either name
-            if all(
-                (setting.get(key) or "none") == "none" for setting in settings for key in ("proxyjump", "proxycommand")
-            ):
-                targets[host.name] = _Target(found["hostname"], host.ssh.port or int(found.get("port", _SSH_PORT)))
-        return targets
-    except (OSError, RuntimeError, ValueError, KeyError, SSHException):
-        # The connection reports a broken ssh_config later. The declared addresses can be resolved without it.
-        return {host.name: _Target(host.address, host.ssh.port or _SSH_PORT) for host in hosts}
+    """Return what the control node must resolve for each host.
+
+    Hosts behind a proxy are left out, and so are those whose SSH settings are unknown. The login reports the latter.
+    """
+    return {
+        name: _Target(found.hostname, found.port)
+        for name, found in look_up((*inventory.etcd.hosts, *inventory.client_hosts)).items()
+        if isinstance(found, Settings) and not found.jumps and found.get("proxycommand") in (None, "none")
+    }
 
 
 def _resolve_all(names: list[str], deadline: float, resolver: Resolver) -> dict[str, _Lookup]:

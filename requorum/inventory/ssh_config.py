@@ -1,133 +1,241 @@
-"""Read ssh_config(5) the way ssh does.
-
-paramiko's parser alone supports neither Include nor `Match final all`, and reads stdin for `Match exec`.
-"""
+"""Determine each host's SSH settings once per run: the inventory's first, then those that `ssh -G` reports."""
 
 from __future__ import annotations
 
 import getpass
-import glob
+import ipaddress
 import os
 import re
-import shlex
-import subprocess
-from collections.abc import Iterator
-from functools import cache
-from itertools import islice
-from pathlib import Path
-from types import SimpleNamespace
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from threading import Lock
+from typing import Protocol
 
-import paramiko
+from requorum.inventory.model import Ssh
+from requorum.inventory.ssh_client import Options, SshConfigError, effective, sets_user
 
-USER_CONFIG = Path("~/.ssh/config")
-SYSTEM_CONFIG = Path("/etc/ssh/ssh_config")
-MAX_INCLUDES = 16  # OpenSSH's own limit on nested Include
+DEFAULT_USER = "root"  # ssh defaults to the local user name, but most of our commands need root
+MAX_JUMPS = 8
+LOOKUP_SECONDS = 20.0
+"""The deadline for the lookups of all hosts together. Each host adds `_SECONDS_PER_HOST`."""
 
-
-@cache
-def _succeeds(command: str) -> bool:
-    """Return whether the command succeeds in the user's shell. Cached, because paramiko asks four times per host."""
-    words = [os.environ.get("SHELL") or "/bin/sh", "-c", command]
-    null = subprocess.DEVNULL
-    return subprocess.run(words, stdin=null, stdout=null, stderr=null).returncode == 0
-
-
-class _Shell:
-    """Evaluate `Match exec` for paramiko. Its own implementation reads stdin, which raises under pytest."""
-
-    @staticmethod
-    def run(command: str, **_: object) -> SimpleNamespace:
-        """Run the command as ssh would."""
-        return SimpleNamespace(ok=_succeeds(command))
+_SECONDS_PER_HOST = 0.1
+_CONCURRENT_LOOKUPS = 32
+_ANY_HOST = "requorum.invalid"
+"""A name that only catch-all blocks such as `Host *` match."""
+_PROXY = ("proxyjump", "proxycommand")
+_KEY_FILES = ("identityfile", "certificatefile")
+_DEFAULT_IDENTITY = re.compile(r"~/\.ssh/id_[a-z0-9_]+")
 
 
-paramiko.config.invoke = _Shell  # type: ignore[attr-defined]
+class Host(Protocol):
+    """A host as the inventory declares it: an `EtcdHost`, a `MasterHost` or a `NodeHost`."""
+
+    @property
+    def name(self) -> str:
+        """Its name in the inventory."""
+
+    @property
+    def address(self) -> str:
+        """What to connect to: an IP address or a name."""
+
+    @property
+    def ssh(self) -> Ssh:
+        """How to log in."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The effective settings for one SSH server. Tokens such as ``%h`` are as `ssh -G` left them."""
+
+    name: str
+    hostname: str
+    port: int
+    user: str
+    options: Options
+    """Without `identityfile` if ssh_config names no key."""
+    jumps: tuple[Settings, ...] = ()
+    """The jump hosts on the route, in order."""
+
+    def get(self, keyword: str) -> str | None:
+        """Return the value for a lower-case keyword, or None if it is not set."""
+        return next(iter(self.options.get(keyword, ())), None)
+
+
+Lookups = dict[tuple[object, ...], Settings | SshConfigError]
+
+lookups: Lookups = {}
+"""The results so far, by host. A parent process passes them on, so that no lookup is repeated."""
+_shared: dict[tuple[str, ...], Options | SshConfigError] = {}
+_shared_locks: dict[tuple[str, ...], Lock] = {}
 
 
 def current_user() -> str:
-    """Return the current user's name.
-
-    A uid without a name (`docker run -u 1234`) is used as the name, by paramiko too.
-    """
+    """Return the current user's name, or the uid if it has none (`docker run -u 1234`)."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):  # OSError from Python 3.13 on
-        os.environ["LOGNAME"] = str(os.getuid())  # paramiko uses getpass, which reads this first
-        return os.environ["LOGNAME"]
+        return str(os.getuid())
 
 
-def _without_comment(value: str) -> str:
-    """Return the value up to the first unquoted word that starts with #, which begins a comment since OpenSSH 8.7."""
-    found = re.match(r"""(?:\s*(?!\#)(?:"[^"]*"|'[^']*'|\S)+)*""", value)
-    return found[0] if found else ""
+def settings_of(host: Host) -> Settings:
+    """Return the settings for a host in the inventory. Raises SshConfigError."""
+    found = look_up([host])[host.name]
+    if isinstance(found, SshConfigError):
+        raise found
+    return found
 
 
-def _criteria(keyword: str, value: str) -> str:
-    """Return the criteria of a Host or Match line in Match syntax, or "" if the line matches everything."""
-    words = iter(shlex.split(value))
-    if keyword == "host":
-        return f"originalhost {shlex.quote(','.join(words))}"
-    criteria: list[str] = []
-    for word in words:
-        name = word.lower()  # paramiko does not recognise `Host` or `User`, and treats unknown criteria as met
-        if name == "all":  # paramiko refuses `final all`, which RHEL and Fedora have; `final` alone means the same
-            continue
-        criteria.append(name)
-        if name.lstrip("!") not in ("canonical", "final"):
-            criteria += map(shlex.quote, islice(words, 1))
-    return " ".join(criteria)
+def look_up(hosts: Sequence[Host]) -> dict[str, Settings | SshConfigError]:
+    """Return the settings or the error for each host, by name. The lookups run concurrently, with one deadline."""
+    deadline = time.monotonic() + LOOKUP_SECONDS + _SECONDS_PER_HOST * len(hosts)
+
+    def key(host: Host) -> tuple[object, ...]:
+        return host.name, host.address, host.ssh.user, host.ssh.port
+
+    def add(host: Host) -> None:
+        try:
+            lookups[key(host)] = _for_host(host, deadline)
+        except SshConfigError as error:
+            lookups[key(host)] = error
+
+    with ThreadPoolExecutor(_CONCURRENT_LOOKUPS) as pool:
+        list(pool.map(add, [host for host in hosts if key(host) not in lookups]))
+    return {host.name: lookups[key(host)] for host in hosts}
 
 
-def _lines(file: Path, base_dir: Path, within: str = "", depth: int = 0) -> Iterator[str]:
-    """Yield the file's lines with each Include expanded in place.
+def forget() -> None:
+    """Discard all results, so that a changed ssh_config is read."""
+    lookups.clear()
+    _shared.clear()
 
-    Included lines apply only `within` the block that includes them. A relative Include starts at `base_dir`, which is
-    ~/.ssh or /etc/ssh.
+
+def _effective(name: str, arguments: Sequence[str], deadline: float) -> Options:
+    """Run `ssh -G` once for the same arguments, however many hosts need the result."""
+    key = (name, *arguments)
+    with _shared_locks.setdefault(key, Lock()):
+        if key not in _shared:
+            try:
+                _shared[key] = _without_default_keys(effective(name, arguments, deadline))
+            except SshConfigError as error:
+                _shared[key] = error
+    found = _shared[key]
+    if isinstance(found, SshConfigError):
+        raise found
+    return found
+
+
+def _without_default_keys(options: Options) -> Options:
+    """Remove the built-in list of key files, which ssh prints if no IdentityFile is set. It has four or more."""
+    files = options.get("identityfile", ())
+    is_default = len(files) > 3 and "~/.ssh/id_ecdsa" in files and all(map(_DEFAULT_IDENTITY.fullmatch, files))
+    return {keyword: values for keyword, values in options.items() if not (is_default and keyword == "identityfile")}
+
+
+def _for_any_host(arguments: Sequence[str], deadline: float) -> Options:
+    with suppress(SshConfigError):
+        return _effective(_ANY_HOST, ["-o", "CanonicalizeHostname=no", *arguments], deadline)
+    return {}
+
+
+def _for_host(host: Host, deadline: float) -> Settings:
+    arguments = ["-p", str(host.ssh.port)] if host.ssh.port else []
+    user = host.ssh.user
+    if user is None:
+        found = _for_either_name(host, arguments, deadline)
+        if found.user == DEFAULT_USER or found.user != current_user():
+            return _with_jumps(found, 0, deadline)
+        pinned = [*arguments, *_pin(found.hostname)] if host.address != host.name else arguments
+        is_set = any(sets_user(name, pinned, deadline) for name in dict.fromkeys((host.name, host.address)))
+        user = found.user if is_set else DEFAULT_USER
+    found = _for_either_name(host, [*arguments, "-l", user], deadline)
+    return _with_jumps(replace(found, user=user), 0, deadline)
+
+
+def _pin(hostname: str) -> list[str]:
+    return ["-o", f"HostName={hostname.replace('%', '%%')}"]
+
+
+def _for_either_name(host: Host, arguments: Sequence[str], deadline: float) -> Settings:
+    """Combine the settings for a host's name with those for its address.
+
+    A value for the name wins, unless it is only what every host gets. The address may itself be an alias in ssh_config.
     """
-    if depth > MAX_INCLUDES:
-        raise OSError(f"{file}: Include is nested more than {MAX_INCLUDES} times")
-    block = within
-    yield f"Match {block or 'all'}"
-    for line in file.read_text(encoding="utf-8", errors="replace").splitlines():
-        setting = re.fullmatch(r"\s*(\w+)(?:\s*=\s*|\s+)(.+?)\s*", line)
-        if setting is None:
-            yield line
-            continue
-        keyword, value = setting[1].lower(), setting[2]
-        if not keyword.endswith("command"):  # a command takes the rest of the line
-            value = _without_comment(value)
-        if keyword not in ("host", "match", "include"):
-            yield f"{keyword} {value}"
-            continue
-        if keyword == "include":
-            for pattern in shlex.split(value):
-                found = sorted(glob.glob(str(base_dir / Path(pattern).expanduser())))
-                for included in (one for one in found if not os.path.isdir(one)):
-                    yield from _lines(Path(included), base_dir, block, depth + 1)
-        else:
-            block = f"{within} {_criteria(keyword, value)}".strip()
-        yield f"Match {block or 'all'}"
+    if host.address == host.name:
+        return _settings(host.name, host.address, host.ssh.port, _effective(host.name, arguments, deadline))
+    common, hostname = _for_any_host(arguments, deadline), host.address
+    if not _is_ip_address(hostname):
+        aliased = _effective(hostname, arguments, deadline).get("hostname")
+        if aliased and aliased != common.get("hostname"):
+            hostname = aliased[0]
+    by_name, by_address = (
+        _effective(name, [*arguments, *_pin(hostname)], deadline) for name in (host.name, host.address)
+    )
+    options: dict[str, tuple[str, ...]] = {}
+    for keyword in {*by_name, *by_address}:
+        group = _PROXY if keyword in _PROXY else (keyword,)
+        is_common = all(by_name.get(one) == common.get(one) for one in group)
+        values = _with_name(by_address, host.address, keyword) if is_common else by_name.get(keyword, ())
+        if keyword in _KEY_FILES:
+            values = tuple(dict.fromkeys((*values, *by_name.get(keyword, ()), *by_address.get(keyword, ()))))
+        if values:
+            options[keyword] = values
+    return _settings(host.name, hostname, host.ssh.port, options)
 
 
-class _Config(paramiko.SSHConfig):
-    """An SSHConfig in which the first proxy setting wins: a ProxyCommand, even `none`, disables a later ProxyJump."""
-
-    def lookup(self, hostname: str) -> paramiko.SSHConfigDict:
-        """Return the settings for a host by keyword, in the order in which they were found."""
-        found = super().lookup(hostname)
-        if [key for key in found if key in ("proxycommand", "proxyjump")] == ["proxycommand", "proxyjump"]:
-            del found["proxyjump"]
-        return found
+def _with_name(options: Options, name: str, keyword: str) -> tuple[str, ...]:
+    """Return the values that were found under `name`, with that name in place of ``%n``."""
+    escaped = name.replace("%", "%%")
+    return tuple(re.sub("%.", lambda m: escaped if m[0] == "%n" else m[0], one) for one in options.get(keyword, ()))
 
 
-def read_config(*first: str) -> paramiko.SSHConfig:
-    """Parse the lines in `first`, then the user's file, then the system's. The first value of a setting wins.
+def _is_ip_address(address: str) -> bool:
+    try:
+        ipaddress.ip_address(address)
+    except ValueError:
+        return False
+    return True
 
-    Raises OSError, ValueError or paramiko.SSHException. `lookup` raises the same for an invalid value.
-    """
-    current_user()
-    texts = list(first)
-    for file in (USER_CONFIG.expanduser(), SYSTEM_CONFIG):
-        if os.access(file, os.R_OK) and file.is_file():  # ssh also skips an unreadable file
-            texts += _lines(file, file.parent)
-    return _Config.from_text("\n".join(texts))
+
+def _settings(name: str, address: str, port: int | None, options: Mapping[str, tuple[str, ...]]) -> Settings:
+    def first(keyword: str, default: str) -> str:
+        return options.get(keyword, (default,))[0]
+
+    return Settings(
+        name, first("hostname", address), port or int(first("port", "22")), first("user", DEFAULT_USER), options
+    )
+
+
+def _with_jumps(settings: Settings, depth: int, deadline: float) -> Settings:
+    value = settings.get("proxyjump")
+    if value is None or value.lower() == "none":
+        return settings
+    tokens = {"%%": "%", "%h": settings.hostname, "%n": settings.name, "%p": str(settings.port), "%r": settings.user}
+    first, *rest = re.sub("%.", lambda m: tokens.get(m[0], m[0]), value).split(",")
+    if depth >= MAX_JUMPS:
+        raise _invalid_jump(
+            settings, f"ProxyJump leads through more than {MAX_JUMPS} hosts: {first} may lead to itself"
+        )
+    # Only the first host of a chain can have its own jump hosts. Each later one is reached from the previous one.
+    nearest = _with_jumps(_jump(settings, first, (), deadline), depth + 1, deadline)
+    later = (_jump(settings, jump, ("-o", "ProxyCommand=none"), deadline) for jump in rest)
+    return replace(settings, jumps=(*nearest.jumps, replace(nearest, jumps=()), *later))
+
+
+def _jump(behind: Settings, jump: str, more: Iterable[str], deadline: float) -> Settings:
+    """Return the settings for a ProxyJump entry, ``[user@]host[:port]`` or ``ssh://...``."""
+    match = re.fullmatch(r"(?:ssh://)?(?:(.+)@)?(?:\[([^]]+)]|([^:@]+))(?::(\d+))?/?", jump.strip())
+    if match is None:
+        raise _invalid_jump(behind, f"ProxyJump {jump!r} is not [user@]host[:port]")
+    user, bracketed, plain, port = match.groups()
+    name = bracketed or plain
+    arguments = [*(("-l", user) if user else ()), *(("-p", port) if port else ()), *more]
+    return _settings(name, name, None, _effective(name, arguments, deadline))
+
+
+def _invalid_jump(behind: Settings, found: str) -> SshConfigError:
+    advice = f"Correct the ProxyJump in ssh_config. To see how ssh reads it, run:\nssh -G {behind.name}"
+    return SshConfigError("a valid ssh_config", found, advice)

@@ -1,4 +1,4 @@
-"""Get passwords and passphrases once, before any output, and pass them to workers and child runs through pipes."""
+"""Get passwords and passphrases once, before any output. Pipes carry them and the SSH settings to child processes."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from requorum.inventory import Inventory
+from requorum.inventory import Inventory, ssh_config
 from requorum.plugin import options
 from requorum.remote import credentials
+from requorum.remote.prepare import prepare_logins
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController
@@ -36,7 +37,9 @@ def receive(config: pytest.Config) -> None:
             state = credentials.Secret(pipe.read())
     if state:
         # Safe to unpickle: our own parent process has just sent it through a private pipe.
-        credentials.use(pickle.loads(state))
+        secrets, lookups = pickle.loads(state)
+        credentials.use(secrets)
+        ssh_config.lookups.update(lookups)
         config.stash[_INHERITED] = True
         return
     try:
@@ -54,6 +57,7 @@ def prepare(config: pytest.Config, inventories: Sequence[Inventory]) -> None:
         credentials.collect(
             ask_pass=config.getoption("ask_pass", False), ask_become_pass=config.getoption("ask_become_pass", False)
         )
+        prepare_logins([host for one in inventories for host in (*one.etcd.hosts, *one.client_hosts)])
     except credentials.CredentialsError as error:
         raise options.usage_error(str(error), "Nothing was changed.") from None
 
@@ -74,7 +78,7 @@ def start_child(argv: Sequence[str]) -> subprocess.Popen[bytes]:
 
 
 def _state() -> bytes:
-    return pickle.dumps(credentials.current())
+    return pickle.dumps((credentials.current(), dict(ssh_config.lookups)))
 
 
 class _Workers:

@@ -1,157 +1,189 @@
-"""Log in with a key: first those from the inventory and ssh_config, then the agent's, then the default key files."""
+"""Log in to a host whose key has been verified: with keys and certificates first, then with the password."""
 
 from __future__ import annotations
 
-import base64
-import os
-import socket
-from collections.abc import Iterator
-from dataclasses import dataclass
+import re
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any
 
 import paramiko
-from cryptography.exceptions import UnsupportedAlgorithm
-from paramiko.pkey import UnknownKeyType
 
-from requorum.remote.endpoint import DEFAULT_IDENTITIES, Endpoint
+from requorum.remote import certificate, credentials
+from requorum.remote.credentials import SSH_PASSWORD_VARIABLE, Secret
+from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import LoginRefusedError
-from requorum.remote.known_hosts import fingerprint
+from requorum.remote.key_query import would_accept
+from requorum.remote.keys import Offer, SigningKey, offers
 
-AGENT_SECONDS = 30.0
-"""How long to wait for the agent. It serves no other login while it waits for a key touch or `ssh-add -c`."""
+OnLocked = Callable[[Path], None]
+"""Called with a key file whose passphrase is needed. It may raise to end the login."""
 
-
-class _AgentKey(paramiko.AgentKey):
-    """An agent key that may fail to sign, for example because its smart card is removed. `problem` then says why.
-
-    paramiko signs before the host has said whether it accepts the key, and an error while signing ends the connection.
-    With an empty signature the host refuses this key, and the next one is tried.
-    """
-
-    problem = ""
-
-    def sign_ssh_data(self, data: Any, algorithm: str | None = None) -> paramiko.Message:
-        """Return the agent's signature, or an empty one if signing fails."""
-        try:
-            return super().sign_ssh_data(data, algorithm)
-        except (paramiko.SSHException, OSError) as error:
-            self.problem = f"could not sign ({error})"
-            return paramiko.Message()
+_FAILURES = (paramiko.SSHException, EOFError, OSError)
+_PASSWORD_METHODS = ("password", "keyboard-interactive")
+_PASSWORD_PROMPT = re.compile(r"password", re.IGNORECASE)
 
 
-@dataclass(frozen=True, slots=True)
-class _Offer:
-    """A key to try, or the reason why it is unusable. `name` identifies it in messages."""
-
-    name: str
-    key: paramiko.PKey | None
-    problem: str = ""
+class OutOfAttemptsError(Exception):
+    """The keys used up the host's MaxAuthTries before the password was tried. That needs a new connection."""
 
 
-def _public_key(file: Path) -> bytes | None:
-    """Return the key in the .pub file next to a private key. It identifies the agent's copy of an encrypted key."""
-    try:
-        return base64.b64decode(Path(f"{file}.pub").read_text(encoding="utf-8").split()[1])
-    except (OSError, ValueError, IndexError):
-        return None
-
-
-def _load(file: Path) -> _Offer:
-    try:
-        return _Offer(str(file), paramiko.PKey.from_path(file))
-    except FileNotFoundError:
-        problem = "does not exist"
-    except OSError as error:
-        problem = f"cannot be read ({error.strerror})"
-    except (paramiko.PasswordRequiredException, TypeError):
-        # cryptography reports a missing passphrase as a TypeError
-        problem = "is protected by a passphrase: load it with ssh-add"
-    except (paramiko.SSHException, UnknownKeyType, ValueError, UnsupportedAlgorithm) as error:
-        problem = f"is not a usable private key ({error or type(error).__name__})"
-    return _Offer(str(file), None, problem)
-
-
-def _connect_agent() -> paramiko.Agent | None:
-    """Return the agent, if there is one. Raises OSError, SSHException or ValueError if it does not work.
-
-    The agent is first probed with a timeout, because paramiko has none. A forwarded agent whose far end is gone, as in
-    a detached `screen`, accepts a request and never replies.
-    """
-    path = os.environ.get("SSH_AUTH_SOCK")
-    if not path:
-        return None
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.settimeout(AGENT_SECONDS)
-        probe.connect(path)
-        probe.sendall(b"\0\0\0\1\x0b")  # SSH_AGENTC_REQUEST_IDENTITIES
-        probe.recv(2**20)  # read the whole reply, or the agent sees a broken connection
-    return paramiko.Agent()
-
-
-def _offers(endpoint: Endpoint, agent: paramiko.Agent | None) -> Iterator[_Offer]:
-    agent_keys = {key.asbytes(): _AgentKey(agent, key.blob, key.comment) for key in agent.get_keys()} if agent else {}
-    files = endpoint.identities or (() if endpoint.only_identities else DEFAULT_IDENTITIES)
-    explicit = bool(endpoint.identities)
-
-    def from_file(file: Path) -> _Offer:
-        public = _public_key(file)
-        agent_key = agent_keys.pop(public, None) if public else None
-        return _Offer(f"{file} (from the agent)", agent_key) if agent_key else _load(file)
-
-    def from_agent() -> Iterator[_Offer]:
-        if not endpoint.only_identities:
-            for blob, key in list(agent_keys.items()):
-                yield _Offer(f"{key.comment or key.get_name()} {fingerprint(blob)} (from the agent)", key)
-
-    if explicit:
-        yield from map(from_file, files)
-        yield from from_agent()
-    else:
-        yield from from_agent()
-        yield from map(from_file, (file for file in (path.expanduser() for path in files) if file.exists()))
-
-
-def log_in(endpoint: Endpoint, transport: paramiko.Transport) -> None:
+def log_in(endpoint: Endpoint, transport: paramiko.Transport, on_locked: OnLocked | None = None) -> None:
     """Authenticate to a host whose key has been verified.
 
-    Raises LoginRefusedError, which lists every key that was tried and its result.
+    Raises LoginRefusedError, which lists everything that was tried and its result, or OutOfAttemptsError.
     """
-    agent: paramiko.Agent | None = None
-    tried: list[str] = []
-    try:
-        agent = _connect_agent()
-    except (paramiko.SSHException, OSError, ValueError) as error:
-        tried.append(f"the agent at $SSH_AUTH_SOCK does not work ({error})")
-    try:
-        for offer in _offers(endpoint, agent):
-            if offer.key is None:
-                tried.append(f"{offer.name} {offer.problem}")
-                continue
-            try:
-                needed = transport.auth_publickey(endpoint.user, offer.key)
-            except paramiko.BadAuthenticationType as error:
-                tried.append(f"the host accepts no keys, only {', '.join(error.allowed_types)}")
-                break
-            except (paramiko.SSHException, EOFError, OSError) as error:
-                unsigned = offer.key.problem if isinstance(offer.key, _AgentKey) else ""
-                tried.append(f"{offer.name} {unsigned or f'was refused ({error or type(error).__name__})'}")
-                if not transport.is_active():
-                    tried.append("then the host closed the connection")
-                    break
-                continue
-            if transport.is_authenticated():
-                return
-            tried.append(f"{offer.name} was accepted, but the host also requires {', '.join(needed)}")
-    finally:
-        if agent is not None:
-            agent.close()
-    banner = transport.get_banner()
-    banner_text = f"; the host's banner: {banner.decode(errors='replace').strip()}" if banner else ""
-    raise LoginRefusedError(
-        endpoint.host,
-        expected=f"a login as {endpoint.user} at {endpoint.address} port {endpoint.port} with a key",
-        found=("; ".join(tried) or "no key to try: no agent, no identity_file, nothing in ~/.ssh") + banner_text,
-        advice="Check `user:` and `identity_file:` in the inventory. Test the login with:\n"
-        f"ssh -p {endpoint.port} {endpoint.user}@{endpoint.address} true",
-    )
+    _Login(endpoint, transport, on_locked).run()
+
+
+class _Login:
+    """One login, and the record of its attempts."""
+
+    def __init__(self, endpoint: Endpoint, transport: paramiko.Transport, on_locked: OnLocked | None) -> None:
+        self._endpoint, self._transport, self._on_locked = endpoint, transport, on_locked
+        self._methods: Sequence[str] = ()  # those that the host offers at this point
+        self._tried: list[str] = []
+        self._advice: list[str] = []
+        self._is_partial = self._has_tried_keys = False
+
+    def run(self) -> None:
+        transport = self._transport
+        failure = self._attempt("", lambda: transport.auth_none(self._endpoint.user))
+        banner = transport.get_banner()
+        if failure and not self._methods:
+            self._tried.append(f"the host did not start the login ({failure})")
+        self._try_keys()
+        password = credentials.current().ssh_password
+        if password and self._password_method:
+            if not transport.is_active() and self._has_tried_keys and not self._is_partial:
+                raise OutOfAttemptsError
+            self._try_password(password)
+            if not self._has_tried_keys:  # AuthenticationMethods may put the password first
+                self._try_keys()
+        elif self._password_method:
+            self._advice.append(
+                f"The host also offers password login. To use it, add --ask-pass or set {SSH_PASSWORD_VARIABLE}."
+            )
+        elif password and self._methods:
+            self._tried.append("the password was not tried, because the host does not offer password login")
+        if not transport.is_authenticated():
+            raise self._refusal(banner)
+
+    @property
+    def _password_method(self) -> str | None:
+        return next((method for method in _PASSWORD_METHODS if method in self._methods), None)
+
+    def _attempt(self, name: str, authenticate: Callable[[], Sequence[str]]) -> str:
+        """Make one attempt. Return why it failed, or "" if the host accepted it."""
+        try:
+            self._methods = authenticate()  # empty once the login is complete
+        except _FAILURES as error:
+            if isinstance(error, paramiko.BadAuthenticationType):
+                self._methods = error.allowed_types
+            return str(error) or type(error).__name__
+        if self._methods and name:
+            self._is_partial = True
+            self._tried.append(f"{name} was accepted, but the host also requires {', '.join(self._methods)}")
+        return ""
+
+    def _try_keys(self) -> None:
+        if "publickey" not in self._methods:
+            if self._methods and not self._tried:
+                self._tried.append(f"the host accepts no keys, only {', '.join(self._methods)}")
+            return
+        with offers(self._endpoint) as found:
+            if not found and self._endpoint.use_keys:
+                self._tried.append("no key to try: no agent, no identity_file, nothing in ~/.ssh")
+            for offer in found:
+                self._try_key(offer)
+                if not self._transport.is_active():
+                    self._tried.append("then the host closed the connection")
+                if "publickey" not in self._methods or not self._transport.is_active():
+                    return
+
+    def _try_key(self, offer: Offer) -> None:
+        self._has_tried_keys |= not offer.problem
+        if offer.locked is not None:
+            self._try_locked_key(offer, offer.locked)
+        elif offer.signer is None or offer.blob is None:
+            self._tried.append(f"{offer.name} {offer.problem}")
+        else:
+            key = SigningKey(offer.blob, offer.signer)
+            if failure := self._attempt(offer.name, lambda: self._transport.auth_publickey(self._endpoint.user, key)):
+                self._tried.append(f"{offer.name} {key.problem or _refused(offer, failure)}")
+
+    def _try_locked_key(self, offer: Offer, file: Path) -> None:
+        """Find out whether the passphrase would help. If the public key is unknown, assume that it would."""
+        try:
+            is_wanted = not offer.blob or would_accept(self._transport, self._endpoint.user, offer.blob)
+            failure = "" if is_wanted else "not authorized"
+        except _FAILURES as error:
+            failure = str(error) or type(error).__name__
+        if failure:
+            self._tried.append(f"{offer.name} {_refused(offer, failure)}")
+            return
+        if self._on_locked is not None:
+            self._on_locked(file)
+        self._tried.append(f"{offer.name} is protected by a passphrase, which was not given")
+        advice = f"Run Requorum on a terminal and enter the passphrase, or load the key into an agent:\nssh-add {file}"
+        if advice not in self._advice:
+            self._advice.append(advice)
+
+    def _try_password(self, password: Secret) -> None:
+        """Send the password by one method, unless this account has refused it before."""
+        transport, user, account = self._transport, self._endpoint.user, self._endpoint.account
+        accepted, unanswered = credentials.current().accepted, list[str]()
+        is_sent = self._password_method == "password"
+
+        def answer(_title: str, _instructions: str, prompts: Sequence[tuple[str, bool]]) -> list[Secret]:
+            nonlocal is_sent
+            if not prompts:
+                return []
+            if is_sent or len(prompts) > 1 or prompts[0][1] or not _PASSWORD_PROMPT.search(prompts[0][0]):
+                unanswered.extend(prompt.strip() for prompt, _ in prompts)
+                raise paramiko.SSHException("no answer")  # this ends the connection
+            is_sent = True
+            return [password]
+
+        def authenticate() -> Sequence[str]:
+            if self._password_method == "password":
+                return transport.auth_password(user, password, fallback=False)  # type: ignore[arg-type]
+            return transport.auth_interactive(user, answer)  # type: ignore[arg-type]
+
+        with credentials.account_lock(account):
+            failure = "Authentication failed." if accepted.get(account) is False else ""
+            if not failure:
+                failure = self._attempt("the password", authenticate)
+                # A connection that breaks says nothing about a password that has worked before.
+                is_broken = not transport.is_active() or "timeout" in failure
+                if is_sent and not (is_broken and accepted.get(account)):
+                    accepted[account] = not failure
+        if unanswered:
+            self._tried.append(f"the host asks {', '.join(map(repr, unanswered))}, which Requorum cannot answer")
+            self._advice.append("One-time codes and password changes are not supported. Use a key or a certificate.")
+        elif failure and accepted.get(account) is False:
+            self._tried.append(
+                f"the password was refused ({failure}); it was tried once, so that the account is not locked"
+            )
+            self._advice.append(f"Repeat the command with the right password (--ask-pass or {SSH_PASSWORD_VARIABLE}).")
+        elif failure:
+            self._tried.append(f"the password login did not complete ({failure})")
+
+    def _refusal(self, banner: bytes | None) -> LoginRefusedError:
+        endpoint = self._endpoint
+        banner_text = f"; the host's banner: {banner.decode(errors='replace').strip()}" if banner else ""
+        check = (
+            "Check `user:` and `identity_file:` in the inventory. Test the login with:\n"
+            f"ssh -p {endpoint.port} {endpoint.user}@{endpoint.address} true"
+        )
+        return LoginRefusedError(
+            endpoint.host,
+            expected=f"a login as {endpoint.user} at {endpoint.address} port {endpoint.port}",
+            found=("; ".join(self._tried) or "PubkeyAuthentication is off in ssh_config") + banner_text,
+            advice="\n".join((*self._advice, check)),
+        )
+
+
+def _refused(offer: Offer, failure: str) -> str:
+    parsed = certificate.parse(offer.blob) if offer.blob else None
+    fault = certificate.validity_fault(parsed) if parsed else ""
+    return f"was refused ({f'the certificate {fault}' if fault else failure})"

@@ -38,6 +38,10 @@ class Sink(Protocol):
         """Accept the next bytes."""
 
 
+Dialog = Callable[[paramiko.Channel], bool]
+"""Respond to the output so far, and return whether the command is ready for its standard input."""
+
+
 class CappedBuffer:
     """Keep the first `cap` bytes and drop the rest, so that a host cannot exhaust our memory."""
 
@@ -149,7 +153,14 @@ def _drain(ready: Callable[[], bool], receive: Callable[[int], bytes], sink: Sin
 
 
 def start_background(
-    channel: paramiko.Channel, command: str, *, stdout: Sink, stderr: Sink, is_ready: Callable[[], bool], seconds: float
+    channel: paramiko.Channel,
+    command: str,
+    *,
+    stdout: Sink,
+    stderr: Sink,
+    is_ready: Callable[[], bool],
+    seconds: float,
+    dialog: Dialog | None = None,
 ) -> None:
     """Start a long-running command, and return once `is_ready()` is true or the command has ended.
 
@@ -168,17 +179,26 @@ def start_background(
         ended = bool(channel.eof_received or channel.closed)
         _drain(channel.recv_ready, channel.recv, stdout)
         _drain(channel.recv_stderr_ready, channel.recv_stderr, stderr)
+        if dialog is not None:
+            dialog(channel)
         if ended:
             return
 
 
 def execute(
-    channel: paramiko.Channel, command: str, stdin: bytes, *, stdout: Sink, stderr: Sink, seconds: float
+    channel: paramiko.Channel,
+    command: str,
+    stdin: bytes,
+    *,
+    stdout: Sink,
+    stderr: Sink,
+    seconds: float,
+    dialog: Dialog | None = None,
 ) -> int:
     """Run `command` on a new channel and return its exit code.
 
     `seconds` is a local fallback; the host enforces the real deadline. Raises SessionRefusedError if the command did
-    not start, and SessionLostError if its outcome is unknown.
+    not start, and SessionLostError if its outcome is unknown. With a `dialog`, `stdin` is sent only once it is ready.
     """
     transport = channel.get_transport()
     deadline = time.monotonic() + seconds
@@ -186,10 +206,11 @@ def execute(
     poll.register(channel.fileno(), select.POLLIN)
     try:
         _start(channel, transport, command, seconds)
-        if stdin:
-            threading.Thread(target=_send, args=(channel, stdin), daemon=True).start()
-        ended = False
+        ended, is_ready = False, dialog is None
         while not ended:
+            if stdin and is_ready:
+                threading.Thread(target=_send, args=(channel, stdin), daemon=True).start()
+                stdin = b""
             remaining = deadline - time.monotonic()
             if remaining <= 0:
                 raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
@@ -199,6 +220,7 @@ def execute(
             )  # checked before draining, so no final bytes are missed
             _drain(channel.recv_ready, channel.recv, stdout)
             _drain(channel.recv_stderr_ready, channel.recv_stderr, stderr)
+            is_ready = dialog is None or dialog(channel)
         if not channel.status_event.wait(max(0.0, deadline - time.monotonic())):
             raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
         if channel.exit_status < 0:

@@ -32,6 +32,7 @@ from requorum.remote.lock_holder import Holder, start_holder
 from requorum.remote.redact import redact
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
 from requorum.remote.start_errors import busy_error, explain_start_failure, lock_lost_error, not_started
+from requorum.remote.sudo import Sudo
 
 OUTPUT_BYTES = 64 * 1024 * 1024  # the cap on each stream
 SHOWN_BYTES = 1024 * 1024  # the cap on each stream as passed to `on_command`
@@ -121,7 +122,9 @@ class Remote:
     def _hold(self, script: str, session: Callable[[], paramiko.Channel]) -> str:
         began = time.monotonic()
         try:
-            holder = start_holder(session(), script, sudo=self.host.ssh.sudo)
+            channel = session()
+            with Sudo(self.host) as sudo:
+                holder = start_holder(channel, script, sudo=sudo)
         except (SessionLostError, SessionRefusedError) as error:
             raise not_started(self.name, str(error), "Repeat the command.") from None
         self._report(
@@ -367,18 +370,20 @@ class Remote:
 
     def _attempt(self, call: _Call, stdout: Sink, stderr: Sink) -> _Exit:
         out, err = Marked(call.mark, stdout), Marked(call.mark, stderr)
+        sudo = Sudo(self.host)
         command, stdin = wire.wrap(
             call.script,
             mark=call.mark,
             seconds=call.seconds,
-            sudo=self.host.ssh.sudo,
+            sudo=sudo.is_used,
+            ask=sudo.may_ask,
             stdin=call.stdin,
             locked=call.change,
             owner=self._owner,
         )
         wait = call.seconds + wire.KILL_SECONDS + GRACE_SECONDS + (wire.LOCK_SECONDS if call.change else 0)
         connection = self._connected()
-        with self._sessions:
+        with sudo, self._sessions:
             try:
                 channel = open_session(connection.transport, self._connect_seconds)
             except SessionLostError:
@@ -388,7 +393,8 @@ class Remote:
                 raise not_started(self.name, str(error), "Raise MaxSessions in the host's sshd_config.") from None
             began = time.monotonic()
             try:
-                exit_code = execute(channel, command, stdin, stdout=out, stderr=err, seconds=wait)
+                dialog = sudo.dialog(call.mark, out, err)
+                exit_code = execute(channel, command, stdin, stdout=out, stderr=err, seconds=wait, dialog=dialog)
             except SessionRefusedError as error:
                 raise not_started(
                     self.name, str(error), "Check sshd_config for a ForceCommand that applies to this user."
@@ -398,7 +404,8 @@ class Remote:
                 raise
             ended = _Exit(exit_code, time.monotonic() - began)
         if not out.began:
-            output = " ".join(f"{as_text(err.noise)} {as_text(out.noise)}".split()) or "no output"
+            errors = err.noise.replace(wire.sudo_prompt(call.mark), b"")
+            output = " ".join(f"{as_text(errors)} {as_text(out.noise)}".split()) or "no output"
             if call.change and hostlock.LOST in output:
                 other_run = output.partition(hostlock.LOST)[2].strip()
                 # No run has the lock: the host rebooted before this process first connected.

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import base64
 import logging
-import shlex
 import socket
 import subprocess
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
-from pathlib import Path
+from dataclasses import dataclass, replace
 
 import paramiko
 
-from requorum.remote.auth import log_in
+from requorum.remote.auth import OnLocked, OutOfAttemptsError, log_in
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import (
     ChangedHostKeyError,
@@ -25,8 +22,9 @@ from requorum.remote.errors import (
     UnknownHostKeyError,
     UnreachableError,
 )
+from requorum.remote.host_key import prefer_known, verify
 from requorum.remote.jump_queue import JumpQueue
-from requorum.remote.known_hosts import KnownKeys, fingerprint, lookup, with_port
+from requorum.remote.known_hosts import lookup
 
 KEEPALIVE_SECONDS = 15
 TCP_TIMEOUT_SECONDS = 30  # the kernel drops the connection after this long without an acknowledgement
@@ -120,61 +118,6 @@ def _run_proxy(endpoint: Endpoint, command: str) -> tuple[socket.socket, subproc
     return ours, proxy
 
 
-def _prefer_known(transport: paramiko.Transport, known: KnownKeys | None) -> None:
-    """Negotiate the known key types first, so that a host is not refused for presenting another of its keys."""
-    if known is None:
-        return
-    ours = {key.type for key in known.keys if not key.revoked}
-    options = transport.get_security_options()
-
-    def is_known(kind: str) -> bool:
-        return kind in ours or (kind.startswith("rsa-sha2-") and "ssh-rsa" in ours)
-
-    options.key_types = tuple(sorted(options.key_types, key=lambda kind: not is_known(kind)))
-
-
-def _check_key(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys | None) -> None:
-    blob, kind = key.asbytes(), key.get_name()
-    matching = [entry for entry in known.keys if entry.blob == blob] if known else []
-    if matching and not any(entry.revoked for entry in matching):
-        return
-    shown = f"the {kind} key {fingerprint(blob)}"
-    known_hosts = next((file for file in endpoint.known_hosts), Path("~/.ssh/known_hosts"))
-    names = ",".join(dict.fromkeys(with_port(name, endpoint.port) for name in endpoint.names))
-    trust = f"echo {shlex.quote(f'{names} {kind} {base64.b64encode(blob).decode()}')} >> {known_hosts}"
-    compare = (
-        f"Compare the fingerprint on the console of {endpoint.host}:\n"
-        "for k in /etc/ssh/ssh_host_*_key.pub; do ssh-keygen -lf $k; done\n"
-        "Only if it matches, run this on the control node:"
-    )
-    if matching:
-        entry = matching[0]
-        raise ChangedHostKeyError(
-            endpoint.host,
-            expected="a host key that is not revoked",
-            found=f"{shown}, revoked in {entry.file} line {entry.line}",
-            advice="Do not log in. Find out why the key was revoked, then give the host a new one.",
-        )
-    if known is None or all(entry.type != kind for entry in known.keys):
-        others = sorted({entry.type for entry in known.keys}) if known else []
-        hint = f" (known key types for this host: {', '.join(others)})" if others else ""
-        raise UnknownHostKeyError(
-            endpoint.host,
-            expected=f"a host key known for {names} in {', '.join(map(str, endpoint.known_hosts))}",
-            found=f"{shown}, which is not known{hint}",
-            advice=f"{compare}\n{trust}",
-        )
-    entry = next(entry for entry in known.keys if entry.type == kind)
-    raise ChangedHostKeyError(
-        endpoint.host,
-        expected=f"the {kind} key known for {known.name} from {entry.file} line {entry.line}",
-        found=f"{shown}, but the known key is {fingerprint(entry.blob)}",
-        advice="The host may have been reinstalled, or its address may now belong to another machine.\n"
-        "Otherwise the connection may be intercepted.\n"
-        f"{compare}\nssh-keygen -R {shlex.quote(known.name)} -f {entry.file} && {trust}",
-    )
-
-
 def _handshake(endpoint: Endpoint, transport: paramiko.Transport, seconds: float, *, by_proxy: bool) -> None:
     # Only the timeout of `start_client` may expire, so that any exception it raises comes from the other side.
     transport.banner_timeout = transport.handshake_timeout = seconds + 5
@@ -188,7 +131,7 @@ def _handshake(endpoint: Endpoint, transport: paramiko.Transport, seconds: float
             found=f"{error.filename}: {error.strerror}",
             advice="Make it readable, or set another file in the inventory (`ssh: {known_hosts: …}`).",
         ) from None
-    _prefer_known(transport, known)
+    prefer_known(transport, known)
     try:
         transport.start_client(timeout=seconds)
     except (paramiko.SSHException, EOFError, OSError) as error:
@@ -201,7 +144,7 @@ def _handshake(endpoint: Endpoint, transport: paramiko.Transport, seconds: float
             "Check that a working sshd listens on that port. On the host's console, run:\njournalctl -u ssh -u sshd"
         )
         raise _unreachable(endpoint, f"no SSH handshake in {seconds:.0f} s", advice) from None
-    _check_key(endpoint, key, known)
+    verify(endpoint, key, known)
 
 
 def _proxy_ended(endpoint: Endpoint, reason: str) -> UnreachableError:
@@ -252,7 +195,9 @@ def _reach(endpoint: Endpoint, through: Connection | None, seconds: float) -> Co
     return connection
 
 
-def _open_one(endpoint: Endpoint, through: Connection | None, seconds: float, login_seconds: float) -> Connection:
+def _open_one(
+    endpoint: Endpoint, through: Connection | None, seconds: float, login_seconds: float, on_locked: OnLocked | None
+) -> Connection:
     try:
         connection = _reach(endpoint, through, seconds)
     except LoginRefusedError as first_error:
@@ -269,7 +214,10 @@ def _open_one(endpoint: Endpoint, through: Connection | None, seconds: float, lo
     watchdog.daemon = True
     watchdog.start()
     try:
-        log_in(endpoint, transport)
+        log_in(endpoint, transport, on_locked)
+    except OutOfAttemptsError:
+        connection.close_last_hop()
+        return _open_one(replace(endpoint, use_keys=False), through, seconds, login_seconds, on_locked)
     except BaseException:
         connection.close_last_hop()
         raise
@@ -296,10 +244,13 @@ def _blaming_jump_host(jump: Endpoint, endpoint: Endpoint) -> Iterator[None]:
         ) from None
 
 
-def connect(endpoint: Endpoint, seconds: float, login_seconds: float = LOGIN_SECONDS) -> Connection:
+def connect(
+    endpoint: Endpoint, seconds: float, login_seconds: float = LOGIN_SECONDS, on_locked: OnLocked | None = None
+) -> Connection:
     """Return an authenticated connection to the endpoint, through its jump hosts.
 
     `seconds` limits reaching each host, including the handshake. `login_seconds` limits the login to the endpoint.
+    `on_locked` is called with a key file whose passphrase a host on the route needs, before any password is tried.
 
     Raises UnreachableError, LoginRefusedError, UnknownHostKeyError or ChangedHostKeyError, or RemoteError if a local
     file cannot be read.
@@ -309,8 +260,8 @@ def connect(endpoint: Endpoint, seconds: float, login_seconds: float = LOGIN_SEC
         for jump in endpoint.jumps:
             queue = _jump_queues.setdefault((jump.address, jump.port), JumpQueue())
             with _blaming_jump_host(jump, endpoint), queue.turn(seconds):
-                through = _open_one(jump, through, seconds, LOGIN_SECONDS)
-        return _open_one(endpoint, through, seconds, login_seconds)
+                through = _open_one(jump, through, seconds, LOGIN_SECONDS, on_locked)
+        return _open_one(endpoint, through, seconds, login_seconds, on_locked)
     except BaseException:
         if through is not None:
             through.close()

@@ -1,39 +1,24 @@
-"""Work out where and how to log in, from the inventory's settings and ssh_config(5)."""
+"""Work out where and how to log in, from the inventory's settings and those of ssh_config(5)."""
 
 from __future__ import annotations
 
+import hashlib
+import os
 import re
-import shlex
-from dataclasses import dataclass
+import socket
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Protocol
 
-import paramiko
-
-from requorum.inventory.model import Ssh
-from requorum.inventory.ssh_config import SYSTEM_CONFIG, USER_CONFIG, current_user, read_config
+from requorum.inventory.ssh_client import SshConfigError, account_home, home
+from requorum.inventory.ssh_config import Host as Host
+from requorum.inventory.ssh_config import Settings, current_user, settings_of
 from requorum.remote.errors import RemoteError
-from requorum.remote.known_hosts import DEFAULT_FILES
 
-DEFAULT_IDENTITIES = (Path("~/.ssh/id_ed25519"), Path("~/.ssh/id_ecdsa"), Path("~/.ssh/id_rsa"))
-DEFAULT_USER = "root"  # ssh defaults to the local user name, but most of our commands need root
-MAX_JUMPS = 8
-
-
-class Host(Protocol):
-    """A host as the inventory declares it: an `EtcdHost`, a `MasterHost` or a `NodeHost`."""
-
-    @property
-    def name(self) -> str:
-        """Its name in the inventory."""
-
-    @property
-    def address(self) -> str:
-        """What to connect to: an IP address or a name."""
-
-    @property
-    def ssh(self) -> Ssh:
-        """How to log in."""
+_DEFAULT_IDENTITIES = ("~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa")
+_DEFAULT_KNOWN_HOSTS = {
+    "userknownhostsfile": "~/.ssh/known_hosts ~/.ssh/known_hosts2",
+    "globalknownhostsfile": "/etc/ssh/ssh_known_hosts /etc/ssh/ssh_known_hosts2",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,133 +30,124 @@ class Endpoint:
     address: str
     port: int
     user: str
-    names: tuple[str, ...]
-    """The names under which its host key is looked up, in order."""
+    alias: str | None
+    """HostKeyAlias: the only name under which its host key is looked up."""
     known_hosts: tuple[Path, ...]
+    revoked_keys: Path | None
+    """RevokedHostKeys: a list of public keys or a key revocation list."""
+    ca_algorithms: tuple[str, ...]
+    """The signature algorithms that a host certificate may use. Empty means any except SHA-1."""
     identities: tuple[Path, ...]
     """The key files to try before the agent's keys."""
+    default_identities: tuple[Path, ...]
+    """The key files to try last if `identities` is empty. They need not exist."""
     only_identities: bool
-    """Try no keys other than `identities`."""
+    """Try no keys other than those of the files."""
+    certificates: tuple[Path, ...]
+    agent: str | None
+    """The path of the agent's socket."""
+    agent_name: str
+    """Identifies the agent in messages."""
+    use_keys: bool = True
     proxy_command: str | None = None
     jumps: tuple[Endpoint, ...] = ()
     """The jump hosts on the route, in order."""
 
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names under which its host key is looked up, in order."""
+        return (self.alias,) if self.alias else tuple(dict.fromkeys((self.host, self.address)))
 
-def _config(host: Host) -> paramiko.SSHConfig:
-    """Return the inventory's settings followed by both ssh_config files.
-
-    The first value wins, also in `Match` and ``%h``.
-    """
-    texts = [f"Host {host.name} {host.address}"]
-    if host.ssh.user is not None:
-        texts.append(f"User {host.ssh.user}")
-    if host.address != host.name:
-        texts.append(f"HostName {host.address}")
-    if host.ssh.port is not None:
-        texts.append(f"Port {host.ssh.port}")
-    return read_config(*texts)
+    @property
+    def account(self) -> str:
+        """Identifies the user on this server."""
+        return f"{self.user}@{self.address} port {self.port}"
 
 
-@dataclass(frozen=True, slots=True)
-class _Settings:
-    """The ssh_config settings for each name of one host. The first name that has a value wins."""
-
-    found: tuple[paramiko.SSHConfigDict, ...]
-
-    def get(self, key: str) -> str | None:
-        for settings in self.found:
-            value = settings.get(key)
-            if isinstance(value, str):
-                return value
-        return None
-
-    def port(self) -> int | None:
-        value = self.get("port")
-        return None if value is None else int(value)
-
-    def identities(self) -> tuple[Path, ...]:
-        files = [file for settings in self.found for file in settings.get("identityfile") or ()]
-        return tuple(Path(file).expanduser() for file in dict.fromkeys(files) if file.lower() != "none")
-
-    def known_hosts(self) -> tuple[Path, ...]:
-        user, system = self.get("userknownhostsfile"), self.get("globalknownhostsfile")
-        return (
-            *(map(Path, shlex.split(user)) if user else DEFAULT_FILES[:2]),
-            *(map(Path, shlex.split(system)) if system else DEFAULT_FILES[2:]),
-        )
+def _expand(text: str, settings: Settings) -> str:
+    """Expand the TOKENS of ssh_config(5). Unknown ones are left as they are."""
+    local, jump = socket.gethostname(), settings.get("proxyjump") or ""
+    connection = f"{local}{settings.hostname}{settings.port}{settings.user}"
+    tokens = {
+        "%": "%", "C": hashlib.sha1(os.fsencode(connection), usedforsecurity=False).hexdigest(), "d": str(home()),
+        "h": settings.hostname, "i": str(os.getuid()), "j": jump, "k": settings.get("hostkeyalias") or settings.name,
+        "L": local.partition(".")[0], "l": local, "n": settings.name, "p": str(settings.port), "r": settings.user,
+        "u": current_user(),
+    }  # fmt: skip
+    return re.sub("%(.)", lambda match: tokens.get(match[1], match[0]), text)
 
 
-def _split_jump(jump: str) -> tuple[str | None, str, int | None]:
-    """Split a ProxyJump entry, ``[user@]host[:port]`` or ``ssh://...``, into user, host and port."""
-    match = re.fullmatch(r"(?:ssh://)?(?:(.+)@)?(?:\[([^]]+)]|([^:@]+))(?::(\d+))?/?", jump.strip())
-    if match is None:
-        raise ValueError(f"ProxyJump {jump!r} is not [user@]host[:port]")
-    user, bracketed, plain, port = match.groups()
-    return user, bracketed or plain, None if port is None else int(port)
+def _path(text: str, settings: Settings) -> Path:
+    """Expand `~`, tokens and ``${VARIABLE}`` in a file name."""
+    # ssh has already expanded some names, with the account's home directory.
+    if (account := account_home()) and text.startswith(f"{account / '.ssh'}/"):
+        text = f"~/{Path(text).relative_to(account)}"
+    text = re.sub(r"\$\{(\w+)}", lambda match: os.environ.get(match[1], match[0]), _expand(text, settings))
+    return home() / text[2:] if text.startswith("~/") else Path(os.path.expanduser(text))
 
 
-def _jump(config: paramiko.SSHConfig, jump: str, depth: int) -> tuple[Endpoint, ...]:
-    user, name, port = _split_jump(jump)
-    if depth >= MAX_JUMPS:
-        raise ValueError(f"ProxyJump leads through more than {MAX_JUMPS} hosts: {name} may lead to itself")
-    settings = _Settings((config.lookup(name),))
-    address = settings.get("hostname") or name
-    endpoint = Endpoint(
-        host=name,
-        address=address,
-        port=port or settings.port() or 22,
-        user=user or settings.get("user") or current_user(),
-        names=tuple(filter(None, dict.fromkeys((settings.get("hostkeyalias"), name, address)))),
-        known_hosts=settings.known_hosts(),
-        identities=settings.identities(),
+def _paths(settings: Settings, keyword: str) -> tuple[Path, ...]:
+    return tuple(_path(one, settings) for one in settings.options.get(keyword, ()) if one.lower() != "none")
+
+
+def _known_hosts(settings: Settings) -> tuple[Path, ...]:
+    # ssh prints these names on one line without quotes, so a space separates two only before a full path.
+    lines = (settings.get(keyword) or default for keyword, default in _DEFAULT_KNOWN_HOSTS.items())
+    names = (name for line in lines for name in re.split(r" (?=[/~%$])", line))
+    return tuple(_path(name, settings) for name in names if name.lower() != "none")
+
+
+def _agent(settings: Settings) -> tuple[str | None, str]:
+    """Return the agent's socket, and its name for messages."""
+    value = settings.get("identityagent") or "SSH_AUTH_SOCK"
+    if value == "none":
+        return None, ""
+    if variable := re.fullmatch(r"SSH_AUTH_SOCK|\$\w+", value):
+        name = variable[0].removeprefix("$")
+        return os.environ.get(name) or None, f"${name}"
+    path = str(_path(value, settings))
+    return path, path
+
+
+def _endpoint(settings: Settings) -> Endpoint:
+    agent, agent_name = _agent(settings)
+    command = settings.get("proxycommand")
+    has_identities = "identityfile" in settings.options
+    return Endpoint(
+        host=settings.name,
+        address=settings.hostname,
+        port=settings.port,
+        user=settings.user,
+        alias=settings.get("hostkeyalias"),
+        known_hosts=_known_hosts(settings),
+        revoked_keys=next(iter(_paths(settings, "revokedhostkeys")), None),
+        ca_algorithms=tuple(filter(None, (settings.get("casignaturealgorithms") or "").split(","))),
+        identities=_paths(settings, "identityfile"),
+        default_identities=() if has_identities else tuple(_path(one, settings) for one in _DEFAULT_IDENTITIES),
         only_identities=settings.get("identitiesonly") == "yes",
-        proxy_command=settings.get("proxycommand"),
+        certificates=_paths(settings, "certificatefile"),
+        agent=agent,
+        agent_name=agent_name,
+        use_keys=settings.get("pubkeyauthentication") not in ("false", "no"),
+        proxy_command=_expand(command, settings) if command and command != "none" else None,
+        jumps=tuple(map(_endpoint, settings.jumps)),
     )
-    return (*_jumps(config, settings, depth + 1), endpoint)
-
-
-def _jumps(config: paramiko.SSHConfig, settings: _Settings, depth: int) -> tuple[Endpoint, ...]:
-    value = settings.get("proxyjump")
-    if value is None or value.lower() == "none":
-        return ()
-    first, *rest = value.split(",")
-    # Only the first host of a chain can have its own jump hosts. Each later one is reached from the previous one.
-    chain = list(_jump(config, first, depth))
-    for jump in rest:
-        chain.append(_jump(config, jump, depth)[-1])
-    return tuple(chain)
 
 
 def resolve(host: Host) -> Endpoint:
     """Return the endpoint for a host in the inventory.
 
-    The inventory's settings win. The rest come from ssh_config, looked up by the host's name and then by its address.
+    The inventory's settings win. The rest come from ssh_config, looked up by the host's name and by its address.
     If the inventory sets identity_file or known_hosts, only that file is used.
 
-    Raises RemoteError if ssh_config is unreadable or invalid.
+    Raises RemoteError if the OpenSSH client is missing or ssh_config is invalid.
     """
     try:
-        config = _config(host)
-        settings = _Settings(tuple(config.lookup(name) for name in dict.fromkeys((host.name, host.address))))
-        address = settings.get("hostname") or host.address
-        ssh = host.ssh
-        identity, known = ssh.identity_file, ssh.known_hosts
-        return Endpoint(
-            host=host.name,
-            address=address,
-            port=settings.port() or 22,
-            user=settings.get("user") or DEFAULT_USER,
-            names=tuple(filter(None, dict.fromkeys((settings.get("hostkeyalias"), host.name, address)))),
-            known_hosts=settings.known_hosts() if known is None else (known,),
-            identities=settings.identities() if identity is None else (identity.expanduser(),),
-            only_identities=identity is not None or settings.get("identitiesonly") == "yes",
-            proxy_command=settings.get("proxycommand"),
-            jumps=_jumps(config, settings, 0),
-        )
-    except (OSError, ValueError, KeyError, paramiko.SSHException) as error:
-        raise RemoteError(
-            host.name,
-            expected="a valid ssh_config",
-            found=f"{type(error).__name__}: {error}",
-            advice=f"Correct {USER_CONFIG} or {SYSTEM_CONFIG}. To see how ssh reads them, run:\nssh -G {host.name}",
-        ) from None
+        endpoint = _endpoint(settings_of(host))
+    except SshConfigError as error:
+        raise RemoteError(host.name, expected=error.expected, found=error.found, advice=error.advice) from None
+    if identity := host.ssh.identity_file:
+        endpoint = replace(endpoint, identities=(identity.expanduser(),), only_identities=True, use_keys=True)
+    if known := host.ssh.known_hosts:
+        endpoint = replace(endpoint, known_hosts=(known.expanduser(),))
+    return endpoint

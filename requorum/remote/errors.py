@@ -38,7 +38,7 @@ class UnreachableError(RemoteError):
 
 
 class LoginRefusedError(UnreachableError):
-    """The host is up, but accepts none of our keys or closes the connection before login. Nothing was run."""
+    """The host is up, but accepts no key or password, or closes the connection before login. Nothing was run."""
 
 
 class UnknownHostKeyError(RemoteError):
@@ -50,7 +50,7 @@ class ChangedHostKeyError(RemoteError):
 
 
 class SudoRefusedError(RemoteError):
-    """The user cannot run the command as root without a password. The command did not start."""
+    """The user cannot run the command as root, or not with the given password. The command did not start."""
 
 
 class DeadlineError(RemoteError):

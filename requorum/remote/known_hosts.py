@@ -7,16 +7,11 @@ import binascii
 import fnmatch
 import hashlib
 import hmac
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-DEFAULT_FILES = (
-    Path("~/.ssh/known_hosts"),
-    Path("~/.ssh/known_hosts2"),
-    Path("/etc/ssh/ssh_known_hosts"),
-    Path("/etc/ssh/ssh_known_hosts2"),
-)
+_REVOKED, _AUTHORITY = "@revoked", "@cert-authority"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,17 +20,22 @@ class KnownKey:
 
     type: str
     blob: bytes
-    revoked: bool
+    marker: str
+    """``@revoked``, ``@cert-authority`` or empty."""
     file: Path
     line: int
 
 
 @dataclass(frozen=True, slots=True)
 class KnownKeys:
-    """The keys known for `name`, spelled as in the files: ``host``, or ``[host]:port`` if the port is not 22."""
+    """What the known_hosts files contain for one host."""
 
     name: str
+    """The name that `keys` are known for, spelled as in the files: ``host``, or ``[host]:port``."""
     keys: tuple[KnownKey, ...]
+    authorities: tuple[tuple[str, KnownKey], ...]
+    """The certificate authorities, each with the host's name that it is trusted for."""
+    revoked: tuple[KnownKey, ...]
 
 
 def fingerprint(blob: bytes) -> str:
@@ -77,29 +77,31 @@ def _keys(file: Path, name: str) -> Iterable[KnownKey]:
         if not columns or columns[0].startswith("#"):
             continue
         marker = columns.pop(0) if columns[0].startswith("@") else ""
-        # Host certificates are not supported: a line for a CA says nothing about the host's own key.
-        if marker not in ("", "@revoked") or len(columns) < 3 or not _matches(columns[0], name):
+        if marker not in ("", _REVOKED, _AUTHORITY) or len(columns) < 3 or not _matches(columns[0], name):
             continue
         try:
             blob = base64.b64decode(columns[2], validate=True)
         except binascii.Error:
             continue  # as OpenSSH does: ignore a damaged line; a host without a valid key is refused
-        yield KnownKey(columns[1], blob, marker == "@revoked", file, number)
+        yield KnownKey(columns[1], blob, marker, file, number)
 
 
-def lookup(files: Iterable[Path], names: Iterable[str], port: int) -> KnownKeys | None:
-    """Return the keys of the first of `names` that has any, or None.
+def lookup(files: Sequence[Path], names: Iterable[str], port: int) -> KnownKeys:
+    """Return what is known for a host that has these names.
 
-    Only that name counts, as with OpenSSH's HostKeyAlias. If an address has moved to another known host, that host's
-    key must not be accepted for the intended one. As in OpenSSH, an entry without a port is used if there is none for a
-    non-standard port.
+    Trust ends with the first name that has keys of its own, as with OpenSSH's HostKeyAlias. If an address has moved to
+    another known host, that host's key must not be accepted for the intended one. A revocation counts under any name.
+    As in OpenSSH, an entry without a port is used if there is none for a non-standard port.
 
     Raises OSError if a file exists but cannot be read.
     """
-    paths = [file.expanduser() for file in files]
-    for name in names:
-        for known_as in dict.fromkeys((with_port(name.lower(), port), name.lower())):
-            keys = tuple(key for path in paths for key in _keys(path, known_as))
-            if keys:
-                return KnownKeys(known_as, keys)
-    return None
+    known_as, keys = "", list[KnownKey]()
+    authorities, revoked = list[tuple[str, KnownKey]](), list[KnownKey]()
+    for name in map(str.lower, names):
+        for spelling in dict.fromkeys((with_port(name, port), name)):
+            entries = [key for file in files for key in _keys(file, spelling)]
+            revoked += [entry for entry in entries if entry.marker == _REVOKED]
+            if not keys:
+                authorities += [(name, entry) for entry in entries if entry.marker == _AUTHORITY]
+                known_as, keys = spelling, [entry for entry in entries if not entry.marker]
+    return KnownKeys(known_as, tuple(keys), tuple(authorities), tuple(revoked))

@@ -9,6 +9,7 @@ import paramiko
 from requorum.remote import script as wire
 from requorum.remote.channel import CappedBuffer, Marked, start_background
 from requorum.remote.result import as_text
+from requorum.remote.sudo import Sudo
 
 _BYTES = 64 * 1024
 _GRACE_SECONDS = 10  # added to the time that the script may wait for the lock
@@ -24,13 +25,19 @@ class Holder:
     stderr: str
 
 
-def start_holder(channel: paramiko.Channel, script: str, *, sudo: bool) -> Holder:
-    """Start the script and wait for its first line. Raises SessionLostError or SessionRefusedError."""
-    mark, memory, stderr = wire.new_mark(), CappedBuffer(_BYTES), CappedBuffer(_BYTES)
-    stdout, command = Marked(mark, memory), wire.hold(script, mark=mark, sudo=sudo)
-    wait = wire.LOCK_SECONDS + _GRACE_SECONDS
+def start_holder(channel: paramiko.Channel, script: str, *, sudo: Sudo) -> Holder:
+    """Start the script and wait for its first line. Raises SessionLostError, SessionRefusedError or SudoRefusedError."""
+    mark, memory, errors = wire.new_mark(), CappedBuffer(_BYTES), CappedBuffer(_BYTES)
+    stdout, stderr = Marked(mark, memory), Marked(mark, errors)
     start_background(
-        channel, command, stdout=stdout, stderr=stderr, is_ready=lambda: b"\n" in memory.data, seconds=wait
+        channel,
+        wire.hold(script, mark=mark, sudo=sudo.is_used, ask=sudo.may_ask),
+        stdout=stdout,
+        stderr=stderr,
+        is_ready=lambda: b"\n" in memory.data,
+        seconds=wire.LOCK_SECONDS + _GRACE_SECONDS,
+        dialog=sudo.dialog(mark, stdout, stderr),
     )
     line, newline, _ = as_text(memory.data).partition("\n")
-    return Holder(channel, line if newline else None, as_text(stderr.data))
+    output = stderr.noise.replace(wire.sudo_prompt(mark), b"") + errors.data
+    return Holder(channel, line if newline else None, as_text(output))

@@ -87,26 +87,45 @@ def _prologue(mark: str) -> str:
     return f'{announce}; umask 022; {_UNSET}; export LC_ALL=C TZ=UTC0 PATH="$PATH:{_PATH}"'
 
 
-def hold(script: str, *, mark: str, sudo: bool) -> str:
+def sudo_prompt(mark: str) -> bytes:
+    """Return what sudo prints when it asks for the password."""
+    return f"{mark}-%-password:".encode()
+
+
+def _sudo(mark: str, ask: bool) -> list[str]:
+    # sudo prints %% as %, so a message that quotes this command line does not contain the prompt.
+    return ["sudo", "-S", "-p", f"{mark}-%%-password:", "--"] if ask else ["sudo", "-n", "--"]
+
+
+def hold(script: str, *, mark: str, sudo: bool, ask: bool = False) -> str:
     """Return the command line for a script that runs until its standard input closes, or for `lock.HOURS` at most."""
-    argv = ["sudo", "-n", "--"] if sudo else []
+    argv = _sudo(mark, ask) if sudo else []
     limited = ["timeout", "-k", str(KILL_SECONDS), f"{hostlock.HOURS}h", "bash", "--norc", "-c"]
     return shlex.join([*argv, *limited, f"{_prologue(mark)}\n{script}"])
 
 
 def wrap(
-    script: str, *, mark: str, seconds: float, sudo: bool, stdin: bytes | None, locked: bool, owner: str = ""
+    script: str,
+    *,
+    mark: str,
+    seconds: float,
+    sudo: bool,
+    stdin: bytes | None,
+    locked: bool,
+    owner: str = "",
+    ask: bool = False,
 ) -> tuple[str, bytes]:
     """Return the command line that runs `script`, and the data to send to its standard input.
 
     When the script starts, `mark` is printed on a line of its own on both streams. If it is missing, nothing ran and
     the output says why. With `locked`, the script waits for any other change on the host, and does not start unless
-    `owner` has the host lock. A long script is sent through standard input, ahead of `stdin`.
+    `owner` has the host lock. A long script is sent through standard input, ahead of `stdin`. With `ask`, sudo may
+    print `sudo_prompt` and read a password, so the data must not be sent before the mark.
     """
     prologue = _prologue(mark)
     if locked and owner:
         prologue = f"{hostlock.guard(owner, LOCK)}; {prologue}"
-    argv = ["sudo", "-n", "--"] if sudo else []
+    argv = _sudo(mark, ask) if sudo else []
     if locked:
         argv += ["flock", "-w", str(LOCK_SECONDS), LOCK]
     # Without --norc, bash detects sshd and reads ~/.bashrc again, which takes 150 ms if that runs pyenv.

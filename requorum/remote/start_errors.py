@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 
 from requorum.remote import script as wire
+from requorum.remote.credentials import BECOME_PASSWORD_VARIABLE
 from requorum.remote.endpoint import Host
 from requorum.remote.errors import RemoteError, SudoRefusedError
 
 # These must not match a command that sudo itself cannot find: `sudo: flock: command not found`.
 _NO_SUDO = re.compile(r"\bsudo: (command )?not found")  # the wording of bash and of dash
 _SUDO_REFUSED = re.compile(r"^(?!.*command not found).*(sudo|sorry|password)", re.IGNORECASE)
+_PASSWORD_NEEDED = re.compile(r"(password|authentication) is required")  # the wording of sudo and of sudo-rs
 
 
 def not_started(host: str, found: str, advice: str) -> RemoteError:
@@ -41,12 +43,17 @@ def explain_start_failure(host: Host, exit_code: int, output: str, user: str) ->
         return SudoRefusedError(host.name, expected="sudo on the host", found=output, advice=advice)
     if host.ssh.sudo and _SUDO_REFUSED.search(output):
         advice = f"Log in as root, or add this line to a file in /etc/sudoers.d/:\n{user} ALL=(root) NOPASSWD: ALL"
-        if "tty" in output:
+        expected = f"sudo to run commands as root for {user}"
+        if _PASSWORD_NEEDED.search(output):
+            advice = (
+                f"Give the sudo password with --ask-become-pass, or in the variable {BECOME_PASSWORD_VARIABLE}.\n"
+                f"Or add this line to a file in /etc/sudoers.d/:\n{user} ALL=(root) NOPASSWD: ALL"
+            )
+        elif "tty" in output:
             advice = (
                 "Requorum uses no terminal, because that would mix stdout and stderr.\n"
                 f"Add this line to a file in /etc/sudoers.d/:\nDefaults:{user} !requiretty"
             )
-        expected = f"`sudo -n` to work for {user} without a password"
         return SudoRefusedError(host.name, expected=expected, found=output, advice=advice)
     advice = f"Log in as {user} and check that the login shell is a POSIX shell and that bash, timeout and flock exist."
     return not_started(host.name, f"exit code {exit_code} before it started: {output}", advice)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import socket
 import threading
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from requorum.inventory import Inventory, load, unresolvable
+from requorum.inventory import Inventory, load, ssh_config, unresolvable
 
 NAMES = {"a.example.com": "192.0.2.1", "b.example.com": "192.0.2.2", "also-a.example.com": "192.0.2.1"}
 
@@ -20,10 +21,13 @@ def resolver(name: str) -> frozenset[str]:
 
 
 @pytest.fixture(autouse=True)
-def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setenv("HOME", str(tmp_path))
     (tmp_path / ".ssh").mkdir()
-    return tmp_path
+    (tmp_path / ".ssh/config").touch()
+    ssh_config.forget()
+    yield tmp_path
+    ssh_config.forget()
 
 
 def inventory(directory: Path, *hosts: str) -> Inventory:
@@ -87,10 +91,10 @@ def test_names_behind_a_jump_host_are_not_resolved(home: Path) -> None:
     assert unresolvable(inventory(home, "x.internal: {}", "near: {address: y.example.com}"), resolver=resolver) == ()
 
 
-def test_a_broken_ssh_config_falls_back_to_the_declared_addresses(home: Path) -> None:
+def test_a_broken_ssh_config_is_not_reported_as_a_wrong_address(home: Path) -> None:
+    """The name may be an alias in that file. `prepare_logins` reports the file itself."""
     (home / ".ssh/config").write_text("what is this\x00\nMatch\n")
-    (problem,) = unresolvable(inventory(home, "a.example.com: {}", "x.example.com: {}"), resolver=resolver)
-    assert problem.line == 5
+    assert unresolvable(inventory(home, "a.example.com: {}", "x.example.com: {}"), resolver=resolver) == ()
 
 
 def test_the_systems_resolver_takes_addresses_as_they_are(home: Path) -> None:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.inventory import EtcdHost
-from requorum.remote import CommandEnded, Remote
+from requorum.inventory import EtcdHost, ssh_config
+from requorum.remote import CommandEnded, Remote, credentials
 from tests.unit.remote.loopback_sshd import Sshd, Start, launch
 
 
@@ -33,13 +33,17 @@ def sshd(start_sshd: Start) -> Sshd:
 
 
 @pytest.fixture(autouse=True)
-def operator_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Provide an empty ~/.ssh and no agent, so that this machine's own settings have no effect."""
+def operator_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """Provide an empty ~/.ssh, no agent and no password, so that this machine's own settings have no effect."""
     home = tmp_path / "home"
     (home / ".ssh").mkdir(parents=True)
+    (home / ".ssh/config").touch()  # without this file, ssh would read the one in the account's home directory
     monkeypatch.setenv("HOME", str(home))
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
-    return home
+    ssh_config.forget()
+    yield home
+    ssh_config.forget()
+    credentials.use(credentials.Credentials())
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import paramiko
 import pytest
 
 from requorum.inventory import EtcdHost
-from requorum.remote import LoginRefusedError, Remote, auth
+from requorum.remote import LoginRefusedError, Remote, keys
 from tests.unit.remote.loopback_sshd import Sshd, Start, keygen, public
 
 Connect = Callable[[EtcdHost], Remote]
@@ -56,7 +56,7 @@ def test_an_agent_that_never_responds(
     sshd: Sshd, connect_to: Connect, agent: Agent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Like an agent forwarded into a detached `screen`: the socket exists, but nothing accepts."""
-    monkeypatch.setattr(auth, "AGENT_SECONDS", 0.3)
+    monkeypatch.setattr(keys, "AGENT_SECONDS", 0.3)
     assert connect_to(sshd.host()).run("echo in").stdout == "in\n"
     with pytest.raises(LoginRefusedError, match=r"the agent at \$SSH_AUTH_SOCK does not work \(timed out\)"):
         connect_to(sshd.host(identity_file=None)).connect()
@@ -95,8 +95,8 @@ def test_a_key_that_cannot_sign_is_skipped(
     server = start_sshd()
     card = keygen(tmp_path / "card")
     if known:
-        with (server.directory / "authorized_keys").open("a") as keys:
-            keys.write(public(card) + "\n")
+        with (server.directory / "authorized_keys").open("a") as file:
+            file.write(public(card) + "\n")
     card_key, good_key = (paramiko.Ed25519Key.from_private_key_file(str(file)) for file in (card, server.user_key))
     in_agent = [card_key]
 

@@ -80,7 +80,7 @@ def test_an_encrypted_key_works_once_the_agent_has_it(
     server = start_sshd()
     locked = keygen(tmp_path / "locked", passphrase="secret")
     (server.directory / "authorized_keys").write_text(Path(f"{locked}.pub").read_text())
-    with pytest.raises(LoginRefusedError, match="protected by a passphrase: load it with ssh-add"):
+    with pytest.raises(LoginRefusedError, match=r"(?s)protected by a passphrase.*ssh-add"):
         connect_to(server.host(identity_file=locked)).connect()
     agent = tmp_path / "agent"
     process = subprocess.Popen(["ssh-agent", "-D", "-a", str(agent)], stdout=subprocess.DEVNULL)

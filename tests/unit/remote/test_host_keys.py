@@ -151,7 +151,6 @@ def test_negated_and_damaged_lines_are_ignored(tmp_path: Path) -> None:
         "!a.example.com,* ssh-ed25519 AAAA\na.example.com ssh-ed25519 not-base64\n@cert-authority * ssh-ed25519 AAAA\n"
         "|1|damaged|hash ssh-ed25519 AAAA\na.example.com\n"
     )
-    assert lookup([known], ["a.example.com"], 22) is None
+    assert lookup([known], ["a.example.com"], 22).keys == ()
     found = lookup([known], ["b.example.com"], 22)
-    assert found is not None
     assert [key.line for key in found.keys] == [1]

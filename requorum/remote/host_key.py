@@ -1,0 +1,161 @@
+"""Verify a host's key or certificate. No key is trusted on first use."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+import tempfile
+from pathlib import Path
+
+import paramiko
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import SSHCertificate, SSHCertificateType
+
+from requorum.remote import certificate
+from requorum.remote.endpoint import Endpoint
+from requorum.remote.errors import ChangedHostKeyError, RemoteError, UnknownHostKeyError
+from requorum.remote.known_hosts import KnownKeys, fingerprint, with_port
+
+_KRL_MAGIC = b"SSHKRL\n\0"
+_KRL_SECONDS = 10
+
+
+def prefer_known(transport: paramiko.Transport, known: KnownKeys) -> None:
+    """Negotiate what can be verified first, so that a host is not refused for presenting another of its keys."""
+    ours = {key.type for key in known.keys}
+    options = transport.get_security_options()
+
+    def is_known(kind: str) -> bool:
+        return kind in ours or (kind.startswith("rsa-sha2-") and "ssh-rsa" in ours)
+
+    kinds = sorted(options.key_types, key=lambda kind: not is_known(kind))
+    certified = [f"{kind}{certificate.SUFFIX}" for kind in kinds if known.authorities]
+    options.key_types = (*certified, *kinds)
+
+
+def verify(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys) -> None:
+    """Accept a key that is not revoked and is either certified by a trusted authority or known itself.
+
+    Raises UnknownHostKeyError or ChangedHostKeyError, or RemoteError if the RevokedHostKeys file cannot be read.
+    """
+    blob = key.asbytes()
+    presented = bytes(key.public_blob.key_blob) if key.public_blob else blob
+    parsed = certificate.parse(presented)
+    authority = _authority(parsed) if parsed else None
+    shown = f"the {key.get_name()} key {fingerprint(blob)}"
+    if where := _revocation(endpoint, known, presented, {blob, presented, authority or blob}):
+        raise ChangedHostKeyError(
+            endpoint.host,
+            expected="a host key that is not revoked",
+            found=f"{shown}{' or its certificate' if parsed else ''}, revoked in {where}",
+            advice="Do not log in. Find out why the key was revoked, then give the host a new one.",
+        )
+    if any(entry.blob == blob for entry in known.keys):
+        return
+    note = ""
+    if known.authorities:
+        names = [name for name, entry in known.authorities if entry.blob == authority]
+        if parsed is None:
+            note = "; it has no certificate" if presented == blob else "; its certificate cannot be read"
+        elif fault := _certificate_fault(endpoint, parsed, presented, names):
+            note = f"; its certificate {fault}"
+        else:
+            return
+    raise _untrusted(endpoint, key, known, shown, note)
+
+
+def _authority(parsed: SSHCertificate) -> bytes | None:
+    try:
+        return certificate.as_blob(parsed.signature_key())
+    except (ValueError, UnsupportedAlgorithm):
+        return None
+
+
+def _certificate_fault(endpoint: Endpoint, parsed: SSHCertificate, blob: bytes, names: list[str]) -> str:
+    """Return why a certificate does not identify the host, or "". Its authority is trusted for `names`."""
+    authority = _authority(parsed)
+    if authority is None or not names:
+        signer = f" ({fingerprint(authority)})" if authority else ""
+        return f"is signed by an authority{signer} that is not trusted for this host"
+    try:
+        parsed.verify_cert_signature()
+    except (InvalidSignature, ValueError, UnsupportedAlgorithm):
+        return "has an invalid signature"
+    # The authority's key is followed by the signature, which begins with its algorithm.
+    algorithm = certificate.key_type(paramiko.Message(blob.rpartition(authority)[2]).get_binary())
+    if algorithm not in endpoint.ca_algorithms if endpoint.ca_algorithms else algorithm == "ssh-rsa":
+        return f"is signed with {algorithm}, which CASignatureAlgorithms does not allow"
+    if parsed.type is not SSHCertificateType.HOST:
+        return "is a user certificate"
+    if parsed.critical_options:
+        return "has critical options, which no host certificate may have"
+    principals = [principal.decode(errors="replace") for principal in parsed.valid_principals]
+    if principals and not set(principals) & set(names):  # as in OpenSSH, no principals means any host
+        return f"is for {', '.join(map(repr, principals))}, not for {' or '.join(dict.fromkeys(names))}"
+    return certificate.validity_fault(parsed)
+
+
+def _revocation(endpoint: Endpoint, known: KnownKeys, presented: bytes, blobs: set[bytes]) -> str:
+    """Return where the key, its certificate or its authority is revoked, or "" if none is."""
+    if entry := next((entry for entry in known.revoked if entry.blob in blobs), None):
+        return f"{entry.file} line {entry.line}"
+    file = endpoint.revoked_keys
+    if file is None:
+        return ""
+    try:
+        data = file.read_bytes()
+        if data.startswith(_KRL_MAGIC):
+            is_revoked = _is_in_krl(file, presented)
+        else:
+            is_revoked = any(certificate.from_line(line) in blobs for line in data.splitlines())
+    except (OSError, subprocess.SubprocessError) as error:
+        raise RemoteError(
+            endpoint.host,
+            expected=f"a readable list of revoked host keys in {file}",
+            found=str(error),
+            advice="Correct that file, or RevokedHostKeys in ssh_config.",
+        ) from None
+    return str(file) if is_revoked else ""
+
+
+def _is_in_krl(file: Path, presented: bytes) -> bool:
+    with tempfile.NamedTemporaryFile("w", prefix="requorum-") as key:
+        key.write(f"{certificate.as_line(presented)}\n")
+        key.flush()
+        argv = ["ssh-keygen", "-Q", "-f", str(file), key.name]
+        ended = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=_KRL_SECONDS)
+    if ended.returncode != 0 and b"REVOKED" not in ended.stdout:
+        raise subprocess.SubprocessError(f"ssh-keygen cannot read it: {ended.stderr.decode(errors='replace').strip()}")
+    return ended.returncode != 0
+
+
+def _untrusted(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys, shown: str, note: str) -> RemoteError:
+    kind = key.get_name()
+    known_hosts = next(iter(endpoint.known_hosts), Path("~/.ssh/known_hosts"))
+    names = endpoint.alias or ",".join(with_port(name, endpoint.port) for name in endpoint.names)
+    trust = f"echo {shlex.quote(f'{names} {certificate.as_line(key.asbytes())}')} >> {known_hosts}"
+    compare = (
+        f"Compare the fingerprint on the console of {endpoint.host}:\n"
+        "for k in /etc/ssh/ssh_host_*_key.pub; do ssh-keygen -lf $k; done\n"
+        "Only if it matches, run this on the control node:"
+    )
+    if note:
+        compare = f"Give the host a valid certificate, or trust its key directly.\n{compare}"
+    entry = next((entry for entry in known.keys if entry.type == kind), None)
+    if entry is None:
+        others = sorted({entry.type for entry in known.keys})
+        hint = f" (known key types for this host: {', '.join(others)})" if others else ""
+        return UnknownHostKeyError(
+            endpoint.host,
+            expected=f"a host key known for {names} in {', '.join(map(str, endpoint.known_hosts))}",
+            found=f"{shown}, which is not known{hint}{note}",
+            advice=f"{compare}\n{trust}",
+        )
+    return ChangedHostKeyError(
+        endpoint.host,
+        expected=f"the {kind} key known for {known.name} from {entry.file} line {entry.line}",
+        found=f"{shown}, but the known key is {fingerprint(entry.blob)}{note}",
+        advice="The host may have been reinstalled, or its address may now belong to another machine.\n"
+        "Otherwise the connection may be intercepted.\n"
+        f"{compare}\nssh-keygen -R {shlex.quote(known.name)} -f {entry.file} && {trust}",
+    )
