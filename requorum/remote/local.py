@@ -48,7 +48,7 @@ class LocalRunner:
                 advice="Check that the control node's disk responds, then repeat the command.\ndf -h\ndmesg",
             ) from None
         took = round((time.monotonic() - began) * 1000)
-        result = Result(script, process.returncode, as_text(out), as_text(err), took)
+        result = Result(script, process.returncode, as_text(out), as_text(err), took, False, out, err)
         shown = redact(_CONTENT.sub("[content]", script))
         self.on_command(
             CommandEnded(self.name, shown, result.exit, took, redact(result.stdout), redact(result.stderr), change)
