@@ -18,6 +18,7 @@ conf_value() {{  # sets `value` to the last assignment of $1 in etcd.conf or in 
     line=${{line#"${{line%%[![:space:]]*}}"}}
     case $line in "$1="*) value=${{line#*=}};; esac
   done
+  value=${{value#"${{value%%[![:space:]]*}}"}}
   value=${{value%"${{value##*[![:space:]]}}"}}
   case $value in
     \"*\") value=${{value#\"}}; value=${{value%\"}};;

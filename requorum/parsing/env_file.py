@@ -53,6 +53,27 @@ def assignments(text: str, path: str) -> tuple[Assignment, ...]:
     return tuple(found)
 
 
+def require_certain_comments(text: str, path: str) -> None:
+    """Raise EnvFileError if a comment ends in a backslash and the next line is the last assignment of its variable.
+
+    systemd before version 254 takes that line as part of the comment. Later versions, a shell and Docker read it.
+    """
+    lines = text.splitlines(keepends=True)
+    for one in {one.key: one for one in assignments(text, path)}.values():
+        if one.line > 1 and is_continued_comment(lines[one.line - 2]):
+            raise EnvFileError(
+                f"{path}, line {one.line - 1}: the comment ends in a backslash, so systemd before version 254 ignores "
+                f"{one.key} in the next line, and later versions do not. Remove the backslash, and also that "
+                "assignment if it is not meant to apply."
+            )
+
+
+def is_continued_comment(line: str) -> bool:
+    """Return whether a line is a comment whose line feed is escaped by a backslash."""
+    content = line.removesuffix("\n")
+    return content.lstrip()[:1] in ("#", ";") and (len(content) - len(content.rstrip("\\"))) % 2 == 1
+
+
 def require_shell_compatible(text: str, path: str) -> None:
     """Raise EnvFileError for a line that a shell would read differently from systemd."""
     for number, line in enumerate(text.split("\n"), start=1):

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from requorum.changes import Change, ReloadUnits, RemoveFile, SetForce, StartEtcd, WriteFile
 from requorum.etcd.config import env_file
+from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
@@ -52,6 +53,9 @@ class Container(UnitRuntime):
             ReloadUnits(facts.name, path, present=False),
             RemoveFile(facts.name, ARMED),
         ]
+
+    def parse_config(self, text: str) -> EtcdConfig:
+        return env_file.parse(text, by_systemd=False)
 
     def force_files(self, facts: HostFacts) -> list[str]:
         return [path for path in facts.unit.drop_ins if path == facts.unit.runtime.guard]

@@ -4,10 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Setting, is_url, split_urls
-from requorum.parsing.env_file import EnvFileError, assignments, require_shell_compatible
+from requorum.parsing.env_file import (
+    EnvFileError,
+    assignments,
+    is_continued_comment,
+    require_certain_comments,
+    require_shell_compatible,
+)
 
 PATH = "/etc/etcd/etcd.conf"
 """Where RHEL's package and OpenShift keep the file."""
@@ -33,6 +39,8 @@ class EnvFile:
     """A `ConfigSource`: one file of `ETCD_*` variables."""
 
     path: str = PATH
+    by_systemd: bool = field(default=True, compare=False)
+    """systemd loads the file for etcd. Otherwise a shell or Docker does, for which a comment always ends with its line."""
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -53,6 +61,8 @@ class EnvFile:
         printable = text.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
         try:
             found = assignments(printable, self.path)
+            if self.by_systemd:
+                require_certain_comments(printable, self.path)
         except EnvFileError as error:
             raise ConfigError(str(error)) from None
         settings = {
@@ -88,13 +98,15 @@ class EnvFile:
             else:
                 if lines and not lines[-1].endswith("\n"):
                     lines[-1] += "\n"
+                if lines and is_continued_comment(lines[-1]):
+                    lines.append("\n")
                 lines.append(f"{key}={value}\n")
         return {self.path: "".join(lines)}
 
 
-def parse(text: str) -> EtcdConfig:
+def parse(text: str, *, by_systemd: bool = True) -> EtcdConfig:
     """Return the settings in the content of the usual file. Raises ConfigError."""
-    return EnvFile().parse({PATH: text})
+    return EnvFile(by_systemd=by_systemd).parse({PATH: text})
 
 
 def parse_sourced(text: str) -> EtcdConfig:
@@ -103,7 +115,7 @@ def parse_sourced(text: str) -> EtcdConfig:
         require_shell_compatible(text, PATH)
     except EnvFileError as error:
         raise ConfigError(str(error)) from None
-    return parse(text)
+    return parse(text, by_systemd=False)
 
 
 def quoted_assignments(config: EtcdConfig) -> tuple[tuple[int, str], ...]:

@@ -11,6 +11,7 @@ from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES, PATH, parse, parse_sourced
 from requorum.etcd.config.model import ConfigError
 from requorum.facts.shell import CONF
+from requorum.runtimes.container import Container
 
 INSTALLED = """\
 ETCD_NAME=m1.example.com
@@ -254,3 +255,33 @@ def test_sourced_file_is_refused_unless_the_shell_reads_it_identically(text: str
     else:
         assert read
         assert parse_sourced(text) == conf
+
+
+@pytest.mark.parametrize(("written", "value"), [(" /a", "/a"), ('\t "/a" ', "/a"), ('" /a"', " /a")])
+def test_both_parsers_drop_blanks_before_a_value(tmp_path: Path, written: str, value: str) -> None:
+    path = tmp_path / "etcd.conf"
+    path.write_text(f"ETCD_X={written}\n")
+    done = subprocess.run(["bash", "-c", f"{CONF}conf ETCD_X {path}"], capture_output=True, check=True, text=True)
+    assert done.stdout == parse(path.read_text()).environment["ETCD_X"] == value
+
+
+@pytest.mark.parametrize("comment", ["# c \\\n", "; c \\\n", "# c \\\\\\\n"])
+def test_an_assignment_that_depends_on_the_systemd_version_is_refused(comment: str) -> None:
+    with pytest.raises(ConfigError, match=r"line 2: the comment ends in a backslash.* ETCD_X "):
+        parse(f"ETCD_X=/a\n{comment}ETCD_X=/b\n")
+
+
+@pytest.mark.parametrize(
+    "between", ["# c \\\\\n", "# c \\ \n", "# c \\\r\n", "# c \\\n\n", "# c \\\n# d\n", "# c \\\nETCD_X=/c\n"]
+)
+def test_a_backslash_in_a_comment_that_hides_nothing_is_accepted(between: str) -> None:
+    assert parse(f"ETCD_X=/a\n{between}ETCD_X=/b\n").environment == {"ETCD_X": "/b"}
+
+
+def test_a_comment_ends_with_its_line_for_a_shell_and_for_docker() -> None:
+    text = "ETCD_X=/a\n# c \\\nETCD_X=/b\n"
+    assert parse_sourced(text).environment == Container().parse_config(text).environment == {"ETCD_X": "/b"}
+
+
+def test_a_new_assignment_is_not_appended_to_a_continued_comment() -> None:
+    assert env_file.EnvFile().edit({PATH: "# c \\"}, {"name": "a"}) == {PATH: "# c \\\n\nETCD_NAME=a\n"}
