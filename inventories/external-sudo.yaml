@@ -6,7 +6,7 @@ cluster: staging-eu.1
 ssh:
   user: ops
   port: 2222
-  # Every command runs through `sudo -n`: the user needs NOPASSWD, and `Defaults requiretty` must be off.
+  # Every command runs through sudo, so `Defaults requiretty` must be off. If sudo needs a password, use --ask-become-pass.
   sudo: true
   # identity_file: keys/ops_ed25519         # relative to this file
 

@@ -1,13 +1,14 @@
 # etcd as a systemd service on dedicated hosts, with SSH as root.
 #
-# Copy this file and fill in your names and addresses. Run the first two commands before you change anything:
+# Copy this file and fill in your names and addresses, or let `requorum init` write one. Run the first two commands
+# before you change anything:
 #
-#     pytest checks/  --inventory prod.yaml            changes nothing
-#     pytest runbook/ --inventory prod.yaml --plan     changes nothing
-#     pytest runbook/ --inventory prod.yaml            the recovery
+#     requorum check   -i prod.yaml     changes nothing
+#     requorum plan    -i prod.yaml     changes nothing
+#     requorum recover -i prod.yaml     the recovery
 #
 # The inventory contains only what cannot be discovered. Member names, URLs, data directories, certificates and versions
-# are read from the hosts. An omitted field takes its default; an empty field is an error.
+# are read from the hosts. An omitted field takes its default.
 
 # You type this name to confirm a recovery. It also names the directory under reports/.
 # Letters, digits, '.', '_' and '-'.
@@ -15,6 +16,7 @@ cluster: prod
 
 # How to log in to every host. A host can override these settings (see external-sudo.yaml).
 # Anything not set here comes from your ssh_config, ssh-agent and ~/.ssh, as with ssh itself.
+# Passwords do not belong here: use --ask-pass and --ask-become-pass.
 ssh:
   user: root                                # default: from your ssh_config, otherwise root
   # port: 22
@@ -51,6 +53,10 @@ etcd:
 # (docs/design/platforms.md).
 #
 #   ansible_inventory: /etc/ansible/hosts
+
+# Directories with your own steps in DIR/runbook/ and checks in DIR/checks/, relative to this file (docs/site-steps.md).
+#
+#   steps: [site]
 
 # Where configuration and data are backed up before any change. Every etcd host needs room there for twice its data, or
 # three times with etcd 3.2 and 3.3. `fetch: true` also copies the backup to the run directory under reports/ on the

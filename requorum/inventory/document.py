@@ -10,6 +10,7 @@ from pathlib import Path
 
 import yaml
 
+from requorum import bundle
 from requorum.inventory import encoding, hints
 from requorum.inventory.host_list import MAX_HOSTS
 from requorum.inventory.problem import (
@@ -31,7 +32,7 @@ _FILE_FIELD = "inventory"
 _ANSIBLE_TEXT = re.compile(r"^(\[[\w.-]+(:(children|vars))?\] *(#.*)?$|[^\s#]+ +ansible_\w+=|all: *$)", re.MULTILINE)
 """A section or a host of an Ansible inventory in INI format, or the top group of one in YAML."""
 _OWN_TEXT = re.compile(r"^cluster *:", re.MULTILINE | re.IGNORECASE)
-_EXAMPLE = "write an inventory with `requorum init`"
+_EXAMPLE = f"run `requorum init`, or start from {bundle.shown('inventories/external.yaml')}"
 
 
 def read(path: Path) -> bytes:
@@ -182,7 +183,7 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
     if "\t" in source_line and (
         "\\t" in found or source_line[: len(source_line) - len(source_line.lstrip())].count("\t")
     ):
-        return _file_error(path, "spaces", "a tab", "replace the tabs with spaces", line)
+        return _file_error(path, "spaces", "a tab", "replace tabs with spaces", line)
     # A name that is not followed by a colon and a space is joined to the next line, and the parser reports that line.
     for number in (begun, line - 1):
         if 0 < number <= len(lines) and (fix := hints.missing_space(lines[number - 1].lstrip(" -"))):
@@ -190,7 +191,9 @@ def _syntax_error(path: Path, text: str, error: yaml.MarkedYAMLError, opened: ya
     for number in (line, line - 1):
         if 0 < number <= len(lines) and (fix := invisible_advice(lines[number - 1].partition("#")[0])):
             return _file_error(path, "YAML", f"a syntax error ({found})", fix, number)
-    if "undefined alias" in found:
+    if source_line.lstrip().startswith("```"):
+        fix = "remove the lines with ```, which are Markdown"
+    elif "undefined alias" in found:
         fix = "define it first (`&name`), or quote a value that begins with `*`"
     elif error.context == "while scanning a quoted scalar" and error.context_mark and "end of stream" in found:
         line = error.context_mark.line + 1

@@ -119,7 +119,7 @@ def _cluster(value: Value | None) -> str | None:
     name = value.text("the cluster's name") if value else None
     if value and name is not None and not _CLUSTER.fullmatch(name):
         value.reject(
-            "a name of letters, digits, '.', '_' and '-', at most 63 characters long, starting with a letter or a digit",
+            "a name of ASCII letters, digits, '.', '_' and '-', at most 63 characters long, starting with a letter or a digit",
             "choose a plain name: it is used as a directory name, and you type it to confirm a recovery",
         )
     return name

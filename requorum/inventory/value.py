@@ -120,7 +120,7 @@ class Value:
         """Return the value as a TCP port. Only decimal is accepted, because YAML reads 022 as 18 and 1:20 as 80."""
         if re.fullmatch(r"[1-9][0-9]{0,4}", self.word) and int(self.word) < 65536:
             return int(self.word)
-        self._reject_type("a port from 1 to 65535", "write a decimal number in that range without leading zeros")
+        self._reject_type("a port from 1 to 65535", "write a decimal number without leading zeros, such as 22")
         return None
 
     def keyword(self, known: Sequence[_Keyword], fix: str) -> _Keyword | None:

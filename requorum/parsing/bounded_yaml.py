@@ -6,7 +6,6 @@ expanded, and a document that passes can be walked recursively.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -21,6 +20,7 @@ MAX_ALIASED_IN_CONFIG = 50_000
 FAST_LOADER: type[yaml.SafeLoader] = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 """libyaml, if it is installed. It is much faster, but its character offsets are not consistent."""
 
+_TOO_DEEP = f"nesting deeper than the limit of {MAX_DEPTH} levels"
 _CHARACTERS_PER_VALUE = 100
 """A long text counts as several values."""
 
@@ -57,13 +57,16 @@ def check_limits(text: str, max_aliased: int = MAX_ALIASED) -> None:
     """Raise YamlLimitError if the text exceeds a limit. Syntax errors are left to the loader that follows."""
     # PyYAML's own parser accepts some text that libyaml rejects, and must then be checked in its place.
     for loader in (FAST_LOADER, yaml.SafeLoader):
-        exceeded = None
-        with suppress(yaml.YAMLError, ValueError, OverflowError):
+        try:
             exceeded = _first_excess(text, loader, max_aliased)
-            if exceeded is None:
-                return
+        except (yaml.YAMLError, ValueError, OverflowError) as error:
+            # Newer libyaml has a higher limit of its own, which it reaches while reading ahead.
+            if isinstance(error, yaml.MarkedYAMLError) and "nesting depth" in str(error.problem):
+                raise _excess(error.problem_mark, _TOO_DEEP) from None
+            continue
         if exceeded is not None:
             raise exceeded
+        return
 
 
 def _first_excess(text: str, loader: type[yaml.SafeLoader], max_aliased: int) -> YamlLimitError | None:
@@ -83,18 +86,22 @@ def _first_excess(text: str, loader: type[yaml.SafeLoader], max_aliased: int) ->
             node = anchors.get(event.anchor, _Extent())
             aliased += node.values
             if node.is_open:
-                return _excess(event, f"an alias inside its own anchor, which exceeds the limit of {MAX_DEPTH} levels")
+                return _excess(
+                    event.start_mark, f"an alias inside its own anchor, which exceeds the limit of {MAX_DEPTH} levels"
+                )
             if aliased > max_aliased:
-                return _excess(event, f"aliases that expand to more than the limit of {max_aliased:,} values")
+                return _excess(
+                    event.start_mark, f"aliases that expand to more than the limit of {max_aliased:,} values"
+                )
         else:
             continue
         if len(parents) - 1 + node.levels > MAX_DEPTH:
-            return _excess(event, f"nesting deeper than the limit of {MAX_DEPTH} levels")
+            return _excess(event.start_mark, _TOO_DEEP)
         parents[-1].values += node.values
         parents[-1].levels = max(parents[-1].levels, node.levels + 1)
     return None
 
 
-def _excess(event: yaml.Event, problem: str) -> YamlLimitError:
-    at: Any = event.start_mark
+def _excess(at: Any, problem: str) -> YamlLimitError:
+    """Return the error for a position, which may be a mark of libyaml."""
     return YamlLimitError(problem=problem, problem_mark=yaml.Mark(at.name, at.index, at.line, at.column, None, 0))

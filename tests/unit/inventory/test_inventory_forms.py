@@ -182,6 +182,7 @@ def test_variables_in_paths(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
         (BASE + "ssh: {user: \u201cops\u201d}", 4, "typographic quotes"),
         (BASE + "ssh: {known_hosts: ${HOME}/known}", 4, "in quotes"),
         (BASE + "backup: {directory: $HOME/backup}", 4, "not expanded on the hosts"),
+        (f"```yaml\n{BASE}```", 1, "Markdown"),
         (BASE.replace("prod", ""), 1, "name it"),
     ],
 )
