@@ -85,7 +85,7 @@ def as_recovery(argv: Sequence[str]) -> str:
 
 
 def subcommand(arguments: str) -> str:
-    """Return a command that has no pytest form, such as `requorum init`."""
+    """Return `requorum ARGUMENTS`, or `python -m requorum ARGUMENTS` if that is how it was started."""
     return " ".join([*(_program(typed()) or COMMAND), arguments])
 
 

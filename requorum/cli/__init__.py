@@ -55,6 +55,10 @@ def main(arguments: Sequence[str] | None = None, program: Sequence[str] = invoca
     if not words:
         parser.print_help(sys.stderr)
         return USAGE_ERROR
+    if words[0] == "help":
+        words = [*words[1:2], "--help"]
+    elif words[0].startswith("-") and words[0] not in ("-h", "--help", "--version"):
+        parser.error(f"The command comes before {words[0]}, as in `requorum check -i prod.yaml`.")
     end = words.index("--") if "--" in words else len(words)
     args, unknown = parser.parse_known_args(words[:end])
     if "pytest_arguments" in args:

@@ -36,13 +36,19 @@ def add_command(
     parser.add_argument("-i", "--inventory", action="append", metavar="FILE", help=inventory)
     parser.add_argument("--reports", metavar="DIR", help="where to write reports (default: ./reports)")
     parser.add_argument(
-        "-n", dest="numprocesses", metavar="N", help="work on up to N hosts at once, where that is safe"
+        "-n", dest="numprocesses", metavar="N", type=_workers, help="work on up to N hosts at once, where that is safe"
     )
     parser.add_argument("-v", "--verbose", action="count", default=0, help="show more detail")
     parser.add_argument("--ask-pass", action="store_true", help="ask for the SSH password")
     parser.add_argument("--ask-become-pass", action="store_true", help="ask for the sudo password")
     parser.set_defaults(pytest_arguments=[])
     return parser
+
+
+def _workers(text: str) -> str:
+    if not (text.isdecimal() or text in ("auto", "logical")):
+        raise argparse.ArgumentTypeError(f"expected a number of workers, such as 3, found {text!r}")
+    return text
 
 
 def add_change_options(parser: Parser) -> None:

@@ -50,6 +50,8 @@ def test_a_command_is_a_call_of_pytest(passed: list[str], line: str, directory: 
         ("check prod.yaml", "unrecognized arguments: prod.yaml"),
         ("check -i", "expected one argument"),
         ("check -i a -k certificate", "Options for pytest go after `--`"),
+        ("check -i a -n x", "expected a number of workers"),
+        ("-i a check", "The command comes before -i"),
         ("recovr -i a", "invalid choice"),
         ("plan -i a --confirm prod", "unrecognized arguments: --confirm"),
         ("recover -i a --precond", "unrecognized arguments: --precond"),
@@ -70,6 +72,12 @@ def test_a_wrong_command_line_runs_nothing(
 def test_no_arguments_show_the_help(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main([]) == USAGE
     assert "requorum recover -i prod.yaml" in capsys.readouterr().err
+
+
+def test_help_is_accepted_as_a_command(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit, match="0"):
+        cli.main(["help", "abort"])
+    assert capsys.readouterr().out.startswith("usage: requorum abort")
 
 
 @pytest.mark.parametrize("name", cli.COMMANDS)
