@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from requorum.parsing.env_file import Assignment, EnvFileError, assignments
+from requorum.parsing.env_file import Assignment, EnvFileError, assignments, require_certain_comments
 
 PATH = "/etc/sysconfig/flanneld"
 
@@ -72,6 +72,7 @@ class FlanneldConf:
 def parse(text: str) -> FlanneldConf | None:
     """Parse the file; None if Flannel does not use etcd. Raises FlanneldConfError, with the line number."""
     try:
+        require_certain_comments(text, PATH)
         found = {one.key: one for one in assignments(text, PATH)}
     except EnvFileError as error:
         raise FlanneldConfError(str(error)) from None

@@ -104,6 +104,7 @@ WHERE = r"/etc/sysconfig/flanneld, line "
          WHERE + "2: expected this setting only in FLANNEL_ETCD_ENDPOINTS"),
         ("FLANNEL_ETCD=http://a:2379\nFLANNEL_OPTIONS='--etcd-prefix /x'\n",
          WHERE + "2: expected this setting only in FLANNEL_ETCD_PREFIX"),
+        ("# old \\\nFLANNEL_ETCD=http://a:2379\n", WHERE + "1: the comment ends in a backslash"),
         ("FLANNEL_ETCD=http://a:2379\nFLANNEL_ETCD_KEY='/a;reboot'\n", WHERE + "2: expected an etcd key"),
     ],
 )  # fmt: skip
