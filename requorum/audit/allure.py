@@ -7,9 +7,11 @@ produces the same files.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import uuid
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,6 +28,7 @@ from allure_commons.model2 import (
 
 from requorum.audit.conclusion import Conclusion, conclude, rerun_command
 from requorum.audit.model import (
+    AttachmentReport,
     ChangeReport,
     CommandReport,
     Event,
@@ -33,10 +36,11 @@ from requorum.audit.model import (
     Outcome,
     PhaseReport,
     Report,
+    SectionReport,
     StepReport,
     WaitReport,
 )
-from requorum.audit.records import Run
+from requorum.audit.records import ATTACHMENTS, Attached, Run
 from requorum.audit.text import command_title, visible
 from requorum.audit.times import clock, duration, milliseconds
 
@@ -83,6 +87,26 @@ class _Writer:
         (self.directory / source).write_text(visible(text), encoding="utf-8")
         return Attachment(name=name, source=source, type="text/plain")
 
+    def copy(self, attached: Attached) -> Attachment:
+        """Copy a site's attachment from the run's directory. If it is missing or altered, attach that fact instead."""
+        source = f"{_id(self.run, attached.file)}-attachment{Path(attached.file).suffix}"
+        content = None
+        with suppress(OSError):
+            content = (self.directory.parent / ATTACHMENTS / Path(attached.file).name).read_bytes()
+        if content is None or hashlib.sha256(content).hexdigest() != attached.sha256:
+            fault = f"{ATTACHMENTS}/{attached.file} is missing or does not match its checksum in the journal."
+            return self.attachment(0, f"{visible(attached.name)} (unavailable)", fault)
+        (self.directory / source).write_bytes(content)
+        return Attachment(name=visible(attached.name), source=source, type=attached.media_type)
+
+    def add_events(self, item: TestResult | TestStepResult, events: Iterable[Event]) -> None:
+        """Add events to a result or to one of its steps."""
+        for event in events:
+            if isinstance(event, AttachmentReport):
+                item.attachments.append(self.copy(event.attached))
+            else:
+                item.steps.append(self.event(event))
+
     def result(self, result: TestResult) -> None:
         """Write one result in Allure's format, which omits empty fields."""
         data = attr.asdict(result, filter=lambda _, value: bool(value) or value is False or value == 0)
@@ -115,9 +139,13 @@ class _Writer:
         item.steps = [shown, *map(self.command, change.commands)]
         return item
 
-    def event(self, event: Event) -> TestStepResult:
-        """Convert any event to an Allure step."""
+    def event(self, event: CommandReport | ChangeReport | WaitReport | NoteReport | SectionReport) -> TestStepResult:
+        """Convert an event to an Allure step."""
         match event:
+            case SectionReport():
+                item = _item(event.title, _STATUS[event.outcome], event.began, event.ended or self.last)
+                self.add_events(item, event.events)
+                return item
             case CommandReport():
                 return self.command(event)
             case ChangeReport():
@@ -136,7 +164,7 @@ class _Writer:
         name = f"{clock(phase.began)} UTC  {phase.kind}: {phase.text}"
         item = _item(name, _STATUS[phase.outcome], phase.began, phase.ended or self.last)
         item.statusDetails = _details(phase)
-        item.steps = [self.event(event) for event in phase.events]
+        self.add_events(item, phase.events)
         return item
 
     def step(self, report: Report, step: StepReport, order: int) -> TestResult:
@@ -148,7 +176,9 @@ class _Writer:
         result.start, result.stop = milliseconds(began), milliseconds(step.ended or self.last)
         result.statusDetails = _reason(step)
         result.description = visible(step.description) or None
-        result.steps = [*map(self.phase, step.phases), *map(self.event, step.events)]
+        result.steps = [self.phase(phase) for phase in step.phases]
+        self.add_events(result, step.events)
+        result.steps.sort(key=lambda item: item.start)
         return result
 
     def survey(self, report: Report, host: str, events: list[Event]) -> TestResult:
@@ -158,7 +188,7 @@ class _Writer:
         reached = surveyed is None or surveyed.host.reached
         result.status = Status.PASSED if reached else Status.SKIPPED
         result.statusDetails = None if reached else StatusDetails(message="The host is unreachable over SSH.")
-        result.steps = [self.event(event) for event in events]
+        self.add_events(result, events)
         stop = milliseconds(surveyed.at if surveyed else report.began)
         result.start = min([stop, *(step.start for step in result.steps)])
         result.stop = max([stop, *(step.stop for step in result.steps)])
@@ -236,13 +266,13 @@ def _survey(report: Report) -> Iterable[tuple[str, list[Event]]]:
     """Return each host with its events outside of the steps, in survey order."""
     hosts: dict[str, list[Event]] = {surveyed.host.host: [] for surveyed in report.hosts}
     for event in report.survey:
-        host = "" if isinstance(event, WaitReport) else event.host
+        host = event.host if isinstance(event, (CommandReport, ChangeReport, NoteReport)) else ""
         hosts.setdefault(host or "control node", []).append(event)
     return hosts.items()
 
 
 def write_results(report: Report, directory: Path) -> None:
-    """Write the results of a run into an existing, empty directory.
+    """Write the results of a run into an existing, empty directory inside the run's directory.
 
     Raises OSError if a file cannot be written.
     """

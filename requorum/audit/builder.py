@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from requorum.audit.journal import START, Entry
 from requorum.audit.model import (
+    AttachmentReport,
     Chain,
     ChangeReport,
     CommandReport,
@@ -21,12 +22,14 @@ from requorum.audit.model import (
     Outcome,
     PhaseReport,
     Report,
+    SectionReport,
     StepReport,
     SurveyReport,
     VerdictReport,
     WaitReport,
 )
 from requorum.audit.records import (
+    Attached,
     BackupVerified,
     ChangeEnded,
     ChangeIntended,
@@ -42,6 +45,8 @@ from requorum.audit.records import (
     Planned,
     PlannedStep,
     Run,
+    SectionBegan,
+    SectionEnded,
     StepBegan,
     StepEnded,
     StepOutcome,
@@ -53,7 +58,18 @@ from requorum.audit.times import between
 GAP_SECONDS = 60.0
 """A period without a record is reported if it is longer than this."""
 
-_StepRecord = PhaseBegan | PhaseEnded | CommandRan | ChangeIntended | ChangeEnded | WaitBegan | Noted
+_StepRecord = (
+    PhaseBegan
+    | PhaseEnded
+    | CommandRan
+    | ChangeIntended
+    | ChangeEnded
+    | WaitBegan
+    | Noted
+    | SectionBegan
+    | SectionEnded
+    | Attached
+)
 
 
 @dataclass(slots=True)
@@ -90,11 +106,27 @@ class _Wait:
         return WaitReport(self.began, self.until, self.what, self.seconds)
 
 
-_PartialEvent = _Change | _Wait | CommandReport | NoteReport
+@dataclass(slots=True)
+class _Section:
+    """A section under construction. It counts as interrupted until its end is read."""
+
+    start: SectionBegan
+    began: str
+    phase: _Phase | None
+    """The phase that contains it. The events of a phase inside a section stay with that phase."""
+    ended: str = ""
+    outcome: StepOutcome = "interrupted"
+    events: list[_PartialEvent] = field(default_factory=list)
+
+    def build(self) -> SectionReport:
+        return SectionReport(self.start.title, self.began, self.ended, self.outcome, _build_events(self.events))
+
+
+_PartialEvent = _Change | _Wait | _Section | CommandReport | NoteReport | AttachmentReport
 
 
 def _build_events(events: Iterable[_PartialEvent]) -> tuple[Event, ...]:
-    return tuple(event.build() if isinstance(event, (_Change, _Wait)) else event for event in events)
+    return tuple(event.build() if isinstance(event, (_Change, _Wait, _Section)) else event for event in events)
 
 
 @dataclass(slots=True)
@@ -132,14 +164,22 @@ class _Step:
     phases: list[_Phase] = field(default_factory=list)
     events: list[_PartialEvent] = field(default_factory=list)
     changes: list[_Change] = field(default_factory=list)
+    open_sections: dict[str, _Section] = field(default_factory=dict)
 
     @property
     def _open_phase(self) -> _Phase | None:
         return self.phases[-1] if self.phases and not self.phases[-1].ended else None
 
+    @property
+    def _open_events(self) -> list[_PartialEvent]:
+        """The events of the innermost open section or phase."""
+        phase = self._open_phase
+        sections = (section for section in reversed(self.open_sections.values()) if section.phase is phase)
+        return (next(sections, None) or phase or self).events
+
     def add(self, entry: Entry, record: _StepRecord) -> None:
         """Add an entry that belongs to this step."""
-        events = self._open_phase.events if self._open_phase else self.events
+        events = self._open_events
         if not isinstance(record, CommandRan) and events and isinstance(last := self._last_non_command(events), _Wait):
             last.until = last.until or entry.at
         match record:
@@ -158,6 +198,19 @@ class _Step:
                 events.append(_Wait(entry.at, record.what, record.seconds))
             case Noted():
                 events.append(NoteReport(entry.at, record.host, record.text, record.topic))
+            case _:
+                self._add_from_site(entry, record, events)
+
+    def _add_from_site(
+        self, entry: Entry, record: SectionBegan | SectionEnded | Attached, events: list[_PartialEvent]
+    ) -> None:
+        if isinstance(record, Attached):
+            events.append(AttachmentReport(entry.at, record))
+        elif isinstance(record, SectionBegan):
+            self.open_sections[record.section] = _Section(record, entry.at, self._open_phase)
+            events.append(self.open_sections[record.section])
+        elif section := self.open_sections.pop(record.section, None):
+            section.ended, section.outcome = entry.at, record.outcome
 
     def _last_non_command(self, events: list[_PartialEvent]) -> _PartialEvent | None:
         """Return the newest event that is not a command. Polling commands do not end a wait."""

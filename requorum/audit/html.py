@@ -14,9 +14,26 @@ from markupsafe import Markup
 
 from requorum.audit import text, times
 from requorum.audit.conclusion import conclude, rerun_command
-from requorum.audit.model import ChangeReport, CommandReport, Event, NoteReport, Report, StepReport, WaitReport
+from requorum.audit.model import (
+    AttachmentReport,
+    ChangeReport,
+    CommandReport,
+    Event,
+    NoteReport,
+    Report,
+    SectionReport,
+    StepReport,
+    WaitReport,
+)
 
-_EVENT_KINDS = {CommandReport: "commands", ChangeReport: "change", WaitReport: "wait", NoteReport: "note"}
+_EVENT_KINDS = {
+    CommandReport: "commands",
+    ChangeReport: "change",
+    WaitReport: "wait",
+    NoteReport: "note",
+    SectionReport: "section",
+    AttachmentReport: "attachment",
+}
 
 
 def render_page(report: Report) -> str:

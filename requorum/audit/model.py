@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum
 from typing import Literal
 
 from requorum.audit.records import (
+    Attached,
     BackupVerified,
     ChangeResult,
     Confirmed,
@@ -97,7 +99,34 @@ class NoteReport:
     topic: NoteTopic
 
 
-Event = CommandReport | ChangeReport | WaitReport | NoteReport
+@dataclass(frozen=True, slots=True)
+class AttachmentReport:
+    """A file that site code attached."""
+
+    at: str
+    attached: Attached
+
+
+@dataclass(frozen=True, slots=True)
+class SectionReport:
+    """An `allure.step` in site code, and what happened during it."""
+
+    title: str
+    began: str
+    ended: str
+    """Empty if its end was not recorded."""
+    outcome: StepOutcome
+    events: tuple[Event, ...]
+
+
+Event = CommandReport | ChangeReport | WaitReport | NoteReport | AttachmentReport | SectionReport
+
+
+def _flattened(events: Iterable[Event]) -> Iterator[Event]:
+    for event in events:
+        yield event
+        if isinstance(event, SectionReport):
+            yield from _flattened(event.events)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +156,7 @@ class StepReport:
     """One step on one host."""
 
     id: str
-    number: int
+    number: float
     title: str
     host: str
     stage: str
@@ -154,8 +183,8 @@ class StepReport:
 
     @property
     def all_events(self) -> tuple[Event, ...]:
-        """The events of each phase in turn, followed by those outside of the phases."""
-        return tuple(event for phase in self.phases for event in phase.events) + self.events
+        """The events of each phase in turn, followed by those outside of the phases. Sections are unfolded."""
+        return tuple(_flattened([*(event for phase in self.phases for event in phase.events), *self.events]))
 
     @property
     def changes(self) -> tuple[ChangeReport, ...]:

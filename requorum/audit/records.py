@@ -14,8 +14,11 @@ from typing import ClassVar, Literal, get_args
 Phase = Literal["precondition", "action", "postcondition"]
 StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", "skipped"]
 ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
-NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "manual-task"]
+NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task"]
 Mode = Literal["recovery", "abort", "preconditions", "plan", "checks"]
+
+ATTACHMENTS = "attachments"
+"""The directory for attachments in a run's directory."""
 
 ABORT_TOO_LATE = "abort-too-late"
 """The problem code of an abort after the point of no return. The report then suggests finishing the recovery."""
@@ -86,7 +89,8 @@ class PlannedStep:
     """One step on one host."""
 
     step: str
-    number: int
+    number: float
+    """An integer for a shipped step. A site step may have a fraction."""
     title: str
     host: str
     stage: str
@@ -223,6 +227,43 @@ class Noted:
 
 
 @dataclass(frozen=True)
+class SectionBegan:
+    """An `allure.step` in site code started. Sections can be nested."""
+
+    kind: ClassVar[str] = "section-began"
+    step: str
+    host: str
+    section: str
+    """The identity of the section, which `SectionEnded` repeats."""
+    title: str
+
+
+@dataclass(frozen=True)
+class SectionEnded:
+    """An `allure.step` in site code ended."""
+
+    kind: ClassVar[str] = "section-ended"
+    step: str
+    host: str
+    section: str
+    outcome: StepOutcome
+
+
+@dataclass(frozen=True)
+class Attached:
+    """Site code called `allure.attach`."""
+
+    kind: ClassVar[str] = "attachment"
+    step: str
+    host: str
+    name: str
+    media_type: str
+    file: str
+    """The name of its file in `ATTACHMENTS`."""
+    sha256: str
+
+
+@dataclass(frozen=True)
 class BackupVerified:
     """A backup that was verified."""
 
@@ -275,6 +316,9 @@ Record = (
     | ChangeEnded
     | WaitBegan
     | Noted
+    | SectionBegan
+    | SectionEnded
+    | Attached
     | BackupVerified
     | Ended
 )

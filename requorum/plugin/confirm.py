@@ -18,6 +18,7 @@ from requorum.engine.run import Run
 from requorum.plugin.layout import wrap
 from requorum.plugin.screen import Write
 from requorum.plugin.signals import STOP_SIGNALS
+from requorum.plugin.site import steps as site_steps
 from requorum.plugin.uncaptured import uncaptured
 
 FRESH_SECONDS = 5.0
@@ -61,6 +62,9 @@ def _abort(run: Run) -> Iterator[Item]:
     yield "", f"This run will roll back that recovery of cluster {run.inventory.cluster}, as listed above."
     yield from run.planned_client_changes()
     yield from (("Unchanged", line) for line in run.rollback_plan.left)
+    yield from _site_steps(run)
+    if run.inventory.steps:
+        yield "Unchanged", "What site steps changed during the recovery will not be undone."
     yield "", "The cluster will be in the same failed state as before the recovery. The backups will stay."
 
 
@@ -76,7 +80,16 @@ def _recovery(run: Run) -> Iterator[Item]:
     yield from _joins(run, diagnosis)
     yield from _runtime_changes(run)
     yield from run.planned_client_changes()
+    yield from _site_steps(run)
     yield "", _point_of_no_return(run, diagnosis)
+
+
+def _site_steps(run: Run) -> Iterator[Item]:
+    """Yield the site steps that will run."""
+    steps = site_steps.applicable(run)
+    yield from (("Site step", f"{step.number} {step.title}") for step in steps)
+    if steps and run.mode != "abort":
+        yield "", f"{invocation.name('abort')} does not undo what site steps change."
 
 
 def _about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
@@ -170,7 +183,9 @@ def _point_of_no_return(run: Run, diagnosis: Diagnosis) -> str:
         what = "adding the first member"
     else:
         return "The member list will not change."
-    return f"The point of no return is {what}.\nUntil then, {invocation.name('abort')} undoes everything. After that, it cannot."
+    but = " else" if site_steps.applicable(run) else ""
+    undone = f"{invocation.name('abort')} undoes everything{but}"
+    return f"The point of no return is {what}.\nUntil then, {undone}. After that, it cannot."
 
 
 def _broken_locks(run: Run) -> Iterator[Item]:

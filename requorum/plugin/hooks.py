@@ -11,17 +11,23 @@ import warnings
 import pytest
 from pluggy import PluggyTeardownRaisedWarning
 
+from requorum.audit.records import Mode
 from requorum.engine.baseline import ClientBaselines, HostBaseline
 from requorum.engine.ca import Authority
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import Cluster, EtcdMember
 from requorum.engine.v2_store import V2Store
+from requorum.inventory import Inventory
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin import barriers, multi_cluster, options, passwords, signals
 from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
+from requorum.plugin.readiness import ReadinessRunner
 from requorum.plugin.runner import StepRunner
+from requorum.plugin.site import steps as site_steps
+from requorum.plugin.site.allure import AllureRecorder
+from requorum.plugin.site.collection import SiteCollection
 from requorum.plugin.state import RUN, run_of
 
 NAME = "requorum-steps"
@@ -54,7 +60,7 @@ def pytest_configure(config: pytest.Config) -> None:
         run = pickle.loads(pickled)
         if run.changes:
             run.share_lock()
-        _activate(config, StepRunner(config, run))
+        _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
         return
     where = options.place(config)
     if where == "elsewhere" or hasattr(config, "workerinput"):
@@ -63,9 +69,19 @@ def pytest_configure(config: pytest.Config) -> None:
     inventory = options.inventory_of(config)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))
+    sites = _load_sites(config, mode, inventory)
     passwords.prepare(config, [inventory])
     _use_private_basetemp(config)
-    _activate(config, Controller(config, mode, inventory))
+    _activate(config, Controller(config, mode, inventory), sites)
+
+
+def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> SiteCollection | None:
+    """Import the site's steps, if the inventory has any. Raises UsageError if they cannot be used."""
+    if not inventory.steps:
+        return None
+    sites = SiteCollection(config, mode, inventory.steps)
+    sites.register_hooks(config)
+    return sites
 
 
 def _use_private_basetemp(config: pytest.Config) -> None:
@@ -79,12 +95,18 @@ def _use_private_basetemp(config: pytest.Config) -> None:
         config.option.basetemp = f"{directory}/workers"
 
 
-def _activate(config: pytest.Config, steps: StepRunner) -> None:
+def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | None) -> None:
     options.refuse_without(config, (NAME, barriers.NAME))
     config._inicache["verbosity_assertions"] = 2  # never truncate a failure, even if pytest.ini is not in use
     gc.freeze()  # everything imported so far lives until exit, so garbage collection can skip it
     config.stash[RUN] = steps.run
     config.pluginmanager.register(steps, NAME)
+    if sites:
+        steps.sites = sites
+        site_steps.remember(steps.run, (step for site in sites.sites for step in site.steps.values()))
+        config.pluginmanager.register(sites)
+        config.pluginmanager.register(AllureRecorder(steps.run))
+    config.pluginmanager.register(ReadinessRunner(steps.run))
     barriers.install(
         config,
         steps.place_of,

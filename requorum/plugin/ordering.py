@@ -17,7 +17,7 @@ Location = tuple[str, int | None, str]
 class Place:
     """The position of one step on one host."""
 
-    number: int
+    number: float
     host: str
     rank: int
     """The host's position in the inventory."""
@@ -26,6 +26,13 @@ class Place:
     """A failure blocks everything after it."""
     later: bool = False
     """It runs after the hosts of the same step that are not `later`."""
+    order: int = 0
+    """Its position among the steps with the same number. Only site steps share a number."""
+
+    @property
+    def batch(self) -> tuple[float, int, bool]:
+        """What the items that may run concurrently have in common. Batches run in ascending order."""
+        return self.number, self.order, self.later
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +58,7 @@ def put_in_order(items: list[pytest.Item], place_of: PlaceOf) -> tuple[Placed, .
     Every process arrives at the same order, whatever reordered the items before: the node id breaks ties.
     """
     places = {item: place_of(item) for item in items}
-    items.sort(key=lambda item: (places[item].number, places[item].later, places[item].rank, item.nodeid))
+    items.sort(key=lambda item: (places[item].batch, places[item].rank, item.nodeid))
     return tuple(Placed(item.nodeid, item.location, places[item]) for item in items)
 
 
@@ -61,9 +68,7 @@ def groups_of(plan: Sequence[Placed]) -> tuple[tuple[int, ...], ...]:
     A parallel step is one group, plus one for its `later` hosts. Any other step is one group per host, in inventory order.
     """
     groups: list[tuple[int, ...]] = []
-    for _, same in itertools.groupby(
-        range(len(plan)), key=lambda index: (plan[index].place.number, plan[index].place.later)
-    ):
+    for _, same in itertools.groupby(range(len(plan)), key=lambda index: plan[index].place.batch):
         members = tuple(same)
         if all(plan[index].place.parallel for index in members):
             groups.append(members)

@@ -9,24 +9,44 @@ from dataclasses import asdict
 import pytest
 
 from requorum.audit.journal import JournalError
-from requorum.audit.records import Mode, Noted, Planned, PlannedStep, StepBegan, StepEnded, StepOutcome
+from requorum.audit.records import (
+    ChangeIntended,
+    Mode,
+    Noted,
+    Phase,
+    Planned,
+    PlannedStep,
+    StepBegan,
+    StepEnded,
+    StepOutcome,
+)
 from requorum.audit.text import visible
 from requorum.changes.executor import OrphanedError
 from requorum.engine.roles import CONTROL_NODE, Role
 from requorum.engine.run import Run
-from requorum.plugin import guards, options
+from requorum.plugin import guards, options, selection
 from requorum.plugin.assertions import describe_mismatch
 from requorum.plugin.barriers import interrupted_by
-from requorum.plugin.failure import Failure, StepFailedError, failure_block
-from requorum.plugin.layout import flatten
+from requorum.plugin.failure import Effect, Failure, StepFailedError, failure_block
+from requorum.plugin.layout import flatten, unique
 from requorum.plugin.ordering import Place
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes
-from requorum.plugin.step import ATTRIBUTE, Step, StepContext, StepSkippedError, journal_failure, set_current_step
+from requorum.plugin.site import collection
+from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
+from requorum.plugin.site.errors import describe_error, locate_error
+from requorum.plugin.site.nodes import PREFIX, is_plain_test, site_of, site_step_id
+from requorum.plugin.step import (
+    ATTRIBUTE,
+    FIX_AND_RERUN,
+    Step,
+    StepContext,
+    StepSkippedError,
+    fail_outside_phases,
+    journal_failure,
+    set_current_step,
+)
 from requorum.problems import Problem
-from requorum.remote import RemoteError
-
-NOWHERE = "nowhere"
-"""The placeholder host of a step whose role has no hosts. Such an item is deselected."""
+from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 
 _FAILURE = "requorum_failure"
 """The attribute of a report that carries its `Failure` as plain data, which xdist can send to the controller."""
@@ -41,13 +61,13 @@ def step_of(item: pytest.Item) -> Step:
 
 
 def host_of(item: pytest.Item) -> str:
-    """Return an item's host, from its name."""
-    return item.name.partition("[")[2].rstrip("]")
+    """Return an item's host, from its step id."""
+    return step_id(item.nodeid).partition("[")[2].rstrip("]")
 
 
 def step_id(nodeid: str) -> str:
-    """Return the step id in a node id, such as ``test_fence[etcd-1]``."""
-    return nodeid.rpartition("::")[2]
+    """Return the step id in a node id, such as ``test_fence[etcd-1]``. That of a site step includes its file."""
+    return site_step_id(nodeid) if nodeid.startswith(PREFIX) else nodeid.rpartition("::")[2]
 
 
 def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
@@ -65,7 +85,9 @@ class StepRunner:
     def __init__(self, config: pytest.Config, run: Run) -> None:
         self._config = config
         self._collected: list[pytest.Function] = []
+        self._is_refused = False
         self.run = run
+        self.sites: SiteCollection | None = None
         self.mode: Mode = run.mode
 
     @property
@@ -78,13 +100,13 @@ class StepRunner:
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
         """Give each step the hosts of its role, if the verdict calls for the step."""
+        if site_of(metafunc.definition):
+            collection.parametrize(metafunc, self.run)
+            return
         step = getattr(metafunc.function, ATTRIBUTE, None)
         if not isinstance(step, Step):
             return
-        applies = not step.when if self.mode == "abort" else self.run.current_diagnosis.verdict in step.when
-        hosts = self.run.hosts(step.on) if applies else ()
-        if not self.run.acts and self.mode != "checks":
-            hosts = hosts if step.on == Role.CONTROL_NODE else ()
+        hosts = selection.targets(self.run, step)
         if "target" not in metafunc.fixturenames:
             metafunc.fixturenames.append("target")
         metafunc.parametrize("target", hosts or (NOWHERE,), indirect=True)
@@ -99,6 +121,8 @@ class StepRunner:
         if hostless:
             config.hook.pytest_deselected(items=hostless)
         with self._journaling_refusals():
+            if self.sites:
+                self.sites.require_usable(collected)
             self._collected = [_as_function(item) for item in collected if step_of(item)]
             guards.require_own_host(self._collected, options.PROJECT / "conftest.py")
 
@@ -110,15 +134,16 @@ class StepRunner:
         one has sent its node ids, which xdist's own hook does after this one.
         """
         if self._records_plan:
-            self.run.journal.add(Planned(tuple(_planned_steps(session.items))))
+            self.run.journal.add(Planned(tuple(_planned_steps(session.items, self.mode))))
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         """Refuse an incomplete runbook, after every other plugin has had its turn."""
-        if self.run.changes and not self._config.option.collectonly:  # listing a subset does no harm
+        if self.run.changes and not self._is_refused and not self._config.option.collectonly:  # a listing does no harm
             hostless = [item for item in self._collected if host_of(item) == NOWHERE]
             with self._journaling_refusals():
-                guards.require_all_steps(options.RUNBOOK, self._collected, [*session.items, *hostless])
+                left_out = self.sites.left_out(self._collected) if self.sites else ()
+                guards.require_all_steps(options.RUNBOOK, self._collected, [*session.items, *hostless], left_out)
 
     @contextmanager
     def _journaling_refusals(self) -> Iterator[None]:
@@ -126,6 +151,7 @@ class StepRunner:
         try:
             yield
         except pytest.UsageError as error:
+            self._is_refused = True
             if self._records_plan:
                 self.run.journal.add(Noted("", CONTROL_NODE, flatten(str(error))))
             raise
@@ -136,7 +162,7 @@ class StepRunner:
         order = (CONTROL_NODE, *self.run.inventory.all_names)
         later = step.on == Role.JOINERS and host not in self.run.added
         later |= step.survivor_first and host != self.run.current_diagnosis.survivor
-        return Place(step.number, host, order.index(host), step.parallel, step.blocks, later)
+        return Place(step.number, host, order.index(host), step.parallel, step.blocks, later, item.stash.get(ORDER, 0))
 
     # How a step goes
 
@@ -160,8 +186,10 @@ class StepRunner:
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
         """Run a step and record its start and its end, however it ends."""
         nodeid = pyfuncitem.nodeid
-        context = StepContext(self.run, pyfuncitem.name, host_of(pyfuncitem), step_of(pyfuncitem).destructive)
-        self.run.step = pyfuncitem.name
+        context = StepContext(self.run, step_id(nodeid), host_of(pyfuncitem), step_of(pyfuncitem).destructive)
+        context.is_site = site_of(pyfuncitem) is not None
+        context.is_read_only = context.is_site and (self.mode == "checks" or is_plain_test(pyfuncitem))
+        self.run.step = context.id
         set_current_step(context)
         try:
             self.run.journal.add(StepBegan(context.id, context.host))
@@ -169,6 +197,10 @@ class StepRunner:
                 result = yield
             except StepSkippedError:
                 result = True
+            except BaseException as error:
+                if context.is_site and context.is_failure(error):
+                    fail_outside_phases(_title_of(pyfuncitem), error)
+                raise
             self._record_end(nodeid, "deferred" if context.deferred else "passed", context.deferred)
             return result
         except pytest.skip.Exception as skipped:
@@ -211,6 +243,11 @@ class StepRunner:
         error = call.excinfo.value if call.excinfo else None
         if call.when == "setup" and isinstance(error, pytest.skip.Exception) and self._may_be_left_out(item):
             self._record_end(item.nodeid, "skipped", _skip_reason(error))
+        if site_of(item) and error and not isinstance(error, pytest.skip.Exception):
+            report.outcome = "failed"  # as in the journal, even with an xfail mark
+            vars(report).pop("wasxfail", None)
+            if call.when != "call":
+                error = StepFailedError(self._fixture_failure(item, call.when, error))
         if not isinstance(error, (StepFailedError, RemoteError, pytest.UsageError)):
             return report
         changed = describe_run_changes(self.run.journal)
@@ -227,9 +264,24 @@ class StepRunner:
         report.longrepr = visible(block)
         return report
 
+    def _fixture_failure(self, item: pytest.Item, when: str, error: BaseException) -> Failure:
+        """Record that a fixture of a site step failed, and return the failure."""
+        step, host = step_id(item.nodeid), host_of(item)
+        found = unique([describe_error(error), locate_error(error, self.run.inventory.steps)])
+        expected = f"the {when} of its fixtures succeeds"
+        effect: Effect = "nothing changed"
+        with suppress(JournalError):  # the failure still reaches the terminal
+            records = (entry.record for entry in self.run.journal.entries())
+            if any(isinstance(record, ChangeIntended) and record.step == step for record in records):
+                effect = "changed, but not as required"
+            self._record_end(item.nodeid, "failed", "\n".join([f"{effect}: expected {expected}; found:", *found]))
+        phase: Phase = "precondition" if when == "setup" else "postcondition"
+        shown_host = CONTROL_NODE_LABEL if host == CONTROL_NODE else host
+        return Failure(phase, effect, shown_host, expected, found, (FIX_AND_RERUN,))
+
     def _may_be_left_out(self, item: pytest.Item) -> bool:
         """Return whether a mark, a fixture or a plugin may skip the item. A recovery must start each of its own steps."""
-        return not (self.run.changes and item.path.is_relative_to(options.RUNBOOK))
+        return not self.run.changes or site_of(item) is not None
 
     def pytest_unconfigure(self) -> None:
         """Close the connections and release the lock."""
@@ -237,6 +289,11 @@ class StepRunner:
 
 
 _ALL_ARE_STEPS = "Every test in runbook/ and checks/ must be a step."
+
+
+def _title_of(item: pytest.Item) -> str:
+    parameters = item.stash.get(PARAMETERS, "")
+    return step_of(item).title + (f" ({parameters})" if parameters else "")
 
 
 def _skip_reason(skipped: BaseException) -> str:
@@ -249,15 +306,18 @@ def _as_function(item: pytest.Item) -> pytest.Function:
     return item
 
 
-def _planned_steps(items: Iterable[pytest.Item]) -> Iterator[PlannedStep]:
+def _planned_steps(items: Iterable[pytest.Item], mode: Mode) -> Iterator[PlannedStep]:
     """Yield the items as the journal records them. A stage is named after its file.
 
-    A platform's file has steps from several stages, so each of them joins the stage of the step before it.
+    A platform's file has steps from several stages, so each of them joins the stage of the step before it. So does a
+    site step. Site checks are a stage of their own.
     """
     stage = ""
     for item in items:
         step, stem = step_of(item), item.path.stem
-        if not (stage and stem.startswith("test_platform_")):
+        if site_of(item):
+            stage = stage if stage and mode != "checks" else "site"
+        elif not (stage and stem.startswith("test_platform_")):
             stage = stem.removeprefix("test_").replace("_", " ")
         section = (_as_function(item).obj.__doc__ or "").strip()
-        yield PlannedStep(item.name, step.number, step.title, host_of(item), stage, section)
+        yield PlannedStep(step_id(item.nodeid), step.number, _title_of(item), host_of(item), stage, section)

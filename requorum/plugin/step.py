@@ -10,15 +10,16 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from types import TracebackType
-from typing import NoReturn, TypeVar
+from typing import NoReturn, TypeVar, cast
 
 import pytest
 
 from requorum.audit.journal import JOURNAL_REMEDY, JournalError
 from requorum.audit.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
 from requorum.changes.backup import sha256_of
-from requorum.changes.executor import ChangeStoppedError, Executor
+from requorum.changes.executor import ChangeStoppedError, Executor, OrphanedError
 from requorum.diagnosis.verdict import Verdict
+from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.facts.host import MissingFactError
@@ -26,6 +27,8 @@ from requorum.plugin import full_disks
 from requorum.plugin.assertions import ProblemsFoundError, assertion_message
 from requorum.plugin.failure import Effect, Failure, StepFailedError
 from requorum.plugin.layout import sentence, unique
+from requorum.plugin.site.actions import SiteAction
+from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
 from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 from requorum.remote.testinfra import commands_go_to
@@ -36,6 +39,8 @@ Rollback = Callable[[Executor], str]
 
 ATTRIBUTE = "__requorum_step__"
 """The attribute of a test function that holds its `Step`."""
+DECLARATION = "__requorum_declaration__"
+"""The attribute of a test function that holds its `Declaration`."""
 
 FIX_AND_RERUN = "Fix what was found, then run the same command again."
 INSPECT_HOST = (
@@ -49,9 +54,9 @@ _EXPECTED_ERRORS = (AssertionError, RemoteError, ChangeStoppedError, JournalErro
 
 @dataclass(frozen=True)
 class Step:
-    """The arguments of the `step` decorator, which documents them."""
+    """A complete step. The `step` decorator documents the fields."""
 
-    number: int
+    number: float
     title: str
     on: str
     when: frozenset[Verdict]
@@ -61,12 +66,29 @@ class Step:
     survivor_first: bool = False
 
 
+@dataclass(frozen=True)
+class Declaration:
+    """The arguments of the `step` decorator as a site gave them. `site.placement` checks and completes them."""
+
+    number: float | None = None
+    title: str | None = None
+    before: str | None = None
+    after: str | None = None
+    on: str | None = None
+    when: Collection[Verdict] | None = None
+    parallel: bool = False
+    blocks: bool = True
+    survivor_first: bool = False
+
+
 def step(
-    number: int,
-    title: str,
+    number: float | str | None = None,
+    title: str | None = None,
     *,
-    on: str,
-    when: Collection[Verdict],
+    before: str | None = None,
+    after: str | None = None,
+    on: str | None = None,
+    when: Collection[Verdict] | None = None,
     parallel: bool = False,
     destructive: bool = False,
     blocks: bool = True,
@@ -74,20 +96,36 @@ def step(
 ) -> Callable[[Function], Function]:
     """Make a test function a step of the runbook.
 
+    A shipped step gives `number`, `title`, `on` and `when`. For a site step, docs/site-steps.md has the defaults.
+
     Args:
         number: its position. A step finishes on all its hosts before the next one starts.
-        title: what the terminal and the report call it.
+        title: what the terminal and the report call it. Without a number, it may be the first argument.
+        before: instead of a number, the name of the shipped step that a site step precedes.
+        after: instead of a number, the name of the shipped step that a site step follows.
         on: the role whose hosts it runs on.
         when: the verdicts under which it runs. A step with none runs only with `--abort`.
         parallel: with ``-n``, run on all its hosts at once.
         destructive: its action cannot be undone.
         blocks: a failure blocks the later steps. If false, the run continues and ends as failed.
         survivor_first: finish on the survivor before starting on the other hosts.
+
+    Example:
+        @step("Notify the team", before="force_new_cluster")
     """
+    if callable(number):
+        raise TypeError('@step needs arguments, as in @step("Title", before="force_new_cluster")')
+    if isinstance(number, str) and title is None:
+        position, title = None, number
+    else:
+        position = cast("float | None", number)
 
     def decorate(function: Function) -> Function:
-        definition = Step(number, title, on, frozenset(when), parallel, destructive, blocks, survivor_first)
-        setattr(function, ATTRIBUTE, definition)
+        declared = Declaration(position, title, before, after, on, when, parallel, blocks, survivor_first)
+        setattr(function, DECLARATION, declared)
+        if position is not None and title is not None and on is not None and isinstance(when, Collection):
+            definition = Step(position, title, on, frozenset(when), parallel, destructive, blocks, survivor_first)
+            setattr(function, ATTRIBUTE, definition)
         return function
 
     return decorate
@@ -114,6 +152,16 @@ class StepContext:
     deferred: str = ""
     """Why a precondition was deferred, if one was."""
     rollback: Rollback | None = None
+    is_site: bool = False
+    """The step is site code."""
+    is_read_only: bool = False
+    """The step is a site's check or plain test, in which an action is a mistake."""
+
+    def is_failure(self, error: BaseException | None) -> bool:
+        """Return whether an error gets a failure block. In site code, a bug does too."""
+        if self.is_site and isinstance(error, SITE_ERRORS):
+            return not isinstance(error, (StepFailedError, StepSkippedError, OrphanedError, pytest.exit.Exception))
+        return isinstance(error, _EXPECTED_ERRORS)
 
 
 _current: StepContext | None = None
@@ -149,6 +197,11 @@ def note(text: str, topic: NoteTopic = "") -> None:
 def skip(reason: str) -> NoReturn:
     """End the step as skipped, because it cannot be evaluated or does not apply. Later steps still run."""
     raise pytest.skip.Exception(reason)
+
+
+def needs_lost_quorum() -> None:
+    """Defer the current precondition if the cluster is healthy. Call this first in one that only an outage can meet."""
+    current_step().run.defer_if_assumed()
 
 
 def record_backup(place: PurePosixPath, copy: Path | None, holds: str) -> None:
@@ -227,7 +280,7 @@ class _Phase:
         if isinstance(error, pytest.skip.Exception):
             self._end("skipped")
             return
-        if not isinstance(error, _EXPECTED_ERRORS):
+        if error is None or not current_step().is_failure(error):
             self._end("passed" if error is None else "interrupted")
             return
         run, failure = current_step().run, self._failure(error, effect)
@@ -250,7 +303,9 @@ class _Phase:
         try:
             with commands_go_to(executor.run_command):
                 result = f"Rolled back: {sentence(rollback(executor))}"
-        except _EXPECTED_ERRORS as error:
+        except BaseException as error:
+            if not context.is_failure(error):
+                raise
             cause = self._failure(error, "state unknown")
             result = f"THE ROLLBACK DID NOT FINISH.\nExpected: {sentence(cause.expected)}\nFound: {cause.found}"
             effect, topic = cause.effect, "rollback-failed"
@@ -267,7 +322,7 @@ class _Phase:
         """Turn an expected error into a failure."""
         context = current_step()
         host = context.host if context.host != CONTROL_NODE else CONTROL_NODE_LABEL
-        advice = (self.otherwise or self.default_advice,)
+        advice = (self.otherwise or (FIX_AND_RERUN if context.is_site else self.default_advice),)
         if isinstance(error, RemoteError):
             return Failure(self.phase, effect, error.host, error.expected, (error.found,), (error.advice,))
         if isinstance(error, ChangeStoppedError):
@@ -279,7 +334,17 @@ class _Phase:
             waited = (f"Waited {error.waited:.0f} s.",) if error.waited else ()
             next_steps = unique([*_remedies(error.problems), self.otherwise]) or advice
             return Failure(self.phase, effect, host, self.text, waited, next_steps, error.problems)
+        if context.is_site:
+            found = unique([describe_error(error), locate_error(error, context.run.inventory.steps)])
+            return Failure(self.phase, effect, host, self.text, found, advice)
         return Failure(self.phase, effect, host, self.text, (assertion_message(error),), advice)
+
+
+def fail_outside_phases(title: str, error: BaseException) -> None:
+    """Raise StepFailedError for an error that a site step raised outside its phases, as if a phase had failed."""
+    context, phase = current_step(), _Phase(title, "")
+    phase.phase = "postcondition" if context.action_began else "precondition"
+    phase._finish(error, "changed, but not as required" if context.action_began else "nothing changed")
 
 
 class precondition(_Phase):  # noqa: N801 (used like a function)
@@ -294,7 +359,7 @@ class precondition(_Phase):  # noqa: N801 (used like a function)
     phase: Phase = "precondition"
     default_advice = FIX_AND_RERUN
 
-    def __init__(self, text: str, *, after: int | None = None, otherwise: str = "") -> None:
+    def __init__(self, text: str, *, after: float | None = None, otherwise: str = "") -> None:
         super().__init__(text, otherwise)
         self.after = after
 
@@ -305,12 +370,23 @@ class precondition(_Phase):  # noqa: N801 (used like a function)
 
     def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> bool:
         context = current_step()
-        if isinstance(error, _EXPECTED_ERRORS) and self.after is not None and not context.run.changes:
-            context.deferred = f"{self.text}: step {self.after} establishes it"
+        if reason := self._reason_to_defer(error, context):
+            context.deferred = f"{self.text}: {reason}"
             self._end("deferred", found=context.deferred)
             return True
         self._finish(error, "nothing changed")
         return False
+
+    def _reason_to_defer(self, error: BaseException | None, context: StepContext) -> str:
+        # A variable is unset if an earlier precondition was deferred before it could assign it.
+        is_unset = isinstance(error, UnboundLocalError) and bool(context.deferred) and context.run.checks_readiness
+        cannot_be_evaluated = is_unset or isinstance(error, DeferredError)
+        is_unmet = isinstance(error, _EXPECTED_ERRORS) and not context.run.changes
+        if self.after is not None and (is_unmet or cannot_be_evaluated):
+            return f"step {self.after} establishes it"
+        if not cannot_be_evaluated:
+            return ""
+        return NEEDS_LOST_QUORUM if is_unset else str(error)
 
 
 class action(_Phase):  # noqa: N801 (used like a function)
@@ -328,14 +404,19 @@ class action(_Phase):  # noqa: N801 (used like a function)
         super().__init__(text, otherwise)
         self.rollback = rollback
         self._body = ExitStack()
+        self._site: SiteAction | None = None
 
     def __enter__(self) -> Executor:
         context = current_step()
         if context.action_began or context.postcondition_began:
             raise RuntimeError("a step has one action, and it must come before the postconditions")
+        if context.is_read_only:
+            raise SiteError("A check or a plain test must change nothing. An action needs @step, in runbook/.")
         if context.run.mode in ("preconditions", "checks"):
             raise StepSkippedError(self.text)
         self._begin()
+        if context.is_site:
+            self._begin_site_action(context)
         if context.destructive:  # announced only now, because the preconditions may still wait and then fail
             ends = "ends" if context.run.mode == "recovery" else "would end"
             note(f"Point of no return: the old cluster {ends} here.")
@@ -344,10 +425,24 @@ class action(_Phase):  # noqa: N801 (used like a function)
         self._body.enter_context(commands_go_to(self._executor.run_command))
         return self._executor
 
+    def _begin_site_action(self, context: StepContext) -> None:
+        """Journal the body as one change. A plan lists it and ends the step, so that the body never runs."""
+        self._site = SiteAction(context.run, context.id, context.host, self.text)
+        if not context.run.changes:
+            self._site.end("planned")
+            self._end("passed")
+            raise StepSkippedError(self.text)
+        self._site.begin()
+
     def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> None:
         self._body.close()
         self._executor.close()
-        self._finish(error, "state unknown" if self._executor.began else "nothing changed")
+        if self._site and (error is None or isinstance(error, pytest.skip.Exception)):
+            self._site.end("done")
+        elif self._site and error and current_step().is_failure(error):  # after an interruption, it stays unknown
+            with suppress(JournalError):  # the failure still reaches the terminal
+                self._site.end("failed", describe_error(error))
+        self._finish(error, "state unknown" if self._executor.began or self._site else "nothing changed")
 
 
 class postcondition(_Phase):  # noqa: N801 (used like a function)

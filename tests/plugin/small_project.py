@@ -223,10 +223,12 @@ class Project:
     folder: Path
     reports: Path
     started: list[Started] = field(default_factory=list)
+    part: str = "runbook/"
+    """The path that is given to pytest."""
 
     def _arguments(self, *args: str) -> tuple[str, ...]:
         reports = () if "--reports" in args else ("--reports", str(self.reports))
-        return ("runbook/", "--inventory=inventory.yaml", *reports, *args)
+        return (self.part, "--inventory=inventory.yaml", *reports, *args)
 
     def _variables(self, verdict: str, faults: Mapping[str, str]) -> dict[str, str]:
         """Return the environment variables of a run. The project's directory is on the import path."""

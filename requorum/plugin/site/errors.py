@@ -1,0 +1,49 @@
+"""Describe an error in site code by its file and line, without a traceback."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from requorum.plugin.assertions import assertion_message
+from requorum.remote.redact import redact
+
+SITE_ERRORS = (Exception, SystemExit, pytest.fail.Exception)
+"""What site code raises when it fails. Ctrl-C and a skip are not among them."""
+
+
+class SiteError(Exception):
+    """Site code cannot be used as it is. The message says where and why."""
+
+
+def is_site_file(file: str, directories: Sequence[Path]) -> bool:
+    """Return whether a file is site code. A virtual environment inside a site directory is not."""
+    path = Path(file)
+    return any(
+        path.is_relative_to(directory) and "site-packages" not in path.relative_to(directory).parts
+        for directory in directories
+    )
+
+
+def describe_error(error: BaseException) -> str:
+    """Return what went wrong, with secrets redacted."""
+    if isinstance(error, AssertionError):
+        return redact(assertion_message(error))
+    if isinstance(error, (SiteError, pytest.fail.Exception)):
+        return redact(str(error))
+    message = error.msg if isinstance(error, SyntaxError) else str(error)
+    return redact(f"{type(error).__name__} was raised{f': {message}' if message else '.'}")
+
+
+def locate_error(error: BaseException, directories: Sequence[Path]) -> str:
+    """Return the innermost place in site code that the error passed through, and its code; empty if there is none."""
+    frames = [(one.filename, one.lineno, one.line) for one in traceback.extract_tb(error.__traceback__)]
+    if isinstance(error, SyntaxError) and error.filename:
+        frames.append((error.filename, error.lineno, error.text))
+    for file, line, code in reversed(frames):
+        if is_site_file(file, directories):
+            return f"At {file}:{line}\n  {redact((code or '').strip())}".rstrip()
+    return ""

@@ -1,0 +1,35 @@
+"""The fixtures that every site test has. They take precedence over those of plugins, including testinfra's `host`."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum.engine.host import Host
+from requorum.facts.host import UnreachableHost
+from requorum.plugin.state import run_of
+from requorum.plugin.step import skip
+
+HOST_PARAMETER = "requorum_host"
+"""The parameter that carries a site test's host. Its name leaves `target` free for the site's own parameters."""
+
+
+# These have module scope, like testinfra's `host`, so that a site's fixtures of that scope can use them.
+@pytest.fixture(scope="module", autouse=True)
+def requorum_host(request: pytest.FixtureRequest) -> str:
+    """The name of the test's host. The test is skipped if the survey did not reach it."""
+    name = str(request.param)
+    if isinstance(surveyed := run_of(request.config).all_hosts.get(name), UnreachableHost):
+        skip(f"{name} is unreachable over SSH: {surveyed.reason}")
+    return name
+
+
+@pytest.fixture(scope="module")
+def target(requorum_host: str) -> str:
+    """The name of the test's host."""
+    return requorum_host
+
+
+@pytest.fixture(scope="module")
+def host(request: pytest.FixtureRequest, requorum_host: str) -> Host:
+    """The test's host as a testinfra host, with `facts` and `etcd`."""
+    return Host(run_of(request.config), requorum_host)

@@ -1,0 +1,95 @@
+"""The nodes of pytest's collection tree for site code.
+
+They hang directly below the session. Given the directories as arguments, pytest would execute the conftest.py of every
+parent directory, and would give equal ids to files with equal names.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from types import ModuleType
+from typing import TYPE_CHECKING
+
+import pytest
+
+from requorum.plugin.site import fixtures
+from requorum.plugin.site.placement import is_plain
+
+if TYPE_CHECKING:
+    from _pytest.nodes import Node
+
+    from requorum.plugin.site.directories import Site
+    from requorum.plugin.step import Step
+
+PREFIX = "site:"
+"""The start of the node id of every site test."""
+
+
+def without_separators(text: str) -> str:
+    """Return text for a step id, in which brackets enclose only the host."""
+    return text.replace("[", "(").replace("]", ")").replace("::", ":")
+
+
+def site_step_id(nodeid: str) -> str:
+    """Return a site test's step id: its node id, with ``[parameters@host]`` written as ``(parameters)[host]``."""
+    return re.sub(r"\[(.*)@(.*)\]$", r"(\1)[\2]", nodeid)
+
+
+class SiteModule(pytest.Module):
+    """A test file of a site, which is already imported."""
+
+    site: Site
+
+    def _getobj(self) -> ModuleType:
+        return self.site.modules[self.path]
+
+
+class SiteDirectory(pytest.Collector):
+    """A directory of a site. The fixtures of its conftest.py apply to everything below it."""
+
+    site: Site
+    obj: ModuleType
+
+    def collect(self) -> Iterator[pytest.Collector]:
+        """Yield the test files, and the directories that contain some."""
+        for holder in (fixtures if self.path == self.site.root else None, self.site.conftests.get(self.path)):
+            if holder is not None:
+                self.obj = holder  # where pytest looks for a node's fixtures
+                self.session._fixturemanager.parsefactories(self)
+        below = (file.relative_to(self.path) for file in self.site.modules if file.is_relative_to(self.path))
+        for name in dict.fromkeys(path.parts[0] for path in below):
+            yield site_node(self, self.site, self.path / name)
+
+
+def site_node(parent: pytest.Collector, site: Site, path: Path) -> pytest.Collector:
+    """Return the node for a site's directory or test file."""
+    nodeid = PREFIX + without_separators(str(site.label / path.relative_to(site.root)))
+    kind = SiteModule if path in site.modules else SiteDirectory
+    node: SiteModule | SiteDirectory = kind.from_parent(parent, name=path.name, path=path, nodeid=nodeid)
+    node.site = site
+    return node
+
+
+def site_of(node: Node) -> Site | None:
+    """Return the site that a node belongs to, or None for a shipped one."""
+    directory = node.getparent(SiteDirectory)
+    return directory.site if directory else None
+
+
+def key_of(function: pytest.Function) -> tuple[Path, str]:
+    """Return a test's key in `Site.steps`."""
+    classes = [node.name for node in function.listchain() if isinstance(node, pytest.Class)]
+    return function.path, "::".join([*classes, function.originalname])
+
+
+def site_step_of(function: pytest.Function) -> Step | None:
+    """Return the step that a site's test stands for, or None."""
+    site = site_of(function)
+    return site.steps.get(key_of(function)) if site else None
+
+
+def is_plain_test(function: pytest.Function) -> bool:
+    """Return whether this is a site's test without `@step`."""
+    return site_of(function) is not None and is_plain(function.obj)

@@ -1,0 +1,118 @@
+"""Turn what a site wrote in `@step`, or a plain test, into a complete step with a number."""
+
+from __future__ import annotations
+
+import difflib
+import inspect
+import math
+import runpy
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from requorum.diagnosis.verdict import Verdict
+from requorum.engine.roles import Role
+from requorum.plugin import ACTS, ALWAYS
+from requorum.plugin.site.errors import SiteError
+from requorum.plugin.step import ATTRIBUTE, DECLARATION, Declaration, Step
+
+BY_FIXTURES = ""
+"""The role of a site step without `on`. Its fixtures decide where it runs."""
+
+_NEXT_TO = 0.1
+"""How far the number of a step placed by name is from that of the shipped step."""
+
+
+@dataclass(frozen=True)
+class Shipped:
+    """The shipped steps or checks, among which a site places its own."""
+
+    steps: Mapping[str, Step]
+    """By function name, without ``test_``."""
+    are_checks: bool
+
+    @classmethod
+    def read(cls, directory: Path, *, are_checks: bool) -> Shipped:
+        """Read the definitions from the source. With pytest-xdist, the controller never collects them."""
+        steps = {
+            name.removeprefix("test_"): definition
+            for path in sorted(directory.glob("test_*.py"))
+            for name, value in runpy.run_path(str(path)).items()
+            if inspect.isfunction(value) and isinstance(definition := getattr(value, ATTRIBUTE, None), Step)
+        }
+        return cls(steps, are_checks)
+
+    def define(self, function: Callable[..., object]) -> Step:
+        """Return the step that a site's test function stands for. Raises SiteError if it cannot be placed."""
+        declared: Declaration = getattr(function, DECLARATION, Declaration(parallel=True))
+        when = ALWAYS if self.are_checks else ACTS
+        places = [place for place in (declared.number, declared.before, declared.after) if place is not None]
+        if len(places) > 1:
+            raise SiteError("Give @step only one of a number, before= and after=.")
+        if declared.number is not None:
+            number = self._checked_number(declared.number)
+        elif places:
+            neighbour = self._named(places[0])
+            number = round(neighbour.number + (_NEXT_TO if declared.before is None else -_NEXT_TO), 1)
+            when = when if self.are_checks else neighbour.when
+        elif self.are_checks:
+            number = max((step.number for step in self.steps.values()), default=0) + 0.5
+        elif is_plain(function):
+            number = min(step.number for step in self.steps.values()) + 0.5  # the first step only checks the verdict
+        else:
+            raise SiteError('@step needs a place: before="NAME", after="NAME" or a number such as 41.5.')
+        return Step(
+            number,
+            _title(function, declared.title),
+            BY_FIXTURES if declared.on is None else _role(declared.on),
+            when if declared.when is None else _verdicts(declared.when),
+            declared.parallel,
+            destructive=False,  # that would announce the cluster's point of no return
+            blocks=declared.blocks,
+            survivor_first=declared.survivor_first,
+        )
+
+    def _checked_number(self, number: object) -> float:
+        if isinstance(number, bool) or not isinstance(number, (int, float)) or not 0 < number < math.inf:
+            raise SiteError(f"The number of a step must be positive, such as 41.5. Found: {number!r}.")
+        for name, step in self.steps.items():
+            if step.number == number and not self.are_checks:  # the order of checks has no consequence
+                raise SiteError(f'Step {step.number} is test_{name}. Use before="{name}" or after="{name}".')
+        return number
+
+    def _named(self, given: object) -> Step:
+        name = str(given).removeprefix("test_")
+        if name in self.steps:
+            return self.steps[name]
+        near = [known for known, step in self.steps.items() if name == str(step.number)]
+        near = near or [*difflib.get_close_matches(name, self.steps), *(k for k in self.steps if name and name in k)]
+        hint = "Did you mean {}?" if near else "The names are: {}."
+        kind = "check" if self.are_checks else "step"
+        raise SiteError(
+            f"No shipped {kind} is named {given!r}. {hint.format(', '.join(dict.fromkeys(near or self.steps)))}"
+        )
+
+
+def is_plain(function: Callable[..., object]) -> bool:
+    """Return whether a test has no `@step`."""
+    return not hasattr(function, DECLARATION)
+
+
+def _title(function: Callable[..., object], given: str | None) -> str:
+    summary = (inspect.getdoc(function) or "").partition("\n")[0].rstrip(".")
+    from_name = function.__name__.removeprefix("test").strip("_").replace("_", " ").capitalize()
+    return str(given or getattr(function, "__allure_display_name__", "") or summary or from_name)
+
+
+def _role(given: str) -> Role:
+    try:
+        return Role.__members__.get(str(given).upper().replace(" ", "_")) or Role(given)
+    except ValueError:
+        raise SiteError(f"on={given!r} is not a role. The roles are: {', '.join(Role.__members__)}.") from None
+
+
+def _verdicts(given: object) -> frozenset[Verdict]:
+    try:
+        return frozenset(map(Verdict, given if isinstance(given, (set, frozenset, list, tuple)) else [given]))
+    except ValueError:
+        raise SiteError(f"when={given!r} is not valid. Use LOST, QUORUM, ACTS or ABORT from requorum.api.") from None

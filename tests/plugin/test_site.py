@@ -1,0 +1,417 @@
+"""Site steps and checks, in directories outside the project. A fake runs each host's commands locally."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from requorum.audit.records import ChangeEnded, ChangeIntended, Confirmed, Planned, StepEnded
+from requorum.audit.render import write_all
+from tests.plugin.command_line import Result
+from tests.plugin.site_examples import webhook, write_examples
+from tests.plugin.small_project import ORDER, Project
+
+both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
+
+FAKE_HOSTS = """
+from requorum.facts.host import UnreachableHost
+from requorum.remote import LocalRunner, Remote
+
+
+def fake_run(remote, script, *, seconds, change=False, clients_data=False):
+    return LocalRunner(remote.name, lambda ended: None).run(f"export FAKE_HOST={remote.name}\\n{script}", seconds=seconds)
+
+
+Remote.run = fake_run
+Run.all_hosts = property(
+    lambda run: {name: UnreachableHost(name, "no route", "") for name in os.environ.get("UNREACHABLE", "")}
+)
+"""
+CHECK = """
+from requorum.api import ALWAYS, step
+
+@step(10, "Shipped", on="bastion", when=ALWAYS)
+def test_shipped():
+    pass
+"""
+IMPORTS = "import allure, pytest, subprocess, pathlib\nfrom requorum.api import *\n"
+"""Two lines at the top of every file that `Sites.write` creates."""
+
+
+class Sites:
+    """The small project with site directories next to it."""
+
+    def __init__(self, project: Project, base: Path) -> None:
+        self.project, self.base = project, base
+        self._inventory = (project.folder / "inventory.yaml").read_text()
+        with (project.folder / "conftest.py").open("a") as conftest:
+            conftest.write(FAKE_HOSTS)
+        (project.folder / "checks").mkdir()
+        (project.folder / "checks/test_1_shipped.py").write_text(CHECK)
+        self.use("site")
+
+    def use(self, *names: str) -> None:
+        listed = ", ".join(f"../{name}" for name in names)
+        (self.project.folder / "inventory.yaml").write_text(f"{self._inventory}steps: [{listed}]\n")
+
+    def write(self, path: str, source: str) -> Path:
+        file = self.base / path
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(IMPORTS + source.lstrip("\n").replace("BASE", str(self.base)))
+        return file
+
+    def check(self, *args: str) -> Result:
+        self.project.part = "checks/"
+        return self.project.start(*args, verdict="healthy").finish()
+
+    @property
+    def outcomes(self) -> dict[str, str]:
+        """The outcome of each site step, by its id without the directory."""
+        ends = (end for end in self.project.records(StepEnded) if end.step.startswith("site:"))
+        return {end.step.partition("::")[2]: end.outcome for end in ends}
+
+    @property
+    def run_directory(self) -> Path:
+        return max(self.project.reports.glob("small/*/summary.json"), key=lambda path: path.stat().st_mtime_ns).parent
+
+    def allure(self, name: str) -> Any:
+        results = (json.loads(path.read_text()) for path in self.run_directory.glob("allure-results/*-result.json"))
+        return next(result for result in results if result["fullName"].endswith(name))
+
+    def attachments(self, item: Any) -> dict[str, tuple[str, bytes]]:
+        directory = self.run_directory / "allure-results"
+        return {one["name"]: (one["type"], (directory / one["source"]).read_bytes()) for one in item["attachments"]}
+
+
+@pytest.fixture
+def sites(project: Project, tmp_path: Path) -> Sites:
+    return Sites(project, tmp_path)
+
+
+# The page's examples
+
+
+def test_the_time_example(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None:
+    write_examples(sites.base)
+    fake = sites.base / "bin/timedatectl"
+    fake.parent.mkdir()
+    fake.write_text('#!/bin/sh\necho "System clock synchronized: $([ $FAKE_HOST = a ] && echo yes || echo no)"\n')
+    fake.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{fake.parent}:{os.environ['PATH']}")
+    monkeypatch.setenv("UNREACHABLE", "c")
+    sites.check().assert_output(
+        1, "failed on b", "expected: The clock is synchronised", "found: The clock is not synchronised.",
+        f"At {sites.base}/site/checks/test_time.py:10",
+    )  # fmt: skip
+    assert list(sites.outcomes.values()) == ["passed", "failed", "skipped"]
+    assert sites.allure("synchronised[c]")["statusDetails"]["message"] == "SKIPPED: c is unreachable over SSH: no route"
+    [section] = sites.allure("synchronised[a]")["steps"]
+    assert sites.attachments(section) == {"timedatectl": ("text/plain", b"System clock synchronized: yes")}
+
+
+@pytest.fixture
+def notify(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None:
+    write_examples(sites.base)
+    steps = sites.project.folder / "runbook/test_1_all.py"
+    steps.write_text(steps.read_text().replace("def test_survivor", "def test_force_new_cluster"))
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+
+
+@pytest.mark.usefixtures("notify")
+def test_the_notify_example(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    with webhook() as (url, messages):
+        monkeypatch.setenv("ONCALL_WEBHOOK", url)
+        project.run("--plan").assert_output(0, "urllib.request.urlopen(request, timeout=10)", "Nothing was changed")
+        assert messages == []
+        project.run("-n2").assert_output(
+            0, "Site step: 29.9 Notify the on-call channel", "--abort does not undo what site steps change."
+        )
+        assert messages == ["Forcing a new etcd cluster from a."]
+    assert [change.host for change in project.records(ChangeIntended)][2:4] == ["bastion", "a"]
+
+
+@pytest.mark.usefixtures("notify")
+def test_a_failed_notification_stops_the_recovery(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    with webhook(503) as (url, _):
+        monkeypatch.setenv("ONCALL_WEBHOOK", url)
+        project.run().assert_output(1, "The action failed on the control node", "503", "test_notify.py:17", "UNKNOWN")
+    assert project.applied == ["20 b", "20 c"]
+    assert project.records(ChangeEnded)[-1].result == "failed"
+
+
+# Collection
+
+
+@both
+def test_plain_tests_with_parameters_classes_and_fixtures(sites: Sites, args: tuple[str, ...]) -> None:
+    (sites.base / "conftest.py").write_text("raise SystemExit('a parent directory is not site code')")
+    sites.write("site/conftest.py", """
+@pytest.fixture(scope="module")
+def reported(host):
+    return host.check_output("echo $FAKE_HOST")
+
+def pytest_generate_tests(metafunc):
+    assert metafunc.function.__name__ != "test_shipped"
+    if "port" in metafunc.fixturenames:
+        metafunc.parametrize("port", [2379])
+""")  # fmt: skip
+    sites.write("site/checks/deeper/test_1.5_all.py", """
+@pytest.mark.parametrize("target", ["x-1", "[::1]"])
+def test_each(host, reported, target):
+    assert reported == host.name
+
+class TestGroup:
+    def test_method(self, host, port):
+        assert (host.name, port) != ("b", 2379)
+
+def test_once():
+    pass
+""")  # fmt: skip
+    sites.check(*args).assert_output(1, "expected: Method (2379)", "failed on b")
+    expected = {f"test_each({target})[{host}]": "passed" for target in ("x-1", "(:1)") for host in "abc"}
+    expected |= {f"TestGroup::test_method(2379)[{host}]": "failed" if host == "b" else "passed" for host in "abc"}
+    assert sites.outcomes == expected | {"test_once[bastion]": "passed"}
+
+
+@both
+def test_equal_names_in_two_directories_stay_apart(sites: Sites, args: tuple[str, ...]) -> None:
+    sites.use("one/site", "two/site")
+    for name in ("one", "two"):
+        sites.write(f"{name}/site/helpers.py", f"NAME = {name!r}\ndef compare(n):\n    assert n + 1 == 3")
+        sites.write(f"{name}/site/runbook/conftest.py", f"@pytest.fixture\ndef own():\n    return {name!r}")
+        sites.write(f"{name}/site/runbook/test_1_all.py", f"""
+import helpers
+from ..helpers import NAME
+
+def test_look(own):
+    import helpers as late
+    assert late is helpers
+    assert own == NAME == helpers.NAME == {name!r}
+    helpers.compare({2 if name == "one" else 6})
+""")  # fmt: skip
+    sites.project.run(*args).assert_output(6, "found: 7; expected 3", "two/site/helpers.py:5", "Nothing was changed")
+    assert [(end.step, end.outcome) for end in sites.project.records(StepEnded)][:3] == [
+        ("test_look[bastion]", "passed"),
+        ("site:site/runbook/test_1_all.py::test_look[bastion]", "passed"),
+        ("site:site#2/runbook/test_1_all.py::test_look[bastion]", "failed"),
+    ]
+    assert sites.project.applied == []
+
+
+def test_placement_and_defaults(sites: Sites) -> None:
+    sites.write("site/runbook/test_places.py", """
+@step(before="test_survivor")
+def test_z(): pass
+
+@step("Second", before="survivor", on="SURVIVOR")
+def test_a(host): pass
+
+@step(25.5)
+def test_numbered(host): pass
+
+@step(26, "As in the first release", on="joiners", when=LOST, parallel=True)
+def test_positional(etcd): pass
+
+@step(after="others")
+def test_after(): pass
+
+@step(after="undo_survivor")
+def test_only_in_an_abort(): pass
+
+@pytest.mark.skipif(True, reason="not today")
+def test_gate(): pass
+""")  # fmt: skip
+    sites.project.run().assert_output(0, "RECOVERED")
+    [planned] = sites.project.records(Planned)
+    assert [f"{step.number} {step.host}" for step in planned.steps] == [
+        "10 bastion", "10.5 bastion", "20 b", "20 c", "20.1 bastion", "25.5 a", "25.5 b", "25.5 c", "26 b", "26 c",
+        "29.9 bastion", "29.9 a", "30 a", "40 b", "40 c",
+    ]  # fmt: skip
+    assert sites.outcomes["test_gate[bastion]"] == "skipped"
+    sites.project.run("--abort").assert_output(0, "What site steps changed during the recovery will not be undone.")
+    assert sites.outcomes == {"test_only_in_an_abort[bastion]": "passed"}
+
+
+MISTAKES = {
+    "syntax": ("def test_x(:\n", "test_syntax.py:3"),
+    "import": ("import no_such_module\n", "No module named 'no_such_module'"),
+    "importorskip": ("pytest.importorskip('absent')\n", "test_importorskip.py:3"),
+    "name": (
+        "@step(before='survivr')\ndef test_x(): pass",
+        "No shipped step is named 'survivr'. Did you mean survivor",
+    ),
+    "taken": ("@step(30)\ndef test_x(): pass", "Step 30 is test_survivor."),
+    "nowhere": ("@step('Title')\ndef test_x(): pass", "@step needs a place"),
+    "twice": ("@step(21, after='look')\ndef test_x(): pass", "only one of a number, before= and after="),
+    "negative": ("@step(-1)\ndef test_x(): pass", "must be positive"),
+    "bare": ("@step\ndef test_x(): pass", "@step needs arguments"),
+    "role": ("@step(21, on='all')\ndef test_x(): pass", "on='all' is not a role"),
+    "verdict": ("@step(21, when='rainy')\ndef test_x(): pass", "when='rainy' is not valid"),
+    "unnamed": ("@step(21)\ndef notify(): pass", "notify would never run"),
+    "redefined": ("def test_x(): pass\ndef test_x(): pass", "test_x is defined 2 times"),
+    "async": ("async def test_x(): pass", "without async or yield"),
+    "host": ("@pytest.fixture\ndef host(): pass", "It defines a `host` fixture"),
+}
+
+
+def test_mistakes_are_listed_before_the_survey(sites: Sites) -> None:
+    files = [sites.write(f"site/runbook/test_{name}.py", source) for name, (source, _) in MISTAKES.items()]
+    sites.write("site/runbook/notify.py", "@step(21)\ndef test_x(): pass")
+    messages = [message for _, message in MISTAKES.values()]
+    sites.project.run().assert_output(4, "Nothing was changed", "must start with test_", *messages, *map(str, files))
+    assert not sites.project.reports.exists()
+
+
+@both
+def test_mistakes_found_by_pytest_stop_the_run_before_its_first_step(sites: Sites, args: tuple[str, ...]) -> None:
+    sites.write("site/runbook/test_a.py", "@step(35)\ndef test_x(hots): pass")
+    sites.write("site/runbook/test_b.py", "@pytest.mark.parametrize('a', [1])\ndef test_x(): pass")
+    result = sites.project.run(*args)
+    assert result.exit in (4, 6)
+    result.assert_output(result.exit, "test_a.py:3", "There is no fixture named 'hots'.", "uses no argument 'a'")
+    assert sites.project.applied == []
+
+
+@pytest.mark.parametrize(
+    ("hook", "first"),
+    [
+        ("def pytest_collection_modifyitems(items):\n    items.pop()", "::test_x[bastion]"),
+        ("def pytest_pycollect_makeitem(name):\n    return [] if name == 'test_x' else None", "test_a.py::test_x"),
+        ("def pytest_collection_modifyitems(items):\n    items[1].add_marker('skip')", "test_others[b]"),
+    ],
+    ids=["dropped", "not collected", "a shipped step is marked"],
+)
+def test_a_recovery_refuses_to_leave_out_a_step(sites: Sites, hook: str, first: str) -> None:
+    sites.write("site/runbook/test_a.py", "@step(35)\ndef test_x(): pass")
+    sites.write("site/runbook/conftest.py", hook)
+    sites.project.run().assert_output(4, "1 step would be left out", first)
+    assert sites.project.applied == []
+
+
+# Actions
+
+ACTIONS = """
+def restart(name):
+    subprocess.run(["touch", f"BASE/made-by-{name}"], check=True)
+
+@step(after="others", on="survivor")
+def test_change(host):
+    path = "BASE/made by host"
+    with action("change things"):
+        host.run("touch %s", f"{path} {host.name}")
+        restart("subprocess")
+        pathlib.Path("BASE/made-by-python").touch()
+    with postcondition("it is there"):
+        assert host.file(f"{path} a").exists
+"""
+
+
+def test_an_action_runs_only_in_a_recovery(sites: Sites) -> None:
+    sites.write("site/runbook/test_change.py", ACTIONS)
+    sites.project.run("--preconditions").assert_output(0, "Nothing was changed")
+    sites.project.run("--plan").assert_output(
+        0, f"touch '{sites.base}/made by host a'", 'subprocess.run(["touch"', "made-by-python", "Nothing was changed"
+    )
+    assert list(sites.base.glob("made*")) == []
+    sites.project.run().assert_output(0)
+    assert len(list(sites.base.glob("made*"))) == 3
+    own = [(end.shown.splitlines()[0], end.result) for end in sites.project.records(ChangeEnded) if "site:" in end.step]
+    assert own == [(f"touch '{sites.base}/made by host a'", "done"), ("site action: change things", "done")]
+
+
+def test_an_action_without_commands_counts_as_a_change(sites: Sites) -> None:
+    sites.write(
+        "site/runbook/test_a.py", "@step(after='look')\ndef test_x():\n    with action('x'):\n        pass\n    1 / 0"
+    )
+    result = sites.project.run()
+    result.assert_output(1, "ZeroDivisionError was raised", "test_a.py:7", "This run has applied 1 change")
+    assert "nothing was changed" not in result.output.lower()
+    assert json.loads((sites.run_directory / "summary.json").read_text())["changes_made"] == 1
+
+
+def test_an_interrupted_action_has_an_unknown_result(sites: Sites) -> None:
+    sites.write(
+        "site/runbook/test_a.py", "@step(11)\ndef test_x():\n    with action('x'):\n        raise KeyboardInterrupt"
+    )
+    assert sites.project.run().exit == 2
+    assert len(json.loads((sites.run_directory / "summary.json").read_text())["unknown_changes"]) == 1
+
+
+def test_nothing_runs_without_a_confirmation(sites: Sites) -> None:
+    source = "@step(5, when=ALWAYS)\ndef test_x():\n    with action('x'):\n        pathlib.Path('BASE/made').touch()"
+    sites.write("site/runbook/test_a.py", source)
+    sites.project.run(verdict="healthy").assert_output(0, "Nothing was changed")
+    assert sites.project.records(Confirmed) == []
+    assert not (sites.base / "made").exists()
+
+
+def test_a_check_cannot_have_an_action(sites: Sites) -> None:
+    sites.write(
+        "site/checks/test_a.py", "def test_x():\n    with action('x'):\n        pathlib.Path('BASE/made').touch()"
+    )
+    sites.check().assert_output(1, "An action needs @step", "test_a.py:4")
+    assert not (sites.base / "made").exists()
+
+
+def test_failures_that_do_not_block(sites: Sites) -> None:
+    sites.write("site/runbook/test_a.py", """
+@pytest.fixture
+def broken():
+    raise OSError("no such volume")
+
+@step(21, blocks=False)
+def test_fixture(broken): pass
+
+@pytest.mark.xfail
+@step(22, blocks=False)
+def test_fail(): pytest.fail("not good")
+
+@step(23, blocks=False)
+def test_exit(): raise SystemExit(3)
+""")  # fmt: skip
+    sites.project.run().assert_output(1, "no such volume", "test_a.py:5", "found: not good", "SystemExit was raised: 3")
+    assert list(sites.outcomes.values()) == ["failed"] * 3
+    assert sites.project.applied == ORDER
+
+
+# Allure
+
+
+@both
+def test_steps_and_attachments_reach_the_allure_results(sites: Sites, args: tuple[str, ...]) -> None:
+    (sites.base / "graph.png").write_bytes(b"\x89PNG\xff")
+    sites.write("site/runbook/test_a.py", """
+@allure.step("Inner {name}")
+def inner(name, secret):
+    allure.attach(f"PASSWORD={secret}", "settings", allure.attachment_type.JSON)
+    assert name != "c"
+
+@step(21, on="others", parallel=True)
+def test_x(host):
+    allure.attach.file("BASE/graph.png")
+    with action("act"), allure.step("Outer"):
+        host.run("true")
+        inner(host.name, "hunter" + "2")
+""")  # fmt: skip
+    sites.project.run(*args).assert_output(1, "failed on c")
+    for host, status in (("b", "passed"), ("c", "failed")):
+        result = sites.allure(f"test_x[{host}]")
+        assert sites.attachments(result) == {"graph.png": ("image/png", b"\x89PNG\xff")}
+        outer = result["steps"][0]["steps"][1]
+        inner = outer["steps"][-1]
+        assert [(one["name"], one["status"]) for one in (outer, inner)] == [
+            ("Outer", status),
+            (f"Inner {host}", status),
+        ]
+        assert sites.attachments(inner) == {"settings": ("application/json", b"PASSWORD=[redacted]")}
+    directory = sites.run_directory
+    assert json.loads((directory / "summary.json").read_text())["changes_made"] == 6
+    assert "attached: graph.png" in (directory / "report.html").read_text()
+    assert not [path for path in directory.rglob("*.*") if b"hunter2" in path.read_bytes()]
+    next(directory.glob("attachments/*.png")).write_bytes(b"altered")
+    write_all(directory)
+    assert list(sites.attachments(sites.allure("test_x[b]"))) == ["graph.png (unavailable)"]
