@@ -62,7 +62,7 @@ class _Result:
 
     def _line(self, status: str, text: str) -> str:
         prefix = f"{_LABELS.get(status, status):8}{self.hosts[0].number:>4}  "
-        return wrap(text[:1].upper() + text[1:] if status != "note" else text, prefix, _INDENT)
+        return wrap(text, prefix, _INDENT)
 
     def _detail(self, row: _Row) -> str:
         hosts = [host for host, outcome in row.outcomes.items() if outcome == row.outcome]

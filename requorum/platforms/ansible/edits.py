@@ -39,7 +39,7 @@ class HostMatches:
 
 def match_hosts(inventory: Inventory, ansible: Ansible, known: Mapping[str, str]) -> HostMatches:
     """Match hosts to entries of [etcd]: by name, else by host variables, else by the aliases in `known`."""
-    listed = ansible.hosts
+    listed = _all_hosts(ansible)
     names: dict[str, str] = {}
     ambiguous: dict[str, tuple[str, ...]] = {}
     for host in inventory.etcd.hosts:
@@ -57,6 +57,14 @@ def match_hosts(inventory: Inventory, ansible: Ansible, known: Mapping[str, str]
             ambiguous[host_name] = (names.pop(host_name),)
     taken = {*names.values(), *(name for found in ambiguous.values() for name in found)}
     return HostMatches(names, ambiguous, tuple(name for name in listed if name not in taken))
+
+
+def _all_hosts(ansible: Ansible) -> tuple[str, ...]:
+    """Return the hosts of [etcd] in Ansible's order: its own, then those of its child groups, level by level."""
+    groups = [GROUP]
+    for group in groups:  # the list grows while it is read
+        groups += [child for child in dict.fromkeys(ansible.groups.children.get(group, ())) if child not in groups]
+    return tuple(dict.fromkeys(host for group in groups for host in ansible.groups.hosts(group)))
 
 
 def _is_same_host(variables: Mapping[str, set[str]], name: str, ours: str, address: str) -> bool:
@@ -326,7 +334,7 @@ def first(inventory: Inventory, file: AnsibleFile) -> str:
     """Return the first host of [etcd] by its name in Requorum's inventory; empty if it is not in that inventory."""
     present = Ansible(file.path, file.text)
     ours = {name: host for host, name in match_hosts(inventory, present, file.known).names.items()}
-    return ours.get(present.hosts[0], "") if present.hosts else ""
+    return ours.get(next(iter(_all_hosts(present)), ""), "")
 
 
 def _with_line_numbers(ansible: Ansible, names: Collection[str]) -> str:
@@ -336,8 +344,8 @@ def _with_line_numbers(ansible: Ansible, names: Collection[str]) -> str:
 
 
 def disagreements(inventory: Inventory, file: AnsibleFile, members: Collection[str]) -> list[str]:
-    """Describe each difference between [etcd] and the member list."""
-    if not file.editable or manual_edit_reason(file):
+    """Describe each difference between [etcd], including its child groups, and the member list."""
+    if not file.editable:
         return [file.error] if file.error else []
     present = Ansible(file.path, file.text)
     found = match_hosts(inventory, present, file.known)

@@ -91,6 +91,8 @@ class AnsibleGroup:
     def problems(self) -> list[Problem]:
         """Return what prevents the group from being edited to follow the member list."""
         obstacles = edits.edit_obstacles(self._run.inventory, self.surveyed, self.leaving)
+        if self.manual_reason and not obstacles:
+            self._run.defer_if_assumed(f"the file is edited by hand: {self.manual_reason}")
         return [Problem("ansible-not-editable", "", obstacle, self.advice) for obstacle in obstacles]
 
     @property
@@ -135,6 +137,8 @@ class AnsibleGroup:
 
     def changed_since(self) -> bool:
         """Return whether the file has changed since the survey."""
+        if self.manual_reason:
+            self._run.defer_if_assumed("the file is edited by hand")
         return not self.manual_reason and self.now.text != self.surveyed.text
 
     def check_unchanged(self) -> list[Problem]:
@@ -239,10 +243,21 @@ class AnsibleGroup:
 
     # After the recovery, and in the checks
 
+    def first_host(self) -> str:
+        """Return the first host of the group; empty if the file cannot be read or that host is not an etcd host."""
+        return edits.first(self._run.inventory, self.now) if self.surveyed.editable else ""
+
+    def describe_unknown_ca(self) -> str:
+        """Return why `first_without_ca` cannot determine whether the right host is first; empty if it can."""
+        first, run = self.first_host(), self._run
+        unreachable = [name for name in run.inventory.host_names if name not in run.reached]
+        if first in unreachable:
+            return f"{first}, the first host of [{GROUP}], is unreachable"
+        return f"the CA's key may be on {', '.join(unreachable)}" if unreachable and not self._ca_hosts else ""
+
     def first_without_ca(self) -> list[Problem]:
         """Return a problem if the first host of the group lacks the CA's key while another host has it."""
-        first = "" if self.manual_reason or self.surveyed.error else edits.first(self._run.inventory, self.now)
-        ca_hosts = sorted(self._ca_hosts)
+        first, ca_hosts = self.first_host(), sorted(self._ca_hosts)
         if first not in self._run.reached or first in ca_hosts or not ca_hosts:
             return []
         return [
@@ -258,7 +273,7 @@ class AnsibleGroup:
     def disagreements(self, cluster: Cluster) -> list[Problem]:
         """Return how the group differs from the current member list, or from the surveyed one if etcd is down."""
         run = self._run
-        if self.manual_reason or not self.surveyed.editable:
+        if not self.surveyed.editable:
             differences = edits.disagreements(run.inventory, self.surveyed, ())
         else:
             is_down = (

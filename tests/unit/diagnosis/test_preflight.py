@@ -52,6 +52,13 @@ def test_healthy_host_has_no_problems() -> None:
     assert check_joinable(emptied(1), FIT, ()) == []
 
 
+def test_an_assumed_outage_requires_what_a_healthy_survivor_does_not_need_today() -> None:
+    host = replace(healthy(0), machine=machine(0, missing=("unshare",), wrong_owner="/var/lib/etcd"))
+    assert check_host(host, BACKUP, survivor=host.name) == []
+    problems = check_host(host, BACKUP, survivor=host.name, assumed=True)
+    assert [problem.code for problem in problems] == ["data-permissions", "sandbox-tools-missing"]
+
+
 @pytest.mark.parametrize(
     ("host", "expected"),
     [

@@ -152,6 +152,13 @@ def test_a_group_with_hosts_and_groups_is_not_edited(path: str, text: str) -> No
     assert ansible_edits.taken_out(OURS, then) == ()
 
 
+def test_the_hosts_of_child_groups_are_compared_with_the_members() -> None:
+    nested = file(f"[a]\n{name(1)}\n[b]\n{name(0)}\n[a:children]\nb\n[etcd:children]\na\n")
+    assert ansible_edits.disagreements(OURS, nested, names(0, 1)) == []
+    assert ansible_edits.disagreements(OURS, nested, names(0, 1, 2)) == [f"{name(2)} is a member but is not in [etcd]."]
+    assert ansible_edits.first(OURS, nested) == name(1)
+
+
 def test_the_first_host_is_reported() -> None:
     assert ansible_edits.first_after(OURS, file(PLAIN), names(0, 1), ()) == (name(0), name(2))
     assert ansible_edits.first_after(OURS, file(PLAIN), names(0), ()) == (name(0), name(1))
