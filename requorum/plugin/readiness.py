@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from contextlib import suppress
 
 import pytest
 
@@ -57,22 +58,27 @@ class ReadinessRunner:
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> bool | None:
         """Evaluate a step's preconditions in each outage. A step that evaluated none ends as deferred, not as passed."""
         step: Step = getattr(pyfuncitem.obj, ATTRIBUTE)
-        if not self._run.checks_readiness or _needs_no_outage(step):
+        if not self._run.checks_readiness:
             return None
         context, parameters = current_step(), inspect.signature(pyfuncitem.obj).parameters
         arguments = {name: value for name, value in pyfuncitem.funcargs.items() if name in parameters}
-        outages = [outage for outage, names in _outages(self._run, step) if context.host in names]
-        if not outages:
-            context.deferred = _SITUATIONS[step.on]
-        for outage in outages:
-            note(describe_outage(outage), topic="assumption")
+
+        def evaluate() -> None:
             try:
-                with self._run.assuming(outage):
+                with suppress(StepSkippedError):
                     pyfuncitem.obj(**arguments)
-            except StepSkippedError:
-                pass
             except DeferredError as error:  # raised between the phases, so the rest of the step is unknown
                 context.deferred = str(error)
+
+        if _needs_no_outage(step):
+            evaluate()
+        elif outages := [outage for outage, names in _outages(self._run, step) if context.host in names]:
+            for outage in outages:
+                note(describe_outage(outage), topic="assumption")
+                with self._run.assuming(outage):
+                    evaluate()
+        else:
+            context.deferred = _SITUATIONS[step.on]
         if not context.text and not context.deferred:
             context.deferred = NO_PRECONDITIONS
         return True

@@ -83,8 +83,10 @@ class Readiness:
     """Collects the records of a run by step."""
 
     def __init__(self, records: Iterable[Record] = ()) -> None:
+        self._results: dict[tuple[float, str], _Result] = {}
+        """By the step's number and title."""
         self._steps: dict[str, _Result] = {}
-        """By the name of the step's function."""
+        """The same results, by the id of the step on each host."""
         for record in records:
             self.add(record)
 
@@ -92,10 +94,11 @@ class Readiness:
         """Take the next record. If it ends a step on its last host, return the step's lines and their tones."""
         if isinstance(record, Planned):
             for step in record.steps:
-                self._steps.setdefault(_function(step.step), _Result()).hosts.append(step)
-        if not isinstance(record, (Noted, PhaseEnded, StepEnded)) or _function(record.step) not in self._steps:
+                result = self._steps[step.step] = self._results.setdefault((step.number, step.title), _Result())
+                result.hosts.append(step)
+        if not isinstance(record, (Noted, PhaseEnded, StepEnded)) or record.step not in self._steps:
             return []
-        result = self._steps[_function(record.step)]
+        result = self._steps[record.step]
         if isinstance(record, Noted):
             outages = result.notes.setdefault(record.host, [])
             if record.topic == "assumption" or not outages:
@@ -116,18 +119,16 @@ class Readiness:
 
     def describe_counts(self) -> str:
         """Return how many preconditions passed on all their hosts, failed on any, and were deferred."""
-        counts = Counter(row.outcome for result in self._steps.values() for row in result.rows.values())
-        shown = ["passed", "failed", "deferred", *(["skipped"] if counts["skipped"] else [])]
-        return ", ".join(f"{counts[outcome]} {outcome}" for outcome in shown)  # type: ignore[index]
-
-
-def _function(step: str) -> str:
-    return step.partition("[")[0]
+        counts = Counter(row.outcome for result in self._results.values() for row in result.rows.values())
+        shown: list[StepOutcome] = ["passed", "failed", "deferred"]
+        if counts["skipped"]:
+            shown.append("skipped")
+        return ", ".join(f"{counts[outcome]} {outcome}" for outcome in shown)
 
 
 def _is_explained(end: StepEnded, result: _Result) -> bool:
-    """Return whether the rows of a step's preconditions already show how it ended on a host."""
-    if end.outcome in ("passed", "blocked") or end.reason == NO_PRECONDITIONS:
+    """Return whether the rows of a step's preconditions show how it ended on a host. A plain test has no such rows."""
+    if end.outcome == "blocked" or end.reason == NO_PRECONDITIONS:
         return True
     rows = [text for text, row in result.rows.items() if row.outcomes.get(end.host) == end.outcome]
     return any(end.outcome != "deferred" or end.reason.startswith(f"{text}: ") for text in rows)
