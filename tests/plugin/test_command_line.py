@@ -47,12 +47,9 @@ INVENTORIES = [
     ("list", b"- prod\n", ["found a list"]),
     ("no cluster", b"etcd: {hosts: {a: {address: 127.0.0.1}}}\n", ["cluster"]),
     ("no hosts", b"cluster: prod\netcd: {hosts: {}}\n", ["etcd.hosts"]),
-    ("hosts a list", b"cluster: prod\netcd: {hosts: [a, b]}\n", ["etcd.hosts", "found a list"]),
-    (
-        "cluster a number",
-        inventory_text(A).replace("prod", "7").encode(),
-        ["cluster", "the number 7", "put it in quotes"],
-    ),
+    ("hosts a nested list", b"cluster: prod\netcd: {hosts: [[a, b]]}\n", ["etcd.hosts", "found a list"]),
+    ("too many hosts", b"cluster: prod\netcd: {hosts: ['e[0:1000]']}\n", ["at most 1,000 hosts"]),
+    ("password", inventory_text(A, more="ssh: {password: x}\n").encode(), ["ssh.password", "--ask-pass"]),
     (
         "port text",
         inventory_text(A, more="ssh: {port: ssh}\n").encode(),
