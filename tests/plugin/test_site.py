@@ -405,7 +405,7 @@ def test_x(host):
         inner = outer["steps"][-1]
         assert [(one["name"], one["status"]) for one in (outer, inner)] == [
             ("Outer", status),
-            (f"Inner {host}", status),
+            (f"Inner '{host}'", status),
         ]
         assert sites.attachments(inner) == {"settings": ("application/json", b"PASSWORD=[redacted]")}
     directory = sites.run_directory
