@@ -75,7 +75,8 @@ def init(request: Request, say: Callable[[str], None]) -> None:
             _require_valid_options(ssh, cluster)
             draft = template(ssh)
     except credentials.CredentialsError as error:
-        raise InitError(str(error)) from None
+        otherwise = ["To write the inventory without logging in, add --no-connect."] if request.from_ansible else []
+        raise InitError(str(error), *otherwise) from None
     draft = apply_probes(draft, probes)
     words = ["-i", _as_argument(request.output), *_password_options(request, passwords, probes)]
     check, plan, recover = (invocation.subcommand(shlex.join([verb, *words])) for verb in ("check", "plan", "recover"))

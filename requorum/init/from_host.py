@@ -16,12 +16,14 @@ from requorum.init.members import Membership, Peer, find_members, read_facts, un
 from requorum.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.parsing.urls import THIS_MACHINE
+from requorum.remote.prepare import prepare_logins
 
 _AddressOf = Callable[[Peer], str]
 
 
 def draft_from_host(given: DraftHost) -> tuple[Draft, dict[str, Probe]]:
-    """Read the members from the given host, and probe their hosts. Raises MemberListError."""
+    """Read the members from the given host, and probe their hosts. Raises MemberListError or CredentialsError."""
+    prepare_logins([given])
     first = probe(given, seconds=2 * PROBE_SECONDS)
     if first.error is not None:
         raise unreadable_error(first.error)

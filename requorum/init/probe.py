@@ -11,6 +11,7 @@ from shlex import quote
 from requorum.facts.runtime import MASTER_CONFIG
 from requorum.init.draft import Draft, DraftHost
 from requorum.remote import LoginRefusedError, Remote, RemoteError
+from requorum.remote.prepare import prepare_logins
 
 PROBE_SECONDS = 5
 """The deadline for connecting. It is shorter than a run's: dead hosts are expected, and their settings can be inferred."""
@@ -52,8 +53,12 @@ def probe(host: DraftHost, other_user: str | None = None, seconds: float = PROBE
 
 
 def probe_all(hosts: Sequence[DraftHost], other_user: str | None = None) -> dict[str, Probe]:
-    """Probe the hosts concurrently, except those whose address is a guess. Return the results by name."""
+    """Probe the hosts concurrently, except those whose address is a guess. Return the results by name.
+
+    Raises CredentialsError if a key's passphrase is not given, or if ssh cannot be used.
+    """
     known = [host for host in hosts if not host.is_guess]
+    prepare_logins(known)
     with ThreadPoolExecutor(_CONCURRENT) as pool:
         return {found.host.name: found for found in pool.map(lambda host: probe(host, other_user), known)}
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.init import command
+from requorum.inventory import ssh_config
 from tests.unit.init.conftest import Done, Init, write
 from tests.unit.remote.loopback_sshd import Sshd, Start, free_port
 
@@ -70,9 +71,7 @@ def test_unknown_host_key_does_not_prevent_the_file(init: Init, sshd: Sshd) -> N
 def test_local_user_is_tried_if_the_default_is_refused(
     init: Init, sshd: Sshd, operator_home: Path, monkeypatch
 ) -> None:
-    from requorum.remote import endpoint
-
-    monkeypatch.setattr(endpoint, "DEFAULT_USER", "no-such-user")
+    monkeypatch.setattr(ssh_config, "DEFAULT_USER", "no-such-user")
     monkeypatch.setattr(command, "current_user", lambda: "root")
     assert [host.ssh.user for host in probed(init, sshd).inventory.etcd.hosts] == ["root", "root"]
 
@@ -81,3 +80,11 @@ def test_from_host_that_is_down_writes_nothing(init: Init) -> None:
     done = init("--from-host", f"127.0.0.1:{free_port()}")
     assert (done.exit, os.listdir()) == (1, [])
     assert "could not be read from 127.0.0.1" in done.output
+
+
+def test_missing_ssh_client(init: Init, sshd: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(Path.cwd()))
+    done = probed(init, sshd)
+    assert (done.exit, os.listdir()) == (4, ["hosts"])
+    assert "add --no-connect" in done.output
+    assert len(init("--from-ansible", "hosts", "--no-connect").inventory.etcd.hosts) == 2
