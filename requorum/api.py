@@ -54,6 +54,7 @@ from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmark
 from requorum.engine.ca import Authority
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import Cluster, EtcdMember, commit_wal_advice
+from requorum.engine.coverage import describe_left_out
 from requorum.engine.host import Host
 from requorum.engine.join import Learner, unhealthy_peers
 from requorum.engine.join_rollback import dropped_voter, require_no_other_voters
@@ -95,6 +96,7 @@ from requorum.plugin import (
     wait_for,
     wait_until,
 )
+from requorum.plugin.step import needs_lost_quorum, skip
 from requorum.problems import Problem
 from requorum.runtimes.static_pod import probe as liveness_probe
 
@@ -160,6 +162,7 @@ __all__ = [
     "compare_stale_member",
     "compare_with_backup",
     "consistent_index_notes",
+    "describe_left_out",
     "discard_advice",
     "do_not_force_advice",
     "dropped_voter",
@@ -168,6 +171,7 @@ __all__ = [
     "host_binary_note",
     "inventory_cleanup_notes",
     "liveness_probe",
+    "needs_lost_quorum",
     "nospace_note",
     "nospace_remedy",
     "not_compared_note",
@@ -186,6 +190,7 @@ __all__ = [
     "require_no_other_voters",
     "returned_stale_members",
     "seconds_to_load",
+    "skip",
     "step",
     "stop_manually_advice",
     "unhealthy_peers",

@@ -169,6 +169,7 @@ class EtcdMember:
     @property
     def data(self) -> DataDir:
         """The contents of the data directory, read from disk."""
+        self._run.defer_if_assumed()
         return self._run.surveyor.data(self.surveyed)
 
     def is_forced(self) -> bool:
@@ -331,7 +332,6 @@ class Cluster:
 
     def __init__(self, run: Run) -> None:
         self.run = run
-        self.diagnosis = run.current_diagnosis
         self.recovery = run.recovery
         fetched = run.backup_folder if run.inventory.backup.fetch else None
         self.backup = BackupPaths(run.inventory.backup.directory, run.recovery, fetched)
@@ -339,6 +339,16 @@ class Cluster:
 
     def __repr__(self) -> str:
         return self.run.inventory.cluster
+
+    @property
+    def diagnosis(self) -> Diagnosis:
+        """The diagnosis from the start of the run, or the assumed outage."""
+        return self.run.current_diagnosis
+
+    @property
+    def is_outage_assumed(self) -> bool:
+        """The cluster is healthy, and `diagnosis` is an outage that `--preconditions` assumes."""
+        return self.run.assumed is not None
 
     def member(self, name: str) -> EtcdMember:
         """Return etcd on the host with this inventory name."""
@@ -376,6 +386,7 @@ class Cluster:
 
     def diagnose_again(self) -> Diagnosis:
         """Survey again whatever can have changed, and return the new diagnosis."""
+        self.run.defer_if_assumed()
         return diagnose(self.run.inventory, self.run.surveyor.all(self.run.survey))
 
     def differing_members(self) -> list[str]:
