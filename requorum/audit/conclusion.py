@@ -128,6 +128,9 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
         return "warn", "NO CHECK FAILED", changes, explanation
     if run.mode == "checks":
         return "good", "CHECKS PASSED", changes, "The checks found no problem."
+    if run.mode == "preconditions" and _is_healthy(report) and any(s.outcome == "deferred" for s in report.steps):
+        explanation = "The cluster is healthy. No precondition failed. Those that need a real outage are deferred."
+        return "good", "READY FOR A RECOVERY", changes, explanation
     if run.mode in ("preconditions", "plan") and _is_healthy(report):
         return "good", "NOTHING TO DO", changes, "The cluster is healthy. There is nothing to recover."
     if run.mode == "preconditions":
