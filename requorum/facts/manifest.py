@@ -131,14 +131,18 @@ def _volumes(root: yaml.Node, container: yaml.Node, path: str) -> Volumes:
         raise _error(path, container, "valid Kubernetes volumes in this pod", f"an invalid one ({error!r})") from None
 
 
-def is_of_etcd(text: str) -> bool:
+def is_of_etcd(text: str, path: str = "") -> bool:
     """Return whether a manifest defines etcd's pod, by its name or label.
 
     A manifest that cannot be parsed counts as etcd's, because the node service accepts more than this parser does.
+    Raises ManifestError if it exceeds a limit of `bounded_yaml`.
     """
     try:
         bounded_yaml.check_limits(without_tabs(text), MAX_ALIASED_IN_CONFIG)
         found = next(iter(yaml.safe_load_all(without_tabs(text))), None)
+    except bounded_yaml.YamlLimitError as error:
+        line, excess = locate_error(text, error)
+        raise ManifestError(f"{path}, line {line}: expected YAML, found {excess}") from None
     except (yaml.YAMLError, ValueError):
         return True
     meta = found.get("metadata") if isinstance(found, dict) else None

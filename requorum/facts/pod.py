@@ -93,7 +93,9 @@ def strays(output: str) -> tuple[str, ...]:
     lines = (line.partition("=") for line in output.splitlines())
     found = (value.partition(" ") for key, _, value in lines if key == "Perhaps")
     return tuple(
-        path for encoded, _, path in found if manifest.is_of_etcd(base64.b64decode(encoded).decode(errors="replace"))
+        path
+        for encoded, _, path in found
+        if manifest.is_of_etcd(base64.b64decode(encoded).decode(errors="replace"), path)
     )
 
 

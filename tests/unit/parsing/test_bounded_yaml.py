@@ -32,6 +32,7 @@ BOMBS = {
 READERS: dict[str, tuple[Callable[[str], object], type[Exception]]] = {
     "load": (bounded_yaml.load, bounded_yaml.YamlLimitError),
     "manifest": (lambda text: manifest.parse(text, "etcd.yaml"), manifest.ManifestError),
+    "other manifest": (manifest.is_of_etcd, manifest.ManifestError),
     "master-config": (config.parse, config.MasterConfigError),
     "hosts.yaml": (lambda text: Inventory(PurePath("hosts.yaml"), text), MalformedError),
     "hosts": (lambda text: Inventory(PurePath("hosts"), text), MalformedError),
@@ -44,11 +45,6 @@ def test_a_bomb_is_refused_with_the_limit(reader: str, bomb: str) -> None:
     (read, error), (text, limit) = READERS[reader], BOMBS[bomb]
     with pytest.raises(error, match=limit):
         read(text)
-
-
-@pytest.mark.parametrize("bomb", BOMBS)
-def test_a_manifest_beyond_the_limits_may_be_etcds(bomb: str) -> None:
-    assert manifest.is_of_etcd(BOMBS[bomb][0])
 
 
 def test_the_limits_are_exact() -> None:
