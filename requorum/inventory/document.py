@@ -220,10 +220,19 @@ def _suggest_file(path: Path) -> str:
         siblings = [entry.name for entry in path.parent.iterdir() if entry.is_file()]
     except OSError:
         return f"the directory {printable(str(path.parent))} cannot be read either; check the path"
-    # A merely similar name, such as prod-b.yaml for prod-a.yaml, is probably another cluster's inventory.
-    stem = hints.fold(path.stem)
-    near = [name for name in siblings if name.endswith((".yaml", ".yml")) and hints.fold(Path(name).stem) == stem]
+    near = [name for name in siblings if name.endswith((".yaml", ".yml")) and _is_slip(path.stem, Path(name).stem)]
     return f"did you mean {printable(str(path.parent / min(near)))}?" if near else f"check the path, or {_EXAMPLE}"
+
+
+def _is_slip(typed: str, name: str) -> bool:
+    """Return whether `typed` is `name`, but for its case or an inner letter that is missing or swapped with the next.
+
+    Any other similar name, such as prod-b for prod-a, is probably another cluster's.
+    """
+    name = hints.fold(name)
+    inner = [at for at in range(1, len(name) - 1) if name[at : at + 2].isalpha()]
+    slips = (name[:at] + middle + name[at + 2 :] for at in inner for middle in (name[at + 1], name[at + 1] + name[at]))
+    return hints.fold(typed) in (name, *slips)
 
 
 def _file_error(path: Path, expected: str, found: str, fix: str, line: int = 1) -> InventoryError:

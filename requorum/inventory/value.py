@@ -67,7 +67,7 @@ class Value:
     @property
     def is_empty(self) -> bool:
         """Whether the value is nothing, `{}` or `[]`."""
-        return self.is_null or self.node.value == []
+        return self.is_null or ((self.is_list or self.is_mapping) and not self.node.value)
 
     @property
     def word(self) -> str:

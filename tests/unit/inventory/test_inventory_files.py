@@ -100,6 +100,7 @@ def test_a_missing_file_suggests_a_similar_name(tmp_path: Path) -> None:
         f"{tmp_path}/prod.yml:1: inventory: expected a file, found no such file; "
         f"fix: did you mean {tmp_path}/prod.yaml?"
     )
+    assert "did you mean" in str(load_error(tmp_path / "pord.yaml"))
     assert "requorum init" in str(load_error(tmp_path / "prod2.yaml"))  # may be another cluster
     assert "cannot be read either" in str(load_error(tmp_path / "no-folder/prod.yaml"))
 
