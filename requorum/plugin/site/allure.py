@@ -45,12 +45,12 @@ class _Listener:
     def __init__(self, run: Run, step: str, host: str) -> None:
         self._run, self._step, self._host = run, step, host
 
-    @allure_commons.hookimpl  # type: ignore[untyped-decorator]
+    @allure_commons.hookimpl
     def start_step(self, uuid: object, title: object) -> None:
         """Journal the title. The arguments of a decorated function are left out, because they may be secrets."""
         self._run.journal.add(SectionBegan(self._step, self._host, str(uuid), redact(str(title))))
 
-    @allure_commons.hookimpl  # type: ignore[untyped-decorator]
+    @allure_commons.hookimpl
     def stop_step(self, uuid: object, exc_val: BaseException | None) -> None:
         outcome: StepOutcome = "passed"
         if isinstance(exc_val, (pytest.skip.Exception, StepSkippedError)):
@@ -60,13 +60,13 @@ class _Listener:
         with suppress(JournalError):  # it must not replace the step's own error; the step's last record reports it
             self._run.journal.add(SectionEnded(self._step, self._host, str(uuid), outcome))
 
-    @allure_commons.hookimpl  # type: ignore[untyped-decorator]
+    @allure_commons.hookimpl
     def attach_data(self, body: object, name: str | None, attachment_type: object, extension: str | None) -> None:
         is_binary = isinstance(body, (bytes, bytearray))
         content = bytes(body) if isinstance(body, (bytes, bytearray)) else str(body).encode(errors="backslashreplace")
         self._attach(content, name or "attachment", attachment_type, extension or ("" if is_binary else "txt"))
 
-    @allure_commons.hookimpl  # type: ignore[untyped-decorator]
+    @allure_commons.hookimpl
     def attach_file(self, source: str, name: str | None, attachment_type: object, extension: str | None) -> None:
         path = Path(source)
         self._attach(path.read_bytes(), name or path.name, attachment_type, extension or path.suffix)
@@ -77,7 +77,7 @@ class _Listener:
         with suppress(UnicodeDecodeError):
             content, fallback = redact(content.decode()).encode(), "text/plain"
         if isinstance(kind, AttachmentType):
-            kind, extension = kind.mime_type, kind.extension
+            extension, kind = kind.extension, kind.mime_type
         extension = re.sub(r"[^A-Za-z0-9]", "", extension)[:16] or "attach"
         media_type = str(kind or mimetypes.guess_type(f"a.{extension}")[0] or fallback)
         digest = hashlib.sha256(content).hexdigest()

@@ -110,8 +110,8 @@ def _load_file(site: Site, file: Path, shipped: Shipped) -> list[str]:
 def _check_source(file: Path) -> None:
     """Raise SiteError for tests that would silently never run, and SyntaxError."""
     tree = ast.parse(file.read_bytes(), str(file))
-    for scope in (tree, *(node for node in tree.body if isinstance(node, ast.ClassDef))):
-        definitions = [node for node in scope.body if isinstance(node, (ast.FunctionDef, ast.ClassDef))]
+    for body in (tree.body, *(node.body for node in tree.body if isinstance(node, ast.ClassDef))):
+        definitions = [node for node in body if isinstance(node, (ast.FunctionDef, ast.ClassDef))]
         for name, count in Counter(node.name for node in definitions).items():
             if count > 1 and name.lower().startswith("test"):
                 raise SiteError(f"{name} is defined {count} times, and only the last would run. Rename the others.")

@@ -1,0 +1,48 @@
+"""The page's notification and a command on a real host: a plan runs neither, and a recovery runs each once."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from lab import Lab
+from requorum.audit.render import read_report
+from tests.plugin.site_examples import webhook, write_examples
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, run
+
+STEPS = """
+from requorum.api import Role, action, postcondition, precondition, step
+
+
+def test_gate(host):
+    assert host.file("/etc/etcd/etcd.conf").exists
+
+
+@step(41.5, "Count the runs", on=Role.SURVIVOR)
+def test_count(host):
+    with precondition("the action has not run before"):
+        assert not host.file("/run/site-step").exists
+    with action("append a line"):
+        host.check_output("echo once >> /run/site-step")
+    with postcondition("there is one line"):
+        assert host.file("/run/site-step").content_string == "once\\n"
+"""
+
+
+def test_site_steps_are_listed_in_a_plan_and_run_in_a_recovery(lab3: Lab, tmp_path: Path) -> None:
+    writes = broken(lab3, ["etcd-1", "etcd-2"], "destroyed")
+    write_examples(tmp_path)
+    (tmp_path / "site/runbook/test_count.py").write_text(STEPS)
+    inventory = tmp_path / "inventory.yaml"
+    inventory.write_text(f"{lab3.inventory_path.read_text()}\nsteps: [site]\n")
+    with webhook() as (url, messages):
+        variables = {"ONCALL_WEBHOOK": url, "no_proxy": "127.0.0.1"}
+        plan = run(lab3, "--plan", inventory=inventory, beside=variables)
+        assert_outcome(plan, exit=0, outcome="plan", verdict="lost", says=["echo once >> /run/site-step", "urlopen"])
+        assert messages == []
+        done = run(lab3, "-n3", inventory=inventory, beside=variables)
+        assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["41.9 Notify the on-call channel"])
+    assert messages == [f"Forcing a new etcd cluster from {lab3.host('etcd-0').name}."]
+    steps = {step.number: step for step in read_report(done.report.parent).steps}
+    assert [len(steps[number].effective_changes) for number in (10.5, 41.5, 41.9)] == [0, 2, 1]
+    assert steps[41.5].ended <= steps[41.9].began <= steps[41.9].ended <= steps[42].began
+    assert_cluster_complete(lab3, writes)
