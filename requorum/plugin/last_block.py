@@ -44,7 +44,7 @@ def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
 
 def failed_steps(steps: Sequence[PlannedStep]) -> list[str]:
     """Return which steps failed on which hosts."""
-    hosts: dict[int, list[str]] = {}
+    hosts: dict[float, list[str]] = {}
     for step in steps:
         hosts.setdefault(step.number, []).append(display_name(step.host))
     lines = [f"Step {number} on {', '.join(names)}." for number, names in hosts.items()]

@@ -246,7 +246,8 @@ def _aborted(run: Run) -> list[str]:
     if not plan.hosts:
         return ["There is nothing to roll back.", UNCHANGED, *plan.left]
     backups = f"{run.inventory.backup.directory}/etcd-*-{plan.recovery}"
-    return ["Every host is back in its original state.", f"The backups stay on the hosts: {backups}", *plan.left]
+    but = ", except for what site steps changed" if run.inventory.steps else ""
+    return [f"Every host is back in its original state{but}.", f"The backups stay on the hosts: {backups}", *plan.left]
 
 
 def _unfenced_warning(run: Run, final: Diagnosis) -> list[str]:

@@ -163,7 +163,8 @@ class Follower:
         for change in self._pending.values():
             if not change.announced and time.monotonic() - change.since > SLOW_CHANGE_SECONDS:
                 change.announced = True
-                what = f"{title_of(change.record.shown)} (at most {change.record.seconds:.0f} s)"
+                limit = f" (at most {change.record.seconds:.0f} s)" if change.record.seconds else ""
+                what = title_of(change.record.shown) + limit
                 self._print_commands("waiting", change.entry, change.record.step, [what])
 
     def _print_planned_change(self, entry: Entry, record: ChangeEnded) -> None:

@@ -32,12 +32,20 @@ def steps_of(directory: str) -> list[Step]:
     return sorted(steps, key=lambda step: step.number)
 
 
+def names_of(directory: str) -> dict[float, str]:
+    modules = [import_module(f"{directory}.{path.stem}") for path in FILES if path.parent.name == directory]
+    functions = [one for module in modules for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
+    return {getattr(one, ATTRIBUTE).number: one.__name__.removeprefix("test_") for one in functions}
+
+
 def table(directory: str) -> str:
+    names = names_of(directory)
     rows = [
-        f"| {step.number} | {step.title} | {api.Role(step.on).name} | {WHEN[step.when]} | {'yes' if step.parallel else 'no'} |\n"
+        f"| {step.number} | `{names[step.number]}` | {step.title} | "
+        f"{api.Role(step.on).name} | {WHEN[step.when]} | {'yes' if step.parallel else 'no'} |\n"
         for step in steps_of(directory)
     ]
-    return "".join(["| Number | Title | Hosts | When | Parallel |\n", "|---|---|---|---|---|\n", *rows])
+    return "".join(["| Number | Name | Title | Hosts | When | Parallel |\n", "|---|---|---|---|---|---|\n", *rows])
 
 
 def regenerated_page() -> str:
