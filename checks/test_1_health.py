@@ -6,9 +6,8 @@ from requorum.api import (
     ALWAYS,
     ANSWERS,
     CERTIFICATE_DAYS,
-    ClientHost,
     Cluster,
-    EtcdMember,
+    Host,
     Role,
     Verdict,
     boot_state_note,
@@ -18,23 +17,25 @@ from requorum.api import (
     check_same_member_list,
     check_starts_at_boot,
     check_verdict,
+    command_for,
+    describe_left_out,
     nospace_remedy,
     note_each,
     postcondition,
     precondition,
     reachability,
     require,
+    skip,
     step,
     wait_for,
 )
 
 
 @step(10, "The host is reachable", on=Role.INVENTORY, when=ALWAYS, parallel=True)
-def test_reached(cluster: Cluster, target: str) -> None:
+def test_reached(host: Host, cluster: Cluster) -> None:
     """A host without a working SSH login cannot be recovered."""
-    client_host = cluster.run.client_hosts.get(target)
-    facts = client_host or cluster.run.survey[target]
-    lost = client_host is None and cluster.declared_lost(target)
+    facts = cluster.run.all_hosts[host.name]
+    lost = host.is_etcd_host and cluster.declared_lost(host.name)
     with precondition("Requorum can log in to the host"):
         require(reachability(facts, lost=lost))
     note_each(check_not_declared_lost(facts, cluster.diagnosis.members, lost=lost))
@@ -48,10 +49,10 @@ def test_healthy(cluster: Cluster) -> None:
 
 
 @step(12, "The member is healthy", on=Role.REACHED, when=ALWAYS, parallel=True)
-def test_member_healthy(etcd: EtcdMember) -> None:
+def test_member_healthy(host: Host) -> None:
     """Only a member that can reach a leader with quorum serves a linearizable read."""
-    facts = etcd.surveyed
-    with postcondition("the member serves a linearizable read", otherwise=f"Read etcd's log:\n{etcd.log_command}"):
+    facts = host.facts
+    with postcondition("the member serves a linearizable read", otherwise=f"Read etcd's log:\n{host.etcd.log_command}"):
         assert facts.api.is_healthy, f"The read failed, and etcd is {facts.unit.state}: {facts.api.error}"
 
 
@@ -60,6 +61,8 @@ def test_same_member_list(cluster: Cluster) -> None:
     """Two different member lists mean two clusters, even if both are healthy."""
     with postcondition("all healthy members have the same member list"):
         require(check_same_member_list(cluster.reached))
+    if left_out := describe_left_out(cluster, lambda facts: facts.api.members):
+        skip(left_out)
 
 
 @step(14, "The members have the same data", on=Role.CONTROL_NODE, when=ANSWERS)
@@ -70,12 +73,15 @@ def test_same_data(cluster: Cluster) -> None:
         otherwise="Find out which members contain your data. Do not restart anything before that.",
     ):
         wait_for(cluster.differing_members, [], timeout=15)
+    members = cluster.diagnosis.members
+    if left_out := describe_left_out(cluster, lambda facts: facts.name in members):
+        skip(left_out)
 
 
 @step(15, "The member has no alarm", on=Role.MEMBERS, when=ANSWERS, parallel=True)
-def test_no_alarm(etcd: EtcdMember) -> None:
+def test_no_alarm(host: Host) -> None:
     """NOSPACE makes etcd refuse every write. CORRUPT means that members have different data."""
-    facts = etcd.surveyed
+    facts = host.facts
     with postcondition(
         "no alarm is raised",
         otherwise=f"For CORRUPT, compare the members first.\nFor NOSPACE:\n{nospace_remedy(facts.conf)}",
@@ -85,41 +91,47 @@ def test_no_alarm(etcd: EtcdMember) -> None:
 
 
 @step(16, "No recovery has left anything behind", on=Role.REACHED, when=ALWAYS, parallel=True)
-def test_nothing_left(etcd: EtcdMember) -> None:
+def test_nothing_left(host: Host) -> None:
     """A leftover --force-new-cluster drops every other member at the next start. A fence keeps etcd stopped."""
     with postcondition(
         "the host has no fence, no --force-new-cluster and no recovery marker", otherwise=dry_run_advice()
     ):
-        require(check_no_leftovers(etcd.surveyed))
+        require(check_no_leftovers(host.facts))
+    if host.facts.machine.uid != 0:
+        skip("only root can read the recovery marker and etcd's environment")
 
 
 @step(17, "etcd starts at boot", on=Role.REACHED, when=ALWAYS, parallel=True)
-def test_starts_at_boot(etcd: EtcdMember) -> None:
+def test_starts_at_boot(host: Host) -> None:
     """Otherwise each reboot takes a member away, until quorum is lost."""
+    runtime = host.facts.unit.runtime
     with postcondition("etcd is enabled at boot", otherwise=dry_run_advice()):
-        require(check_starts_at_boot(etcd.surveyed))
-    note_each([boot_state_note(etcd.surveyed)])
+        require(check_starts_at_boot(host.facts))  # This also covers a static pod's manifest.
+        if runtime.manifest_missing:
+            skip("etcd's static pod manifest is missing")
+        if unknown := boot_state_note(host.facts):  # `is_enabled` would be true for a static unit.
+            skip(unknown)
+        assert host.service(runtime.unit).is_enabled, f"{runtime.unit} is not enabled."
 
 
 @step(18, "The certificates are valid", on=Role.REACHED, when=ALWAYS, parallel=True)
-def test_certificates(etcd: EtcdMember) -> None:
+def test_certificates(host: Host) -> None:
     """When certificates expire, every new connection fails, usually on all members on the same day."""
     with postcondition("clients and peers trust the certificates today"):
-        require(etcd.certificate_problems())
+        require(host.etcd.certificate_problems())
+        if not host.facts.certificates.files:
+            skip(f"{host.facts.conf.path} sets no certificate files")
     with postcondition(f"the certificates are valid for another {CERTIFICATE_DAYS} days"):
-        require(etcd.check_certificate_expiry(CERTIFICATE_DAYS))
+        require(host.etcd.check_certificate_expiry(CERTIFICATE_DAYS))
 
 
 @step(19, "The client has no pending restart", on=Role.CLIENT_HOSTS, when=ALWAYS, parallel=True)
-def test_no_pending_restart(client: ClientHost) -> None:
+def test_no_pending_restart(host: Host) -> None:
     """A client whose endpoints were edited keeps using the old members until it is restarted."""
     with postcondition("no restart is pending", otherwise=dry_run_advice()):
-        require(check_no_pending_restarts(client.surveyed))
+        require(check_no_pending_restarts(host.client.surveyed))
 
 
 def dry_run_advice() -> str:
     """Return how to find out whether the runbook can correct a finding."""
-    return (
-        "To see whether a recovery can correct this, repeat the command with `runbook/ --preconditions` "
-        "instead of `checks/`. That changes nothing."
-    )
+    return f"To see whether a recovery can correct this, run `{command_for('plan')}`. That changes nothing."

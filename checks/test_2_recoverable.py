@@ -6,48 +6,63 @@ from requorum.api import (
     ALWAYS,
     ANSWERS,
     Cluster,
-    EtcdMember,
+    Host,
     Role,
     check_backup_not_shared,
     check_compatible,
     check_data_directory,
     check_host,
     check_reaches_peer,
+    describe_left_out,
     note_each,
     precondition,
     require,
+    skip,
     step,
     unknown_version_notes,
 )
 
 
 @step(20, "The host could be recovered", on=Role.REACHED, when=ALWAYS, parallel=True)
-def test_could_be_changed(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_could_be_changed(host: Host, cluster: Cluster) -> None:
     """A recovery needs root, etcdctl, a service that reads etcd's configuration, and room for twice the data."""
     with precondition("the host can be changed safely"):
-        problems = check_host(etcd.surveyed, cluster.backup.directory)
-        problems += check_backup_not_shared(etcd.surveyed, cluster.reached, cluster.backup.directory)
+        problems = check_host(host.facts, cluster.backup.directory)
+        problems += check_backup_not_shared(host.facts, cluster.reached, cluster.backup.directory)
         require(problems)
-    note_each(unknown_version_notes(etcd.surveyed))
+    note_each(unknown_version_notes(host.facts))
+    if host.facts.version_unconfirmed:
+        skip("the etcd version in its image is unknown")
 
 
 @step(21, "The host could join the others", on=Role.REACHED, when=ALWAYS, parallel=True)
-def test_could_join(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_could_join(host: Host, cluster: Cluster) -> None:
     """Members need the same etcd version, distinct names, and clocks within a few seconds of each other."""
     with precondition("the host is compatible with every other host"):
-        require(check_compatible(etcd.surveyed, cluster.reached))
+        require(check_compatible(host.facts, cluster.reached))
+    if left_out := describe_left_out(cluster, lambda facts: not facts.version_unconfirmed):
+        skip(left_out)
 
 
 @step(22, "The host reaches the others", on=Role.REACHED, when=ALWAYS, parallel=True)
-def test_reaches_others(etcd: EtcdMember, cluster: Cluster) -> None:
+def test_reaches_others(host: Host, cluster: Cluster) -> None:
     """Peers connect in both directions. A port without a listener passes this check; one behind a firewall does not."""
     with precondition("the host can reach every other host's peer port"):
-        peers = [cluster.member(facts.name) for facts in cluster.reached if facts.name != etcd.name]
-        require(problem for peer in peers for problem in check_reaches_peer(etcd, peer))
+        peers = [cluster.member(facts.name) for facts in cluster.reached if facts.name != host.name]
+        require(problem for peer in peers for problem in check_reaches_peer(host.etcd, peer))
+    if left_out := describe_left_out(cluster, lambda facts: facts.conf.peer_urls):
+        skip(left_out)
 
 
 @step(24, "etcd's open files are still on disk", on=Role.MEMBERS, when=ANSWERS, parallel=True)
-def test_data_is_on_disk(etcd: EtcdMember) -> None:
+def test_data_is_on_disk(host: Host) -> None:
     """A member whose data directory was deleted or replaced keeps serving, and loses everything at its next restart."""
+    facts = host.facts
     with precondition("the database and WAL that etcd has open are in its configured directories"):
-        require(check_data_directory(etcd.surveyed))
+        require(check_data_directory(facts))
+        if facts.machine.uid != 0 or not facts.processes:
+            skip("etcd's process cannot be inspected")
+        if not facts.conf.data_dir or facts.machine.bound:
+            skip("the path of the data directory on the host is unknown")
+        database = host.file(f"{facts.conf.data_dir}/member/snap/db")
+        assert database.is_file, f"{database.path} does not exist."

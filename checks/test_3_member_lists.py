@@ -5,19 +5,18 @@ from __future__ import annotations
 from requorum.api import (
     ANSWERS,
     AnsibleGroup,
-    ClientHost,
     Cluster,
-    EtcdMember,
     FlannelHosts,
+    Host,
     Masters,
     Role,
     check_no_extra_initial_members,
     check_no_missing_initial_members,
     host_addresses,
-    note,
     note_each,
     postcondition,
     require,
+    skip,
     step,
 )
 
@@ -25,35 +24,36 @@ from requorum.api import (
 @step(30, "The Ansible inventory lists the members", on=Role.ANSIBLE, when=ANSWERS)
 def test_ansible_inventory(ansible: AnsibleGroup, cluster: Cluster) -> None:
     """If the group [etcd] differs from the member list, the next playbook reconfigures the cluster wrongly."""
-    if ansible.manual_reason:
-        note(f"{ansible} is not checked: {ansible.manual_reason}.")
+    if reason := ansible.surveyed.manual_reason:
+        skip(f"{ansible} cannot be interpreted: {reason}")
     with postcondition("the group [etcd] lists exactly the members"):
         require(ansible.disagreements(cluster))
     with postcondition("the first host of the group has the CA's key, if any member has it"):
-        if not ansible.surveyed.error:
-            require(ansible.first_without_ca())
+        require(ansible.first_without_ca())
+        if unknown := ansible.describe_unknown_ca():
+            skip(unknown)
 
 
 @step(31, "The master lists the members", on=Role.MASTERS, when=ANSWERS, parallel=True)
-def test_master_lists_members(client: ClientHost, masters: Masters) -> None:
+def test_master_lists_members(host: Host, masters: Masters) -> None:
     """An API server that knows too few members fails when they do. One that lists former members waits for them."""
     with postcondition("each list in master-config.yaml has exactly the members"):
-        require(masters.disagreements(client) + masters.unserved(client.name))
+        require(masters.disagreements(host.client) + masters.unserved(host.name))
 
 
 @step(32, "Flannel lists the members", on=Role.FLANNEL, when=ANSWERS, parallel=True)
-def test_flannel_lists_members(client: ClientHost, flannel: FlannelHosts) -> None:
+def test_flannel_lists_members(host: Host, flannel: FlannelHosts) -> None:
     """A flanneld that knows too few members fails when they do. At its next restart the host's containers fail too."""
     with postcondition("flanneld's endpoints are exactly the members"):
-        require(flannel.disagreements(client) + flannel.unserved(client))
+        require(flannel.disagreements(host.client) + flannel.unserved(host.client))
 
 
 @step(33, "initial-cluster lists only members", on=Role.MEMBERS, when=ANSWERS, parallel=True)
-def test_initial_cluster(etcd: EtcdMember, cluster: Cluster, masters: Masters) -> None:
+def test_initial_cluster(host: Host, cluster: Cluster, masters: Masters) -> None:
     """A member that loses its data starts from this list. Members that joined later may be missing from it."""
-    members = cluster.survivor.read_facts("members").members
     addresses = host_addresses(cluster.run.inventory, cluster.run.survey)
     with postcondition("initial-cluster lists only current members"):
-        require(check_no_extra_initial_members(etcd.surveyed, members, addresses))
-    note_each(check_no_missing_initial_members(etcd.surveyed, members, addresses))
-    note_each([masters.unlisted_note(etcd.surveyed)])
+        members = cluster.survivor.read_facts("members").members
+        require(check_no_extra_initial_members(host.facts, members, addresses))
+    note_each(check_no_missing_initial_members(host.facts, members, addresses))
+    note_each([masters.unlisted_note(host.facts)])

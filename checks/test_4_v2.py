@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from requorum.api import ANSWERS, Role, V2Store, postcondition, step, wait_for
+from requorum.api import ANSWERS, Cluster, Role, V2Store, describe_left_out, postcondition, skip, step, wait_for
 
 
 @step(40, "The members have the same v2 keys", on=Role.V2_SURVIVOR, when=ANSWERS)
-def test_same_v2_keys(v2: V2Store) -> None:
+def test_same_v2_keys(v2: V2Store, cluster: Cluster) -> None:
     """The hash of the v3 store does not cover the keys of clients that still use the v2 API."""
     with postcondition(
         "all healthy members have the same v2 keys and values",
@@ -18,3 +18,5 @@ def test_same_v2_keys(v2: V2Store) -> None:
         otherwise="Find out which of the two lists etcd is using.",
     ):
         assert v2.lists_that_differ() == []
+    if left_out := describe_left_out(cluster, lambda facts: facts.api.is_healthy and facts.v2.served):
+        skip(left_out)
