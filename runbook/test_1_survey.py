@@ -74,7 +74,9 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
     """
     facts, diagnosis = host.facts, cluster.diagnosis
     with precondition("the host can be changed safely"):
-        problems = check_host(facts, cluster.backup.directory, survivor=diagnosis.survivor)
+        problems = check_host(
+            facts, cluster.backup.directory, survivor=diagnosis.survivor, assumed=cluster.is_outage_assumed
+        )
         problems += check_backup_not_shared(facts, cluster.run.backed_up, cluster.backup.directory)
         if host.name == diagnosis.survivor:
             problems += check_advertised_address(facts, cluster.run.inventory)

@@ -72,8 +72,9 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
     """A forced start discards WAL entries above the saved commit index. That index lags behind acknowledged writes."""
     with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice()):
         assert host.etcd.processes == ()
-    data, expected, keep_tail = host.etcd.data, None, cluster.keeps_tail
+    expected, keep_tail = None, cluster.keeps_tail
     with precondition("no leader has extended the survivor's WAL since the survey"):
+        data = host.etcd.data
         require(check_wal_unchanged(host.facts.data, data, host.name))
     with precondition(
         "the survivor's resulting data can be predicted from its WAL", after=40, otherwise=commit_wal_advice()

@@ -61,11 +61,13 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         "Correct the fault on the host (see docs/incident-guide.md), then rerun.\n"
         "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
     )
+    # On a healthy cluster the members already connect with these certificates, so no earlier step would fix a fault.
+    is_final = cluster.is_outage_assumed and not authority.kinds(host.etcd)
     with precondition("etcd is running on the survivor", after=44):
         assert survivor.processes
-    with precondition("the host's certificates are valid", after=39):
+    with precondition("the host's certificates are valid", after=None if is_final else 39):
         require(authority.problems_now(host.etcd))
-    with precondition("the survivor accepts the host's peer certificate", after=44):
+    with precondition("the survivor accepts the host's peer certificate", after=None if is_final else 44):
         require(authority.check_accepted_by(host.etcd, survivor))
     with action(
         "add the member, configure it, remove its fence, start it, and promote it once it has caught up",

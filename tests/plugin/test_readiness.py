@@ -1,0 +1,118 @@
+"""`--preconditions` on a healthy cluster evaluates the steps for assumed outages."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum.audit.records import StepEnded
+from requorum.plugin.layout import flatten
+from tests.plugin.small_project import Project
+
+SURVEY = """
+from tests.unit import builders
+
+
+def healthy_survey(run, breaking=""):
+    fake_survey(run)
+    run.survey = {name: replace(builders.healthy(number), name=name) for number, name in enumerate("abc")}
+    run.diagnosis = replace(run.diagnosis, members=("a", "b", "c"), others=(), joiners=())
+
+
+Run.inspect_hosts = healthy_survey
+"""
+
+STEPS = """
+import os
+
+from requorum.api import ACTS, LOST, QUORUM, Role, action, needs_lost_quorum, note, precondition, skip, step
+
+
+@step(50, "Pairs", on=Role.JOINERS, when=ACTS, parallel=True)
+def test_pairs(target, cluster):
+    note(f"It would join {cluster.survivor.name}.")
+    note("It has an old clock.")
+    with precondition("it reaches the survivor", otherwise="Open the port."):
+        assert f"{target} {cluster.survivor.name}" not in os.environ["FAULTS"], "It is blocked."
+
+
+@step(51, "Outage", on=Role.SURVIVOR, when=LOST)
+def test_outage(target, cluster):
+    with precondition("it is stopped", after=30):
+        assert False
+    with precondition("no client is connected"):
+        needs_lost_quorum()
+        assert False
+    with precondition("quorum is still lost"):
+        again = cluster.member(target).data
+    with precondition("nothing has come back"):
+        assert again
+    with precondition("it is the survivor"):
+        assert cluster.survivor.name == target
+
+
+@step(52, "Only with quorum", on=Role.OTHERS, when=QUORUM)
+def test_degraded(target, cluster):
+    with precondition("two members remain"):
+        assert set(cluster.diagnosis.members) == set("abc") - {target}
+
+
+@step(53, "Only an action", on=Role.AFFECTED, when=ACTS)
+def test_only_action():
+    with action("fail"):
+        raise SystemExit
+
+
+@step(54, "Stale", on=Role.STALE_MEMBERS, when=ACTS)
+def test_stale():
+    raise SystemExit
+
+
+@step(55, "Unreadable", on=Role.SURVIVOR, when=LOST)
+def test_unreadable():
+    with precondition("it has a lease"):
+        skip("no permission")
+"""
+
+
+@pytest.fixture
+def healthy(project: Project) -> Project:
+    with (project.folder / "conftest.py").open("a") as file:
+        file.write(SURVEY)
+    (project.folder / "runbook" / "test_2_more.py").write_text(STEPS)
+    return project
+
+
+@pytest.mark.parametrize("args", [(), ("-n", "2")], ids=["one process", "workers"])
+def test_each_precondition_is_passed_or_deferred_with_its_reason(healthy: Project, args: tuple[str, ...]) -> None:
+    result = healthy.run("--preconditions", *args, verdict="healthy")
+    result.assert_output(0, "READY")
+    for line in (
+        "passed 50 it reaches the survivor (3 hosts) note 50 It has an old clock. deferred",
+        "deferred 51 it is stopped (step 30 establishes it)",
+        "deferred 51 no client is connected (needs lost quorum)",
+        "deferred 51 quorum is still lost (needs lost quorum)",
+        "deferred 51 nothing has come back (needs lost quorum)",
+        "passed 51 it is the survivor (3 hosts)",
+        "passed 52 two members remain (3 hosts)",
+        "deferred 54 Stale (needs a removed member)",
+        "skipped 55 Unreadable (no permission)",
+        "preconditions: 7 passed, 0 failed, 5 deferred, 1 skipped",
+    ):
+        assert line in flatten(result.output), result.output
+    assert "It would join" not in result.output
+    assert {end.outcome for end in healthy.records(StepEnded) if "only_action" in end.step} == {"deferred"}
+    assert healthy.applied == []
+    [page] = healthy.reports.glob("small/*/report.html")
+    assert "READY FOR A RECOVERY" in page.read_text()
+
+
+def test_an_obstacle_between_any_two_hosts_fails_the_run(healthy: Project) -> None:
+    result = healthy.run("--preconditions", verdict="healthy", blocked="a c")
+    result.assert_output(6, "It is blocked.", "Open the port.", "6 passed, 1 failed, 5 deferred")
+    assert "FAILED 50 it reaches the survivor (a)" in flatten(result.output)
+
+
+@pytest.mark.parametrize("args", [(), ("--plan",)], ids=["recovery", "plan"])
+def test_other_modes_assume_no_outage(healthy: Project, args: tuple[str, ...]) -> None:
+    healthy.run(*args, verdict="healthy").assert_output(0, "There is nothing to do.")
+    assert [end.step for end in healthy.records(StepEnded)] == ["test_look[bastion]"]
