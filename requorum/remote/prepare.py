@@ -50,14 +50,14 @@ def prepare_logins(hosts: Sequence[Host]) -> None:
             endpoints.append(resolve(host))
     skipped: set[Path] = set()
     try:
-        while file := _next_needed([one for one in endpoints if _has_locked_key(one, skipped)], frozenset(skipped)):
+        while file := _next_needed(endpoints, frozenset(skipped)):
             if not _ask_passphrase(file):
                 skipped.add(file)
     except KeyboardInterrupt:
         raise CredentialsError("The run was interrupted.") from None
 
 
-def _has_locked_key(endpoint: Endpoint, skipped: set[Path]) -> bool:
+def _has_locked_key(endpoint: Endpoint, skipped: frozenset[Path]) -> bool:
     """Return whether a key on the route needs a passphrase and is not in the agent."""
     for hop in (*endpoint.jumps, endpoint):
         if any(keys.from_file(file).locked for file in keys.key_files(hop) if file not in skipped):
@@ -68,7 +68,7 @@ def _has_locked_key(endpoint: Endpoint, skipped: set[Path]) -> bool:
 
 
 def _next_needed(endpoints: Sequence[Endpoint], skipped: frozenset[Path]) -> Path | None:
-    """Log in to these hosts concurrently, and return the first locked key that one of them needs."""
+    """Log in concurrently to the hosts that have a locked key, and return the first such key that is needed."""
     results = queue.SimpleQueue[Path | bool]()  # a key, or whether the host responded
 
     def stop_at(file: Path) -> None:
@@ -78,8 +78,9 @@ def _next_needed(endpoints: Sequence[Endpoint], skipped: frozenset[Path]) -> Pat
     def try_login(endpoint: Endpoint) -> None:
         result: Path | bool = False
         try:
-            connect(endpoint, CONNECT_SECONDS, on_locked=stop_at).close()
-            result = True
+            if _has_locked_key(endpoint, skipped):
+                connect(endpoint, CONNECT_SECONDS, on_locked=stop_at).close()
+                result = True
         except _PassphraseNeededError as needed:
             result = needed.file
         except RemoteError as error:

@@ -65,13 +65,23 @@ class Sshd:
         return EtcdHost(NAME, "127.0.0.1", False, replace(ssh, **changes))  # type: ignore[arg-type]
 
 
-def launch(directory: Path, *, config: str = "", force: str = "", keys: tuple[str, ...] = ("ed25519",)) -> Sshd:
-    """Start a server. `force` is shell code to run before each command; `config` is added to sshd_config."""
+def launch(
+    directory: Path,
+    *,
+    config: str = "",
+    force: str = "",
+    keys: tuple[str, ...] = ("ed25519",),
+    own_key: Path | None = None,
+) -> Sshd:
+    """Start a server. `force` is shell code to run before each command; `config` is added to sshd_config.
+
+    It gets a new host key of each type in `keys`, and `own_key`.
+    """
     program = shutil.which("sshd") or "/usr/sbin/sshd"
     if not Path(program).exists() or shutil.which("ssh-keygen") is None:
         pytest.fail("This test needs sshd. Install it with: apt-get install openssh-server")
     Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # sshd's privilege separation needs it
-    host_keys = [keygen(directory / f"host_{kind}", kind) for kind in keys]
+    host_keys = [keygen(directory / f"host_{kind}", kind) for kind in keys] + ([own_key] if own_key else [])
     user_key = keygen(directory / "id")
     port = free_port()
     (directory / "authorized_keys").write_text(public(user_key) + "\n")
