@@ -76,7 +76,7 @@ def collect(*, ask_pass: bool = False, ask_become_pass: bool = False) -> None:
 
 def _from_variable(name: str, value: str) -> Secret | None:
     secret = Secret(os.fsencode(value).rstrip(b"\r\n"))
-    if b"\n" in secret:
+    if secret.count(b"\n"):
         raise CredentialsError(f"{name} has more than one line. Set it to the password alone.")
     return secret or None
 

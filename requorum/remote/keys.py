@@ -18,6 +18,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from paramiko.agent import AgentSSH
+from paramiko.pkey import PublicBlob
 
 from requorum.remote import certificate, credentials
 from requorum.remote.credentials import Secret
@@ -59,7 +60,7 @@ class SigningKey(paramiko.PKey):
     """
 
     def __init__(self, blob: bytes, signer: paramiko.PKey) -> None:
-        self.public_blob = paramiko.PublicBlob(certificate.key_type(blob), blob)
+        self.public_blob = PublicBlob(certificate.key_type(blob), blob)
         self.problem = ""
         self._signer = signer
 
@@ -103,7 +104,7 @@ def _decode(data: Secret, passphrase: Secret | None) -> paramiko.PKey:
 
     Raises TypeError if it needs a passphrase, and ValueError or UnsupportedAlgorithm if it is unusable.
     """
-    load = serialization.load_ssh_private_key if _OPENSSH_HEADER in data else serialization.load_pem_private_key
+    load = serialization.load_ssh_private_key if data.count(_OPENSSH_HEADER) else serialization.load_pem_private_key
     key = load(data, passphrase)
     if isinstance(key, rsa.RSAPrivateKey):
         return paramiko.RSAKey(key=key)

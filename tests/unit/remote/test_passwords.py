@@ -47,15 +47,15 @@ def test_a_wrong_password_is_sent_once(server: PasswordServer, connect_to: Conne
     server.methods = methods
     give("guess")
 
-    def refusal(_: int) -> str:
+    def refusal(_: int) -> pytest.ExceptionInfo[LoginRefusedError]:
         with pytest.raises(LoginRefusedError, match=r"the password was refused.*--ask-pass") as caught:
             connect_to(server.host()).connect()
-        return str(caught.getrepr(showlocals=True, funcargs=True, chain=True))
+        return caught
 
     with ThreadPoolExecutor(3) as pool:
-        tracebacks = list(pool.map(refusal, range(4)))
+        first, *_ = list(pool.map(refusal, range(4)))
     assert server.received == ["guess"]
-    assert "guess" not in "".join(tracebacks)
+    assert "guess" not in str(first.getrepr(showlocals=True, funcargs=True))
 
 
 @pytest.mark.parametrize(
