@@ -56,7 +56,8 @@ class SiteDirectory(pytest.Collector):
         """Yield the test files, and the directories that contain some."""
         for holder in (fixtures if self.path == self.site.root else None, self.site.conftests.get(self.path)):
             if holder is not None:
-                self.obj = holder  # where pytest looks for a node's fixtures
+                self.obj = ModuleType(holder.__name__)  # a copy, because pytest 9.0 reads each module only once
+                vars(self.obj).update(vars(holder))
                 self.session._fixturemanager.parsefactories(self)
         below = (file.relative_to(self.path) for file in self.site.modules if file.is_relative_to(self.path))
         for name in dict.fromkeys(path.parts[0] for path in below):
