@@ -57,7 +57,7 @@ class _Login:
             if not transport.is_active() and self._has_tried_keys and not self._is_partial:
                 raise OutOfAttemptsError
             self._try_password(password)
-            if not self._has_tried_keys:  # AuthenticationMethods may put the password first
+            if self._is_partial and not self._has_tried_keys:  # AuthenticationMethods may put the password first
                 self._try_keys()
         elif self._password_method:
             self._advice.append(

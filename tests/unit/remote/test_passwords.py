@@ -55,6 +55,7 @@ def test_a_wrong_password_is_sent_once(server: PasswordServer, connect_to: Conne
     with ThreadPoolExecutor(3) as pool:
         first, *_ = list(pool.map(refusal, range(4)))
     assert server.received == ["guess"]
+    assert first.value.found.count("no key to try") == ("publickey" in methods)
     assert "guess" not in str(first.getrepr(showlocals=True, funcargs=True))
 
 
