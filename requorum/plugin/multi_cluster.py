@@ -16,7 +16,7 @@ from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, NONE_CHOSEN
 from requorum.plugin.uncaptured import uncaptured
 
 OPTION = "--inventory"
-_PYTEST_WITH_PATH = "import sys; sys.path[:] = {!r}; import pytest; sys.exit(pytest.console_main())"
+_PYTEST_WITH_PATH = "import sys; sys.path[:] = {!r}; import pytest; sys.exit(pytest.main())"
 """Unlike `python -m pytest`, this imports nothing from the current directory, which may be another project."""
 _RESULTS = {
     DONE: "every check passed",
@@ -43,7 +43,7 @@ def check_each(config: pytest.Config) -> int | None:
     codes: dict[str, int] = {}
     with uncaptured(config):
         for path, inventory in zip(given, inventories, strict=True):
-            codes[inventory.cluster] = _run([*arguments, OPTION, path])
+            codes[inventory.cluster] = _run([*arguments, f"{OPTION}={path}"])
             if codes[inventory.cluster] == INTERRUPTED:
                 break
         _print_summary(codes, inventories)

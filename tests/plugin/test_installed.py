@@ -107,6 +107,7 @@ def test_advice_fits_the_installed_command(venv: Path, here: Path) -> None:
 def test_several_clusters_are_checked_with_the_installed_library(venv: Path, here: Path) -> None:
     (here / "test.yaml").write_text(INVENTORY.replace("prod", "test"))
     (here / "requorum.py").write_text(BROKEN)
+    break_pytest_in(here)
     line = "requorum check -i prod.yaml -i test.yaml"
     call(venv, here, line).assert_output(FAILED, "prod: a check failed test: a check failed", "plan -i test.yaml`")
     assert journaled_command(here, "test") == line

@@ -64,7 +64,7 @@ def test_a_killed_check_does_not_exit_with_zero(tmp_path: Path) -> None:
     """It does not prevent the other checks either."""
     given = [f"--inventory={inventory(tmp_path, name)}" for name in ("prod", "test")]
     (tmp_path / "killed.py").write_text(
-        "import os, sys\nif sys.argv.count('--inventory') == 1 and 'prod' in sys.argv[-1]: os.kill(os.getpid(), 9)\n"
+        "import os, sys\nif ' '.join(sys.argv).count('--inventory') == 1 and 'prod' in sys.argv[-1]: os.kill(os.getpid(), 9)\n"
     )
     result = run(CHECKS, "-p", "killed", f"--reports={tmp_path}/reports", *given, PYTHONPATH=f"{ROOT}:{tmp_path}")
     assert result.exit == INTERRUPTED, result.output
