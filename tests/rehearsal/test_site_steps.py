@@ -29,13 +29,17 @@ def test_count(host):
 
 
 def test_site_steps_are_listed_in_a_plan_and_run_in_a_recovery(lab3: Lab, tmp_path: Path) -> None:
-    writes = broken(lab3, ["etcd-1", "etcd-2"], "destroyed")
     write_examples(tmp_path)
     (tmp_path / "site/runbook/test_count.py").write_text(STEPS)
     inventory = tmp_path / "inventory.yaml"
     inventory.write_text(f"{lab3.inventory_path.read_text()}\nsteps: [site]\n")
     with webhook() as (url, messages):
         variables = {"ONCALL_WEBHOOK": url, "no_proxy": "127.0.0.1"}
+        ready = run(lab3, "--preconditions", inventory=inventory, beside=variables)
+        assert_outcome(ready, exit=0, outcome="preconditions", verdict="healthy")
+        tried = [step.outcome for step in read_report(ready.report.parent).steps if step.id.startswith("site:")]
+        assert tried == ["passed"] * 7  # two tests on three hosts, and the notification's precondition
+        writes = broken(lab3, ["etcd-1", "etcd-2"], "destroyed")
         plan = run(lab3, "--plan", inventory=inventory, beside=variables)
         assert_outcome(plan, exit=0, outcome="plan", verdict="lost", says=["echo once >> /run/site-step", "urlopen"])
         assert messages == []

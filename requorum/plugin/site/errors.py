@@ -31,7 +31,8 @@ def is_site_file(file: str, directories: Sequence[Path]) -> bool:
 def describe_error(error: BaseException) -> str:
     """Return what went wrong, with secrets redacted."""
     if isinstance(error, AssertionError):
-        return redact(assertion_message(error))
+        found = assertion_message(error)
+        return "The assertion is false." if found in ("no", "none", "nothing") else redact(found)
     if isinstance(error, (SiteError, pytest.fail.Exception)):
         return redact(str(error))
     message = error.msg if isinstance(error, SyntaxError) else str(error)
