@@ -22,6 +22,10 @@ case $SSH_ORIGINAL_COMMAND in sudo\\ *)
 esac
 """
 WORKING = FAKE_SUDO.format('while [ "$1" != -- ]; do shift; done; shift; "$@"') + AS_NOBODY
+ASKING = (
+    FAKE_SUDO.format('[ "$1" = -S ] && echo "${3//%%/%}" >&2 && read -r it && [ "$it" = CANARY ] && "${@:5}"')
+    + AS_NOBODY
+)
 REFUSING = FAKE_SUDO.format("echo 'sudo: a password is required' >&2; return 1") + AS_NOBODY
 
 
@@ -57,6 +61,15 @@ def test_sudo_that_wants_a_password(init: Init, start_sshd: Start) -> None:
     assert sudo(done) == [True, True]
     assert "up: sudo failed" in done.output
     assert done.output.endswith("requorum check -i requorum.yaml --ask-become-pass")
+
+
+def test_sudo_password_is_used_and_not_written(init: Init, start_sshd: Start, monkeypatch) -> None:
+    monkeypatch.setenv("REQUORUM_BECOME_PASSWORD", "CANARY")
+    done = probed(init, start_sshd(force=ASKING), "ansible_become_password=CANARY")
+    assert sudo(done) == [True, True]
+    assert "up: " not in done.output
+    assert "CANARY" not in done.output + done.inventory.path.read_text()
+    assert done.output.endswith("requorum check -i requorum.yaml")
 
 
 def test_unknown_host_key_does_not_prevent_the_file(init: Init, sshd: Sshd) -> None:
