@@ -45,7 +45,7 @@ class _Result:
     """For each host, the notes of each assumed outage."""
 
     def lines(self) -> list[tuple[str, str]]:
-        lines = [
+        lines: list[tuple[str, str]] = [
             (self._line(row.outcome, f"{text}{self._detail(row)}"), row.outcome) for text, row in self.rows.items()
         ]
         # A note that depends on the assumed outage describes something that has not happened.
@@ -61,7 +61,7 @@ class _Result:
         return lines
 
     def _line(self, status: str, text: str) -> str:
-        prefix = f"{_LABELS.get(status, status):8}{self.hosts[0].number:>4}  "
+        prefix = f"{_LABELS.get(status, status):8} {self.hosts[0].number:>3}  "
         return wrap(text, prefix, _INDENT)
 
     def _detail(self, row: _Row) -> str:

@@ -118,7 +118,7 @@ class Follower:
     def _prefix(self, status: str, entry: Entry, step: str) -> str:
         planned = self._steps.get(step)
         number, host = (planned.number, display_name(planned.host)) if planned else ("", "")
-        return f"{entry.at[11:19]}Z {status:7}{number:>4}  {host}: "
+        return f"{entry.at[11:19]}Z {status:7} {number:>3}  {host}: "
 
     def _print_message(self, status: str, entry: Entry, step: str, text: str) -> None:
         self._write(wrap(text, self._prefix(status, entry, step), _INDENT), "")
