@@ -333,6 +333,8 @@ class Controller(StepRunner):
             total = tally(self.run.journal)
             lines = [*last_block.failed_steps(total.failed), *last_block.skipped_steps(total.skipped), *lines]
             counts = last_block.counts(self.run, total)
+            if self.run.checks_readiness:
+                self._replace_pytests_counts(last_block.precondition_counts(self.run), is_good=ended.exit == 0)
         lines += [*last_block.cluster_state(self.run, ended, self._final), *counts]
         answer = ended.answer
         if self.mode == "abort" and self.run.acts:  # the confirmation has listed what is left unchanged
@@ -340,6 +342,11 @@ class Controller(StepRunner):
         self._write("")
         self._write(*last_block.outcome_line(ended, answer))
         self._write("\n".join([*lines, labelled("report", self._report)]))
+
+    def _replace_pytests_counts(self, counts: str, *, is_good: bool) -> None:
+        """Put these counts in pytest's last line, where each deferred step would otherwise count as passed."""
+        reporter = self._config.pluginmanager.getplugin("terminalreporter")
+        reporter.build_summary_stats_line = lambda: ([(counts, {"bold": True})], "green" if is_good else "red")
 
     def pytest_unconfigure(self) -> None:
         """Close the connections. Set the exit code of a refused run, which `session.Failed` has left at 1."""

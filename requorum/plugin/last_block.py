@@ -56,7 +56,7 @@ def skipped_steps(steps: Sequence[tuple[PlannedStep, str]]) -> list[str]:
     lines = []
     for reason in unique(reason for _, reason in steps):
         same = [step for step, why in steps if why == reason]
-        numbers, hosts = unique(str(step.number) for step in same), unique(display_name(step.host) for step in same)
+        numbers, hosts = unique(str(step.number) for step in same), sorted({display_name(step.host) for step in same})
         where = f" on {', '.join(hosts)}" if len(same) == len(numbers) * len(hosts) else ""
         lines.append(f"Step{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}{where}: {sentence(reason)}")
     return [labelled("skipped", *lines)] if lines else []
@@ -67,9 +67,13 @@ def counts(run: Run, total: Tally) -> list[str]:
     if run.mode == "checks":
         return [labelled("checks", f"{total.passed} passed, {len(total.failed)} failed, {len(total.skipped)} skipped")]
     if run.checks_readiness:
-        found = Readiness(entry.record for entry in run.journal.entries())
-        return [labelled("total", f"preconditions: {found.describe_counts()}")]
+        return [labelled("total", f"preconditions: {precondition_counts(run)}")]
     return []
+
+
+def precondition_counts(run: Run) -> str:
+    """Return the counts of a healthy cluster's preconditions. Raises JournalError."""
+    return Readiness(entry.record for entry in run.journal.entries()).describe_counts()
 
 
 def cluster_state(run: Run, ended: Ended, final: Diagnosis | None) -> list[str]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from requorum.audit.records import Noted, PhaseEnded, Planned, PlannedStep, Record, StepEnded, StepOutcome
-from requorum.plugin.layout import plural, unique, wrap
+from requorum.plugin.layout import unique, wrap
 from requorum.plugin.readiness import NO_PRECONDITIONS
 
 ASSUMPTION = "Quorum is lost one day. Each member is tried as the survivor and as a joiner."
@@ -15,6 +15,8 @@ ASSUMPTION = "Quorum is lost one day. Each member is tried as the survivor and a
 _BEST_FIRST: tuple[StepOutcome, ...] = ("passed", "deferred", "skipped", "blocked", "interrupted", "failed")
 _LABELS = {"failed": "FAILED", "interrupted": "stopped"}
 _INDENT = " " * 14
+_UNBROKEN = "\0"
+"""Stands for a space at which a line is not wrapped."""
 
 
 @dataclass
@@ -62,7 +64,7 @@ class _Result:
 
     def _line(self, status: str, text: str) -> str:
         prefix = f"{_LABELS.get(status, status):8} {self.hosts[0].number:>3}  "
-        return wrap(text, prefix, _INDENT)
+        return wrap(text, prefix, _INDENT).replace(_UNBROKEN, " ")
 
     def _detail(self, row: _Row) -> str:
         hosts = [host for host, outcome in row.outcomes.items() if outcome == row.outcome]
@@ -73,7 +75,7 @@ class _Result:
         if row.outcome != "passed":
             return f" ({', '.join(sorted(hosts))})"
         return (
-            f" ({plural(len(hosts), 'host')})"
+            f" ({len(hosts)}{_UNBROKEN}hosts)"
             if len(hosts) == len(self.hosts)
             else (f" (only {len(hosts)} of {len(self.hosts)} hosts evaluated)")
         )

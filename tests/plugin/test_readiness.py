@@ -99,6 +99,7 @@ def test_each_precondition_is_passed_or_deferred_with_its_reason(healthy: Projec
         "preconditions: 7 passed, 0 failed, 5 deferred, 1 skipped",
     ):
         assert line in flatten(result.output), result.output
+    assert " 7 passed, 0 failed, 5 deferred, 1 skipped in " in result.output.splitlines()[-1]
     assert "It would join" not in result.output
     assert {end.outcome for end in healthy.records(StepEnded) if "only_action" in end.step} == {"deferred"}
     assert healthy.applied == []

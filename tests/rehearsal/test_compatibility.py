@@ -83,6 +83,9 @@ def use_todays_library(checkout: Path) -> None:
 
 def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, released: Path) -> None:
     use_todays_library(released)
+    healthy = run_in(released, lab3, "--preconditions")
+    assert healthy.returncode == 0, healthy.stdout
+    assert "a host that can be changed safely (3 hosts)" in healthy.stdout
     writes = broken(lab3, LOST, "destroyed", reboot_survivor=True)
     for arguments in (["--plan"], [], ["checks/"]):
         done = run_in(released, lab3, *arguments)
