@@ -14,6 +14,7 @@ from tests.rehearsal.hazards import firewall
 from tests.rehearsal.runbook_runs import Done, assert_outcome, broken, run
 from tests.rehearsal.test_ansible_inventory import Inventories
 
+WITH_MASTERS = ("static-pod", "colocated")
 NEW_CONNECTIONS = "tcp flags & (syn | ack) == syn drop"
 """A firewall rule that leaves the members' open connections alone, so that the cluster stays healthy."""
 
@@ -23,7 +24,10 @@ def evaluated(lab: Lab, *arguments: str, inventory: Path | None = None) -> Done:
     before = lab.checksums()
     done = run(lab, "--preconditions", *arguments, inventory=inventory)
     print(done.output)
-    assert checksums.changes(before, lab.checksums()) == []
+    changes = checksums.changes(before, lab.checksums())
+    if lab.record.spec.topology in WITH_MASTERS:  # the leading controller renews its lock in etcd
+        changes = [line for line in changes if ": etcd revision:" not in line]
+    assert changes == []
     assert done.summary["changes_made"] == 0
     lines = Counter(re.findall(r"^(passed|FAILED|deferred) +\d+  ", done.output, re.MULTILINE))
     counts = f"{lines['passed']} passed, {lines['FAILED']} failed, {lines['deferred']} deferred"
@@ -59,7 +63,7 @@ def test_a_healthy_cluster_is_ready_until_it_has_obstacles(lab3: Lab) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("topology", ["static-pod", "colocated"])
+@pytest.mark.parametrize("topology", WITH_MASTERS)
 def test_a_healthy_cluster_with_clients_is_ready(labs: Labs, tmp_path: Path, topology: str) -> None:
     has_flannel = topology == "colocated"
     lab = labs(topology=topology, flannel=has_flannel)
