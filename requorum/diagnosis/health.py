@@ -27,7 +27,9 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool) -> list[Probl
         return []
     summary = f"The host is unreachable over SSH: {facts.reason.rstrip('.')}."
     if not lost:
-        remedy = f"{facts.advice}\nBring the host up, or correct its entry in the inventory."
+        remedy = facts.advice
+        if not facts.alive:
+            remedy += "\nBring the host up, or correct its entry in the inventory."
         return [Problem("check-host-unreachable", facts.name, summary, remedy)]
     summary += " It is declared lost (`lost: true`), so the cluster runs with less redundancy."
     remedy = (

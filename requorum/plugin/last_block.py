@@ -43,11 +43,12 @@ def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
 
 
 def failed_steps(steps: Sequence[PlannedStep]) -> list[str]:
-    """Return which steps failed on which hosts."""
-    hosts: dict[float, list[str]] = {}
+    """Return which steps failed on which hosts. Site steps can share a number, so those get their title too."""
+    hosts: dict[str, list[str]] = {}
     for step in steps:
-        hosts.setdefault(step.number, []).append(display_name(step.host))
-    lines = [f"Step {number} on {', '.join(names)}." for number, names in hosts.items()]
+        label = f"{step.number}" if isinstance(step.number, int) else f"{step.number} ({step.title})"
+        hosts.setdefault(label, []).append(display_name(step.host))
+    lines = [f"Step {label} on {', '.join(unique(names))}." for label, names in hosts.items()]
     return [labelled("failed", *lines, 'See "found" and "next" above.')] if lines else []
 
 

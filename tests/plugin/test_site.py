@@ -135,7 +135,19 @@ def test_the_notify_example(project: Project, monkeypatch: pytest.MonkeyPatch) -
 
 
 @pytest.mark.usefixtures("notify")
-def test_a_failed_notification_stops_the_recovery(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_notification_fails_the_run_but_lets_it_finish(
+    project: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with webhook(503) as (url, _):
+        monkeypatch.setenv("ONCALL_WEBHOOK", url)
+        project.run().assert_output(1, "503", "Step 29.9 (Notify the on-call channel) on control node.")
+    assert "30 a" in project.applied
+
+
+@pytest.mark.usefixtures("notify")
+def test_a_failed_site_step_stops_the_recovery(sites: Sites, project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    example = sites.base / "site/runbook/test_notify.py"
+    example.write_text(example.read_text().replace(", blocks=False", ""))
     with webhook(503) as (url, _):
         monkeypatch.setenv("ONCALL_WEBHOOK", url)
         project.run().assert_output(1, "The action failed on the control node", "503", "test_notify.py:17", "UNKNOWN")

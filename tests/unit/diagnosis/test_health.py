@@ -27,6 +27,11 @@ def test_unreachable_host_should_be_brought_up() -> None:
     assert problem.remedy.startswith("is it switched on?\nBring the host up")
 
 
+def test_host_that_refuses_login_is_not_said_to_be_down() -> None:
+    facts = unreachable(1, alive=True)
+    assert [problem.remedy for problem in reachability(facts, lost=False)] == [facts.advice]
+
+
 def test_host_declared_lost_is_reported_with_both_options() -> None:
     [problem] = reachability(unreachable(1), lost=True)
     assert "declared lost" in problem.summary
