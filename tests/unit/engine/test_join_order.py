@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast
 
@@ -32,9 +32,9 @@ from tests.unit.builders import (
 class Item:
     """The parts of a pytest item that ordering needs."""
 
-    name: str
-    nodeid: str = ""
+    nodeid: str
     location: tuple[str, int, str] = ("", 0, "")
+    stash: pytest.Stash = field(default_factory=pytest.Stash)
 
 
 def test_a_learner_left_by_an_interrupted_run_joins_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

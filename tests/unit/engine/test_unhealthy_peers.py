@@ -52,7 +52,7 @@ def test_no_probe_is_restored_while_a_member_is_unhealthy(monkeypatch: pytest.Mo
         assert read() == expected
 
     monkeypatch.setattr(close, "wait_for", read_once)
-    one = SimpleNamespace(name=name(0))
+    one = SimpleNamespace(etcd=SimpleNamespace(name=name(0)))
     with pytest.raises(AssertionError):
         close.test_restore_probe(one, cluster(0, 1))
     for allowed in (cluster(0, 1, 2), cluster(0, 1, whole=False)):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 import testinfra
 
@@ -16,7 +18,6 @@ def test_modules(remote: Remote, reported: list[CommandEnded]) -> None:
     assert "root:" in host.file("/etc/passwd").content_string
     assert not host.file("/no/such file's").exists
     assert host.package("openssh-server").is_installed
-    assert not host.service("no-such-service").is_running
     assert host.user("root").uid == 0
     assert host.process.filter(comm="sshd")
     assert host.check_output("echo %s", "it's") == "it's"
@@ -24,6 +25,15 @@ def test_modules(remote: Remote, reported: list[CommandEnded]) -> None:
     assert all(event.host == remote.name for event in reported)
     assert host.backend.get_pytest_id() == f"requorum://{remote.name}"
     assert isinstance(host, testinfra.host.Host)
+
+
+def test_only_systemd_answers_for_a_service(remote: Remote) -> None:
+    service = r.testinfra_host(remote).service("no-such-service")
+    if Path("/run/systemd/system").is_dir():
+        assert not service.is_running
+    else:
+        with pytest.raises(AssertionError, match="systemctl is-active no-such-service"):
+            _ = service.is_running
 
 
 def test_results(remote: Remote) -> None:
