@@ -11,7 +11,7 @@ from requorum.cli.parser import Parser, Subparsers
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
-_VALUES = ("confirm", "break-lock", "reports", "numprocesses")
+_VALUES = ("confirm", "break-lock", "reports", "numprocesses", "plan-file", "reason", "alluredir")
 _FLAGS = ("preconditions", "ask-pass", "ask-become-pass")
 
 
@@ -35,6 +35,8 @@ def add_command(
     inventory = "the cluster's inventory" + ("; repeat it for several clusters" if several else "")
     parser.add_argument("-i", "--inventory", action="append", metavar="FILE", help=inventory)
     parser.add_argument("--reports", metavar="DIR", help="where to write reports (default: ./reports)")
+    parser.add_argument("--reason", metavar="TEXT", help="record why this run is made, such as a ticket")
+    parser.add_argument("--alluredir", metavar="DIR", help="also write the Allure results to this directory")
     parser.add_argument(
         "-n", dest="numprocesses", metavar="N", type=_workers, help="work on up to N hosts at once, where that is safe"
     )

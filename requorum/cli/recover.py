@@ -14,6 +14,7 @@ _EXAMPLES = """\
   requorum recover -i prod.yaml
   requorum recover -i prod.yaml --preconditions
   requorum recover -i prod.yaml --confirm prod -n 3
+  requorum recover -i prod.yaml --plan-file plan.json --reason INC-1234
 """
 
 
@@ -21,6 +22,7 @@ def add_parser(subparsers: Subparsers) -> None:
     """Add the subcommand."""
     parser = add_command(subparsers, "recover", "recover the cluster, or resume a recovery", _DETAILS, _EXAMPLES)
     parser.add_argument("--preconditions", action="store_true", help="only check the preconditions; change nothing")
+    parser.add_argument("--plan-file", metavar="FILE", help="start only if the recovery is still this approved plan")
     add_change_options(parser)
 
 

@@ -58,6 +58,7 @@ def pytest_configure(config: pytest.Config) -> None:
         signals.leave_hang_up_to_controller()
         # Safe to unpickle: our own controller has just sent it through a private pipe.
         run = pickle.loads(pickled)
+        options.take_alluredir(config)
         if run.changes:
             run.share_lock()
         _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
@@ -66,6 +67,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if where == "elsewhere" or hasattr(config, "workerinput"):
         return
     mode = options.mode_of(config, where)
+    options.take_alluredir(config)
     inventory = options.inventory_of(config)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))

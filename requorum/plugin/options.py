@@ -50,6 +50,8 @@ _RUNS_NOTHING = {
 """Options that show something without running tests, with the reason for refusing each."""
 _MODE_FLAGS: dict[str, Mode] = {"--preconditions": "preconditions", "--plan": "plan", "--abort": "abort"}
 """Requorum's options that select a mode."""
+_VALUES = ("inventory", "confirm", "break-lock", "reports", "plan-file", "reason")
+"""Requorum's options that take a value."""
 _OUTPUT_FILES = {"xmlpath": "--junit-xml", "log_file": "--log-file"}
 """Options that name a file for pytest to write, in some cases only after the last step."""
 _REQUIRED_PLUGINS = (
@@ -85,6 +87,8 @@ def add_options(parser: pytest.Parser) -> None:
         action="store_true",
         help="roll back an unfinished recovery, if it has not passed the point of no return",
     )
+    group.addoption("--plan-file", metavar="FILE", help="start only if the recovery is still this approved plan.json")
+    group.addoption("--reason", metavar="TEXT", help="record why this run is made, such as a ticket")
     group.addoption("--confirm", metavar="CLUSTER", help="confirm the changes to this cluster without a prompt")
     group.addoption("--break-lock", metavar="RUN", help="break the host locks of this run, whose control node is dead")
     group.addoption("--ask-pass", action="store_true", help="ask for the SSH password")
@@ -120,7 +124,7 @@ def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
                 "Only options may follow `--`. If it is an inventory, give it with -i.",
             )
         raise usage_error("runbook/ and checks/ must each be run alone.", what)
-    ours = [f"--{name}" for name in ("inventory", "confirm", "break-lock", "reports") if _is_given(config, name)]
+    ours = [f"--{name}" for name in _VALUES if _is_given(config, name)]
     ours += [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if ours:
         raise usage_error(
@@ -161,13 +165,13 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         )
     if getattr(option, "pastebin", None):
         raise usage_error("--pastebin is refused.", "It would publish the names and addresses of your hosts.")
-    if getattr(option, "allure_report_dir", None):
-        raise usage_error(
-            "--alluredir is refused.", "Each run writes allure-results/ to its own directory under reports/."
-        )
+    if getattr(option, "clean_alluredir", False):
+        raise usage_error("--clean-alluredir is refused.", "It would delete the results of earlier runs.")
+    if option.reason is not None and not option.reason.strip():
+        raise usage_error("--reason is empty.", "Give a ticket or a sentence, or omit the option.")
     chosen = [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if where == "checks":
-        given = [*chosen, *(f"--{name}" for name in ("confirm", "break-lock") if _is_given(config, name))]
+        given = [*chosen, *(f"--{name}" for name in ("confirm", "break-lock", "plan-file") if _is_given(config, name))]
         if given:
             raise usage_error(
                 f"{given[0]} applies only to {invocation.name('recovery')}.",
@@ -178,6 +182,10 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         raise usage_error(f"{' and '.join(chosen)} cannot be combined.", "Give only one of them.")
     mode = _MODE_FLAGS[chosen[0]] if chosen else "recovery"
     dry_run = "--collect-only" if option.collectonly else chosen[0] if mode in ("plan", "preconditions") else ""
+    if _is_given(config, "plan-file") and (chosen or dry_run):
+        other = dry_run or chosen[0]
+        shown = invocation.name(mode) if other in ("--plan", "--abort") else other
+        raise usage_error(f"--plan-file cannot be used with {shown}.", "It applies only to a recovery. Omit it.")
     if _is_given(config, "break-lock"):
         if dry_run:
             raise usage_error(f"--break-lock cannot be used with {dry_run}, which takes no locks.", "Omit it.")
@@ -209,6 +217,16 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
 def _is_given(config: pytest.Config, name: str) -> bool:
     """Return whether an option was given, even with an empty value."""
     return config.getoption(f"--{name}") is not None
+
+
+def take_alluredir(config: pytest.Config) -> None:
+    """Move `--alluredir` to `config.option.requorum_alluredir`, as an absolute path or None.
+
+    allure-pytest must not see the option. It would write results of its own, in which an interrupted step has passed.
+    """
+    given: str | None = getattr(config.option, "allure_report_dir", None)
+    config.option.requorum_alluredir = str(config.invocation_params.dir / os.path.expanduser(given)) if given else None
+    config.option.allure_report_dir = None
 
 
 def refuse_without_needed(config: pytest.Config) -> None:
