@@ -172,7 +172,8 @@ class FetchTree(Change):
                 return False
         part = to.with_name(to.name + ".part")
         try:
-            part.parent.mkdir(parents=True, exist_ok=True)
+            for directory in reversed([one for one in part.parents if not one.exists()]):
+                directory.mkdir(mode=0o700, exist_ok=True)  # `parents=True` would ignore the mode
             shell.fetch(self.act(), part, seconds=self.seconds)
         except OSError as error:
             raise ChangeFailedError(

@@ -17,6 +17,7 @@ from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import BACKUP_STEM
 from requorum.facts.shell import CTL
+from requorum.remote.recording import filtered, recorded_errors
 
 quote = shlex.quote
 
@@ -150,10 +151,12 @@ echo {quote(_DONE)}
 
         Raises ChangeFailedError if it does not take effect, and any error of the connection.
         """
-        result = shell.run(self.script(), seconds=self.seconds + 30, change=True)
+        result = shell.run(filtered(self.script(), recorded_errors), seconds=self.seconds + 30, change=True)
         last = result.stdout.strip().rpartition("\n")[2]
         if result.exit != 0 or last not in (_ALREADY_APPLIED, _DONE):
-            raise ChangeFailedError(f"exit {result.exit}: {(result.stderr or result.stdout).strip()[-2000:]}")
+            raise ChangeFailedError(
+                f"exit {result.exit}: {recorded_errors(result.stderr or result.stdout).strip()[-2000:]}"
+            )
         return last == _DONE
 
 

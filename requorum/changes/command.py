@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 from requorum.changes.base import ClientChange, Shell
 from requorum.facts.client_host import Facts
-from requorum.remote import LocalRunner, Remote, Result, redact
+from requorum.remote import LocalRunner, Remote, Result
+from requorum.remote.recording import recorded_command
 from requorum.remote.testinfra import run_for_step
 
 
@@ -22,7 +23,7 @@ class RunCommand(ClientChange):
         return self.timeout
 
     def describe(self) -> str:
-        return redact(self.command)
+        return recorded_command(self.command)
 
     def test(self) -> str:
         return "false"

@@ -16,7 +16,8 @@ from requorum.changes import Change, ChangeFailedError, ClientChange, RemoveFile
 from requorum.changes.command import RunCommand
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.host import HostFacts
-from requorum.remote import ConnectionLostError, RemoteError, Result, redact
+from requorum.remote import ConnectionLostError, RemoteError, Result
+from requorum.remote.recording import recorded_errors
 
 _Reply = TypeVar("_Reply")
 
@@ -113,7 +114,9 @@ class Executor:
         if result.exit == 0:
             self._record_result(change, "done")
         else:
-            self._record_result(change, "failed", f"exit {result.exit}: {redact(result.stderr).strip()[-2000:]}")
+            self._record_result(
+                change, "failed", f"exit {result.exit}: {recorded_errors(result.stderr).strip()[-2000:]}"
+            )
         return result
 
     def _require_open(self, change: Change) -> None:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import base64
-import difflib
 import hashlib
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from requorum.changes.base import LABELLED, UNFINISHED, ClientChange, new_file, quote
 from requorum.facts import marker
 from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.host import HostFacts
+from requorum.parsing.diff import unified_hunks
+from requorum.parsing.secrets import redact_env_file
+from requorum.parsing.yaml_secrets import redact_yaml
 from requorum.remote import redact
 
 
@@ -48,6 +50,8 @@ class WriteFile(ClientChange):
     """The content that the file must still have, if given. This detects a concurrent edit."""
     mode: str = "0644"
     """The mode of the file if it is new."""
+    is_generated: bool = field(default=False, kw_only=True, repr=False, compare=False)
+    """Requorum composed the content, and it has no secret. Otherwise the diff shows only what the allow-list permits."""
 
     _BESIDE: ClassVar[str] = '"$path"'
 
@@ -56,13 +60,17 @@ class WriteFile(ClientChange):
         return self.path
 
     def describe(self) -> str:
-        old, new = (
-            _bytes(text).decode("utf-8", "backslashreplace").splitlines(keepends=True)
-            for text in (self.before or "", self.content)
-        )
-        lines = difflib.unified_diff(old, new, self.path if self.before is not None else "/dev/null", self.path, n=1)
-        difference = "".join(line if line.endswith("\n") else line + "\n" for line in lines).rstrip()
-        return redact(difference) or f"write {quote(self.path)}"  # context lines may contain secrets
+        """Return the diff. It is computed from the real lines, so that a change of a redacted value still shows."""
+        old, new = (_bytes(text).decode("utf-8", "backslashreplace") for text in (self.before or "", self.content))
+        hunks = unified_hunks(old, new, str if self.is_generated else self._redact)
+        if not hunks:
+            return f"write {quote(self.path)}"
+        source = self.path if self.before is not None else "/dev/null"
+        return redact("\n".join([f"--- {source}", f"+++ {self.path}", *hunks]).rstrip())
+
+    def _redact(self, text: str) -> str:
+        """Return what may be recorded of the file, line for line."""
+        return redact_yaml(text) if self.path.endswith((".yaml", ".yml", ".json")) else redact_env_file(text)
 
     def test(self) -> str:
         return f'[ "$(sha256sum 2>/dev/null < {quote(self.path)})" = {quote(_sha(self.content) + "  -")} ]'
@@ -93,7 +101,7 @@ class WriteFile(ClientChange):
 
 @dataclass(frozen=True)
 class EditFile(WriteFile):
-    """Like WriteFile, but send only the changed part: the rest may contain secrets, and commands are journaled."""
+    """Like WriteFile, but send only the changed part: the rest may contain secrets, and commands show in `ps`."""
 
     def _written(self) -> str:
         old, new = _bytes(self.before or ""), _bytes(self.content)

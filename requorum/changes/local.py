@@ -8,20 +8,21 @@ from typing import ClassVar
 from requorum.changes.base import UNFINISHED, Change, quote
 from requorum.changes.files import WriteFile
 from requorum.facts.host import HostFacts
-from requorum.parsing.secrets import hide_secrets
+from requorum.parsing.ini_secrets import redact_ini_inventory
+from requorum.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
 
 
 @dataclass(frozen=True)
 class EditLocalFile(WriteFile):
-    """Like `WriteFile`, but the diff hides anything that looks like a secret.
+    """Like `WriteFile`, for an Ansible inventory. The diff shows hosts, groups and the names of variables.
 
     The temporary file is a dotfile, which Ansible skips if the whole directory is an inventory.
     """
 
     _BESIDE: ClassVar[str] = '"$(dirname "$path")/.$(basename "$path")"'
 
-    def describe(self) -> str:
-        return hide_secrets(super().describe())
+    def _redact(self, text: str) -> str:
+        return redact_yaml(text) if is_yaml_mapping(text) else redact_ini_inventory(text)
 
 
 @dataclass(frozen=True)
@@ -54,6 +55,9 @@ class WriteLocalCopy(WriteFile):
     def describe(self) -> str:
         return f"write {quote(self.path)}"
 
+    def act(self) -> str:
+        return f"umask 077\n{super().act()}"
+
 
 @dataclass(frozen=True)
 class CopyLocalFile(Change):
@@ -71,7 +75,7 @@ class CopyLocalFile(Change):
 
     def act(self) -> str:
         return f"""to={quote(self.to)}
-mkdir -p "$(dirname "$to")" || return 1
+(umask 077; mkdir -p "$(dirname "$to")") || return 1
 cp -a -L -T {quote(self.source)} "$to.part" && sync "$to.part" || {{ rm -f "$to.part"; return 1; }}
 [ "$(sha256sum < "$to.part")" = {quote(self.sha256 + "  -")} ] || {{
   echo {quote(self.source)}" was changed by something else after Requorum read it" >&2; rm -f "$to.part"; return 1; }}

@@ -12,6 +12,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine import COMMITTED, RAN
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import TOOL
+from requorum.remote.recording import recorded_errors
 
 _ASK = f"""
 ask() {{
@@ -184,7 +185,9 @@ cat "$scratch/answer" | {PACKED}"""
         untouched = "The survivor's own data was not changed."
         result = shell.run(self.script(), seconds=self.seconds + 30, change=True)
         if result.exit != 0:
-            raise ChangeFailedError(f"exit {result.exit}: {result.stderr.strip()[-2000:]}\n{untouched}")
+            raise ChangeFailedError(
+                f"exit {result.exit}: {recorded_errors(result.stderr).strip()[-2000:]}\n{untouched}"
+            )
         try:
             revision, keys = parse_keys(unpacked(result.stdout))
         except ValueError as error:

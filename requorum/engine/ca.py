@@ -17,6 +17,7 @@ from requorum.engine.run import Run
 from requorum.facts.certificates import PAIRS, Certificates, trust_mismatch
 from requorum.facts.host import MissingFactError
 from requorum.problems import Problem
+from requorum.remote import harmless
 
 _HANDSHAKE_SECONDS = 5
 
@@ -130,7 +131,7 @@ class Authority:
         script = _handshake_script(url, etcd.surveyed.certificates) if url else ""
         if not script:
             return []
-        failure = self._run.remotes[etcd.name].run(script, seconds=_HANDSHAKE_SECONDS + 10).stdout.strip()
+        failure = self._run.remotes[etcd.name].run(harmless(script), seconds=_HANDSHAKE_SECONDS + 10).stdout.strip()
         if not failure:
             return []
         summary = f"A TLS connection to {url} on {survivor.name} with this host's peer certificate failed:\n{failure}"

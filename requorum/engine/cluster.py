@@ -36,14 +36,30 @@ from requorum.facts.runtime import NO_TOOLS
 from requorum.facts.service import Unit
 from requorum.facts.shell import CTL, PROBE
 from requorum.operations.backup import BackupPaths
+from requorum.parsing.secrets import redact_env_file
 from requorum.problems import Problem
-from requorum.remote import as_file
+from requorum.remote import as_file, filtered, harmless
 from requorum.runtimes.registry import parse_unit
 
 Parsed = TypeVar("Parsed")
 
 _SEPARATOR = "--- and ---"
-_PROCESSES_AND_PORTS = f"{process.COMMAND}\necho '{_SEPARATOR}'\n{machine.PORTS_COMMAND}"
+
+
+def _recorded_processes_and_ports(output: str) -> str:
+    processes, separator, ports = output.partition(_SEPARATOR)
+    return f"{process.recorded(processes)}{separator}{ports}"
+
+
+def _recorded_fence(output: str) -> str:
+    unit, separator, rest = output.partition(f"{_SEPARATOR}\n")
+    return f"{service.recorded(unit)}{separator}{_recorded_processes_and_ports(rest)}"
+
+
+_PROCESSES_AND_PORTS = filtered(
+    f"{process.COMMAND}\necho '{_SEPARATOR}'\n{machine.PORTS_COMMAND}", _recorded_processes_and_ports
+)
+_FENCE = filtered(f"{service.COMMAND}\necho '{_SEPARATOR}'\n{_PROCESSES_AND_PORTS}", _recorded_fence)
 
 
 def commit_wal_advice() -> str:
@@ -112,7 +128,9 @@ class EtcdMember:
         """Return the settings that the member would have with this file in place of its settings file."""
         conf = self.surveyed.conf
         return self._read(
-            f"cat {shlex.quote(path)}", lambda text: conf.source.parse({**conf.texts, conf.path: text}), is_file=True
+            filtered(f"cat {shlex.quote(path)}", redact_env_file),
+            lambda text: conf.source.parse({**conf.texts, conf.path: text}),
+            is_file=True,
         )
 
     @property
@@ -139,12 +157,12 @@ class EtcdMember:
     @property
     def marker(self) -> Marker | None:
         """The current recovery marker, if there is one."""
-        return self._read(marker.COMMAND, marker.parse)
+        return self._read(harmless(marker.COMMAND), marker.parse)
 
     @property
     def forced_by(self) -> Marker | None:
         """The current marker of the recovery that forced a new cluster on this member, if there is one."""
-        return self._read(marker.BOTH_COMMAND, marker.parse_both)[1]
+        return self._read(harmless(marker.BOTH_COMMAND), marker.parse_both)[1]
 
     @property
     def processes(self) -> tuple[Process, ...]:
@@ -154,17 +172,17 @@ class EtcdMember:
     @property
     def members(self) -> MemberList:
         """The member list as this member reports it."""
-        return self._read(members.LIST_COMMAND, members.parse_list)
+        return self._read(harmless(members.LIST_COMMAND), members.parse_list)
 
     @property
     def status(self) -> Status:
         """The member's endpoint status."""
-        return self._read(members.STATUS_COMMAND, members.parse_status)
+        return self._read(harmless(members.STATUS_COMMAND), members.parse_status)
 
     @property
     def clock(self) -> datetime:
         """The host's current time."""
-        return datetime.fromtimestamp(self._read("date +%s.%N", float), timezone.utc)
+        return datetime.fromtimestamp(self._read(harmless("date +%s.%N"), float), timezone.utc)
 
     @property
     def data(self) -> DataDir:
@@ -188,12 +206,14 @@ class EtcdMember:
         """Return the entries of the data directory and of a separate WAL directory, except for backups and lost+found."""
         conf = self.surveyed.conf
         directories = [shlex.quote(path) for path in (conf.data_dir, conf.own_wal_dir) if path]
-        entries = self._read("\n".join(f"! [ -d {path} ] || ls -A {path}" for path in directories), str.splitlines)
+        entries = self._read(
+            harmless("\n".join(f"! [ -d {path} ] || ls -A {path}" for path in directories)), str.splitlines
+        )
         return [name for name in entries if name != "lost+found" and not name.startswith(machine.BACKUP_STEM)]
 
     def wal_written_since(self, aside: str) -> list[str]:
         """Return the WAL segments that etcd has written to since their originals were saved in `aside`."""
-        return self._read(wal_written_since(self.surveyed.conf.wal_dir, aside), str.splitlines, seconds=120)
+        return self._read(harmless(wal_written_since(self.surveyed.conf.wal_dir, aside)), str.splitlines, seconds=120)
 
     def conf_in(self, copy: PurePosixPath) -> EtcdConfig:
         """Return the settings in a backup of the configuration directory."""
@@ -202,7 +222,7 @@ class EtcdMember:
     def damaged_files_in(self, copy: PurePosixPath) -> list[str]:
         """Return the output of `sha256sum` for the files of a backup that fail their checksum; empty if all are intact."""
         script = f"cd {shlex.quote(str(copy))} && {{ sha256sum --quiet --check {SUMS} 2>&1 || [ $? -eq 1 ]; }}"
-        return self._read(script, str.splitlines, seconds=300)
+        return self._read(harmless(script), str.splitlines, seconds=300)
 
     def peer_urls(self) -> set[str]:
         """Return this member's peer URLs according to the member list."""
@@ -232,11 +252,11 @@ class EtcdMember:
                 unit.fence_active and not unit.is_running and self._parse_processes_and_ports(rest) == ((), frozenset())
             )
 
-        return self._read(f"{service.COMMAND}\necho '{_SEPARATOR}'\n{_PROCESSES_AND_PORTS}", parse)
+        return self._read(_FENCE, parse)
 
     def is_healthy(self) -> bool:
         """Return whether the member responds to a linearizable read."""
-        return self._read(members.API_COMMAND, lambda output: members.parse_api(output, "")).is_healthy
+        return self._read(harmless(members.API_COMMAND), lambda output: members.parse_api(output, "")).is_healthy
 
     def write_test_key(self) -> str:
         """Write the host's name to a test key, read it back, delete the key, and return the value that was read.
@@ -267,7 +287,7 @@ ctl del "$key" >&2
         """
         of_keys = not all(facts.supports_hash for facts in self._run.reached.values())
         command = members.hash_command(revision, of_keys=of_keys)
-        return self._read(command, members.parse_hash, seconds=600 if of_keys else 90)
+        return self._read(harmless(command), members.parse_hash, seconds=600 if of_keys else 90)
 
     def keys_at(self, revision: int) -> dict[bytes, int]:
         """Return every key at a revision (0 for the current one), with its modification revision."""
@@ -276,11 +296,11 @@ ctl del "$key" >&2
 
     def uses_host_binary(self) -> bool:
         """Return whether the host's etcd binary is used because the image's binary could not be extracted."""
-        return bool(self._read(f"[ ! -e {NO_TOOLS} ] || echo yes", str.strip))
+        return bool(self._read(harmless(f"[ ! -e {NO_TOOLS} ] || echo yes"), str.strip))
 
     def snapshot_revision(self, path: str) -> int:
         """Return the revision of a snapshot or a copied database, according to `snapshot status`."""
-        return self._read(snapshot_status(path), _snapshot_revision, seconds=300)
+        return self._read(harmless(snapshot_status(path)), _snapshot_revision, seconds=300)
 
     def listeners(self) -> tuple[Process, ...]:
         """Return the etcd processes if the peer port is open; otherwise nothing."""
@@ -308,7 +328,7 @@ ctl del "$key" >&2
             for address in addresses
             for host, _, port in (address.rpartition(":"),)
         ]
-        return self._read("\n".join(lines), lambda output: dict(line.split() for line in output.splitlines()))
+        return self._read(harmless("\n".join(lines)), lambda output: dict(line.split() for line in output.splitlines()))
 
     def certificate_problems(self) -> list[Problem]:
         """Return why peers or clients would reject this member's certificates, and any world-readable private keys."""

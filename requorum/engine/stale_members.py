@@ -34,7 +34,7 @@ from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.shell import CTL, PROBE
 from requorum.inventory import EtcdHost
 from requorum.problems import Problem
-from requorum.remote import Remote, RemoteError, temp_directory
+from requorum.remote import Remote, RemoteError, harmless, temp_directory
 from requorum.remote.connection import connect
 from requorum.remote.endpoint import resolve
 
@@ -278,7 +278,7 @@ def _probe_from_control_node(url: str) -> list[_OpenPort]:
 
 
 def _probe_from_host(remote: Remote, urls: list[str]) -> list[_OpenPort]:
-    result = remote.run(ports.command(urls), seconds=30)
+    result = remote.run(harmless(ports.command(urls)), seconds=30)
     return [_OpenPort(url, remote.name) for url in ports.parse(result.stdout)]
 
 

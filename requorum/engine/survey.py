@@ -42,6 +42,7 @@ from requorum.facts.clients import ClientState
 from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, UnreachableHost, commands
 from requorum.facts.mounts import remapped_directories
 from requorum.facts.nearby_data import NearbyData
+from requorum.parsing.secrets import redact_value
 from requorum.remote import (
     LocalDiskFullError,
     LoginRefusedError,
@@ -50,6 +51,7 @@ from requorum.remote import (
     RemoteError,
     UnreachableError,
     as_file,
+    harmless,
 )
 from requorum.remote import lock as hostlock
 from requorum.runtimes.registry import parse_unit, runtime_for
@@ -164,7 +166,7 @@ class Surveyor:
         urls = foreign_urls(list(reached.values()))
 
         def probe(name: str) -> HostFacts:
-            result = self.remotes[name].run(ports.command(urls), seconds=30)
+            result = self.remotes[name].run(harmless(ports.command(urls)), seconds=30)
             return replace(reached[name], listening_peer_urls=ports.parse(result.stdout))
 
         return self._readers.each(reached, "ports", probe)
@@ -265,7 +267,7 @@ class Surveyor:
     def leader_lost(self, facts: HostFacts) -> float | None:
         """Return the Unix time at which a member lost its leader; None if it is unknown."""
         try:
-            return leader_loss.parse(self.remotes[facts.name].run(leader_loss.COMMAND, seconds=15).stdout)
+            return leader_loss.parse(self.remotes[facts.name].run(harmless(leader_loss.COMMAND), seconds=15).stdout)
         except RemoteError:
             return None
 
@@ -380,7 +382,7 @@ def _known_urls(facts: HostFacts) -> set[str]:
     """
     conf = facts.conf
     urls = {url for _, url in conf.initial_cluster}
-    if malformed := ", ".join(sorted(url for url in urls if url and not is_url(url))):
+    if malformed := ", ".join(sorted(redact_value(url) for url in urls if url and not is_url(url))):
         raise UnexpectedOutputError(
             facts.name,
             expected=f"only comma-separated NAME=URL pairs in {conf.locate('initial-cluster')}, "

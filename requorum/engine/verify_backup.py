@@ -14,7 +14,7 @@ from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.backend import check_all_buckets, keys_at, read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
-from requorum.remote import temp_directory
+from requorum.remote import harmless, temp_directory
 
 __all__ = ["check_copy_complete", "discard_advice", "has_database", "has_wal", "verified_revision"]
 
@@ -54,7 +54,7 @@ def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[Problem]:
             f"If part of the data is on a disk that is not mounted, mount it.\n{discard_advice(copy)}",
         )
         for copy, is_listed, part in required
-        if not is_listed(remote.run(f"cat {shlex.quote(f'{copy}/{SUMS}')}", seconds=30).stdout)
+        if not is_listed(remote.run(harmless(f"cat {shlex.quote(f'{copy}/{SUMS}')}"), seconds=30).stdout)
     ]
 
 

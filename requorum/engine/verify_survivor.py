@@ -15,7 +15,7 @@ from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.backend import keys_at, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
-from requorum.remote import RemoteError, temp_directory
+from requorum.remote import RemoteError, harmless, temp_directory
 
 Result = TypeVar("Result")
 
@@ -74,7 +74,7 @@ def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) 
     """Return the path of a file in this recovery's last backup before the forced start; empty if there is none."""
     paths, remote = cluster.backup, cluster.run.remotes[cluster.survivor.name]
     directory, glob = shlex.quote(str(paths.directory)), f"etcd-{kind}-*{shlex.quote(paths.recovery)}/{file}"
-    listing = remote.run(f"cd {directory} && ls -d {glob} 2>/dev/null || true", seconds=30)
+    listing = remote.run(harmless(f"cd {directory} && ls -d {glob} 2>/dev/null || true"), seconds=30)
     pattern = re.compile(rf"etcd-{kind}-(?:(\d+)\.(\d+)-)?{re.escape(paths.recovery)}/{file}")
     copies = [match for line in listing.stdout.splitlines() if (match := pattern.fullmatch(line.strip()))]
     last = max(copies, key=lambda match: (int(match[1] or 0), int(match[2] or 0)), default=None)  # by term and index

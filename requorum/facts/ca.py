@@ -134,3 +134,8 @@ def parse(output: str) -> Ca:
         settings=tuple((name, value) for name, _, value in (one.partition(" ") for one in lines["setting"])),
         locked=bool(lines["key"]) and not public,
     )
+
+
+def recorded(output: str) -> str:
+    """Return what may be recorded of the output of `COMMAND`: the first two words of each line, so no setting's value."""
+    return "".join(" ".join(line.split(" ")[:2]) + "\n" for line in output.splitlines())

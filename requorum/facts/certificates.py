@@ -388,3 +388,8 @@ def parse(output: str) -> Certificates:
         readable = access in ("yes", "open")
         files.append(CertificateFile(_VARIABLES[variable], path, readable, pem, access != "missing", access == "open"))
     return Certificates(tuple(files))
+
+
+def recorded(output: str) -> str:
+    """Return what may be recorded of the output of `COMMAND`: each file's variable, access and path."""
+    return "".join(f"{line.rpartition(' ')[0]}\n" for line in output.splitlines())

@@ -10,6 +10,7 @@ from requorum.facts.clients import ClientState
 from requorum.facts.host import HostFacts
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
+from requorum.remote.recording import harmless
 
 COMMAND = r"""#: identify the machine
 printf '%s\n' "uid=$EUID" "hostname=$(uname -n)" "machine=$(cat /etc/machine-id)"
@@ -21,7 +22,7 @@ done
 echo "unwritable=$unwritable"
 """
 
-COMMANDS: Mapping[str, str] = {"machine": COMMAND, "lock": hostlock.COMMAND}
+COMMANDS: Mapping[str, str] = {"machine": harmless(COMMAND), "lock": harmless(hostlock.COMMAND)}
 """The commands that survey a client-only host, by fact name. The platforms add their own."""
 
 

@@ -23,8 +23,10 @@ from requorum.facts.nearby_data import NearbyData
 from requorum.facts.process import Process
 from requorum.facts.service import Unit
 from requorum.facts.v2_api import NOT_QUERIED, V2
+from requorum.parsing.secrets import redact_env_file
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
+from requorum.remote.recording import filtered, harmless
 
 
 class MissingFactError(Exception):
@@ -271,7 +273,10 @@ STATIC_FACTS: frozenset[FactName] = frozenset({"certificates", "ca", "v2"})
 QUICK_FACTS: frozenset[FactName] = frozenset({"conf", "unit", "process", "mark", "lock", "issuing"})
 """Facts that take milliseconds to read from system files. Their commands run in sequence in one shell."""
 
-PARTIAL_FACTS: dict[FactName, str] = {"members": members.LIST_COMMAND, "versions": machine.VERSIONS_COMMAND}
+PARTIAL_FACTS: dict[FactName, str] = {
+    "members": harmless(members.LIST_COMMAND),
+    "versions": harmless(machine.VERSIONS_COMMAND),
+}
 """Parts of other facts, read only on request. The member list costs a third as much as all of `api`."""
 
 
@@ -281,15 +286,15 @@ def commands(backup_directory: str, *, again: bool = False) -> dict[FactName, st
     With `again`, leave out the slow parts that do not change, such as versions.
     """
     return {
-        "conf": env_file.COMMAND,
+        "conf": filtered(env_file.COMMAND, redact_env_file),
         "unit": service.COMMAND,
         "process": process.COMMAND,
-        "machine": machine.command(backup_directory, versions=not again),
-        "certificates": certificates.COMMAND,
-        "mark": marker.BOTH_COMMAND,
-        "api": members.API_COMMAND if again else members.API_AND_HEALTH_COMMAND,
-        "lock": hostlock.COMMAND,
-        "v2": v2_api.COMMAND,
-        "ca": ca.COMMAND,
-        "issuing": certificate_requests.COMMAND,
+        "machine": harmless(machine.command(backup_directory, versions=not again)),
+        "certificates": filtered(certificates.COMMAND, certificates.recorded),
+        "mark": harmless(marker.BOTH_COMMAND),
+        "api": harmless(members.API_COMMAND if again else members.API_AND_HEALTH_COMMAND),
+        "lock": harmless(hostlock.COMMAND),
+        "v2": harmless(v2_api.COMMAND),
+        "ca": filtered(ca.COMMAND, ca.recorded),
+        "issuing": harmless(certificate_requests.COMMAND),
     }

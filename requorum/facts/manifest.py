@@ -7,7 +7,7 @@ The reference manifest is roles/etcd/files/etcd.yaml in openshift-ansible 3.11.
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
 
 import yaml
@@ -32,8 +32,8 @@ class ManifestError(ValueError):
 class Manifest:
     """A parsed manifest."""
 
-    text: str
-    command: str
+    text: str = field(repr=False)
+    command: str = field(repr=False)
     """The container's command and arguments, on one line."""
     probed: bool
     """The container has a liveness probe."""
@@ -128,7 +128,8 @@ def _volumes(root: yaml.Node, container: yaml.Node, path: str) -> Volumes:
             if one["name"] in host_paths
         )
     except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as error:
-        raise _error(path, container, "valid Kubernetes volumes in this pod", f"an invalid one ({error!r})") from None
+        reason = repr(error) if isinstance(error, KeyError) else type(error).__name__  # the others may quote a value
+        raise _error(path, container, "valid Kubernetes volumes in this pod", f"an invalid one ({reason})") from None
 
 
 def is_of_etcd(text: str, path: str = "") -> bool:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from requorum.facts import open_files
 from requorum.facts.open_files import ONLY_OPEN, OpenFile
 from requorum.facts.runtime import FIRST_ARGUMENT, PROXIES
+from requorum.parsing.secrets import redact_arguments, redact_assignment
+from requorum.remote.recording import filtered, omitted
 
-COMMAND = (
+_LIST = (
     f"""#: list the running etcd processes{ONLY_OPEN}"""
     + """
 for folder in /proc/[0-9]*; do
@@ -65,8 +67,8 @@ class Process:
     pid: int
     started: int
     """The start time in clock ticks since boot."""
-    argv: tuple[str, ...]
-    environ: Mapping[str, str]
+    argv: tuple[str, ...] = field(repr=False)
+    environ: Mapping[str, str] = field(repr=False)
     """Its ETCD_* variables."""
     group: str = ""
     """The path of its systemd cgroup; empty if the kernel did not report one."""
@@ -140,13 +142,11 @@ def parse(output: str) -> tuple[Process, ...]:
     for line in output.splitlines():
         words = line.split(" ", 5)
         if len(words) < 4 or not words[0].isdigit() or not words[1].isdigit():
-            raise ValueError(
-                f"expected pid, start time, arguments, environment and group of an etcd process, found {line!r}"
-            )
+            raise ValueError("expected pid, start time, arguments, environment and group of an etcd process")
         try:
             argv, pairs = (base64.b64decode(w, validate=True).decode(errors="replace").split("\0") for w in words[2:4])
         except ValueError as error:
-            raise ValueError(f"expected arguments and environment in base64, found {line!r} ({error})") from None
+            raise ValueError(f"expected arguments and environment in base64, found something else ({error})") from None
         argv = argv[:-1] if argv[-1] == "" else argv  # each argument ends with a NUL
         if not _INFO_FLAGS.isdisjoint(argv[1:]) or "".join(argv[1:2]) in PROXIES.split("|"):
             continue
@@ -154,3 +154,20 @@ def parse(output: str) -> tuple[Process, ...]:
         open_only = open_files.parse("".join(words[5:]))
         found.append(Process(int(words[0]), int(words[1]), tuple(argv), environ, "".join(words[4:5]), open_only))
     return tuple(found)
+
+
+def recorded(output: str) -> str:
+    """Return what may be recorded of the output of `COMMAND`: each process with its redacted flags and variables."""
+    try:
+        found = parse(output)
+    except ValueError:
+        return omitted(output)
+    lines = []
+    for one in found:
+        lines.append(f"{one}, started at tick {one.started}: etcd {redact_arguments([*one.argv[1:]])}".rstrip())
+        lines += [f"  {redact_assignment(f'{name}={value}')}" for name, value in one.environ.items()]
+        lines += [f"  open, but not in the configured directories: {file}" for file in one.only_open]
+    return "".join(f"{line}\n" for line in lines)
+
+
+COMMAND = filtered(_LIST, recorded)

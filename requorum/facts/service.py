@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.facts import marker, mounts
@@ -25,6 +25,9 @@ from requorum.facts.runtime import (
     RuntimeFacts,
     docker_run,
 )
+from requorum.parsing.secrets import redact_arguments
+from requorum.parsing.urls import HIDDEN
+from requorum.remote.recording import filtered
 
 NAME = SERVICE
 _SERVICE = RuntimeFacts()
@@ -44,7 +47,7 @@ _PROPERTIES = (
     "LoadState,ActiveState,SubState,UnitFileState,MainPID,Result,"
     "FragmentPath,DropInPaths,ExecStart,EnvironmentFiles,User,BindPaths"
 )
-COMMAND = (
+_READ = (
     "#: detect what runs etcd and how it is started\n"
     + FIND
     + FORCE_SHELL
@@ -128,6 +131,30 @@ Also print which start-up files, other than Requorum's, force a new cluster or s
 later environment files override the member's name, directories, URLs or certificates.
 """
 
+_RECORDED = frozenset({
+    "LoadState", "ActiveState", "SubState", "UnitFileState", "MainPID", "Result", "FragmentPath", "DropInPaths", "User",
+    "EnvironmentFile", "EnvironmentFiles", "BindPaths", "Runtime", "Forces", "ConfigFile", "Overrides", "Beside", "Astray",
+    "OurForce", "OurFence", "Manifest", "Node", "NodeBoot", "Further", "Probing",
+})  # fmt: skip
+"""The lines that contain only states and paths. The others contain a command line or a manifest."""
+
+
+def recorded(output: str) -> str:
+    """Return what may be recorded of the output of `COMMAND`."""
+    lines = []
+    for line in output.splitlines():
+        name, _, value = line.partition("=")
+        if name == "ExecStart":
+            lines.append(f"ExecStart={redact_arguments(_argv(value).split())}")
+        elif name in ("Text", "Kept", "Perhaps"):
+            lines.append(f"{name}={HIDDEN}")
+        else:
+            lines.append(line if name in _RECORDED else HIDDEN)
+    return "".join(f"{line}\n" for line in lines)
+
+
+COMMAND = filtered(_READ, recorded)
+
 
 @dataclass(frozen=True, slots=True)
 class Unit:
@@ -146,7 +173,7 @@ class Unit:
     fragment: str
     """The path of the unit file."""
     drop_ins: tuple[str, ...]
-    exec_start: str
+    exec_start: str = field(repr=False)
     environment_files: tuple[str, ...]
     user: str
     advisor: RuntimeAdvisor
@@ -206,7 +233,11 @@ class Unit:
     def overriding_flags(self) -> tuple[str, ...]:
         """The flags in ExecStart that override a variable of etcd.conf instead of expanding one."""
         flags = _FLAG.findall(self.runtime.arguments(self.exec_start))
-        return tuple(f"--{name} {value}" for name, value in flags if "$" not in value and name != "config-file")
+        return tuple(
+            redact_arguments([f"--{name}", *value.split()])
+            for name, value in flags
+            if "$" not in value and name != "config-file"
+        )
 
     @property
     def state(self) -> str:
@@ -260,9 +291,8 @@ def parse(output: str, advisors: Mapping[Kind, RuntimeAdvisor]) -> Unit:
             volumes=pod.manifest.volumes if pod else unit_volumes,
         )
     except KeyError as missing:
-        raise ValueError(
-            f"`systemctl show {runtime.unit}` did not print the property {missing}: {output[:200]!r}"
-        ) from None
+        found = recorded(output)[:200]
+        raise ValueError(f"`systemctl show {runtime.unit}` did not print the property {missing}: {found!r}") from None
 
 
 def _runtime(output: str) -> RuntimeFacts:

@@ -34,7 +34,8 @@ def sign(authority: HostFacts, joiner: HostFacts, order: CertificateOrder) -> li
 def deliver(facts: HostFacts, order: CertificateOrder, signed: Mapping[str, str]) -> list[Change]:
     """Write the signed certificates (PEM, by kind) next to their keys, and the CA's certificate if the host lacks it."""
     changes: list[Change] = [
-        WriteFile(facts.name, f"{FOLDER}/{kind}.crt", signed[kind], mode="0600") for kind in order.kinds
+        WriteFile(facts.name, f"{FOLDER}/{kind}.crt", signed[kind], mode="0600", is_generated=True)
+        for kind in order.kinds
     ]
     return changes + [
         WriteFile(facts.name, f"{FOLDER}/{_ca_name(number)}", text, mode="0600")

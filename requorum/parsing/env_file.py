@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+from requorum.parsing.secrets import redact_assignment
 
 _ASSIGNMENT = re.compile(r"\s*([A-Za-z_][A-Za-z0-9_]*)=")
 _PLAIN = re.compile(r"""[^\s$`\\"'~;&|<>()]*|'[^'\\]*'|"[^$`\\"]*\"""")
@@ -19,7 +21,7 @@ class Assignment:
     """One assignment of a variable."""
 
     key: str
-    value: str
+    value: str = field(repr=False)
     """The value without quotes. It is `text[start:end]`."""
     start: int
     end: int
@@ -40,17 +42,21 @@ def assignments(text: str, path: str) -> tuple[Assignment, ...]:
             continue
         match = _ASSIGNMENT.match(line)
         if not match:
-            raise EnvFileError(f"{path}, line {number}: expected NAME=VALUE or a comment, found {line.strip()!r}")
+            raise EnvFileError(f"{path}, line {number}: expected NAME=VALUE or a comment, found {_quote(line)}")
         if line.endswith("\\"):
             raise EnvFileError(f"{path}, line {number}: the line ends in a backslash. Join it with the next one.")
         rest = line[match.end() :]
         start, value = begin + match.end() + len(rest) - len(rest.lstrip()), rest.strip()
         if value[:1] in ("'", '"'):
             if len(value) < 2 or value[-1] != value[0]:
-                raise EnvFileError(f"{path}, line {number}: expected a closing {value[0]}, found {value!r}")
+                raise EnvFileError(f"{path}, line {number}: expected a closing {value[0]}, found {_quote(line)}")
             start, value = start + 1, value[1:-1]
         found.append(Assignment(match.group(1), value, start, start + len(value), number))
     return tuple(found)
+
+
+def _quote(line: str) -> str:
+    return repr(redact_assignment(line.strip(" \t")))
 
 
 def require_certain_comments(text: str, path: str) -> None:
@@ -82,7 +88,7 @@ def require_shell_compatible(text: str, path: str) -> None:
         match = _ASSIGNMENT.match(line)
         if line.endswith("\r") or not match or not _PLAIN.fullmatch(line[match.end() :].rstrip(" \t")):
             raise EnvFileError(
-                f"{path}, line {number}: a shell may read {line.strip(' ')!r} differently from systemd. "
+                f"{path}, line {number}: a shell may read {_quote(line)} differently from systemd. "
                 "The etcd pod sources this file. "
                 "Remove trailing comments, `$`, `;` and carriage returns, and put values with spaces in single quotes."
             )

@@ -1,8 +1,13 @@
-"""Host names in URLs."""
+"""Host names and credentials in URLs."""
 
 from __future__ import annotations
 
+import re
 from urllib.parse import urlsplit
+
+HIDDEN = "[redacted]"
+"""What is recorded in place of a secret."""
+_CREDENTIALS = re.compile(r"://[^\s/]+@")
 
 THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
 """The loopback names, which mean a different machine on each host."""
@@ -14,3 +19,8 @@ def host_of(url: str) -> str:
         return (urlsplit(url).hostname or "").lower()
     except ValueError:
         return ""
+
+
+def without_credentials(text: str) -> str:
+    """Return the text with the user and password of every URL redacted. A user name alone may be a token."""
+    return _CREDENTIALS.sub(f"://{HIDDEN}@", text)

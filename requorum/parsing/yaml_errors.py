@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import re
+
 import yaml
+
+from requorum.parsing.urls import HIDDEN
 
 NO_YAML = (yaml.MarkedYAMLError, yaml.reader.ReaderError)
 """The exceptions that PyYAML raises for invalid YAML."""
@@ -12,6 +16,8 @@ _NOTICED_LATER = {
     "while scanning a quoted scalar": "a quote that is not closed",
 }
 """Errors that the parser notices only on a later line, by its description of where they begin."""
+_QUOTED = re.compile(r"""(alias|anchor|tag|handle) ['"].*""")
+"""A value that begins with `*`, `&` or `!` is read as one of these, and PyYAML quotes it. It may be a password."""
 
 
 def locate_error(text: str, error: yaml.MarkedYAMLError | yaml.reader.ReaderError) -> tuple[int, str]:
@@ -24,4 +30,4 @@ def locate_error(text: str, error: yaml.MarkedYAMLError | yaml.reader.ReaderErro
         return error.context_mark.line + 1, _NOTICED_LATER[error.context]
     mark = error.problem_mark or error.context_mark
     found = (error.problem or "none").removeprefix("but ").removeprefix("found ")  # as in "but found another document"
-    return mark.line + 1 if mark else 1, found
+    return mark.line + 1 if mark else 1, _QUOTED.sub(rf"\1 {HIDDEN}", found)

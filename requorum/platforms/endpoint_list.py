@@ -51,7 +51,7 @@ def edit_config(host: str, client: ClientState, text: str) -> list[ClientChange]
 
 def record_pending_restart(host: str, client: ClientState, process: str, text: str) -> ClientChange:
     """Return the change that records a pending restart. `text` explains the file to anyone who finds it."""
-    return WriteFile(host, client.restart_files[process], text, mode="0600")
+    return WriteFile(host, client.restart_files[process], text, mode="0600", is_generated=True)
 
 
 def remove_saved_original(host: str, client: ClientState) -> list[Change]:

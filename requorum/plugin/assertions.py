@@ -5,11 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from requorum.parsing.urls import HIDDEN
 from requorum.problems import Problem
 from requorum.remote import RemoteError
 
 _INTROSPECTION = re.compile(r"\n *\+ +(where|and) ")
 """Where pytest starts to explain how each value was computed, printing whole objects."""
+_STRING = re.compile(r"""'(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*\"""")
+_PART_OF_TEXT = re.compile(r"\.\.\.|\\n..")
+"""In a string as pytest shows it: it was shortened, or has several lines. It may be the content of a file."""
 _COLLECTIONS = (list, tuple, set, frozenset)
 _PLAIN = {"True": "yes", "False": "no", "None": "none", "": "nothing"}
 
@@ -53,7 +57,7 @@ def assertion_message(error: BaseException) -> str:
     if rewritten and authored:
         return authored
     found = _INTROSPECTION.split(text.removeprefix("assert "), maxsplit=1)[0]
-    return _PLAIN.get(found, found)
+    return _PLAIN.get(found) or _STRING.sub(lambda text: HIDDEN if _PART_OF_TEXT.search(text[0]) else text[0], found)
 
 
 def _describe(value: object) -> str:
@@ -61,4 +65,6 @@ def _describe(value: object) -> str:
         return value.found
     if isinstance(value, _COLLECTIONS):
         return ", ".join(sorted(map(str, value)) if isinstance(value, (set, frozenset)) else map(str, value)) or "none"
+    if isinstance(value, (str, bytes)) and len(lines := value.strip().splitlines()) > 1:  # it may be a file's content
+        return f"a text of {len(lines)} lines"
     return _PLAIN.get(str(value), str(value))

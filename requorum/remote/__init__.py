@@ -12,6 +12,7 @@ from requorum.remote.errors import (
     UnreachableError,
 )
 from requorum.remote.local import LocalRunner
+from requorum.remote.recording import filtered, harmless
 from requorum.remote.redact import redact
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_file
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL, LocalDiskFullError, temp_directory
@@ -36,6 +37,8 @@ __all__ = [
     "UnknownHostKeyError",
     "UnreachableError",
     "as_file",
+    "filtered",
+    "harmless",
     "redact",
     "temp_directory",
     "testinfra_host",

@@ -6,7 +6,6 @@ import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
 
@@ -29,7 +28,7 @@ from requorum.remote.connection import Connection, connect
 from requorum.remote.endpoint import Host, resolve
 from requorum.remote.errors import ConnectionLostError, DeadlineError, RemoteError, UnreachableError
 from requorum.remote.lock_holder import Holder, start_holder
-from requorum.remote.redact import redact
+from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
 from requorum.remote.start_errors import busy_error, explain_start_failure, lock_lost_error, not_started
 from requorum.remote.sudo import Sudo
@@ -62,12 +61,7 @@ class _Exit:
     seconds: float
 
 
-_redact_command = lru_cache(maxsize=128)(redact)
-"""Cached, because the same few commands are sent to every host many times."""
-
-
-def _for_journal(text: str) -> str:
-    text = redact(text)
+def _capped(text: str) -> str:
     if len(text) <= SHOWN_BYTES:
         return text
     half = SHOWN_BYTES // 2
@@ -127,9 +121,8 @@ class Remote:
                 holder = start_holder(channel, script, sudo=sudo)
         except (SessionLostError, SessionRefusedError) as error:
             raise not_started(self.name, str(error), "Repeat the command.") from None
-        self._report(
-            script, None if holder.line is None else 0, time.monotonic() - began, holder.line or "", holder.stderr
-        )
+        exit_code = None if holder.line is None else 0
+        self._report(harmless(script), exit_code, time.monotonic() - began, holder.line or "", holder.stderr)
         if holder.line is None:
             raise not_started(self.name, f"no output: {holder.stderr.strip()}", "Repeat the command.")
         self._holder = holder
@@ -177,13 +170,13 @@ class Remote:
         host at the same time, even from different runs.
 
         The script is visible in the host's process list, so pass secrets through `stdin`. Background processes must not
-        keep its output open. Set `clients_data=True` if the output may contain values that etcd's clients wrote:
-        `on_command` then gets only its size and SHA-256, so that the journal contains no copy of any Secret.
+        keep its output open. `on_command` gets only the size of the output, unless the script is declared `harmless` or
+        `filtered`. With `clients_data=True`, which is for parts of etcd's files, it gets the size and SHA-256.
 
         Raises DeadlineError, or ConnectionLostError if the outcome is unknown. If the script did not start, raises
         SudoRefusedError, RemoteError or an error of `connect`.
         """
-        call = _Call((script,), script, wire.new_mark(), seconds, stdin, change)
+        call = _Call((harmless(script) if clients_data else script,), script, wire.new_mark(), seconds, stdin, change)
         stdout, stderr = CappedBuffer(OUTPUT_BYTES), CappedBuffer(OUTPUT_BYTES)
 
         def sinks() -> tuple[Sink, Sink]:
@@ -258,7 +251,7 @@ class Remote:
         The file is written atomically with mode 0600. Raises the errors of `run`, RemoteError for a non-zero exit code,
         or OSError if the local file cannot be written.
         """
-        call = _Call((script,), script, wire.new_mark(), seconds)
+        call = _Call((harmless(script),), script, wire.new_mark(), seconds)  # `shown` leaves the content out
         stderr = CappedBuffer(OUTPUT_BYTES)
         with atomic_file(to) as file:
             digest = Digest(file.write)
@@ -277,8 +270,8 @@ class Remote:
             if ended.exit != 0:
                 raise RemoteError(
                     self.name,
-                    expected=f"exit code 0 from `{redact(script)}`",
-                    found=f"exit code {ended.exit}: {redact(as_text(stderr.data)).strip() or 'no error output'}",
+                    expected=f"exit code 0 from `{recorded_command(script)}`",
+                    found=f"exit code {ended.exit}: {recorded_errors(as_text(stderr.data)).strip() or 'no error output'}",
                     advice="No local copy was saved. Run the command on the host to see the details.",
                 )
         return digest.sha256
@@ -289,11 +282,11 @@ class Remote:
         if self._on_command is not None:
             event = CommandEnded(
                 self.name,
-                _redact_command(command),
+                recorded_command(command),
                 exit_code,
                 round(seconds * 1000),
-                _for_journal(out),
-                _for_journal(err),
+                _capped(recorded_output(command, out)),
+                _capped(recorded_errors(err)),
                 change,
             )
             self._on_command(event)
@@ -314,7 +307,7 @@ class Remote:
         if ended.exit in (124, 137) and ended.seconds >= call.seconds:
             raise DeadlineError(
                 self.name,
-                expected=f"`{redact(call.shown[0])}` to end within {call.seconds:g} s",
+                expected=f"`{recorded_command(call.shown[0])}` to end within {call.seconds:g} s",
                 found="it timed out, and the host killed it and its children",
                 advice="It may be partly applied. Check what it changed."
                 if call.change
@@ -362,7 +355,7 @@ class Remote:
                 if error.sent and (not may_retry or call.change or error.timed_out):
                     raise ConnectionLostError(
                         self.name,
-                        expected=f"the result of `{redact(call.shown[0])}`",
+                        expected=f"the result of `{recorded_command(call.shown[0])}`",
                         found=f"{error}: the command may or may not have run",
                         advice="Repeat the command. Every step inspects the host before it acts.",
                     ) from None

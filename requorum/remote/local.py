@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import signal
 import subprocess
 import time
@@ -11,11 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from requorum.remote.errors import ConnectionLostError
-from requorum.remote.redact import redact
+from requorum.remote.recording import recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import CommandEnded, OnCommand, Result, as_text
-
-_CONTENT = re.compile(r"[A-Za-z0-9+/]{120,}={0,2}")
-"""Base64 file content, which may contain passwords. The journal shows the change's diff instead."""
 
 
 @dataclass(frozen=True)
@@ -49,10 +45,8 @@ class LocalRunner:
             ) from None
         took = round((time.monotonic() - began) * 1000)
         result = Result(script, process.returncode, as_text(out), as_text(err), took, False, out, err)
-        shown = redact(_CONTENT.sub("[content]", script))
-        self.on_command(
-            CommandEnded(self.name, shown, result.exit, took, redact(result.stdout), redact(result.stderr), change)
-        )
+        stdout, stderr = recorded_output(script, result.stdout), recorded_errors(result.stderr)
+        self.on_command(CommandEnded(self.name, recorded_command(script), result.exit, took, stdout, stderr, change))
         return result
 
     def fetch(self, script: str, to: Path, *, seconds: float) -> str:

@@ -10,7 +10,6 @@ import platform
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from functools import cached_property
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any
@@ -23,7 +22,7 @@ from testinfra.modules.systeminfo import SystemInfo
 
 from requorum.remote.client import Remote
 from requorum.remote.local import LocalRunner
-from requorum.remote.redact import redact
+from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import Result, as_text
 
 COMMAND_SECONDS = 30
@@ -34,8 +33,12 @@ READ_TAG = "\n# testinfra"
 CommandTaker = Callable[[str, str, float], Result]
 """Takes a host's name, a command and its timeout in seconds, and returns the result."""
 
-_PRINTS_SECRETS = re.compile(r"\b(cat --|getent shadow) ")
-"""How testinfra reads a file's content and a user's password."""
+_STATE = (
+    r"(?:systemctl (?:is-active|is-enabled|is-failed)|stat|ls|df|du|id|uname|hostname|uptime|realpath|readlink|cd"
+    r"|sha256sum|command -v|rpm -q|(?:/usr/s?bin/)?ss|timedatectl|getenforce)(?: [^\n;&|<>`$()]*)?"
+)
+_PRINTS_STATE = re.compile(rf"{_STATE}(?: && {_STATE})*(?: \| cut -d ' ' -f 1)?")
+"""The commands whose output is recorded without being asked for: they print no content of a file and no environment."""
 
 _taker: CommandTaker | None = None
 """A module global, not a context variable, because threads do not inherit context variables."""
@@ -58,14 +61,12 @@ def commands_go_to(taker: CommandTaker | None) -> Iterator[None]:
 
 
 def run_for_step(runner: Remote | LocalRunner, command: str, seconds: float, *, change: bool) -> Result:
-    """Run a command that a step gave to `host`. Of a file's content, the journal gets only a description."""
-    is_secret = bool(_PRINTS_SECRETS.search(command))
-    if isinstance(runner, Remote):
-        return runner.run(command, seconds=seconds, change=change, clients_data=is_secret)
-    if is_secret:
-        report = runner.on_command
-        runner = replace(runner, on_command=lambda ended: report(replace(ended, stdout="[content]")))
-    return runner.run(command, seconds=seconds, change=change)
+    """Run a command that a step gave to `host`. Its output is recorded only if it is declared, or known to be harmless."""
+    return runner.run(_declare_if_known(command), seconds=seconds, change=change)
+
+
+def _declare_if_known(command: str) -> str:
+    return harmless(command) if _PRINTS_STATE.fullmatch(command.removesuffix(READ_TAG)) else command
 
 
 class Backend(BaseBackend):
@@ -96,17 +97,20 @@ class Backend(BaseBackend):
             return str(self.quote("sudo -n -- /bin/sh -c %s", command))
         return str(self.quote("sudo -n -u %s -- /bin/sh -c %s", sudo_user, command))
 
-    def run(self, command: str, *args: str, timeout: float | None = None, **kwargs: object) -> CommandResult:
+    def run(
+        self, command: str, *args: str, timeout: float | None = None, record: bool = False, **kwargs: object
+    ) -> CommandResult:
         """Run one command and return its result, whatever the exit code. Each `%s` is replaced by a quoted argument.
 
         Outside `commands_go_to` the command is a read, and is retried if its connection drops.
         Raises the errors of `Remote.run`.
         """
         full, seconds = str(self.get_command(command, *args)), COMMAND_SECONDS if timeout is None else timeout
+        declare = harmless if record else str
         if _taker is not None:
-            result = _taker(self.hostname, full, seconds)
+            result = _taker(self.hostname, declare(full), seconds)
         else:
-            result = run_for_step(self.remote, full + READ_TAG, seconds, change=False)
+            result = run_for_step(self.remote, declare(full + READ_TAG), seconds, change=False)
         stdout, stderr = result.stdout_bytes or result.stdout, result.stderr_bytes or result.stderr
         return self.result(result.exit, full.encode(), stdout, stderr)
 
@@ -192,7 +196,8 @@ class TestinfraHost(Host):
     def run(self, command: str, *args: object, timeout: float | None = None, **kwargs: Any) -> CommandResult:
         """Run a command in bash and return its result. Each `%s` is replaced by a quoted argument.
 
-        The command is killed after `timeout` seconds (30 by default), which fails the phase.
+        The command is killed after `timeout` seconds (30 by default), which fails the phase. With `record=True`, its
+        output goes into the journal and the report; otherwise only that of a few commands such as `stat` does.
         """
         return self.backend.run(command, *map(str, args), timeout=timeout, **kwargs)
 
@@ -201,9 +206,10 @@ class TestinfraHost(Host):
         result = self.run(command, *args, **kwargs)
         if result.rc not in expected:
             shown = as_text(result.command)
-            output = result.stderr or ("" if _PRINTS_SECRETS.search(shown) else result.stdout)
+            declared = harmless(shown) if kwargs.get("record") else _declare_if_known(shown)
+            output = recorded_errors(result.stderr) or recorded_output(declared, result.stdout)
             raise AssertionError(
-                f"`{redact(shown)}` exited with code {result.rc}: {redact(output).strip()[-2000:] or 'no output'}"
+                f"`{recorded_command(shown)}` exited with code {result.rc}: {output.strip()[-2000:] or 'no output'}"
             )
         return result
 

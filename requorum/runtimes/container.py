@@ -13,6 +13,7 @@ from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
+from requorum.parsing.secrets import redact_assignment
 from requorum.problems import Problem
 from requorum.runtimes.base import check_force_not_set, check_unit_loaded, config_not_read, unforce_steps
 from requorum.runtimes.units import UnitRuntime
@@ -39,9 +40,11 @@ class Container(UnitRuntime):
         """
         path = facts.unit.runtime.guard
         return [
-            WriteFile(facts.name, path, f"{_GUARD}[Unit]\nAssertPathExists=\nAssertPathExists={ARMED}\n"),
+            WriteFile(
+                facts.name, path, f"{_GUARD}[Unit]\nAssertPathExists=\nAssertPathExists={ARMED}\n", is_generated=True
+            ),
             ReloadUnits(facts.name, path, present=True),
-            WriteFile(facts.name, ARMED, "Requorum forces a new cluster, and removes this file.\n"),
+            WriteFile(facts.name, ARMED, "Requorum forces a new cluster, and removes this file.\n", is_generated=True),
             SetForce(facts.name, present=True),
         ]
 
@@ -77,7 +80,7 @@ class Container(UnitRuntime):
             Problem(
                 "config-quoted-value",
                 facts.name,
-                f"{facts.conf.path}, line {line}, has quotes or spaces around its value: {assignment!r}.",
+                f"{facts.conf.path}, line {line}, has quotes or spaces around its value: {redact_assignment(assignment)!r}.",
                 "Remove them. Docker passes them to etcd as part of the value.",
             )
             for line, assignment in env_file.quoted_assignments(facts.conf)

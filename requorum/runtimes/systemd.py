@@ -46,8 +46,8 @@ class Systemd(UnitRuntime):
             f"[Unit]\nAssertPathExists=\n[Service]\nEnvironmentFile=-{FORCE_ENVIRONMENT}\n"
         )
         return [
-            WriteFile(facts.name, FORCE_ENVIRONMENT, environment),
-            WriteFile(facts.name, FORCE, drop_in),
+            WriteFile(facts.name, FORCE_ENVIRONMENT, environment, is_generated=True),
+            WriteFile(facts.name, FORCE, drop_in, is_generated=True),
             ReloadUnits(facts.name, FORCE, present=True),
         ]
 

@@ -57,7 +57,11 @@ class UnitRuntime(ABC):
             "[Unit]\n"
             "AssertPathExists=/this-host-is-fenced-by-requorum\n"
         )
-        return [WriteFile(facts.name, path, text), ReloadUnits(facts.name, path, present=True), *self.stop(facts)]
+        return [
+            WriteFile(facts.name, path, text, is_generated=True),
+            ReloadUnits(facts.name, path, present=True),
+            *self.stop(facts),
+        ]
 
     def unfence(self, facts: HostFacts) -> list[Change]:
         path = facts.unit.runtime.fence

@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, flannel, masters
-from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, left_behind, written
 from tests.rehearsal.test_ansible_inventory import Inventories
 from tests.rehearsal.test_flannel import assert_flannel_serves, flannel_checksums, lost_hosts, state_files
 from tests.rehearsal.test_masters import assert_masters_serve, config_checksums
+from tests.rehearsal.test_secrets import assert_recovery_leaks_nothing, etcd_group, plant, run_and_search
 
 UNKNOWN_MEMBER = "old=https://192.0.2.9:2380"
 
@@ -22,11 +23,13 @@ def test_lists_agree_after_recovery_and_checks_report_each_mismatch(labs: Callab
     masters.wait_ready(lab)
     flannel.wait_ready(lab)
     first, second, third = lab.hosts
+    secret = plant(lab)
     names = "".join(f"{host.name}\n" for host in lab.hosts)
-    inventories = Inventories(lab, tmp_path, "hosts", f"[masters]\n{names}\n[etcd]\n{names}".encode())
+    inventories = Inventories(lab, tmp_path, "hosts", f"[masters]\n{names}\n{etcd_group(lab, secret)}".encode())
     before, leases = (config_checksums(lab), flannel_checksums(lab)), flannel.leases(lab, first)
-    writes = broken(lab, lost_hosts(lab), "destroyed")
-    done = run(lab, inventory=inventories.requorum)
+    writes = written(lab)  # not a saved state, which would lack the secrets
+    lab.break_hosts(lost_hosts(lab), "destroyed")
+    done = assert_recovery_leaks_nothing(lab, secret, inventories.requorum)
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
@@ -35,7 +38,9 @@ def test_lists_agree_after_recovery_and_checks_report_each_mismatch(labs: Callab
     inventories.assert_unchanged()
     assert_masters_serve(lab, list(lab.hosts), [], "after")
     assert_flannel_serves(lab, lab.hosts, leases, lab.hosts)
-    assert_outcome(run(lab, "checks/", inventory=inventories.requorum), exit=0, outcome="checks", verdict="healthy")
+    assert_outcome(
+        run_and_search(lab, secret, inventories.requorum, "checks/"), exit=0, outcome="checks", verdict="healthy"
+    )
 
     # Break every list except etcd's own, on different hosts. A single run of the checks must report them all.
     masters.edit_config(lab, first, f"c['etcdClientInfo']['urls'].remove('https://{second.name}:2379')")
@@ -45,7 +50,7 @@ def test_lists_agree_after_recovery_and_checks_report_each_mismatch(labs: Callab
     lab.run(third, f"sed -i 's!{first.address}:2379!{first.address}:2397!' {flannel.CONF}")
     incomplete = "".join(f"{host.name}\n" for host in (first, second))
     inventories.ansible.write_text(f"[masters]\n{names}\n[etcd]\n{incomplete}", encoding="utf-8")
-    checked = run(lab, "checks/", inventory=inventories.requorum)
+    checked = run_and_search(lab, secret, inventories.requorum, "checks/", exit=1)
     assert_outcome(checked, exit=1, outcome="failed", verdict="unfinished", says=[
         "FAILED   30", f"{third.name} is a member but is not in [etcd]",
         f"FAILED   31  {first.name}", f"{first.name}: etcdClientInfo.urls does not list the member on {second.name}",

@@ -14,6 +14,7 @@ from requorum.parsing.env_file import (
     require_certain_comments,
     require_shell_compatible,
 )
+from requorum.parsing.secrets import redact_value
 
 PATH = "/etc/etcd/etcd.conf"
 """Where RHEL's package and OpenShift keep the file."""
@@ -75,7 +76,7 @@ class EnvFile:
                 if not is_url(url):
                     raise ConfigError(
                         f"{self.path}, line {setting.line}: expected URLs such as https://192.0.2.1:2380 in "
-                        f"{self.spell(name)}, with commas between them and nothing behind, found {url!r}"
+                        f"{self.spell(name)}, with commas between them and nothing behind, found {redact_value(url)!r}"
                     )
         environment = {one.key: one.value for one in found}
         return EtcdConfig(self, {self.path: text}, settings, environment, forced=text != texts[self.path])
@@ -90,7 +91,7 @@ class EnvFile:
         for setting, value in settings.items():
             key = self.spell(setting)
             if not _NEEDS_NO_QUOTES.fullmatch(value):
-                raise ConfigError(f"{key} cannot be written without quotes: {value!r}")
+                raise ConfigError(f"{key} cannot be written without quotes: {redact_value(value)!r}")
             at = [i for i, line in enumerate(lines) if (m := _ASSIGNMENT.match(line)) and m.group(1) == key]
             if at:
                 ending = lines[at[-1]][len(lines[at[-1]].rstrip("\r\n")) :]

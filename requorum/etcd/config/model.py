@@ -50,10 +50,10 @@ class EtcdConfig:
     """The effective settings of one member."""
 
     source: ConfigSource
-    texts: Mapping[str, str]
+    texts: Mapping[str, str] = field(repr=False)
     """The content of each file, without Requorum's own force. Bytes that are not UTF-8 are surrogate escapes."""
-    settings: Mapping[str, Setting]
-    environment: Mapping[str, str] = field(default_factory=dict)
+    settings: Mapping[str, Setting] = field(repr=False)
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The environment variables that the source sets, including those that are not etcd's."""
     forced: bool = False
     """Requorum has added `force-new-cluster` to the source."""

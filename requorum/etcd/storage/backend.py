@@ -198,7 +198,7 @@ def revision_of(key: bytes) -> tuple[int, bool]:
     The layout is 8 bytes, `_`, 8 bytes, and `t` for a tombstone (mvcc/revision.go).
     """
     if len(key) not in (17, 18) or key[8] != 0x5F:
-        raise DataError(f"expected a revision of 17 or 18 bytes in the database, found {key[:20]!r}")
+        raise DataError(f"expected a revision of 17 or 18 bytes in the database, found {len(key)} bytes")
     return int.from_bytes(key[:8], "big"), len(key) == 18 and key[17] == 0x74
 
 
@@ -215,7 +215,7 @@ def _user_key(value: bytes) -> bytes:
 def _number(items: dict[bytes, bytes], key: bytes) -> int | None:
     value = items.get(key)
     if value is not None and len(value) != 8:
-        raise DataError(f"expected 8 bytes for {key.decode()} in the database, found {value[:20]!r}")
+        raise DataError(f"expected 8 bytes for {key.decode()} in the database, found {len(value)} bytes")
     return None if value is None else int.from_bytes(value, "big")
 
 
@@ -223,7 +223,7 @@ def _member_id(key: bytes) -> int:
     try:
         return int(key, 16)
     except ValueError:
-        raise DataError(f"expected a member's ID in the database, found {key[:40]!r}") from None
+        raise DataError(f"expected a member's ID in the database, found {len(key)} other bytes") from None
 
 
 def _member(key: bytes, value: bytes) -> DbMember:
@@ -237,7 +237,9 @@ def _member(key: bytes, value: bytes) -> DbMember:
             is_learner=bool(fields.get("isLearner", False)),
         )
     except (ValueError, AttributeError, TypeError) as error:
-        raise DataError(f"expected a member in JSON in the database, found {value[:80]!r} ({error})") from None
+        raise DataError(
+            f"expected a member in JSON in the database, found {len(value)} other bytes ({type(error).__name__})"
+        ) from None
 
 
 def _learners(conf_state: bytes | None) -> tuple[int, ...] | None:
@@ -246,7 +248,9 @@ def _learners(conf_state: bytes | None) -> tuple[int, ...] | None:
     try:
         return tuple(int(found) for found in json.loads(conf_state).get("learners") or ())
     except (ValueError, AttributeError, TypeError) as error:
-        raise DataError(f"expected Raft's members in JSON, found {conf_state[:80]!r} ({error})") from None
+        raise DataError(
+            f"expected Raft's members in JSON, found {len(conf_state)} other bytes ({type(error).__name__})"
+        ) from None
 
 
 def _alarm(key: bytes) -> Alarm:

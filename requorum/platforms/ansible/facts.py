@@ -18,7 +18,7 @@ class AnsibleFile:
     """An Ansible inventory file."""
 
     path: Path
-    text: str = ""
+    text: str = field(default="", repr=False)
     mode: str = ""
     owner: str = ""
     error: str = ""
@@ -29,7 +29,7 @@ class AnsibleFile:
     """Why Requorum leaves editing the file to the operator."""
     record: Original | None = None
     """The record of the hosts that recoveries have removed from the group."""
-    original: str = ""
+    original: str = field(default="", repr=False)
     """The content before any host was removed, if there is such a record."""
     known: Mapping[str, str] = field(default_factory=dict)
     """Maps the hosts' own names and member names to their names in Requorum's inventory."""

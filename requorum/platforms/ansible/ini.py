@@ -6,10 +6,13 @@ import re
 import shlex
 
 from requorum.parsing.host_patterns import PatternError, expand
+from requorum.parsing.ini_secrets import redact_host_line
+from requorum.parsing.secrets import redact_assignment, redact_log
 from requorum.platforms.ansible.groups import Entry, Groups, MalformedError
 
 _SECTION = re.compile(r"\[([^:\]\s]+)(?::(\w+))?\]\s*(?:#.*)?")
 _GROUP_NAME = re.compile(r"([^:\]\s]+)\s*(?:#.*)?")
+_WORDS_IN_BRACKETS = re.compile(r"\[[\w :]*\]")
 _FIRST_WORD = re.compile(r"\s*(\S+)")
 
 
@@ -39,16 +42,20 @@ def parse(text: str) -> Groups:
             if state == "hosts":
                 groups.headers.setdefault(group, number)
         elif line.startswith("[") and line.endswith("]"):
-            raise MalformedError(number, "a section without spaces, such as [etcd]", line)
+            raise MalformedError(
+                number,
+                "a section without spaces, such as [etcd]",
+                line if _WORDS_IN_BRACKETS.fullmatch(line) else redact_assignment(line),
+            )
         elif state == "hosts":
             groups.add(_host(raw, number, group))
         elif state == "vars":
             if "=" not in line:
-                raise MalformedError(number, f"name=value in [{group}:vars]", line)
+                raise MalformedError(number, f"name=value in [{group}:vars]", redact_assignment(line))
         else:
             child = _GROUP_NAME.fullmatch(line)
             if child is None:
-                raise MalformedError(number, f"the name of a group in [{group}:children]", line)
+                raise MalformedError(number, f"the name of a group in [{group}:children]", redact_host_line(line))
             child_lines.setdefault(child[1], number)
             groups.children.setdefault(group, []).append(child[1])
     for name, number in {**vars_lines, **child_lines}.items():
@@ -61,18 +68,18 @@ def _host(raw: str, number: int, group: str) -> Entry:
     try:
         words = shlex.split(raw, comments=True)
     except ValueError as error:
-        raise MalformedError(number, "a host and its variables", f"{raw.strip()} ({error})") from None
+        raise MalformedError(number, "a host and its variables", f"{redact_host_line(raw.strip())} ({error})") from None
     first = _FIRST_WORD.match(raw)
     if first is None or not words or words[0] != first[1]:
-        raise MalformedError(number, "a host name without quotes", raw.strip())
+        raise MalformedError(number, "a host name without quotes", redact_host_line(raw.strip()))
     try:
         hosts = expand(words[0])
     except PatternError as error:
-        raise MalformedError(number, "a host name or a range", str(error)) from None
+        raise MalformedError(number, "a host name or a range", redact_log(str(error))) from None
     variables = []
     for word in words[1:]:
         name, equals, value = word.partition("=")
         if not equals:
-            raise MalformedError(number, "name=value after a host name", word)
+            raise MalformedError(number, "name=value after a host name", redact_host_line(raw.strip()))
         variables.append((name, value))
     return Entry(group, words[0], hosts, tuple(variables), number, 1, first.start(1), first.end(1))

@@ -31,7 +31,7 @@ def remove_hosts(host: str, file: AnsibleFile, text: str, record_path: Path, rec
     """Record which hosts are removed, then edit the file. In this order, an interrupted run can resume."""
     if text == file.text:
         return []
-    update = WriteFile(host, str(record_path), record.text(), mode="0600")
+    update = WriteFile(host, str(record_path), record.text(), mode="0600", is_generated=True)
     return [update, EditLocalFile(host, str(file.path), text, before=file.text)]
 
 
@@ -41,7 +41,7 @@ def restore_hosts(host: str, file: AnsibleFile, text: str, record_path: Path, re
     if file.record is None:
         return edit
     update = (
-        WriteFile(host, str(record_path), record.text(), mode="0600")
+        WriteFile(host, str(record_path), record.text(), mode="0600", is_generated=True)
         if record.out
         else RemoveFile(host, str(record_path))
     )

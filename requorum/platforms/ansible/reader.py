@@ -8,7 +8,6 @@ import stat
 from dataclasses import replace
 from pathlib import Path
 
-from requorum.parsing.secrets import hide_secrets
 from requorum.platforms.ansible import original as ansible_original
 from requorum.platforms.ansible.facts import AnsibleFile
 from requorum.platforms.ansible.groups import MalformedError, NotEditableError
@@ -45,7 +44,7 @@ def _inspect(path: Path) -> AnsibleFile:
     try:
         Inventory(path, text)
     except MalformedError as error:
-        return AnsibleFile(path, error=hide_secrets(f"{path}:{error.line}: {error}"), advice=remedy)
+        return AnsibleFile(path, error=f"{path}:{error.line}: {error}", advice=remedy)
     except NotEditableError as error:
         return AnsibleFile(path, manual_reason=str(error))
     mode, owner = f"{stat.S_IMODE(found.st_mode):o}", f"{found.st_uid}:{found.st_gid}"

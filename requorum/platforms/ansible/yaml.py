@@ -59,8 +59,8 @@ def _root(text: str) -> yaml.Node | None:
         line, found = locate_error(text, error)
         kind = TooLargeError if isinstance(error, YamlLimitError) else MalformedError
         raise kind(line, "YAML", found) from None
-    except (ValueError, OverflowError) as error:
-        raise MalformedError(1, "YAML", str(error)) from None
+    except (ValueError, OverflowError):
+        raise MalformedError(1, "YAML", "a number, date or escape that is not valid") from None
 
 
 def _line(node: yaml.Node | None) -> int:

@@ -6,11 +6,13 @@ flags, and falls back to their old names if the new ones are not set.
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from requorum.parsing.env_file import Assignment, EnvFileError, assignments, require_certain_comments
+from requorum.parsing.secrets import redact_value
 
 PATH = "/etc/sysconfig/flanneld"
 
@@ -32,7 +34,7 @@ class FlanneldConfError(ValueError):
 class FlanneldConf:
     """The content of the file, and the settings with which flanneld connects to etcd."""
 
-    text: str
+    text: str = dataclasses.field(repr=False)
     field: str
     """The variable from which flanneld takes its endpoints."""
     urls: tuple[str, ...]
@@ -91,10 +93,16 @@ def parse(text: str) -> FlanneldConf | None:
     urls = tuple(url.strip() for url in endpoints.value.split(","))
     for url in urls:
         if not _URL.fullmatch(url):
-            raise _error(endpoints.line, f"a URL such as https://etcd-0.example.com:2379 in {endpoints.key}", repr(url))
+            raise _error(
+                endpoints.line,
+                f"a URL such as https://etcd-0.example.com:2379 in {endpoints.key}",
+                repr(redact_value(url)),
+            )
     key_prefix = "/" + (prefix.value if prefix else _DEFAULT_PREFIX).strip("/")
     if prefix and not _KEY.fullmatch(key_prefix):
-        raise _error(prefix.line, f"an etcd key such as /openshift.com/network in {prefix.key}", repr(prefix.value))
+        raise _error(
+            prefix.line, f"an etcd key such as /openshift.com/network in {prefix.key}", repr(redact_value(prefix.value))
+        )
     return FlanneldConf(
         text=text,
         field=endpoints.key,

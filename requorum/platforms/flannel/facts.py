@@ -16,8 +16,10 @@ from requorum.facts.clients import ClientState
 from requorum.facts.host import MissingFactError
 from requorum.facts.shell import CONF, is_begun
 from requorum.parsing import utf8
+from requorum.parsing.secrets import redact_env_file
 from requorum.platforms.flannel import config as flanneld_conf
 from requorum.platforms.flannel.config import PATH, FlanneldConf
+from requorum.remote.recording import filtered, omitted
 
 PROCESS = "flanneld"
 UNIT = "flanneld.service"
@@ -59,7 +61,7 @@ ca=$(conf ETCD_TRUSTED_CA_FILE) cert=$(conf ETCD_PEER_CERT_FILE) key=$(conf ETCD
 curl -sS --max-time 2 "${words[@]}" "${own%%,*}/v2/keys/${prefix#/}?recursive=true" 2>/dev/null || true"""
 """A shell snippet that queries this host's member for all keys under `$prefix`, using its peer certificate."""
 
-COMMAND = f"""#: read Flannel
+_READ = f"""#: read Flannel
 [ -e {PATH} ] || exit 0
 {CONF}
 echo '{_NOTES}'
@@ -78,6 +80,16 @@ printf '\\n%s\\n' '{_KEYS}'
 prefix=$(conf FLANNEL_ETCD_PREFIX {PATH}); [ -n "$prefix" ] || prefix=$(conf FLANNEL_ETCD_KEY {PATH})
 [ -n "$prefix" ] || prefix=/coreos.com/network
 {_KEYS_COMMAND}"""
+
+
+def _recorded(output: str) -> str:
+    """Return the state of flanneld and its redacted configuration. The keys that follow are left out."""
+    notes, has_conf, rest = output.partition(f"{_CONF}\n")
+    conf, _, rest = rest.partition(f"\n{_ORIGINAL}\n")
+    return f"{notes}{has_conf}{redact_env_file(conf)}{omitted(rest)}"
+
+
+COMMAND = filtered(_READ, _recorded)
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,7 +261,7 @@ def parse_keys(output: str) -> tuple[str, tuple[Lease, ...]]:
             for one in nodes.get("subnets", {}).get("nodes", ())
         )
     except (KeyError, TypeError, ValueError) as error:
-        raise ValueError(f"expected Flannel's leases in etcd, found {output[:200]!r} ({error})") from None
+        raise ValueError(f"expected Flannel's leases in etcd, found other values ({type(error).__name__})") from None
     return (SERVED if "config" in nodes else NO_NETWORK), tuple(sorted(leases, key=lambda one: one.subnet))
 
 

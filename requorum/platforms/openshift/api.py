@@ -82,4 +82,6 @@ def parse_list(output: str) -> dict[str, int]:
         found = [item["metadata"] for item in json.loads(output)["items"]]
         return {str(one["name"]): int(one["resourceVersion"]) for one in found}
     except (KeyError, TypeError, ValueError) as error:
-        raise ValueError(f"expected a list of ConfigMaps in JSON, found {output[:200]!r} ({error})") from None
+        raise ValueError(
+            f"expected a list of ConfigMaps in JSON, found something else ({type(error).__name__})"
+        ) from None

@@ -6,6 +6,7 @@ Edits use the positions of the YAML nodes, so comments, layout and order are pre
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from requorum.parsing.bounded_yaml import FAST_LOADER, MAX_ALIASED_IN_CONFIG, compose
+from requorum.parsing.secrets import redact_value
 from requorum.parsing.tabs import without_tabs
 from requorum.parsing.urls import host_of
 from requorum.parsing.yaml_errors import NO_YAML, locate_error
@@ -71,7 +73,7 @@ class UrlList:
 class MasterConfig:
     """The content of master-config.yaml and its etcd settings."""
 
-    text: str
+    text: str = dataclasses.field(repr=False)
     lists: tuple[UrlList, ...]
     overrides: tuple[str, ...]
     """The values of etcd-servers-overrides. They are reported, but never edited."""
@@ -243,7 +245,9 @@ def parse(text: str, *, verifying: bool = False) -> MasterConfig:
     address = _text(bound) or "0.0.0.0:8443"
     port = address.rpartition(":")[2]
     if not port.isdigit():
-        raise _error(bound.start_mark.line + 1 if bound else 1, f"a port at the end of {_ADDRESS}", repr(address))
+        raise _error(
+            bound.start_mark.line + 1 if bound else 1, f"a port at the end of {_ADDRESS}", repr(redact_value(address))
+        )
     prefix = (_text(_node(root, _PREFIX)) or "kubernetes.io").strip("/")
     return MasterConfig(text, tuple(found for found in lists if found), tuple(overrides), int(port), prefix)
 
@@ -299,5 +303,5 @@ def _item(node: yaml.Node, field: str) -> Item:
     urls = tuple(url.strip() for url in node.value.split(","))
     for url in urls:
         if not host_of(url) or urlsplit(url).scheme not in ("http", "https"):
-            raise _error(line, f"a URL such as https://master-0.example.com:2379 in {field}", repr(url))
+            raise _error(line, f"a URL such as https://master-0.example.com:2379 in {field}", repr(redact_value(url)))
     return Item(urls, node.start_mark.index, node.end_mark.index, node.style or "")

@@ -22,6 +22,7 @@ from requorum.platforms.openshift import serving_certificate
 from requorum.platforms.openshift.config import MasterConfig
 from requorum.platforms.openshift.paths import KUBECONFIG as KUBECONFIG
 from requorum.platforms.openshift.snapshot import RemoveSnapshotByOc, SaveSnapshotByOc
+from requorum.remote.recording import filtered, omitted
 
 Component = Literal["api", "controllers"]
 COMPONENTS: tuple[Component, ...] = ("api", "controllers")
@@ -106,8 +107,19 @@ sed -n 's/^[[:space:]]*NO_PROXY=/proxy /p' {" ".join(ENVIRONMENT)} 2>/dev/null
 _FILES = f"""echo '{_SUM}'; sha256sum < {master_config.PATH} || exit 1
 echo '{_CONFIG}'; cat {master_config.PATH} || exit 1
 printf '\\n%s\\n' '{_ORIGINAL}'; cat {ORIGINAL} 2>/dev/null || true"""
-COMMAND = _BEGIN + _STATIC + _FILES
-AGAIN = _BEGIN + _FILES
+_RECORDED_NOTES = ("owes", "began", "unit", "moved", "missing", "clock", "addresses")
+
+
+def _recorded(output: str) -> str:
+    """Return the notes and the file's checksum. The survey's own record has the endpoints."""
+    head, _, files = output.partition(f"{_CONFIG}\n")
+    notes, _, digest = head.partition(f"{_SUM}\n")
+    lines = [line for line in notes.splitlines() if line.partition(" ")[0] in _RECORDED_NOTES]
+    return "\n".join([*lines, *digest.splitlines(), omitted(files)])
+
+
+COMMAND = filtered(_BEGIN + _STATIC + _FILES, _recorded)
+AGAIN = filtered(_BEGIN + _FILES, _recorded)
 """Reads only the configuration and the recovery's files. The rest of COMMAND is slow and does not change."""
 
 

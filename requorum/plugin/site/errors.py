@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.plugin.assertions import assertion_message
+from requorum.remote.recording import recorded_errors
 from requorum.remote.redact import redact
 
 SITE_ERRORS = (Exception, SystemExit, pytest.fail.Exception)
@@ -32,11 +33,11 @@ def describe_error(error: BaseException) -> str:
     """Return what went wrong, with secrets redacted."""
     if isinstance(error, AssertionError):
         found = assertion_message(error)
-        return "The assertion is false." if found in ("no", "none", "nothing") else redact(found)
+        return "The assertion is false." if found in ("no", "none", "nothing") else recorded_errors(found)
     if isinstance(error, (SiteError, pytest.fail.Exception)):
         return redact(str(error))
     message = error.msg if isinstance(error, SyntaxError) else str(error)
-    return redact(f"{type(error).__name__} was raised{f': {message}' if message else '.'}")
+    return recorded_errors(f"{type(error).__name__} was raised{f': {message}' if message else '.'}")
 
 
 def locate_error(error: BaseException, directories: Sequence[Path]) -> str:

@@ -64,6 +64,6 @@ def _conf_change(index: int, term: int, number: int, node_id: int, context: byte
                 kind = "promote"
         except (ValueError, AttributeError, TypeError) as error:
             raise DataError(
-                f"expected a member in JSON in the membership change at index {index}, found {context[:80]!r} ({error})"
+                f"expected a member in JSON in the membership change at index {index}, found {len(context)} other bytes ({type(error).__name__})"
             ) from None
     return ConfChange(index, kind, node_id, name, peer_urls, term)

@@ -1,0 +1,65 @@
+"""The allow-list for YAML files: master-config.yaml, a pod's manifest and an Ansible inventory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import lru_cache
+
+import yaml
+
+from requorum.parsing.secrets import redact_value
+from requorum.parsing.tabs import without_tabs
+from requorum.parsing.urls import HIDDEN
+
+_ENDPOINT_LISTS = (("etcdClientInfo", "urls"), ("apiServerArguments", "etcd-servers"))
+"""The last keys of the paths whose values are recorded."""
+_COMMENT = re.compile(r"#[^\r\n]*")
+_TEXT_OF_LINE = re.compile(r"\S[^\r\n]*")
+
+
+@lru_cache(maxsize=16)
+def redact_yaml(text: str) -> str:
+    """Return YAML, line for line, with its keys, etcd's endpoints and a probe's timing. Invalid YAML is redacted whole."""
+    parts, at = [], 0
+    try:
+        for start, end, is_shown in _scalars(text):
+            scalar = text[start:end]
+            parts.append(_COMMENT.sub(f"# {HIDDEN}", text[at:start]))
+            parts.append(redact_value(scalar) if is_shown and "\n" not in scalar else _TEXT_OF_LINE.sub(HIDDEN, scalar))
+            at = end
+    except yaml.YAMLError:
+        return _TEXT_OF_LINE.sub(HIDDEN, text)
+    return "".join([*parts, _COMMENT.sub(f"# {HIDDEN}", text[at:])])
+
+
+def is_yaml_mapping(text: str) -> bool:
+    """Return whether a text begins like a YAML mapping, which an INI file does not."""
+    first = next((line for line in map(str.strip, text.splitlines()) if line and line[0] not in "#;"), "")
+    return bool(re.match(r"---|[%{]|[^\s\[=]+\s*:(\s|$)", first.removeprefix("\ufeff")))
+
+
+def _scalars(text: str) -> Iterator[tuple[int, int, bool]]:
+    """Yield the start and end of each scalar or alias, and whether it may be shown."""
+    # For each open mapping: its current key, or None if a key comes next. For a sequence: "".
+    path: list[str | None] = []
+    is_mapping: list[bool] = []
+    # A byte that is not UTF-8 is allowed in a comment of these files, but not by the parser.
+    for event in yaml.parse(re.sub("[\udc80-\udcff]", "?", without_tabs(text)), yaml.SafeLoader):
+        if isinstance(event, yaml.CollectionStartEvent):
+            is_mapping.append(isinstance(event, yaml.MappingStartEvent))
+            path.append(None if is_mapping[-1] else "")
+            continue
+        value = str(getattr(event, "value", "?"))
+        if isinstance(event, yaml.CollectionEndEvent):
+            del path[-1], is_mapping[-1]
+        elif isinstance(event, yaml.NodeEvent) and event.start_mark and event.end_mark:
+            keys = tuple(key for key in path if key)
+            is_timing = keys[-2:-1] == ("livenessProbe",) and value.isdigit()
+            yield (
+                event.start_mark.index,
+                event.end_mark.index,
+                path[-1:] == [None] or is_timing or keys[-2:] in _ENDPOINT_LISTS,
+            )
+        if path and is_mapping[-1]:
+            path[-1] = value if path[-1] is None else None
