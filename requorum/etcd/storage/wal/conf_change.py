@@ -62,8 +62,8 @@ def _conf_change(index: int, term: int, number: int, node_id: int, context: byte
             name, peer_urls = str(member.get("name", "")), tuple(str(url) for url in member.get("peerURLs") or ())
             if kind == "add" and member.get("isPromote"):
                 kind = "promote"
-        except (ValueError, AttributeError, TypeError) as error:
+        except (ValueError, AttributeError, TypeError):
             raise DataError(
-                f"expected a member in JSON in the membership change at index {index}, found {len(context)} other bytes ({type(error).__name__})"
+                f"expected a member in JSON in the membership change at index {index}, found something else"
             ) from None
     return ConfChange(index, kind, node_id, name, peer_urls, term)

@@ -245,7 +245,7 @@ def test_a_restored_host_keeps_its_position_and_line() -> None:
         ("hosts", "[etcd]\na\n[etcd:hosts]\nb\n", 0, ""),
         ("hosts", "[etcd]\na\n[etcd:what]\n", 3, "[etcd:what]"),
         ("hosts", "[etcd]\na\n[x y]\n", 3, "without spaces"),
-        ("hosts", "[etcd]\na b\n", 2, "name=value after a host name, found b"),
+        ("hosts", "[etcd]\na b\n", 2, "name=value after a host name, found a [redacted]"),
         ("hosts", "[etcd]\na v='1\n", 2, "No closing quotation"),
         ("hosts", "[etcd]\n\ne[0:2.x\n", 3, "not a range"),
         ("hosts", "[etcd]\n'a'\n", 2, "without quotes"),
