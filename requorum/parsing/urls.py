@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 HIDDEN = "[redacted]"
 """What is recorded in place of a secret."""
-_CREDENTIALS = re.compile(r"://[^\s/]+@")
+_CREDENTIALS = re.compile(r"://[^\s/\"]+@")
 
 THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
 """The loopback names, which mean a different machine on each host."""

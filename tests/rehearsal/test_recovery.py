@@ -241,7 +241,7 @@ def test_an_etcd_conf_that_cannot_be_read_is_refused(lab3: Lab) -> None:
     before = lab3.checksums()
     done = run(lab3)
     assert done.exit == 6, done.output
-    assert "/etc/etcd/etcd.conf, line 2: expected NAME=VALUE or a comment, found 'nonsense'" in done.flat
+    assert "/etc/etcd/etcd.conf, line 2: expected NAME=VALUE or a comment, found '[redacted]'" in done.flat
     assert survivor.name in done.output
     assert "Traceback" not in done.output
     assert checksums.changes(before, lab3.checksums()) == []

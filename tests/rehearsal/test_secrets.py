@@ -143,3 +143,14 @@ def test_no_command_leaks_a_secret(labs: Labs, tmp_path: Path, topology: str) ->
     run_and_search(lab, secret, inventory, "--abort", "-v")
     assert_recovery_leaks_nothing(lab, secret, inventory)
     assert_cluster_complete(lab, writes)
+
+
+@pytest.mark.full
+def test_failed_start_does_not_repeat_the_logged_environment(lab3: Lab) -> None:
+    """The failure quotes the service log, in which a start script has printed its environment."""
+    secret = plant(lab3)
+    lab3.break_hosts(["etcd-1", "etcd-2"], "destroyed")
+    failing = '[Service]\nRestart=no\nExecStartPre=/bin/sh -c "env | grep -e COLOUR -e WEATHER; sleep 1; false"\n'
+    lab3.run("etcd-0", "cat >> /etc/systemd/system/etcd.service.d/site.conf; systemctl daemon-reload", stdin=failing)
+    done = run_and_search(lab3, secret, lab3.inventory_path, exit=1)
+    assert "WEATHER=[redacted]" in done.output

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.remote import CommandEnded, Output, Remote
+from requorum.remote import CommandEnded, Output, Remote, harmless
 from requorum.remote import script as wire
 
 
@@ -140,5 +140,5 @@ def test_truncated_or_invalid_frames_count_as_missing() -> None:
 
 
 def test_the_unwrapped_command_is_reported(remote: Remote, reported: list[CommandEnded], tmp_path: Path) -> None:
-    remote.batch({"a": "echo a"})
+    remote.batch({"a": harmless("echo a")})
     assert (reported[0].command, reported[0].stdout) == ("echo a", "a\n")

@@ -24,6 +24,7 @@ from requorum.remote import (
     RemoteError,
     SudoRefusedError,
     UnreachableError,
+    harmless,
 )
 from requorum.remote import script as wire
 from requorum.remote.channel import open_session
@@ -57,7 +58,7 @@ def running(marker: str) -> list[int]:
 
 
 def test_result_and_journal_event(remote: Remote, reported: list[CommandEnded]) -> None:
-    result = remote.run("echo out; echo err >&2; exit 7")
+    result = remote.run(harmless("echo out; echo err >&2; exit 7"))
     assert (result.exit, result.stdout, result.stderr, result.truncated) == (7, "out\n", "err\n", False)
     assert [(e.host, e.command, e.exit, e.stdout, e.stderr, e.change) for e in reported] == [
         (NAME, "echo out; echo err >&2; exit 7", 7, "out\n", "err\n", False)
@@ -137,7 +138,7 @@ def test_reported_output_is_capped(
     remote: Remote, reported: list[CommandEnded], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("requorum.remote.client.SHOWN_BYTES", 10)
-    assert len(remote.run("seq 1000").stdout) > 1000
+    assert len(remote.run(harmless("seq 1000")).stdout) > 1000
     assert reported[0].stdout == "1\n2\n3\n[… 3883 characters omitted …]\n1000\n"
 
 
@@ -168,7 +169,9 @@ def test_banner_and_profile_output_is_discarded(start_sshd: Start, connect_to: C
 def test_deadline_stops_the_command_and_its_children_on_the_host(remote: Remote, reported: list[CommandEnded]) -> None:
     began = time.monotonic()
     with pytest.raises(DeadlineError, match="within 1 s") as caught:
-        remote.run(f"echo before; bash -c 'trap \"\" TERM; sleep {UNIQUE_SLEEP}' & sleep {UNIQUE_SLEEP}", seconds=1)
+        remote.run(
+            harmless(f"echo before; bash -c 'trap \"\" TERM; sleep {UNIQUE_SLEEP}' & sleep {UNIQUE_SLEEP}"), seconds=1
+        )
     assert time.monotonic() - began < 10
     assert caught.value.host == NAME
     assert becomes_true(lambda: not running(UNIQUE_SLEEP))
@@ -195,7 +198,7 @@ def test_read_whose_connection_drops_is_repeated_once(remote: Remote, tmp_path: 
 
 def test_read_that_always_drops_ends(remote: Remote, tmp_path: Path, reported: list[CommandEnded]) -> None:
     with pytest.raises(ConnectionLostError, match="may or may not have run"):
-        remote.run(f"echo x >> {tmp_path / 'log'}; echo half; {DROP_CONNECTION} sleep 5")
+        remote.run(harmless(f"echo x >> {tmp_path / 'log'}; echo half; {DROP_CONNECTION} sleep 5"))
     assert (tmp_path / "log").read_text() == "x\nx\n"
     assert [event.exit for event in reported] == [None]
     assert "half" in reported[0].stdout
@@ -342,8 +345,14 @@ def test_a_nologin_shell_is_reported(start_sshd: Start, connect_to: Connect) -> 
     assert type(caught.value) is RemoteError
 
 
+def test_undeclared_output_is_not_reported(remote: Remote, reported: list[CommandEnded]) -> None:
+    remote.run("echo one")
+    remote.batch({"a": "echo two", "b": harmless("echo three")})
+    assert [event.stdout for event in reported] == ["[4 characters not recorded]"] * 2 + ["three\n"]
+
+
 def test_secrets_are_not_reported(remote: Remote, reported: list[CommandEnded]) -> None:
-    remote.run("echo --user root:hunter2; echo ETCD_INITIAL_CLUSTER_TOKEN=etcd-cluster-1")
+    remote.run(harmless("echo --user root:hunter2; echo ETCD_INITIAL_CLUSTER_TOKEN=etcd-cluster-1"))
     assert "hunter2" not in reported[0].command + reported[0].stdout
     assert "etcd-cluster-1" in reported[0].stdout
 

@@ -64,6 +64,6 @@ def _conf_change(index: int, term: int, number: int, node_id: int, context: byte
                 kind = "promote"
         except (ValueError, AttributeError, TypeError):
             raise DataError(
-                f"expected a member in JSON in the membership change at index {index}, found something else"
+                f"expected a member in JSON in the membership change at index {index}, found {len(context)} other bytes"
             ) from None
     return ConfChange(index, kind, node_id, name, peer_urls, term)
