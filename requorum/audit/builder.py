@@ -45,6 +45,7 @@ from requorum.audit.records import (
     Planned,
     PlannedStep,
     Run,
+    RunOutline,
     SectionBegan,
     SectionEnded,
     StepBegan,
@@ -263,6 +264,7 @@ class _Builder:
     survey: _Step = field(default_factory=_Step)
     backups: list[BackupVerified] = field(default_factory=list)
     ended: Ended | None = None
+    earlier: list[RunOutline] = field(default_factory=list)
 
     def _step(self, name: str) -> _Step:
         return self.steps.setdefault(name, _Step()) if name else self.survey
@@ -281,6 +283,8 @@ class _Builder:
                 self.verdicts.append(VerdictReport(entry.at, record))
             case Confirmed():
                 self.confirmed = ConfirmationReport(entry.at, record)
+            case RunOutline():
+                self.earlier.append(record)
             case Planned():
                 self.planned.update((step.step, step) for step in record.steps)
             case StepBegan():
@@ -321,5 +325,5 @@ def build_report(entries: Iterable[Entry], line: int = 0, fault: str = "") -> Re
     return Report(
         Chain(count, head, line, fault), began, previous, builder.run, tuple(builder.hosts), tuple(builder.verdicts),
         builder.confirmed, _build_events(builder.survey.events), tuple(builder.build_steps()), tuple(builder.backups),
-        tuple(gaps), builder.ended,
+        tuple(gaps), builder.ended, tuple(builder.earlier),
     )  # fmt: skip

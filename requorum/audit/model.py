@@ -17,6 +17,7 @@ from requorum.audit.records import (
     NoteTopic,
     Phase,
     Run,
+    RunOutline,
     StepOutcome,
     VerdictGiven,
 )
@@ -289,6 +290,8 @@ class Report:
     backups: tuple[BackupVerified, ...]
     gaps: tuple[Gap, ...]
     ended: Ended | None
+    earlier: tuple[RunOutline, ...] = ()
+    """The earlier runs of the same recovery, oldest first."""
 
     @property
     def verdict(self) -> VerdictGiven | None:

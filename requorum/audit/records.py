@@ -16,6 +16,14 @@ StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", 
 ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
 NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task"]
 Mode = Literal["recovery", "abort", "preconditions", "plan", "checks"]
+MemberState = Literal[
+    "serving", "not-serving", "stopped", "fenced", "forced", "joining", "restored", "unreachable", "unknown"
+]
+NoReturn = Literal["", "possible", "passed"]
+Availability = Literal["read", "missing", "damaged", "unread"]
+
+INVENTORY_COPY, CONFIRMATION = "inventory.yaml", "confirmation.txt"
+"""The files in a run's directory with the inventory as it was loaded, and with the text to confirm."""
 
 ATTACHMENTS = "attachments"
 """The directory for attachments in a run's directory."""
@@ -40,6 +48,10 @@ class Run:
     versions: tuple[str, ...]
     inventory: str
     inventory_sha256: str
+    reason: str = ""
+    """The value of `--reason`, such as a ticket."""
+    inventory_copy: str = ""
+    """The name of the inventory's copy in the run directory; empty if there is none."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +63,8 @@ class HostSurveyed:
     reached: bool
     found: tuple[tuple[str, str], ...]
     """Pairs of label and value, for display."""
+    state: MemberState = "unknown"
+    """The state of the host's member. It is unknown for a client-only host."""
 
 
 @dataclass(frozen=True)
@@ -71,6 +85,10 @@ class VerdictGiven:
     """The codes of the problems that keep the runbook from acting."""
     never_written: bool = False
     """The cluster has quorum, and nothing was ever written to its v3 store."""
+    leader_lost_at: str = ""
+    """When the last member lost its leader, by its service log and its own clock; empty if no log shows that."""
+    past_no_return: bool | None = None
+    """Whether the member list has changed since the recovery began; None if that is not known."""
 
 
 @dataclass(frozen=True)
@@ -82,6 +100,63 @@ class Confirmed:
     """Where the response came from: the terminal or an option."""
     by: str
     given: bool
+    text: str = ""
+    """The exact text that was shown."""
+    file: str = ""
+    """The name of the file with that text in the run directory; empty if there is none."""
+
+
+@dataclass(frozen=True)
+class StateChange:
+    """From this time on, a member was in this state."""
+
+    at: str
+    host: str
+    state: MemberState
+
+
+@dataclass(frozen=True)
+class Action:
+    """A step that changed something or did not finish."""
+
+    step: str
+    name: str
+    host: str
+    began: str
+    ended: str
+    outcome: StepOutcome
+
+
+@dataclass(frozen=True)
+class RunOutline:
+    """What a report needs of one run of a recovery. A run records the outlines of the runs that it continues."""
+
+    kind: ClassVar[str] = "earlier-run"
+    run: str
+    availability: Availability = "read"
+    """"unread" means that the journal was too large or too slow. A damaged one is outlined up to its fault."""
+    operator: str = ""
+    mode: str = ""
+    reason: str = ""
+    began: str = ""
+    last: str = ""
+    """The time of the last record."""
+    result: str = ""
+    journal_records: int = 0
+    journal_head: str = ""
+    verdict: str = ""
+    surveyed_at: str = ""
+    loss: str = ""
+    leader_lost_at: str = ""
+    writable_at: str = ""
+    found_past_no_return: bool | None = None
+    """See `VerdictGiven.past_no_return`."""
+    no_return: NoReturn = ""
+    """Whether this run changed the member list. "possible" means that it stopped while doing so."""
+    no_return_at: str = ""
+    no_return_step: str = ""
+    states: tuple[StateChange, ...] = ()
+    actions: tuple[Action, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -306,6 +381,7 @@ Record = (
     | HostSurveyed
     | VerdictGiven
     | Confirmed
+    | RunOutline
     | Planned
     | StepBegan
     | StepEnded
@@ -348,6 +424,10 @@ def from_json(fields: dict[str, object]) -> Record:
     try:
         if kind is Planned and isinstance(fields["steps"], list):
             return Planned(tuple(PlannedStep(**step) for step in fields["steps"]))
+        if kind is RunOutline:
+            for name, part in (("states", StateChange), ("actions", Action)):
+                if isinstance(stored := fields[name], list):
+                    values[name] = tuple(part(**one) for one in stored)
         return constructor(**values)
     except (TypeError, KeyError) as error:
         raise ValueError(f"invalid record of kind {kind.kind!r}: {error}") from None

@@ -10,6 +10,11 @@ def parse_time(at: str) -> datetime:
     return datetime.fromisoformat(at.replace("Z", "+00:00")).astimezone(timezone.utc)
 
 
+def journal_time(moment: datetime) -> str:
+    """Format a time as the journal stores it. Such times sort as text."""
+    return moment.astimezone(timezone.utc).isoformat(timespec="microseconds").replace("+00:00", "Z")
+
+
 def milliseconds(at: str) -> int:
     """Return the milliseconds since the Unix epoch, which Allure uses."""
     since = parse_time(at) - datetime(1970, 1, 1, tzinfo=timezone.utc)

@@ -9,7 +9,7 @@ import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 from functools import partial
@@ -19,7 +19,7 @@ from typing import IO
 
 from requorum import __version__
 from requorum.audit.journal import Journal, utc_now
-from requorum.audit.records import ChangeEnded, CommandRan, HostSurveyed, Mode, VerdictGiven
+from requorum.audit.records import INVENTORY_COPY, ChangeEnded, CommandRan, HostSurveyed, Mode, VerdictGiven
 from requorum.audit.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
 from requorum.diagnosis.certificates import CertificateOrder, certificate_orders
@@ -30,7 +30,9 @@ from requorum.diagnosis.preflight import is_added
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.describe import describe_host
+from requorum.engine.earlier_runs import outline_earlier_runs
 from requorum.engine.lock import Lock, LockedError
+from requorum.engine.observed import is_past_no_return, leader_lost_at, member_state
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
@@ -225,8 +227,21 @@ class Run:
         """The directory on the control node for fetched backups."""
         return self.folder / "backup"
 
-    def begin(self) -> None:
-        """Write the first record of the journal."""
+    def keep(self, name: str, content: bytes) -> str:
+        """Write a file to the run's directory and return its name, or "" if it cannot be written.
+
+        The journal has the content or its hash, and decides whether a run can go on with a full disk.
+        """
+        try:
+            (self.folder / name).write_bytes(content)
+        except OSError:
+            with suppress(OSError):
+                (self.folder / name).unlink()
+            return ""
+        return name
+
+    def begin(self, reason: str = "") -> None:
+        """Copy the inventory and write the first record of the journal. `reason` is the value of `--reason`."""
         packages = ("pytest", "pytest-testinfra", "pytest-xdist", "paramiko", "allure-pytest")
         versions = (f"requorum {__version__}", f"python {platform.python_version()}")
         self.journal.add(
@@ -241,6 +256,8 @@ class Run:
                 versions=versions + tuple(f"{name} {version(name)}" for name in packages),
                 inventory=str(self.inventory.path),
                 inventory_sha256=self.inventory.sha256,
+                reason=reason,
+                inventory_copy=self.keep(INVENTORY_COPY, self.inventory.source) if self.inventory.source else "",
             )
         )
 
@@ -299,10 +316,24 @@ class Run:
         return [problem for one in self.platforms for problem in one.rollback_obstacles(self)]
 
     def record_survey(self) -> None:
-        """Journal the survey and the verdict."""
+        """Journal the survey, the verdict, and the earlier runs of the recovery."""
         for name, facts in self.all_hosts.items():
-            self.journal.add(HostSurveyed(name, not isinstance(facts, UnreachableHost), describe_host(facts)))
+            is_reached = not isinstance(facts, UnreachableHost)
+            self.journal.add(HostSurveyed(name, is_reached, describe_host(facts), member_state(facts)))
         self.record_verdict()
+        if self.changes:
+            for outline in outline_earlier_runs(self.folder, self._continued()):
+                self.journal.add(outline)
+
+    def _continued(self) -> dict[str, str]:
+        """Return the recoveries that this run continues, each with its first operator.
+
+        A forced start whose removed hosts rejoin only now counts too, although its recovery marker is gone.
+        """
+        markers = [marker for marker in self._markers() if marker.recovery == self.recovery]
+        if self.mode == "recovery" and self.current_diagnosis.verdict is Verdict.UNFINISHED:
+            markers += [facts.forced_by for facts in self.reached.values() if facts.forced_by and facts.api.is_healthy]
+        return {marker.recovery: marker.operator for marker in markers}
 
     def record_verdict(self) -> None:
         """Journal the verdict."""
@@ -318,6 +349,8 @@ class Run:
                 recovery=self.recovery,
                 codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),
                 never_written=found.never_written,
+                leader_lost_at=leader_lost_at(self.reached.values()),
+                past_no_return=is_past_no_return(self.reached.get(found.survivor)),
             )
         )
 

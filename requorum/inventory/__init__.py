@@ -8,6 +8,7 @@ Example:
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 from pathlib import Path
 
 from requorum.inventory.document import compose, read
@@ -56,4 +57,4 @@ def load(path: Path) -> Inventory:
     file is missing or not YAML, or with the problems of all invalid fields.
     """
     data = read(path)
-    return read_inventory(path, hashlib.sha256(data).hexdigest(), compose(path, data))
+    return replace(read_inventory(path, hashlib.sha256(data).hexdigest(), compose(path, data)), source=data)

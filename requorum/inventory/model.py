@@ -116,6 +116,8 @@ class Inventory:
     nodes: Nodes | None = None
     steps: tuple[Path, ...] = ()
     """The absolute directories with the site's own `runbook/` and `checks/`, in file order."""
+    source: bytes = field(default=b"", repr=False, compare=False)
+    """The file's bytes as they were loaded."""
 
     @property
     def client_hosts(self) -> tuple[MasterHost | NodeHost, ...]:

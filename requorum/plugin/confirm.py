@@ -9,16 +9,17 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from requorum import invocation, operations
-from requorum.audit.records import Confirmed
+from requorum.audit.records import CONFIRMATION, Confirmed
 from requorum.diagnosis.lineage import is_freshly_bootstrapped
-from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.engine.observed import is_past_no_return
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.plugin.layout import wrap
 from requorum.plugin.screen import Write
 from requorum.plugin.signals import STOP_SIGNALS
 from requorum.plugin.site import steps as site_steps
+from requorum.plugin.survey_output import describe_abort
 from requorum.plugin.uncaptured import uncaptured
 
 FRESH_SECONDS = 5.0
@@ -170,8 +171,7 @@ def _runtime_changes(run: Run) -> Iterator[Item]:
 
 def _point_of_no_return(run: Run, diagnosis: Diagnosis) -> str:
     survivor = run.reached.get(diagnosis.survivor)
-    original = survivor.marker.members if survivor and survivor.marker else ()
-    if survivor and original and member_lines(survivor) not in ((), original):
+    if is_past_no_return(survivor):
         return "The point of no return has passed: the member list has changed. This recovery cannot be rolled back."
     if diagnosis.verdict is Verdict.LOST:
         what = "forcing the new cluster"
@@ -195,32 +195,39 @@ def _broken_locks(run: Run) -> Iterator[Item]:
 
 
 def confirm(run: Run, config: pytest.Config, write: Write) -> None:
-    """Show what will happen, get the confirmation and record it in the journal.
+    """Show what will happen, get the confirmation and record it with the text.
 
     The text is shown even if the confirmation comes from the command line or the inventory.
 
     Raises:
         NotConfirmedError: the operator typed something else, or there is no terminal.
     """
-    cluster = run.inventory.cluster
-    write(f"\n{confirmation_text(run)}", "")
+    cluster, text = run.inventory.cluster, confirmation_text(run)
+    write(f"\n{text}", "")
+    if run.mode == "abort":  # the text refers to this list, which is already on the screen
+        text = f"{describe_abort(run)}\n\n{text}"
+    file = run.keep(CONFIRMATION, f"{text}\n".encode(errors="backslashreplace"))
+
+    def record(how: str, *, given: bool) -> None:
+        run.journal.add(Confirmed(how, run.operator, given, text, file))
+
     if not run.inventory.confirm or config.option.confirm == cluster:
         how = f"--confirm {cluster}" if run.inventory.confirm else "`confirm: false` in the inventory"
         write(f"\nConfirmed by {how}.", "")
-        run.journal.add(Confirmed(how, run.operator, True))
+        record(how, given=True)
         return
     try:
         typed = _prompt(f"\nType the cluster's name to continue ({cluster}): ", config)
     except KeyboardInterrupt:
-        run.journal.add(Confirmed(f"interrupted at the prompt by {STOP_SIGNALS}", run.operator, False))
+        record(f"interrupted at the prompt by {STOP_SIGNALS}", given=False)
         raise
     if typed is None:
-        run.journal.add(Confirmed("no terminal to ask on", run.operator, False))
+        record("no terminal to ask on", given=False)
         raise NotConfirmedError(
             "This run needs confirmation, but there is no terminal to ask on.",
             f"Read above what it will do. Then run the same command with `--confirm {cluster}`.",
         )
-    run.journal.add(Confirmed("typed on the terminal", run.operator, typed == cluster))
+    record("typed on the terminal", given=typed == cluster)
     if typed != cluster:
         raise NotConfirmedError(
             f"You typed {typed!r}, but the cluster's name is {cluster!r}.",

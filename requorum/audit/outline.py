@@ -1,0 +1,143 @@
+"""Reduce the report of one run to its outline: member states, actions and the point of no return. No I/O.
+
+The meaning of a step comes from its ID and from the results of its phases and changes, never from its wording.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from requorum.audit.conclusion import INTERRUPTED
+from requorum.audit.model import Effect, PhaseReport, Report, StepReport
+from requorum.audit.records import Action, MemberState, NoReturn, RunOutline, StateChange
+
+
+@dataclass(frozen=True, slots=True)
+class Meaning:
+    """What a shipped step means for the timeline."""
+
+    label: str
+    after: MemberState | None = None
+    """The member's state once the step's action has succeeded."""
+    during: MemberState | None = None
+    """The member's state from the step's first change on."""
+    changes_members: bool = False
+    """The step changes the member list, which is the point of no return."""
+
+
+FORCE, JOIN = "test_force_new_cluster", "test_join"
+
+MEANINGS = {
+    FORCE: Meaning("force", "forced", changes_members=True),
+    JOIN: Meaning("join", "serving", "joining", changes_members=True),
+    "test_remove_failed": Meaning("remove members", changes_members=True),
+    "test_fence": Meaning("fence", "fenced"),
+    "test_fence_emptied": Meaning("fence", "fenced"),
+    "test_fence_stale_member": Meaning("fence", "fenced"),
+    "test_back_up_data": Meaning("back up"),
+    "test_back_up_old_data": Meaning("back up"),
+    "test_save_snapshot": Meaning("snapshot"),
+    "test_stop_survivor": Meaning("stop", "stopped"),
+    "test_restart_without_force": Meaning("restart", "serving"),
+    "test_move_data_aside": Meaning("move data"),
+    "test_peer_urls": Meaning("peer URLs", changes_members=True),
+    "test_commit_wal": Meaning("commit WAL"),
+    "test_fresh_snapshot": Meaning("snapshot"),
+    "test_start_survivor": Meaning("start", "restored"),
+    "test_remove_fence": Meaning("unfence", "restored"),
+    "test_verify_original_state": Meaning("verify", "restored"),
+}
+"""By the name of the step's function, with the most important first."""
+
+
+def function_of(step: str) -> str:
+    """Return the part of a step's ID that is the same on every host."""
+    return step.partition("[")[0]
+
+
+def outline_of(report: Report) -> RunOutline:
+    """Return the outline of a run."""
+    run, verdict = report.run, report.verdicts[0] if report.verdicts else None
+    crossings = sorted(crossing for step in report.steps if (crossing := _crossing(step)))
+    passed = [crossing for crossing in crossings if crossing[1] == "passed"]
+    at, no_return, step_name = next(iter(passed or crossings), _NO_CROSSING)
+    return RunOutline(
+        run=run.run if run else "",
+        availability="damaged" if report.chain.fault else "read",
+        operator=run.operator if run else "",
+        mode=run.mode if run else "",
+        reason=run.reason if run else "",
+        began=report.began,
+        last=report.last,
+        result=report.ended.result if report.ended else "" if report.chain.fault else INTERRUPTED,
+        journal_records=report.chain.records,
+        journal_head=report.chain.head,
+        verdict=verdict.verdict.verdict if verdict else "",
+        surveyed_at=verdict.at if verdict else "",
+        loss=verdict.verdict.loss if verdict else "",
+        leader_lost_at=verdict.verdict.leader_lost_at if verdict else "",
+        writable_at=report.writable_at,
+        found_past_no_return=verdict.verdict.past_no_return if verdict else None,
+        no_return=no_return,
+        no_return_at=at,
+        no_return_step=step_name,
+        states=tuple(sorted(_states(report), key=lambda change: change.at)),
+        actions=tuple(_actions(report)),
+    )
+
+
+_NO_CROSSING: tuple[str, NoReturn, str] = ("", "", "")
+
+
+def _action_phase(step: StepReport) -> PhaseReport | None:
+    return next((phase for phase in reversed(step.phases) if phase.kind == "action"), None)
+
+
+def _crossing(step: StepReport) -> tuple[str, NoReturn, str] | None:
+    """Return when and how certainly a step changed the member list, with the step's name; None if it did not."""
+    function, action, changes = function_of(step.id), _action_phase(step), step.effective_changes
+    if function == JOIN:  # members are added through the survivor
+        changes = tuple(change for change in changes if change.host != step.host)
+    if not (function in MEANINGS and MEANINGS[function].changes_members and action and changes):
+        return None
+    if function == FORCE:  # the earlier changes only prepare the start
+        return changes[-1].began, "passed" if action.outcome == "passed" else "possible", step.name
+    is_certain = changes[0].result == "done" and step.rollback is None
+    return changes[0].began, "passed" if is_certain else "possible", step.name
+
+
+def _states(report: Report) -> Iterator[StateChange]:
+    members = report.verdict.hosts if report.verdict else ()
+    for survey in report.hosts:
+        if survey.host.host in members:
+            yield StateChange(survey.at, survey.host.host, survey.host.state if survey.host.reached else "unreachable")
+    if report.run and report.run.mode in ("recovery", "abort"):
+        for step in report.steps:
+            yield from _states_of_step(step, report.last)
+        for host in members if report.ended else ():
+            if report.ended and host in report.ended.healthy:
+                yield StateChange(report.last, host, "serving")
+
+
+def _states_of_step(step: StepReport, last: str) -> Iterator[StateChange]:
+    meaning, action, changes = MEANINGS.get(function_of(step.id)), _action_phase(step), step.effective_changes
+    if meaning is None or meaning.after is None:
+        return
+    if meaning.during and changes:
+        yield StateChange(changes[0].began, step.host, meaning.during)
+    if step.outcome == "passed":
+        yield StateChange(action.ended if action and action.ended else step.ended, step.host, meaning.after)
+    elif step.effect is Effect.ROLLED_BACK:
+        yield StateChange(step.ended or last, step.host, "stopped")
+    elif changes:
+        yield StateChange(step.ended or last, step.host, "unknown")
+
+
+def _actions(report: Report) -> Iterator[Action]:
+    for step in report.steps:
+        if step.began and step.outcome != "not reached" and (step.effective_changes or step.outcome in _STOPPED):
+            yield Action(step.id, step.name, step.host, step.began, step.ended or report.last, step.outcome)
+
+
+_STOPPED = ("failed", "interrupted")

@@ -1,0 +1,100 @@
+"""Outline the earlier runs of a recovery from their journals, so that the report can show the recovery as a whole.
+
+This only serves the report. It never raises, and it reads within a fixed budget of time and size.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from requorum.audit.builder import build_report
+from requorum.audit.journal import Entry, Journal, VerificationError
+from requorum.audit.model import Report
+from requorum.audit.outline import outline_of
+from requorum.audit.records import Run, RunOutline
+from requorum.audit.times import between
+
+SECONDS = 1.0
+"""How long all earlier journals together may take to read."""
+
+MAX_BYTES = 20_000_000
+"""A larger journal is not read. That of a whole recovery has about 2 MB."""
+
+
+def outline_earlier_runs(own: Path, recoveries: Mapping[str, str]) -> list[RunOutline]:
+    """Return the outlines of the runs that belong to these recoveries, oldest first.
+
+    Args:
+        own: This run's directory. The others are next to it.
+        recoveries: The first operator of each recovery, by its ID, which is the name of its first run.
+    """
+    if not recoveries:
+        return []
+    found = {name: RunOutline(name, "unread", operator) for name, operator in recoveries.items()}
+    # In a thread, so that a hanging file system cannot hold up the recovery either.
+    reader = threading.Thread(target=_collect, args=(own, recoveries, found, time.monotonic() + SECONDS), daemon=True)
+    reader.start()
+    reader.join(SECONDS)
+    return [outline for name, outline in sorted(found.copy().items()) if name != own.name]
+
+
+def _collect(own: Path, recoveries: Mapping[str, str], found: dict[str, RunOutline], deadline: float) -> None:
+    with suppress(OSError):
+        names = {path.name for path in own.parent.iterdir() if (path / "journal.jsonl").exists()} - {own.name}
+        for name in recoveries.keys() - names:
+            found[name] = replace(found[name], availability="missing")
+        later = [name for name in names if min(recoveries) < name and name[:1].isdigit() and name not in recoveries]
+        # After the first run come the latest, because their journals have the outlines of those before them.
+        for name in (*(recoveries.keys() & names), *sorted(later, reverse=True)):
+            if time.monotonic() > deadline:
+                return
+            try:
+                _add(own.parent / name, recoveries, names, found, deadline)
+            except Exception:  # noqa: BLE001  # whatever is in that file, the recovery goes on
+                found[name] = RunOutline(name, "damaged", recoveries.get(name, ""))
+
+
+def _add(
+    directory: Path, recoveries: Mapping[str, str], names: set[str], found: dict[str, RunOutline], deadline: float
+) -> None:
+    """Add the outline of the run in `directory` if it belongs to the recoveries, or if that cannot be ruled out."""
+    name, path = directory.name, directory / "journal.jsonl"
+    try:
+        report = _read(path, deadline)
+    except TimeoutError:
+        found.setdefault(name, RunOutline(name, "unread"))
+        return
+    if report is None:
+        return
+    if report.run is None:
+        found[name] = RunOutline(name, "damaged", recoveries.get(name, ""))
+    elif not recoveries.keys().isdisjoint({report.run.recovery, *(earlier.run for earlier in report.earlier)}):
+        between(report.began, report.last)  # raises ValueError if these are not times
+        found[name] = replace(outline_of(report), run=name)
+        for earlier in report.earlier:
+            if earlier.run not in names:
+                found[earlier.run] = replace(earlier, availability="missing")
+            elif earlier.run not in found or not found[earlier.run].began:
+                found[earlier.run] = earlier
+
+
+def _read(path: Path, deadline: float) -> Report | None:
+    """Return the report of a run; None for a mode that changes nothing. Raises TimeoutError beyond the budget."""
+    if not path.is_file() or path.stat().st_size > MAX_BYTES:
+        raise TimeoutError
+    entries: list[Entry] = []
+    try:
+        for entry in Journal(path).entries():
+            if isinstance(entry.record, Run) and entry.record.mode not in ("recovery", "abort"):
+                return None
+            if time.monotonic() > deadline:
+                raise TimeoutError
+            entries.append(entry)
+    except VerificationError as error:
+        return build_report(entries, error.line, error.reason)
+    return build_report(entries)

@@ -1,0 +1,41 @@
+"""Reduce the facts of a survey to the typed values from which the report draws its timeline. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime, timezone
+
+from requorum.audit.records import MemberState
+from requorum.audit.times import journal_time
+from requorum.diagnosis.rollback import member_lines
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.host import HostFacts, UnreachableHost
+
+
+def member_state(facts: AnyFacts | UnreachableHost) -> MemberState:
+    """Return the state of a host's member."""
+    if isinstance(facts, UnreachableHost):
+        return "unreachable"
+    if not isinstance(facts, HostFacts):
+        return "unknown"
+    if facts.forced:
+        return "forced"
+    if facts.api.is_healthy:
+        return "serving"
+    if facts.processes:
+        return "not-serving"
+    return "fenced" if facts.fenced else "stopped"
+
+
+def leader_lost_at(hosts: Iterable[HostFacts]) -> str:
+    """Return when the last of these members lost its leader; empty if no service log shows that."""
+    times = [facts.data.leader_lost for facts in hosts if facts.data and facts.data.leader_lost is not None]
+    return journal_time(datetime.fromtimestamp(max(times), timezone.utc)) if times else ""
+
+
+def is_past_no_return(survivor: HostFacts | None) -> bool | None:
+    """Return whether the member list differs from the one in the recovery marker; None if either is unknown."""
+    if survivor is None or survivor.marker is None or not survivor.marker.members:
+        return None
+    current = member_lines(survivor)
+    return current != survivor.marker.members if current else None
