@@ -90,9 +90,10 @@ def _write(folder: Path, allure: Allure, seconds: float) -> Path:
 
 def _arguments(allure: Allure, results: Path, scratch: Path) -> tuple[str, ...]:
     """Return the arguments of `allure generate`, which runs in `scratch` and writes out/index.html there."""
-    (scratch / _RESULTS).symlink_to(results)  # Allure 3 reads the path as a glob pattern
     if allure.major < 3:
         return (str(results), "--single-file", "--output", "out")
+    # Allure 3 reads the path as a glob pattern, and does not follow a link.
+    shutil.copytree(results, scratch / _RESULTS)
     options = {
         "singleFile": True,
         "groupBy": ["parentSuite", "suite"],
