@@ -47,6 +47,9 @@ from requorum.audit.times import clock, duration, milliseconds
 _NAMESPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
 """An arbitrary, fixed UUID from which the result IDs are derived."""
 
+_CONTROL_NODE = "bastion"
+"""The control node's name in a journal."""
+
 _STATUS: dict[Outcome, str] = {
     "passed": Status.PASSED, "failed": Status.FAILED, "interrupted": Status.BROKEN, "blocked": Status.SKIPPED,
     "deferred": Status.SKIPPED, "skipped": Status.SKIPPED, "not reached": Status.SKIPPED,
@@ -170,7 +173,7 @@ class _Writer:
     def step(self, report: Report, step: StepReport, order: int) -> TestResult:
         """Convert one step on one host."""
         began = step.began or step.ended or self.last
-        title = f"{step.name} [{step.host}]"
+        title = f"{step.name} [{'control node' if step.host == _CONTROL_NODE else step.host}]"
         result = self._result(report, step.id, title, step.stage or "Steps", step.host, order)
         result.status = _STATUS[step.outcome]
         result.start, result.stop = milliseconds(began), milliseconds(step.ended or self.last)
@@ -281,8 +284,13 @@ def write_results(report: Report, directory: Path) -> None:
     writer = _Writer(directory, report.run.run, report.last)
     for host, events in _survey(report):
         writer.result(writer.survey(report, host, events))
+    latest = 0
     for order, step in enumerate(report.steps, start=1):
-        writer.result(writer.step(report, step, order))
+        result = writer.step(report, step, order)
+        if not step.began:  # Allure sorts by start time, and steps that did not run end in the same millisecond
+            result.start = result.stop = max(result.start, latest + 1)
+        latest = max(latest, result.start)
+        writer.result(result)
     _write_run(directory, report, report.run, conclude(report))
     categories = [{"name": n, "matchedStatuses": [s], "messageRegex": r} for n, s, r in _CATEGORIES]
     _write_json(directory / "categories.json", categories)

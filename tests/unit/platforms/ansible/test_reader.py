@@ -61,7 +61,10 @@ def test_a_dynamic_or_encrypted_inventory_is_not_edited(
         (lambda path: path.unlink(), "cannot be read: No such file"),
         (replace_with_directory, "not a regular file"),
         (lambda path: path.write_bytes(b"[etcd]\na b\n"), "hosts:2: expected name=value"),
-        (lambda path: path.write_bytes(b"[etcd]\na ansible_ssh_pass=hu'sh\n"), "found a [redacted] (No closing quotation)"),
+        (
+            lambda path: path.write_bytes(b"[etcd]\na ansible_ssh_pass=hu'sh\n"),
+            "found a [redacted] (No closing quotation)",
+        ),
         (lambda path: path.write_bytes(b"[etcd]\na\xe9\n"), "hosts:2: expected UTF-8"),
         (lambda path: (path.parent / NAME).write_text("{}"), "expected Requorum's record"),
     ],
