@@ -21,7 +21,7 @@ from requorum.inventory import Inventory
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.openshift.fixture import Masters
-from requorum.plugin import barriers, multi_cluster, options, passwords, signals
+from requorum.plugin import alluredir, barriers, multi_cluster, options, passwords, signals
 from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
 from requorum.plugin.readiness import ReadinessRunner
 from requorum.plugin.runner import StepRunner
@@ -43,6 +43,8 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
     """Refuse options that act before configuration, and run the checks of several clusters separately."""
     passwords.receive(config)
     options.refuse_watching(config)
+    if getattr(config.option, "allure_report_dir", None) and options.place(config) != "elsewhere":
+        alluredir.take_over(config)
     return multi_cluster.check_each(config)
 
 
@@ -58,7 +60,7 @@ def pytest_configure(config: pytest.Config) -> None:
         signals.leave_hang_up_to_controller()
         # Safe to unpickle: our own controller has just sent it through a private pipe.
         run = pickle.loads(pickled)
-        options.take_alluredir(config)
+        alluredir.take_over(config)
         if run.changes:
             run.share_lock()
         _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
@@ -67,7 +69,6 @@ def pytest_configure(config: pytest.Config) -> None:
     if where == "elsewhere" or hasattr(config, "workerinput"):
         return
     mode = options.mode_of(config, where)
-    options.take_alluredir(config)
     inventory = options.inventory_of(config)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))

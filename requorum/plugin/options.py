@@ -165,8 +165,6 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         )
     if getattr(option, "pastebin", None):
         raise usage_error("--pastebin is refused.", "It would publish the names and addresses of your hosts.")
-    if getattr(option, "clean_alluredir", False):
-        raise usage_error("--clean-alluredir is refused.", "It would delete the results of earlier runs.")
     if option.reason is not None and not option.reason.strip():
         raise usage_error("--reason is empty.", "Give a ticket or a sentence, or omit the option.")
     chosen = [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
@@ -214,19 +212,16 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
     return mode
 
 
+def selection_of(config: pytest.Config) -> str:
+    """Return the option or path that may leave out steps of the runbook; empty if there is none."""
+    flags = [flag for name, flag in _SUBSETS.items() if getattr(config.option, name, None)]
+    parts = [arg for arg in config.args if (config.invocation_params.dir / arg).resolve() != RUNBOOK]
+    return next(iter([*flags, *parts]), "")
+
+
 def _is_given(config: pytest.Config, name: str) -> bool:
     """Return whether an option was given, even with an empty value."""
     return config.getoption(f"--{name}") is not None
-
-
-def take_alluredir(config: pytest.Config) -> None:
-    """Move `--alluredir` to `config.option.requorum_alluredir`, as an absolute path or None.
-
-    allure-pytest must not see the option. It would write results of its own, in which an interrupted step has passed.
-    """
-    given: str | None = getattr(config.option, "allure_report_dir", None)
-    config.option.requorum_alluredir = str(config.invocation_params.dir / os.path.expanduser(given)) if given else None
-    config.option.allure_report_dir = None
 
 
 def refuse_without_needed(config: pytest.Config) -> None:

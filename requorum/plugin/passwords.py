@@ -6,9 +6,9 @@ import os
 import pickle
 import subprocess
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -62,8 +62,10 @@ def prepare(config: pytest.Config, inventories: Sequence[Inventory]) -> None:
         raise options.usage_error(str(error), "Nothing was changed.") from None
 
 
-def start_child(argv: Sequence[str]) -> subprocess.Popen[bytes]:
-    """Start another run that takes over this process's logins."""
+def start_child(
+    argv: Sequence[str], variables: Mapping[str, str] | None = None, **settings: Any
+) -> subprocess.Popen[bytes]:
+    """Start another run that takes over this process's logins. `settings` are passed to Popen."""
     reader, writer = os.pipe()
 
     def send() -> None:
@@ -72,7 +74,8 @@ def start_child(argv: Sequence[str]) -> subprocess.Popen[bytes]:
 
     threading.Thread(target=send, daemon=True).start()
     try:
-        return subprocess.Popen(argv, pass_fds=[reader], env={**os.environ, _PIPE_VARIABLE: str(reader)})
+        environment = {**os.environ, **(variables or {}), _PIPE_VARIABLE: str(reader)}
+        return subprocess.Popen(argv, pass_fds=[reader], env=environment, **settings)
     finally:
         os.close(reader)
 

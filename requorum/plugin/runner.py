@@ -249,6 +249,8 @@ class StepRunner:
             if call.when != "call":
                 error = StepFailedError(self._fixture_failure(item, call.when, error))
         if not isinstance(error, (StepFailedError, RemoteError, pytest.UsageError)):
+            if call.excinfo and report.failed:  # without arguments and locals, which may be the content of a file
+                report.longrepr = call.excinfo.getrepr(style="short")
             return report
         changed = describe_run_changes(self.run.journal)
         if isinstance(error, StepFailedError):

@@ -144,7 +144,6 @@ COMMAND_LINES: list[tuple[str, list[str]]] = [
     ("--nagios", ["--nagios is refused", *HOSTS]),
     ("--confirm=other", ["--confirm other", "cluster, prod", "Nothing was changed"]),
     ("--plan --preconditions", ["cannot be combined", "Give only one of them"]),
-    ("--clean-alluredir", ["--clean-alluredir is refused", "delete the results"]),
     ("--reason=", ["--reason is empty"]),
     ("--plan --plan-file=x", ["--plan-file cannot be used with --plan", "only to a recovery"]),
     ("--abort --plan-file=x", ["--plan-file cannot be used with --abort"]),
