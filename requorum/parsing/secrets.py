@@ -53,7 +53,10 @@ def redact_value(value: str) -> str:
     value = without_credentials(value)
     found = _VALUE.match(value)
     end = found.end() if found else 0
-    return f"{value[:end]} {HIDDEN}".lstrip() if value[end:].strip() else value
+    rest = value[end:].strip()
+    if not rest.strip("\"';\\"):  # a stray quote is no secret, and may be what an error is about
+        return value
+    return f"{value[:end]} {'# ' if rest[0] == '#' else ''}{HIDDEN}".lstrip()
 
 
 def redact_assignment(line: str) -> str:

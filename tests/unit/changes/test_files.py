@@ -167,10 +167,10 @@ def test_write_that_cannot_set_the_label_keeps_the_old_file(tmp_path: Path) -> N
 
 
 def test_write_is_described_as_a_diff() -> None:
-    shown = WriteFile(HOST, "/etc/x", "a\nB\n", before="a\nb\n").describe()
+    shown = WriteFile(HOST, "/etc/x", "a\nB\n", before="a\nb\n", is_generated=True).describe()
     assert shown.splitlines()[:2] == ["--- /etc/x", "+++ /etc/x"]
     assert "-b\n+B" in shown
-    assert WriteFile(HOST, "/etc/x", "new").describe().splitlines() == [
+    assert WriteFile(HOST, "/etc/x", "new", is_generated=True).describe().splitlines() == [
         "--- /dev/null",
         "+++ /etc/x",
         "@@ -0,0 +1 @@",

@@ -105,8 +105,9 @@ def test_malformed_initial_cluster_is_reported_if_a_host_is_unreachable(suffix: 
     wrong = facts(0, conf=conf(0, ETCD_INITIAL_CLUSTER=f"m0={peer(0)},m1={peer(1)}{suffix}"))
     first = survey(replace(wrong, machine=machine(0, has_wal=False)), unreachable(1))
     surveyor = Scripted(dict.fromkeys(first), "/backup", first=first)  # type: ignore[arg-type]
-    with pytest.raises(UnexpectedOutputError, match=f"{peer(1)}{suffix}") as raised:
+    with pytest.raises(UnexpectedOutputError, match="NAME=URL") as raised:
         surveyor.all()
+    assert raised.value.found == f"{peer(1)}{suffix}".replace("gone", "[redacted]")
     assert (raised.value.host, "ETCD_INITIAL_CLUSTER" in raised.value.expected) == (name(0), True)
 
 
@@ -182,7 +183,7 @@ def test_latin_1_comment_does_not_prevent_editing_the_config(tmp_path: Path) -> 
     assert read == member.conf == member.conf_in(PurePosixPath("/copy"))
     assert read.sha256 == hashlib.sha256(text).hexdigest()
     change = WriteFile(name(0), str(path), read.edited({"name": "m1"}), before=read.text)
-    assert " # der Schl\\xfcssel\n-ETCD_NAME=m0\n" in change.describe()
+    assert " # [redacted]\n-ETCD_NAME=m0\n" in change.describe()
     assert change.do(LocalShell())
     assert path.read_bytes() == text.replace(b"m0", b"m1")
 

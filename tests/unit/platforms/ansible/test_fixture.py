@@ -216,7 +216,7 @@ def test_plan_writes_nothing(machine: Machine) -> None:
     assert group.now.text.encode() == ALONE
     back = group.restore_hosts(listing(0, 1, 2))
     assert [change.describe().splitlines()[-1] for change in back][-1] == f"rm {machine.record}"
-    assert "+etcd-[0:2].example.com a=1" in back[0].describe()
+    assert "+etcd-[0:2].example.com a=[redacted]" in back[0].describe()
     assert machine.hosts.read_bytes() == BEFORE
     assert not machine.record.exists()
 
