@@ -374,6 +374,10 @@ class Ended:
     """The hosts that a successful run still waits for, and what to do when they return. `answer` includes this text."""
     by_hand: tuple[str, ...] = ()
     """The manual tasks that remain."""
+    signer: str = ""
+    """The fingerprint of the key that signs the seal. If signing then fails, a second `Ended` follows without it."""
+    unsigned: str = ""
+    """Why the seal is not signed, as a sentence. Both fields are empty in versions that wrote no seal."""
 
 
 Record = (

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from itertools import pairwise
 
+from requorum.parsing.urls import without_credentials
+
 DISPLAY_LIMIT = 20_000
 """How many characters of one output the report shows. The journal has the rest."""
 
@@ -23,8 +25,8 @@ def _code_point(match: re.Match[str]) -> str:
 
 
 def visible(text: str) -> str:
-    """Remove ANSI colours and spell out other invisible characters, except newlines and tabs."""
-    return _INVISIBLE.sub(_code_point, _COLOUR.sub("", text).replace("\r\n", "\n"))
+    """Remove ANSI colours and credentials in URLs, and spell out other invisible characters, except newlines and tabs."""
+    return _INVISIBLE.sub(_code_point, _COLOUR.sub("", without_credentials(text)).replace("\r\n", "\n"))
 
 
 def shorten(text: str, limit: int = DISPLAY_LIMIT) -> tuple[str, int, str]:
