@@ -91,7 +91,8 @@ class EnvFile:
         for setting, value in settings.items():
             key = self.spell(setting)
             if not _NEEDS_NO_QUOTES.fullmatch(value):
-                raise ConfigError(f"{key} cannot be written without quotes: {redact_value(value)!r}")
+                shown = redact_value(value) if " #" in value else value  # systemd reads a comment as part of the value
+                raise ConfigError(f"{key} cannot be written without quotes: {shown!r}")
             at = [i for i, line in enumerate(lines) if (m := _ASSIGNMENT.match(line)) and m.group(1) == key]
             if at:
                 ending = lines[at[-1]][len(lines[at[-1]].rstrip("\r\n")) :]
