@@ -103,6 +103,8 @@ class Marker:
     """
     term: int = 0
     """The term of the last entry in the survivor's WAL when the recovery began; 0 if it was not read."""
+    plan: str = ""
+    """The SHA-256 of the approved plan under which the recovery runs, if there is one."""
 
     @property
     def member_ids(self) -> frozenset[int]:
