@@ -28,6 +28,7 @@ from requorum.audit.model import (
     VerdictReport,
     WaitReport,
 )
+from requorum.audit.plan_comparison import compare
 from requorum.audit.records import (
     Attached,
     BackupVerified,
@@ -44,6 +45,8 @@ from requorum.audit.records import (
     PhaseEnded,
     Planned,
     PlannedStep,
+    PlanRecorded,
+    Record,
     Run,
     RunOutline,
     SectionBegan,
@@ -285,6 +288,8 @@ class _Builder:
                 self.confirmed = ConfirmationReport(entry.at, record)
             case RunOutline():
                 self.earlier.append(record)
+            case PlanRecorded():
+                pass  # `compare` reads it
             case Planned():
                 self.planned.update((step.step, step) for step in record.steps)
             case StepBegan():
@@ -316,14 +321,16 @@ def build_report(entries: Iterable[Entry], line: int = 0, fault: str = "") -> Re
     If the journal fails verification, `line` and `fault` say where and why, and `entries` are those before that line.
     """
     builder, gaps = _Builder(), []
+    records: list[Record] = []
     began, previous, count, head = "", "", 0, START
     for entry in entries:
         if (between(previous, entry.at) or 0.0) > GAP_SECONDS:
             gaps.append(Gap(count, previous, entry.at))
         builder.add(entry)
+        records.append(entry.record)
         began, previous, count, head = began or entry.at, entry.at, entry.number, entry.hash
     return Report(
         Chain(count, head, line, fault), began, previous, builder.run, tuple(builder.hosts), tuple(builder.verdicts),
         builder.confirmed, _build_events(builder.survey.events), tuple(builder.build_steps()), tuple(builder.backups),
-        tuple(gaps), builder.ended, tuple(builder.earlier),
+        tuple(gaps), builder.ended, tuple(builder.earlier), compare(records),
     )  # fmt: skip

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Literal
 
+from requorum.audit.plan_comparison import Comparison
 from requorum.audit.records import (
     Attached,
     BackupVerified,
@@ -292,6 +293,8 @@ class Report:
     ended: Ended | None
     earlier: tuple[RunOutline, ...] = ()
     """The earlier runs of the same recovery, oldest first."""
+    plan: Comparison | None = None
+    """Planned against done, if the run wrote a plan or was given one."""
 
     @property
     def verdict(self) -> VerdictGiven | None:

@@ -160,6 +160,26 @@ class RunOutline:
 
 
 @dataclass(frozen=True)
+class PlanRecorded:
+    """The run wrote plan.json, or compared the cluster with an approved one. A later record replaces an earlier one."""
+
+    kind: ClassVar[str] = "plan-file"
+    result: Literal["written", "matches", "resumed", "differs"]
+    sha256: str
+    run: str
+    """The run that made the plan."""
+    operator: str
+    """Who made the plan."""
+    changes: tuple[tuple[str, str, str], ...] = ()
+    """The step, host and text of each planned change."""
+    placeholders: tuple[tuple[str, str], ...] = ()
+    """This run's names and paths, each with what stands for it in `changes`."""
+    earlier: tuple[int, ...] = ()
+    """The indices of the `changes` that the journals of earlier runs show as applied."""
+    differences: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class PlannedStep:
     """One step on one host."""
 
@@ -386,6 +406,7 @@ Record = (
     | VerdictGiven
     | Confirmed
     | RunOutline
+    | PlanRecorded
     | Planned
     | StepBegan
     | StepEnded

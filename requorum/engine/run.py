@@ -91,6 +91,10 @@ class Run:
     """What each platform read on the control node, by platform name."""
     assumed: Diagnosis | None = None
     """The outage that the current step assumes in place of `diagnosis`. See `checks_readiness`."""
+    approved_plan: str = ""
+    """The SHA-256 of the file given with `--plan-file`."""
+    approved_survivor: str = ""
+    """That plan's survivor."""
 
     def __post_init__(self) -> None:
         self._connect()
@@ -201,12 +205,13 @@ class Run:
             dropped = "" if is_rollback_obsolete(dropped, self.reached.get(survivor)) else dropped
             forces = forces or any(m.forces for m in existing)
             marker = replace(existing[0], survivor=survivor, found=None, way_back=dropped, forces=forces)
-            return replace(marker, unseen=self._unreachable_since_force)
+            plan = max(m.plan for m in existing) or self.approved_plan
+            return replace(marker, unseen=self._unreachable_since_force, plan=plan)
         facts = self.reached.get(survivor)
         members = member_lines(facts) if facts else ()
         term = facts.data.last_term if facts and facts.data else 0
         marker = Marker(self.recovery, self.inventory.cluster, survivor, self.operator, self.name, members)
-        return replace(marker, unseen=self._unreachable_since_force, forces=forces, term=term)
+        return replace(marker, unseen=self._unreachable_since_force, forces=forces, term=term, plan=self.approved_plan)
 
     @property
     def backed_up(self) -> list[HostFacts]:
@@ -273,9 +278,8 @@ class Run:
                 client_hosts = pool.submit(self.client_host_surveyor.all)
                 self.survey = self.surveyor.all()
                 self.client_hosts = client_hosts.result()
-            self.diagnosis = add_client_hosts(
-                self.inventory, self.survey, self.client_hosts, diagnose(self.inventory, self.survey)
-            )
+            found = self._with_approved_survivor(diagnose(self.inventory, self.survey))
+            self.diagnosis = add_client_hosts(self.inventory, self.survey, self.client_hosts, found)
             timeout = SETTLE_SECONDS if self.diagnosis.settling else 0.0
             if self.changes:
                 locks = [facts.lock for facts in self.all_reached.values()]
@@ -294,6 +298,14 @@ class Run:
             self.rollback_plan = plan_rollback(self.inventory, self.survey, self.client_hosts)
         if self.mode == "plan":
             self._make_model()
+
+    def _with_approved_survivor(self, found: Diagnosis) -> Diagnosis:
+        """Keep the plan's survivor if the diagnosis chose another only for being the leader now."""
+        chosen = self.reached.get(found.survivor)
+        is_any_member = chosen and chosen.api.is_healthy and not (chosen.own_marker or chosen.forced_by)
+        if is_any_member and self.approved_survivor in found.members:
+            return replace(found, survivor=self.approved_survivor)
+        return found
 
     def pending_hosts(self) -> dict[str, PendingRead]:
         """Return the reads that `inspect_hosts` is waiting for, by host. It is safe to call this from another thread."""

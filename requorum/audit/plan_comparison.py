@@ -1,0 +1,126 @@
+"""Compare the approved plan with what a run did, from the run's journal alone."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from requorum.audit.plan_text import heading, stable_text
+from requorum.audit.records import ChangeEnded, ChangeIntended, HostSurveyed, Planned, PlanRecorded, Record, StepEnded
+
+AS_PLANNED, ALREADY_APPLIED, EARLIER = "done as planned", "already applied", "done earlier"
+NOT_PENDING = "no longer pending"
+"""A resumed run did not need the change, and this control node has no journal that shows it."""
+DIFFERENT, FAILED, UNKNOWN = "done differently", "failed", "outcome unknown"
+NOT_DONE, NOT_PLANNED = "not done", "not planned"
+
+_RESULTS = {"done": AS_PLANNED, "held": ALREADY_APPLIED, "failed": FAILED, "unknown": UNKNOWN}
+_SITE_ACTION = "site action: "
+
+
+@dataclass(frozen=True)
+class Row:
+    """A change that was planned, attempted, or both. The text of the other side is empty."""
+
+    step: str
+    host: str
+    status: str
+    planned: str = ""
+    done: str = ""
+
+    @property
+    def heading(self) -> str:
+        """The change in one line."""
+        return heading(self.planned or self.done)
+
+    @property
+    def is_applied(self) -> bool:
+        """A journal shows that the planned change is in effect."""
+        return self.status in (AS_PLANNED, ALREADY_APPLIED, EARLIER)
+
+    @property
+    def deviates(self) -> bool:
+        """An auditor has to look at it."""
+        return not self.is_applied and self.status != NOT_PENDING
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """A plan, and what became of each of its changes."""
+
+    plan: PlanRecorded
+    rows: tuple[Row, ...]
+    """The planned changes in the plan's order, then those that were not planned."""
+
+    @property
+    def counts(self) -> str:
+        """How many changes have each status, such as ``61 done as planned, 4 already applied``."""
+        return ", ".join(f"{count} {status}" for status, count in Counter(row.status for row in self.rows).items())
+
+    @property
+    def deviations(self) -> list[Row]:
+        """The rows that an auditor has to look at."""
+        return [row for row in self.rows if row.deviates]
+
+
+def compare(journal: Iterable[Record]) -> Comparison | None:
+    """Return planned against done; None if the run neither wrote a plan nor was given one."""
+    records = list(journal)
+    plan = next((record for record in reversed(records) if isinstance(record, PlanRecorded)), None)
+    if plan is None:
+        return None
+    if plan.result in ("written", "differs"):
+        return Comparison(plan, ())
+    rows = [Row(step, host, NOT_DONE, text) for step, host, text in plan.changes]
+    others = _attempts(records, plan)
+    for is_exact in (True, False):
+        others = [attempt for attempt in others if not _match(rows, attempt, is_exact=is_exact)]
+    if plan.result == "resumed":
+        _mark_earlier(rows, plan, records)
+    unplanned = (replace(attempt, status=NOT_PLANNED) for attempt in others if attempt.status != ALREADY_APPLIED)
+    return Comparison(plan, (*rows, *unplanned))
+
+
+def _attempts(records: Sequence[Record], plan: PlanRecorded) -> list[Row]:
+    """Return the changes that the run began. The commands inside a site action are part of that action."""
+    attempts: list[Row] = []
+    begun: dict[tuple[str, str, str], int] = {}
+    site_actions: set[str] = set()
+    for record in records:
+        if isinstance(record, ChangeIntended) and record.step not in site_actions:
+            if record.shown.startswith(_SITE_ACTION):
+                site_actions.add(record.step)
+            begun[record.step, record.host, record.change] = len(attempts)
+            attempts.append(Row(record.step, record.host, UNKNOWN, done=stable_text(record.shown, plan.placeholders)))
+        elif isinstance(record, ChangeEnded):
+            index = begun.pop((record.step, record.host, record.change), None)
+            if index is not None:
+                attempts[index] = replace(attempts[index], status=_RESULTS.get(record.result, UNKNOWN))
+    return attempts
+
+
+def _match(rows: list[Row], attempt: Row, *, is_exact: bool) -> bool:
+    """Enter an attempt in the first free row with the same text, or else the same heading. Return whether there is one."""
+    for index, row in enumerate(rows):
+        if row.done or (row.step, row.host) != (attempt.step, attempt.host):
+            continue
+        if row.planned == attempt.done if is_exact else row.heading == attempt.heading:
+            status = DIFFERENT if attempt.status == AS_PLANNED and not is_exact else attempt.status
+            rows[index] = replace(row, status=status, done=attempt.done)
+            return True
+    return False
+
+
+def _mark_earlier(rows: list[Row], plan: PlanRecorded, records: Sequence[Record]) -> None:
+    """Mark the changes that a resumed run left out because it found them unnecessary, not because it stopped."""
+    steps = {step.step for record in records if isinstance(record, Planned) for step in record.steps}
+    passed = {record.step for record in records if isinstance(record, StepEnded) and record.outcome == "passed"}
+    unreached = {record.host for record in records if isinstance(record, HostSurveyed) and not record.reached}
+    for index, row in enumerate(rows):
+        is_settled = row.step in passed or (bool(steps) and row.step not in steps)
+        is_out_of_reach = any(host == row.host or row.step.endswith(f"[{host}]") for host in unreached)
+        if index in plan.earlier and row.status in (NOT_DONE, ALREADY_APPLIED):
+            rows[index] = replace(row, status=EARLIER)
+        elif row.status == NOT_DONE and is_settled and not is_out_of_reach:
+            rows[index] = replace(row, status=NOT_PENDING)
