@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import signal
+
+# No run that a test starts may sign with the developer's own key or agent.
+os.environ["REQUORUM_SIGNING_KEY"] = "off"
 
 # Some tests send SIGINT to runs that they start. A shell's background job ignores SIGINT, and its children would
 # inherit that.

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from requorum.audit import legacy
 from requorum.audit.records import ChangeEnded, ChangeIntended, Confirmed, Ended, Record, StepEnded, as_json, from_json
+from requorum.audit.verify_types import check_types
 
 SYNCED = (Confirmed, ChangeIntended, ChangeEnded, StepEnded, Ended)
 """Records that are synced to disk, with all earlier ones, before `add` returns. Others are written back later."""
@@ -24,6 +25,13 @@ START = "0" * 64
 """The previous hash of the first record."""
 _CHAIN = ',"previous":"'
 """Marks the end of the record within its line. It cannot occur in a JSON string, where quotes are escaped."""
+SEAL = "seal.json"
+"""Once this file is next to a journal, nothing can be added."""
+LINE_LIMIT = 32 << 20
+"""The most bytes that are read as one line. Output is capped, so real records are far shorter."""
+_INVALID = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
+"""What parsing a line can raise."""
+_FOREIGN = "the line is not a record of a Requorum journal"
 
 JOURNAL_REMEDY = "Free space in the reports directory, then repeat the command."
 """The remedy when the journal cannot be written."""
@@ -88,6 +96,8 @@ class Journal:
         try:
             with self.path.open("a+b") as file:
                 fcntl.flock(file, fcntl.LOCK_EX)
+                if os.path.exists(self.path.with_name(SEAL)):
+                    raise JournalError(f"The journal {self.path} is sealed: its run has ended.")
                 number, previous = self._last(file.fileno())
                 fields = {"number": number + 1, "at": utc_now(), "pid": os.getpid(), **as_json(record)}
                 body = json.dumps(_encodable(fields), ensure_ascii=False, separators=(",", ":"))
@@ -120,36 +130,52 @@ class Journal:
                 os.ftruncate(fd, size - (len(tail) - len(complete)))
                 try:
                     last = _parse_entry(json.loads(complete[before + 1 :]))
-                except (ValueError, KeyError, TypeError, AttributeError) as error:
+                except _INVALID as error:
                     message = f"Cannot append to {self.path}: its last line is not a valid record ({error})."
                     raise JournalError(message) from error
                 return last.number, last.hash
         os.ftruncate(fd, 0)
         return 0, START
 
-    def entries(self, after: int = 0) -> Iterator[Entry]:
+    def entries(self, after: int = 0, *, strict: bool = False) -> Iterator[Entry]:
         """Yield the entries numbered above `after`, verifying the chain from the start.
 
         A partial last line is ignored. Raises VerificationError at the first line that fails verification.
+
+        Args:
+            strict: also check the type of each field, and that a partial line can be the start of the next record.
         """
         previous = START
         with self.path.open("rb") as file:
-            for index, line in enumerate(file, start=1):
+            for index, line in enumerate(iter(lambda: file.readline(LINE_LIMIT), b""), start=1):
                 if not line.endswith(b"\n"):
+                    if len(line) == LINE_LIMIT:
+                        raise VerificationError(self.path, index, f"the line is longer than {LINE_LIMIT >> 20} MiB")
+                    start = b'{"number":%d,' % index
+                    if strict and not start.startswith(line.rstrip(b"\0")[: len(start)]):  # a power cut leaves zeros
+                        raise VerificationError(self.path, index, _FOREIGN)
                     return
-                entry, previous = self._verify_line(line, index, previous)
+                entry = self._verify_line(line, index, previous, strict)
+                previous = entry.hash
                 if entry.number > after:
                     yield entry
 
-    def _verify_line(self, line: bytes, index: int, previous: str) -> tuple[Entry, str]:
+    def _verify_line(self, line: bytes, index: int, previous: str, strict: bool) -> Entry:
+        body, is_chained, _ = line.rpartition(_CHAIN.encode())
+        if not is_chained:
+            raise VerificationError(self.path, index, _FOREIGN)
         try:
-            entry = _parse_entry(json.loads(line))
-            chained, digest = _chain_line(line.rpartition(_CHAIN.encode())[0] + b"}", previous)
-            if line != chained or entry.number != index:
+            if line != _chain_line(body + b"}", previous)[0]:
                 raise ValueError("the hash chain is broken")
-            return entry, digest
-        except (ValueError, KeyError, TypeError, AttributeError) as error:
-            raise VerificationError(self.path, index, str(error)) from error
+            entry = _parse_entry(json.loads(line))
+            if entry.number != index:
+                raise ValueError("the hash chain is broken")
+            if strict:
+                check_types(entry.record, entry.at)
+            return entry
+        except _INVALID as error:
+            reason = "the record is nested too deeply" if isinstance(error, RecursionError) else str(error)[:200]
+            raise VerificationError(self.path, index, reason) from error
 
 
 class Tail:
@@ -169,7 +195,7 @@ class Tail:
         self._offset += len(complete)
         try:
             return [_parse_entry(json.loads(line)) for line in complete.splitlines()]
-        except (ValueError, KeyError, TypeError, AttributeError) as error:
+        except _INVALID as error:
             raise JournalError(f"{self._path}: {error}") from error
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pickle
-import shlex
 import tempfile
 import time
 from contextlib import suppress
@@ -24,6 +23,7 @@ from requorum.inventory import Inventory
 from requorum.platforms.registry import platforms_for
 from requorum.plugin import barriers, last_block, options, signals
 from requorum.plugin.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
+from requorum.plugin.evidence import Evidence
 from requorum.plugin.failure import failure_block
 from requorum.plugin.layout import labelled, sentence
 from requorum.plugin.other_runs import refuse_if_locked
@@ -69,6 +69,8 @@ class Controller(StepRunner):
         self._cut_short: list[pytest.TestReport] = []
         self._refused: pytest.Session | None = None
         self._plan_summary = ""
+        self._evidence = Evidence(config, run, self._write)
+        self._has_ended = self._has_last_block = False
 
     @staticmethod
     def _reports_directory(config: pytest.Config) -> Path:
@@ -129,7 +131,7 @@ class Controller(StepRunner):
         run.begin()
         if may_change:
             run.take_lock(seconds=LOCK_SECONDS)
-            self._write_missing_reports()
+            self._evidence.render_killed_runs()
         with reporting_progress(run, self._write):
             run.inspect_hosts(breaking)
         run.record_survey()
@@ -161,19 +163,6 @@ class Controller(StepRunner):
             for text in last_block.unshown_refusal(self.run, self._screen.is_shown):
                 self._write(text)
 
-    def _write_missing_reports(self) -> None:
-        """Write the reports of earlier runs that were killed, from their journals. Call this while holding the lock.
-
-        A report that still cannot be written is mentioned and does not delay the recovery.
-        """
-        own = self.run.folder
-        for directory in sorted(journal.parent for journal in own.parent.glob("*/journal.jsonl")):
-            if directory != own and not (directory / "allure-results").exists():  # these results are written last
-                try:
-                    _write_reports(directory)
-                except OSError as error:
-                    self._write(labelled("warning", _unwritten_report(directory, error)))
-
     def _refuse(self, session: pytest.Session, why: str, advice: str) -> NoReturn:
         """End the run before any step has started."""
         self._end(self.run.diagnosis, refused=f"{sentence(why)}\nNext: {advice}")
@@ -182,7 +171,8 @@ class Controller(StepRunner):
         verdict = [labelled("verdict", self._last_record.verdict)] if self._last_record.verdict else []
         reasons = [labelled("reason", why), labelled("next", advice)]
         others = last_block.unshown_refusal(self.run, self._screen.is_shown)
-        self._write("\n".join([*reasons, *others, *verdict, labelled("report", self._report)]))
+        self._write("\n".join([*reasons, *others, *verdict, *self._evidence.lines]))
+        self._has_last_block = True
         self._refused = session
         raise session.Failed(why)  # unlike pytest.exit, this ends the session without a message from pytest
 
@@ -292,21 +282,21 @@ class Controller(StepRunner):
             return None
 
     def _end(self, final: Diagnosis | None, *, refused: str = "", status: int = 0) -> int:
-        """Write the last record and the reports. Return the exit code."""
+        """Write the last record and the reports, and seal the run. Return the exit code."""
         signals.ignore()
+        self._has_ended = True
         stopped = self._stopped or bool(self._cut_short)
         self._final = final
-        self._last_record = outcome(self.run, final, stopped=stopped, refused=refused, status=status)
+        ended = outcome(self.run, final, stopped=stopped, refused=refused, status=status)
+        self._last_record = self._evidence.with_signer(ended)
         try:
             self.run.journal.add(self._last_record)
         except JournalError as error:
             self._write(labelled("error", "The outcome is missing from the journal.", *self._unshown(error)), "failed")
         if self._follower is not None and self._follower.has_started:
             self._follower.stop()
-        try:
-            self._report = str(_write_reports(self.run.folder))
-        except OSError as error:
-            self._report = _unwritten_report(self.run.folder, error)
+        if not self._config.option.collectonly:
+            self._evidence.finish(self._last_record)
         return self._last_record.exit
 
     def _remove_repeats_from_failures(self) -> None:
@@ -341,7 +331,8 @@ class Controller(StepRunner):
             answer = answer.removesuffix("".join(f"\n{line}" for line in self.run.rollback_plan.left))
         self._write("")
         self._write(*last_block.outcome_line(ended, answer))
-        self._write("\n".join([*lines, labelled("report", self._report)]))
+        self._write("\n".join([*lines, *self._evidence.lines]))
+        self._has_last_block = True
 
     def _replace_pytests_counts(self, counts: str, *, is_good: bool) -> None:
         """Put these counts in pytest's last line, where each deferred step would otherwise count as passed."""
@@ -350,20 +341,13 @@ class Controller(StepRunner):
 
     def pytest_unconfigure(self) -> None:
         """Close the connections. Set the exit code of a refused run, which `session.Failed` has left at 1."""
+        if not self._config.option.collectonly and self.run.journal.path.exists():
+            with suppress(OSError, JournalError):  # the terminal may be gone
+                if not self._has_ended:  # a bug in `pytest_sessionstart`: pytest calls no other hook then
+                    self._end(None, status=pytest.ExitCode.INTERNAL_ERROR)
+                if not self._has_last_block:  # pytest prints no summary after an internal or a usage error
+                    self._write("\n".join(self._evidence.lines))
+        self._evidence.close()
         super().pytest_unconfigure()
         if self._refused is not None:
             self._refused.exitstatus = self._last_record.exit
-
-
-def _write_reports(directory: Path) -> Path:
-    """Write a run's reports from its journal, and return the path of the HTML report. Raises OSError."""
-    from requorum.audit.render import write_all  # imported late to keep the start fast
-
-    return write_all(directory)
-
-
-def _unwritten_report(directory: Path, error: OSError) -> str:
-    return (
-        f"The report of run {directory.name} was not written: {error}.\n"
-        f"To write it from the journal, run:\n  {invocation.python()} -m requorum.audit {shlex.quote(str(directory))}"
-    )

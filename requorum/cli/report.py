@@ -1,0 +1,36 @@
+"""`requorum report`: render the reports that a run directory lacks."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from requorum.cli.parser import Subparsers
+
+_DETAILS = """\
+Render the missing reports of a run from its journal, such as those of a killed
+run. Replaces nothing, and never seals."""
+_EXAMPLES = """\
+exit codes:
+  0 done   1 the directory does not match its records   2 cannot read or render
+
+examples:
+  requorum report reports/prod/20260314T021500Z
+  requorum report --allure reports/prod/20260314T021500Z
+"""
+
+
+def add_parser(subparsers: Subparsers) -> None:
+    """Add the subcommand."""
+    parser = subparsers.add_parser(
+        "report", help="render a run's missing reports", description=_DETAILS, epilog=_EXAMPLES
+    )
+    parser.add_argument("directory", metavar="DIR", type=Path, help="the run directory, reports/<cluster>/<run>")
+    parser.add_argument("--allure", action="store_true", help="also write allure.html; installs Allure on first use")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Render what is missing."""
+    from requorum.audit.report_command import report
+
+    return report(args.directory, allure=args.allure)

@@ -1,0 +1,62 @@
+"""`requorum verify`: check a run directory against its seal."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import sys
+from pathlib import Path
+
+from requorum.cli.parser import Subparsers
+
+_DETAILS = """\
+Check a run's journal, files, backups and signature against its seal.
+Works offline and writes nothing."""
+_EXAMPLES = """\
+exit codes:
+  0 intact   1 damaged   3 unsealed   4 unusable input
+
+examples:
+  requorum verify reports/prod/20260314T021500Z
+  requorum verify reports/prod/20260314T021500Z --allowed-signers signers
+"""
+
+
+def add_parser(subparsers: Subparsers) -> None:
+    """Add the subcommand."""
+    parser = subparsers.add_parser(
+        "verify", help="check that a run's evidence is intact", description=_DETAILS, epilog=_EXAMPLES
+    )
+    add = parser.add_argument
+    add("directory", metavar="DIR", type=Path, help="the run directory, reports/<cluster>/<run>")
+    add("--allowed-signers", metavar="FILE", type=_readable, help="require a signature by one of these SSH keys")
+    add("--digest", metavar="SHA256", type=_digest, help="require the digest that the run printed")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print what was found, and return the status as the exit code."""
+    from requorum.audit.verify import NotARunError, Status, verify
+    from requorum.audit.verify_text import describe_verification, show
+
+    try:
+        found = verify(args.directory, digest=args.digest or "", allowed_signers=args.allowed_signers)
+    except NotARunError as error:
+        sys.stderr.write(f"ERROR: {error}\n")
+        return Status.UNUSABLE
+    show(describe_verification(args.directory, found))
+    return found.status
+
+
+def _digest(text: str) -> str:
+    digest = text.strip().lower().removeprefix("sha256:")
+    if not re.fullmatch("[0-9a-f]{64}", digest):
+        raise argparse.ArgumentTypeError(f"expected the 64 hexadecimal digits that the run printed, found {text!r}")
+    return digest
+
+
+def _readable(text: str) -> Path:
+    path = Path(os.path.expanduser(text))
+    if not (os.path.isfile(path) and os.access(path, os.R_OK)):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a readable file")
+    return path

@@ -1,0 +1,152 @@
+"""Finish a run's directory: write the reports, then seal it. No failure here changes the run's exit code.
+
+The renderers are imported late, to keep the start fast.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shlex
+import shutil
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum import invocation
+from requorum.audit.journal import SEAL, JournalError
+from requorum.audit.records import Ended
+from requorum.audit.seal import ALLURE, ALLURE_PAGE, REPORT, SUMMARY, seal_of, write_seal
+from requorum.audit.sign import KEY_VARIABLE, Signer, SigningError, choose_signer
+from requorum.engine.run import Run
+from requorum.inventory.ssh_client import home
+from requorum.plugin.layout import labelled
+from requorum.plugin.screen import Write
+
+
+class Evidence:
+    """The reports and the seal of one run."""
+
+    def __init__(self, config: pytest.Config, run: Run, write: Write) -> None:
+        self._option, self._run, self._write = config.option, run, write
+        self._signer: Signer | None = None
+        self._descriptor: int | None = None
+        self.lines: list[str] = []
+        """The end of the last block: the seal and the report."""
+        with suppress(OSError):  # this lock keeps `render_missing` out; not every file system has it
+            self._descriptor = os.open(run.folder, os.O_RDONLY | os.O_DIRECTORY)
+            fcntl.flock(self._descriptor, fcntl.LOCK_SH)
+
+    def close(self) -> None:
+        """Release the directory."""
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None
+
+    def render_killed_runs(self) -> None:
+        """Render the missing reports of earlier runs that have no seal. A failure is mentioned and delays nothing."""
+        own = self._run.folder
+        for directory in sorted(journal.parent for journal in own.parent.glob("*/journal.jsonl")):
+            is_finished = any(os.path.exists(directory / name) for name in (SEAL, ALLURE))  # results are written last
+            if directory != own and not is_finished:
+                self._render_missing(directory)
+
+    def _render_missing(self, directory: Path) -> None:
+        from requorum.audit.render import RenderError
+        from requorum.audit.render_missing import StillRunningError, render_missing
+        from requorum.audit.verify import NotARunError
+
+        try:
+            found, written = render_missing(directory)
+        except StillRunningError:
+            return
+        except (OSError, RenderError, NotARunError) as error:
+            self._warn(_unwritten_report(directory, error))
+            return
+        if found.journal.records and not written:
+            self._warn(f"Run {directory.name} does not match its records. For details, run:\n{_advised('verify', directory)}")
+
+    def with_signer(self, ended: Ended) -> Ended:
+        """Choose the signing key, and return the last record with the result, so that the report can show it."""
+        choice = getattr(self._option, "signing_key", None) or os.environ.get(KEY_VARIABLE, "")
+        identities = [host.ssh.identity_file for host in self._run.inventory.etcd.hosts if host.ssh.identity_file]
+        try:
+            self._signer = choose_signer(choice, home() / ".ssh", identities)
+        except SigningError as error:
+            return replace(ended, unsigned=str(error))
+        return replace(ended, signer=self._signer.fingerprint)
+
+    def finish(self, ended: Ended) -> None:
+        """Write the reports and the seal. `ended` is the result of `with_signer`, which the journal should have by now."""
+        report = self._write_reports()
+        try:
+            try:
+                seal = self._seal(ended)
+            except (SigningError, OSError) as error:
+                if self._signer is None:
+                    raise
+                ended = self._withdraw_signer(ended, error)
+                report = self._write_reports()
+                seal = self._seal(ended)
+        except (OSError, JournalError) as error:
+            seal = f"This run is NOT sealed: {str(error).rstrip('.')}."
+        self._deliver_results()
+        self.lines = [labelled("seal", seal), labelled("report", report)]
+
+    def _withdraw_signer(self, ended: Ended, error: Exception) -> Ended:
+        """Record that the seal is unsigned after all, and remove the reports that say otherwise. Raises JournalError."""
+        self._signer = None
+        shutil.rmtree(self._run.folder / ALLURE, ignore_errors=True)
+        for name in (REPORT, SUMMARY, ALLURE_PAGE):
+            (self._run.folder / name).unlink(missing_ok=True)
+        corrected = replace(ended, signer="", unsigned=f"Signing with {ended.signer} failed. {error}")
+        self._run.journal.add(corrected)
+        return corrected
+
+    def _seal(self, ended: Ended) -> str:
+        run = self._run
+        digest = write_seal(run.folder, seal_of(run.folder, ended.signer), self._signer)
+        return f"{digest}\n" + (f"Signed by {ended.signer}." if ended.signer else f"Unsigned. {ended.unsigned}")
+
+    def _write_reports(self) -> str:
+        """Write the reports, and return the path of the page or why there is none."""
+        from requorum.audit.allure_page import AllureError, write_page_if_installed
+        from requorum.audit.render import RenderError, write_all
+
+        try:
+            page = write_all(self._run.folder)
+        except (OSError, RenderError) as error:
+            return _unwritten_report(self._run.folder, error)
+        try:
+            write_page_if_installed(self._run.folder)
+        except AllureError as error:
+            self._warn(str(error))
+        return str(page)
+
+    def _deliver_results(self) -> None:
+        from requorum.audit.allure_page import AllureError, deliver_results
+
+        if to := getattr(self._option, "requorum_alluredir", None):
+            try:
+                deliver_results(self._run.folder, Path(to))
+            except AllureError as error:
+                self._warn(str(error))
+
+    def _warn(self, text: str) -> None:
+        with suppress(OSError):  # a closed or full output must not prevent the seal
+            self._write(labelled("warning", text), "")
+
+
+def _unwritten_report(directory: Path, error: Exception) -> str:
+    return (
+        f"The report of run {directory.name} was not written: {error}.\n"
+        f"To write it from the journal, run:\n{_advised('report', directory)}"
+    )
+
+
+def _advised(command: str, directory: Path) -> str:
+    """Return a subcommand, ready to paste. Where pytest runs from a checkout, `requorum` may not be installed."""
+    arguments = f"{command} {shlex.quote(str(directory))}"
+    return f"  {invocation.subcommand(arguments) if invocation.is_command() else f'python -m requorum {arguments}'}"
