@@ -89,11 +89,6 @@ def subcommand(arguments: str) -> str:
     return " ".join([*(_program(typed()) or COMMAND), arguments])
 
 
-def python() -> str:
-    """Return the interpreter that can import Requorum. After `pipx install`, that is not the one on the PATH."""
-    return shlex.quote(sys.executable) if _program(typed()) == COMMAND else "python"
-
-
 def _program(argv: Sequence[str]) -> tuple[str, ...]:
     """Return the words that start `requorum` in a command line; none if it is pytest's."""
     return next((words for words in (COMMAND, MODULE) if tuple(argv[: len(words)]) == words), ())

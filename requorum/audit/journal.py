@@ -18,6 +18,7 @@ from pathlib import Path
 from requorum.audit import legacy
 from requorum.audit.records import ChangeEnded, ChangeIntended, Confirmed, Ended, Record, StepEnded, as_json, from_json
 from requorum.audit.verify_types import check_types
+from requorum.parsing.urls import without_credentials
 
 SYNCED = (Confirmed, ChangeIntended, ChangeEnded, StepEnded, Ended)
 """Records that are synced to disk, with all earlier ones, before `add` returns. Others are written back later."""
@@ -73,9 +74,12 @@ def _chain_line(body: bytes, previous: str) -> tuple[bytes, str]:
 
 
 def _encodable(value: object) -> object:
-    """Return the value with everything escaped that UTF-8 cannot encode, such as raw bytes in a file name."""
+    """Return the value with everything escaped that UTF-8 cannot encode, such as raw bytes in a file name.
+
+    Credentials in URLs are redacted here, because any message may list an endpoint.
+    """
     if isinstance(value, str):
-        return value.encode("utf-8", "backslashreplace").decode()
+        return without_credentials(value).encode("utf-8", "backslashreplace").decode()
     if isinstance(value, dict):
         return {key: _encodable(item) for key, item in value.items()}
     return [_encodable(item) for item in value] if isinstance(value, (list, tuple)) else value

@@ -109,7 +109,9 @@ def seal_of(directory: Path, signer: str) -> Seal:
         elif isinstance(entry.record, BackupVerified):
             known[entry.record.copy] = entry.record.sha256
     names = (name for name in walk(directory) if name not in (SEAL, SIGNATURE))
-    return Seal(cluster, run, head, records, signer, {name: known.get(name) or describe(directory / name) for name in names})
+    return Seal(
+        cluster, run, head, records, signer, {name: known.get(name) or describe(directory / name) for name in names}
+    )
 
 
 def write_seal(directory: Path, seal: Seal, signer: Signer | None) -> str:

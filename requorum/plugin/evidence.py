@@ -66,7 +66,9 @@ class Evidence:
             self._warn(_unwritten_report(directory, error))
             return
         if found.journal.records and not written:
-            self._warn(f"Run {directory.name} does not match its records. For details, run:\n{_advised('verify', directory)}")
+            self._warn(
+                f"Run {directory.name} does not match its records. For details, run:\n{_advised('verify', directory)}"
+            )
 
     def with_signer(self, ended: Ended) -> Ended:
         """Choose the signing key, and return the last record with the result, so that the report can show it."""

@@ -364,17 +364,18 @@ def test_the_missing_report_of_a_killed_run_is_written_or_mentioned(project: Pro
     project.run()
     [report] = project.reports.glob("small/*/report.html")
     shutil.rmtree(report.parent / "allure-results")
-    for name in {"report.html", "summary.json"} - {left}:
+    for name in {"report.html", "summary.json", "seal.json"} - {left}:
         (report.parent / name).unlink()
-    obstacle = report.parent / "report.html.new"
+    obstacle = report.parent / "summary.json.new"
     obstacle.mkdir()
     result = project.run()
     result.assert_output(
-        0, f"The report of run {report.parent.name} was not written: ", f"python -m requorum.audit {report.parent}"
+        0, f"The report of run {report.parent.name} was not written: ", f"python -m requorum report {report.parent}"
     )
     obstacle.rmdir()
     project.run().assert_output(0)
     assert {"report.html", "summary.json", "allure-results"} <= {one.name for one in report.parent.iterdir()}
+    assert not (report.parent / "seal.json").exists()
 
 
 def test_no_room_for_reports_is_a_usage_error(project: Project) -> None:

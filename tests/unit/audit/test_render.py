@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -23,13 +24,13 @@ from tests.unit.audit.journals import (
     HOSTILE,
     OTHERS,
     SURVIVOR,
-    JournalWriter,
     Timed,
     hostile,
     interrupted,
     recovery,
     refused,
 )
+from tests.unit.audit.sealed_runs import contents, write_run
 
 RUNS = {"recovery": recovery, "refused": refused, "interrupted": interrupted, "hostile": hostile}
 ROOT = Path(__file__).parents[3]
@@ -69,11 +70,7 @@ def directory(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
 
 
 def write(directory: Path, run: Callable[[], Iterator[Timed]]) -> None:
-    JournalWriter(directory).write(run())
-
-
-def contents(directory: Path) -> dict[str, bytes]:
-    return {str(p.relative_to(directory)): p.read_bytes() for p in sorted(directory.rglob("*")) if p.is_file()}
+    write_run(directory, run)
 
 
 def results(directory: Path) -> dict[str, dict[str, object]]:
@@ -84,8 +81,9 @@ def results(directory: Path) -> dict[str, dict[str, object]]:
 def test_rebuilding_gives_identical_files(directory: Path) -> None:
     write_all(directory)
     first = contents(directory)
-    (directory / "allure-results" / "stale-result.json").write_text("{}")
-    (directory / "allure-results.old").mkdir()
+    shutil.rmtree(directory / "allure-results")
+    for name in ("report.html", "summary.json"):
+        (directory / name).unlink()
     other_environment = {**os.environ, "PYTHONHASHSEED": "7", "TZ": "Asia/Tokyo", "LC_ALL": "C", "PYTHONUTF8": "0"}
     command = [sys.executable, "-m", "requorum.audit", str(directory)]
     subprocess.run(command, check=True, env=other_environment, cwd=ROOT, capture_output=True)

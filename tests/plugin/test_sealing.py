@@ -1,0 +1,102 @@
+"""Every run that ends is sealed last of all, and trouble with the seal never changes its exit code."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.records import Ended
+from requorum.audit.verify import Status, Verification, verify
+from tests.plugin.command_line import Result
+from tests.plugin.small_project import Project
+from tests.unit.audit.sealed_runs import allow, make_key
+
+FAILING = """
+import requorum.plugin.{module} as module
+def fail(*arguments):
+    raise {error}
+module.{name} = fail
+"""
+
+
+def directory_of(project: Project) -> Path:
+    (directory,) = project.reports.glob("small/2*")
+    return directory
+
+
+def assert_sealed(project: Project, result: Result, allowed: Path | None = None) -> Verification:
+    found = verify(directory_of(project), allowed_signers=allowed)
+    assert (found.status, found.findings) == (Status.INTACT, []), result.output
+    assert result.output.count(f"seal      {found.digest}\n") == 1
+    return found
+
+
+def break_function(project: Project, module: str, name: str, error: str) -> None:
+    with (project.folder / "conftest.py").open("a") as conftest:
+        conftest.write(FAILING.format(module=module, name=name, error=error))
+
+
+@pytest.mark.parametrize(
+    ("arguments", "faults", "code"),
+    [
+        ((), {}, 0),
+        (("-n", "2"), {}, 0),
+        (("--plan",), {}, 0),
+        ((), {"at_30_a": "failed"}, 1),
+        (("--no-summary",), {}, 0),
+    ],
+)
+def test_a_run_is_sealed(project: Project, arguments: tuple[str, ...], faults: dict[str, str], code: int) -> None:
+    result = project.run(*arguments, **faults)
+    result.assert_output(code, "Unsigned. Signing is turned off.")
+    assert_sealed(project, result)
+    assert "Signing is turned off." in (directory_of(project) / "report.html").read_text()
+
+
+def test_a_refused_run_is_sealed(project: Project) -> None:
+    result = project.start().finish()
+    result.assert_output(6)
+    assert_sealed(project, result)
+
+
+@pytest.mark.parametrize(("error", "code"), [("KeyboardInterrupt", 2), ("ZeroDivisionError", 3)])
+def test_a_run_that_ends_in_the_survey_is_sealed(project: Project, error: str, code: int) -> None:
+    break_function(project, "controller", "describe_survey", error)
+    result = project.run()
+    assert result.exit == project.records(Ended)[-1].exit == code
+    assert_sealed(project, result)
+
+
+def test_a_signed_run_shows_its_key(project: Project, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    key = make_key(tmp_path / "keys/ops")
+    monkeypatch.setenv("REQUORUM_SIGNING_KEY", str(key))
+    result = project.run(f"--alluredir={tmp_path / 'results'}")
+    signer = assert_sealed(project, result, allow(key)).signer
+    result.assert_output(0, f"Signed by {signer}.")
+    assert signer in (directory_of(project) / "report.html").read_text()
+    assert list(tmp_path.glob("results/*-result.json"))
+
+
+def test_a_key_that_fails_at_the_end_leaves_an_unsigned_seal(
+    project: Project, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A wrapper removes the key after the trial signature."""
+    key, wrapper = make_key(tmp_path / "keys/ops"), tmp_path / "keys/ssh-keygen"
+    wrapper.write_text(f'#!/bin/sh\n[ "$2" = check-novalidate ] && rm {key}\nexec {shutil.which("ssh-keygen")} "$@"\n')
+    wrapper.chmod(0o755)
+    monkeypatch.setenv("PATH", str(wrapper.parent), prepend=":")
+    monkeypatch.setenv("REQUORUM_SIGNING_KEY", str(key))
+    result = project.run()
+    result.assert_output(0, "Unsigned. Signing with SHA256:")
+    assert not assert_sealed(project, result).signer
+    assert "failed. ssh-keygen did not sign" in (directory_of(project) / "report.html").read_text()
+
+
+def test_a_full_disk_leaves_the_exit_code(project: Project) -> None:
+    break_function(project, "evidence", "write_seal", "OSError(28, 'No space left on device')")
+    project.run().assert_output(0, "This run is NOT sealed", "No space left on device")
+    assert verify(directory_of(project)).status is Status.UNSEALED
+    assert json.loads((directory_of(project) / "summary.json").read_text())["exit"] == 0
