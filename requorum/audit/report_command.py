@@ -37,7 +37,7 @@ def report(directory: Path, *, allure: bool = False) -> int:
     if found.seal or found.summary_records is not None:
         show(f"The journal is intact: {journal.records} records.")
     else:
-        show(f"The journal's chain is unbroken: {journal.records} records. No earlier record of its end exists.")
+        show(f"The journal is intact: {journal.records} records, but nothing shows whether its end was cut off.")
     show(f"Hash of the last record: {journal.hashes[-1]}")
     if found.summary_records not in (None, journal.records):
         show(f"The existing reports cover only the first {found.summary_records} records.")

@@ -128,7 +128,7 @@ class Controller(StepRunner):
     def _prepare(self) -> None:
         run, option = self.run, self._config.option
         may_change, breaking = run.changes and not option.collectonly, option.break_lock or ""
-        run.begin()
+        run.begin(option.reason or "")
         if may_change:
             run.take_lock(seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
