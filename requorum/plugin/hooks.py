@@ -21,7 +21,16 @@ from requorum.inventory import Inventory
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.openshift.fixture import Masters
-from requorum.plugin import alluredir, barriers, multi_cluster, options, passwords, signals
+from requorum.plugin import (
+    alluredir,
+    barriers,
+    multi_cluster,
+    options,
+    passwords,
+    plan_approval,
+    plan_simulation,
+    signals,
+)
 from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
 from requorum.plugin.readiness import ReadinessRunner
 from requorum.plugin.runner import StepRunner
@@ -42,6 +51,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_cmdline_main(config: pytest.Config) -> int | None:
     """Refuse options that act before configuration, and run the checks of several clusters separately."""
     passwords.receive(config)
+    if plan_simulation.is_child():
+        plan_simulation.override_options(config)
     options.refuse_watching(config)
     if getattr(config.option, "allure_report_dir", None) and options.place(config) != "elsewhere":
         alluredir.take_over(config)
@@ -65,11 +76,16 @@ def pytest_configure(config: pytest.Config) -> None:
             run.share_lock()
         _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
         return
+    if plan_simulation.is_child():
+        run = plan_simulation.receive(config)
+        _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
+        return
     where = options.place(config)
     if where == "elsewhere" or hasattr(config, "workerinput"):
         return
     mode = options.mode_of(config, where)
     inventory = options.inventory_of(config)
+    plan_approval.load(config, inventory)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))
     sites = _load_sites(config, mode, inventory)

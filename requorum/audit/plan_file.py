@@ -1,0 +1,104 @@
+"""plan.json: what an approver reads and `--plan-file` enforces. The keys are a stored format."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass, fields, is_dataclass
+from typing import Any, cast, get_args, get_origin, get_type_hints
+
+NAME = "plan.json"
+FORMAT, VERSION = "requorum-plan", 1
+MAX_BYTES = 16 * 2**20
+
+
+class PlanFileError(ValueError):
+    """A file is not a plan that this version can use. The message continues a sentence that begins with the file's name."""
+
+
+@dataclass(frozen=True)
+class Basis:
+    """The state of the cluster that a plan is for, and the decisions that follow from it."""
+
+    verdict: str
+    survivor: str
+    data_loss: list[str]
+    roles: dict[str, list[str]]
+    """By host."""
+    cluster_id: str
+    members: list[str]
+    """Each member's ID and peer URLs. A host that rejoins gets a new ID, so a later outage has another list."""
+    removals: list[str]
+    """The IDs of the members that a cluster with quorum will remove."""
+    last_wal_index: int
+    """Where the data of a survivor that will be forced ends; 0 with quorum, where it keeps growing."""
+    finished_recoveries: list[str]
+    """The snapshots that earlier recoveries have left on the survivor at their end."""
+    site_files: dict[str, str]
+    """The SHA-256 of each source file of the site steps."""
+
+
+@dataclass(frozen=True)
+class PlannedChange:
+    """One change on one host."""
+
+    number: str
+    title: str
+    step: str
+    host: str
+    change: list[str]
+    """The lines of its command or diff, as `stable_text` returns them."""
+
+    @property
+    def key(self) -> tuple[str, str, str]:
+        """The step, the host and the text. Changes with equal keys are the same."""
+        return self.step, self.host, "\n".join(self.change)
+
+
+@dataclass(frozen=True)
+class Plan:
+    """A complete plan of one recovery."""
+
+    cluster: str
+    run: str
+    operator: str
+    requorum: str
+    """The version that made the plan."""
+    summary: list[str]
+    """The summary that `--plan` printed. It is for readers, and is not compared."""
+    basis: Basis
+    changes: list[PlannedChange]
+
+    def as_bytes(self) -> bytes:
+        """Return the file's content."""
+        text = json.dumps({"format": FORMAT, "version": VERSION, **asdict(self)}, indent=2, ensure_ascii=False)
+        return f"{text}\n".encode("utf-8", "backslashreplace")
+
+
+def parse(content: bytes) -> Plan:
+    """Return the plan in a file's content. Raises PlanFileError."""
+    if len(content) > MAX_BYTES:
+        raise PlanFileError("is too large to be a plan")
+    try:
+        data = json.loads(content)
+    except (ValueError, RecursionError) as error:
+        raise PlanFileError(f"is damaged or is not a plan: it is not valid JSON ({error})") from None
+    if not isinstance(data, dict) or data.get("format") != FORMAT:
+        raise PlanFileError("is not a plan of Requorum")
+    if data.get("version") != VERSION:
+        raise PlanFileError(f"has format version {data.get('version')}, but this Requorum reads version {VERSION}")
+    return cast("Plan", _typed(Plan, data, ""))
+
+
+def _typed(kind: Any, value: Any, where: str) -> Any:
+    """Return a JSON value as the annotated type. Raises PlanFileError, which names the key."""
+    expected = dict if is_dataclass(kind) else get_origin(kind) or kind
+    if type(value) is not expected:
+        raise PlanFileError(f"is damaged: `{where.lstrip('.')}` is missing or has the wrong type")
+    if isinstance(kind, type) and is_dataclass(kind):
+        hints = get_type_hints(kind)
+        return kind(*(_typed(hints[one.name], value.get(one.name), f"{where}.{one.name}") for one in fields(kind)))
+    if expected is list:
+        return [_typed(get_args(kind)[0], item, f"{where}[{index}]") for index, item in enumerate(value)]
+    if expected is dict:
+        return {key: _typed(get_args(kind)[1], item, f"{where}.{key}") for key, item in value.items()}
+    return value
