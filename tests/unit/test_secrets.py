@@ -10,6 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from requorum.audit.journal import Journal
+from requorum.audit.records import HostSurveyed
+from requorum.audit.text import visible
 from requorum.changes import EditFile, EditLocalFile, WriteFile
 from requorum.changes.base import ChangeFailedError
 from requorum.changes.command import RunCommand
@@ -171,3 +174,10 @@ def test_failed_comparison_shows_no_file() -> None:
 )  # fmt: skip
 def test_deny_list_for_free_text(text: str) -> None:
     assert_clean(redact(text.format(SECRET)), "[redacted]")
+
+
+def test_credentials_of_an_endpoint_reach_neither_journal_nor_terminal(tmp_path: Path) -> None:
+    message, journal = f"flanneld lists https://root:{SECRET}@a:2379", Journal(tmp_path / "journal.jsonl")
+    journal.add(HostSurveyed("h", True, (("Flannel", message),)))
+    assert_clean(journal.path.read_text(encoding="utf-8"), "@a:2379")
+    assert_clean(visible(message), "@a:2379")
