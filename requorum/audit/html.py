@@ -25,6 +25,9 @@ from requorum.audit.model import (
     StepReport,
     WaitReport,
 )
+from requorum.audit.overview import absence, key_facts
+from requorum.audit.recovery import recovery_of
+from requorum.audit.timeline import timeline_of
 
 _EVENT_KINDS = {
     CommandReport: "commands",
@@ -39,8 +42,12 @@ _EVENT_KINDS = {
 def render_page(report: Report) -> str:
     """Return the text of report.html."""
     template = _environment().get_template("report.html.j2")
+    recovery = recovery_of(report)
     return template.render(
         report=report,
+        recovery=recovery,
+        facts=key_facts(report, recovery),
+        timeline=timeline_of(report, recovery),
         conclusion=conclude(report),
         anchors={step.id: f"step-{number}" for number, step in enumerate(report.steps, start=1)},
         steps_by_id={step.id: step for step in report.steps},
@@ -65,6 +72,8 @@ def _environment() -> Environment:
         excerpt=text.excerpt,
         shorten=text.shorten,
         command_title=text.command_title,
+        readable_sizes=text.readable_sizes,
+        absence=absence,
         clock=times.clock,
         date_and_clock=times.date_and_clock,
         duration=times.duration,

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from requorum.audit.conclusion import INTERRUPTED
-from requorum.audit.model import Effect, PhaseReport, Report, StepReport
+from requorum.audit.model import Effect, NoteReport, PhaseReport, Report, StepReport
 from requorum.audit.records import Action, MemberState, NoReturn, RunOutline, StateChange
 
 
@@ -62,6 +62,12 @@ def outline_of(report: Report) -> RunOutline:
     crossings = sorted(crossing for step in report.steps if (crossing := _crossing(step)))
     passed = [crossing for crossing in crossings if crossing[1] == "passed"]
     at, no_return, step_name = next(iter(passed or crossings), _NO_CROSSING)
+    writes = sorted(
+        (event.at, step.changes[0].began if step.changes else step.began)
+        for step in report.steps
+        for event in step.all_events
+        if isinstance(event, NoteReport) and event.topic == "writable"
+    )
     return RunOutline(
         run=run.run if run else "",
         availability="damaged" if report.chain.fault else "read",
@@ -77,7 +83,8 @@ def outline_of(report: Report) -> RunOutline:
         surveyed_at=verdict.at if verdict else "",
         loss=verdict.verdict.loss if verdict else "",
         leader_lost_at=verdict.verdict.leader_lost_at if verdict else "",
-        writable_at=report.writable_at,
+        writable_at=writes[0][0] if writes else "",
+        relapses=tuple((began, at) for at, began in writes[1:]),
         found_past_no_return=verdict.verdict.past_no_return if verdict else None,
         no_return=no_return,
         no_return_at=at,

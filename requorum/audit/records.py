@@ -149,6 +149,8 @@ class RunOutline:
     loss: str = ""
     leader_lost_at: str = ""
     writable_at: str = ""
+    relapses: tuple[tuple[str, str], ...] = ()
+    """The start and end of each later period without quorum, which a failed join caused and its rollback ended."""
     found_past_no_return: bool | None = None
     """See `VerdictGiven.past_no_return`."""
     no_return: NoReturn = ""

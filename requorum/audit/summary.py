@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from requorum.audit.conclusion import INTERRUPTED
 from requorum.audit.model import Report
+from requorum.audit.recovery import recovery_of
 
 JOURNAL_BROKEN = "journal-broken"
 """The outcome class of a run whose journal fails verification, regardless of the recorded outcome."""
@@ -58,6 +59,14 @@ class Summary:
     journal_records: int
     journal_head: str
     journal_fault: str
+    operator: str
+    reason: str
+    earlier_runs: tuple[str, ...]
+    recovery_started: str
+    seconds_without_quorum: float | None
+    seconds_without_quorum_accuracy: str
+    point_of_no_return: str
+    point_of_no_return_at: str
 
     def as_json(self) -> str:
         """Return the text of summary.json with sorted keys. `outcome` is stored as ``class``."""
@@ -71,6 +80,8 @@ def summarize(report: Report, page: str = "report.html") -> Summary:
     run, ended, chain = report.run, report.ended, report.chain
     verdict = report.verdict.verdict if report.verdict else ""
     outcome = ended.result if ended else INTERRUPTED
+    recovery = recovery_of(report)
+    seconds = recovery.seconds_without_quorum
     return Summary(
         outcome=JOURNAL_BROKEN if chain.fault else outcome,
         exit=ended.exit if ended else None,
@@ -93,4 +104,12 @@ def summarize(report: Report, page: str = "report.html") -> Summary:
         journal_records=chain.records,
         journal_head=chain.head,
         journal_fault=f"line {chain.line}: {chain.fault}" if chain.fault else "",
+        operator=run.operator if run else "",
+        reason=run.reason if run else "",
+        earlier_runs=tuple(earlier.run for earlier in report.earlier),
+        recovery_started=recovery.began,
+        seconds_without_quorum=None if seconds is None else round(seconds, 1),
+        seconds_without_quorum_accuracy=recovery.accuracy,
+        point_of_no_return=recovery.no_return.state,
+        point_of_no_return_at=recovery.no_return.at,
     )

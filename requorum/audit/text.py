@@ -61,6 +61,22 @@ def excerpt(text: str, limit: int = 600) -> str:
     return start if len(start) <= limit else start[: limit - 1] + "…"
 
 
+_BYTES = re.compile(r"(?<![\w.,])(\d{4,18})(?: bytes\b|(?= free\b))")
+
+
+def size(count: float) -> str:
+    """Format a number of bytes with a decimal unit, such as ``128 MB`` or ``2.4 GB``."""
+    units = ["bytes", "kB", "MB", "GB", "TB"]
+    while count >= 999.5 and len(units) > 1:
+        count, units = count / 1000, units[1:]
+    return f"{count:.{1 if count < 9.95 and units[0] != 'bytes' else 0}f} {units[0]}"
+
+
+def readable_sizes(text: str) -> str:
+    """Give the byte counts in a description a unit. The journal has the exact numbers."""
+    return _BYTES.sub(lambda match: size(int(match[1])), text)
+
+
 def diff_path(text: str) -> str:
     """Return the path of the file that a unified diff changes, or "" if the text is not a diff."""
     lines = text.splitlines()

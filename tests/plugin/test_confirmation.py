@@ -96,3 +96,22 @@ def test_modes_that_change_nothing_do_not_prompt(project: Project, args: tuple[s
     result = project.start(*args).finish()
     assert "--confirm" not in result.output
     assert project.applied == []
+
+
+@pytest.mark.parametrize("args", [("--confirm", "small"), ()], ids=["option", "inventory"])
+def test_the_folder_keeps_the_inventory_the_reason_and_the_confirmed_text(
+    project: Project, args: tuple[str, ...]
+) -> None:
+    inventory = project.folder / "inventory.yaml"
+    inventory.write_bytes(inventory.read_bytes() + b"# as loaded\r\n" + (b"" if args else b"confirm: false\n"))
+    result = project.start(*args, "--reason", "INC-7 <disks>").finish()
+    assert result.exit == 0, result.output
+    (page,) = project.reports.glob("*/*/report.html")
+    (confirmed,) = project.records(Confirmed)
+    assert page.with_name("inventory.yaml").read_bytes() == inventory.read_bytes()
+    assert page.with_name("confirmation.txt").read_text() == f"{confirmed.text}\n"
+    assert "A new cluster will be forced from its data." in confirmed.text
+    assert confirmed.text in result.output
+    assert json.loads(page.with_name("summary.json").read_text())["reason"] == "INC-7 <disks>"
+    for part in ('href="./inventory.yaml"', 'href="./confirmation.txt"', "INC-7 &lt;disks&gt;"):
+        assert part in page.read_text()

@@ -79,6 +79,9 @@ def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, worke
     assert verdict in ("lost", "unfinished")
     assert_outcome(again, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
     assert_no_overlap(first, again)
+    assert first.folder is not None
+    assert again.summary["earlier_runs"] == [first.folder.name]
+    assert again.summary["point_of_no_return"] == "passed"
     interrupted = assert_reported(first)
     if how in ("ctrl-c", "kill-group") or workers == 0:  # other workers may finish the step that they are in
         assert any(step.startswith(f"{point.step}[") for step in interrupted), first.output

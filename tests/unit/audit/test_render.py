@@ -97,7 +97,7 @@ def test_the_page_uses_no_scripts_and_no_network(directory: Path) -> None:
         "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">"
         in text
     )
-    assert not page.tags & {"script", "link", "img", "iframe", "object", "embed", "base", "form", "svg", "video"}
+    assert not page.tags & {"script", "link", "img", "iframe", "object", "embed", "base", "form", "image", "use", "video"}
     names = {name for name, _ in page.attributes}
     assert not names & {"src", "srcset", "style", "action"}
     assert not [name for name in names if name.startswith("on")]
@@ -105,7 +105,7 @@ def test_the_page_uses_no_scripts_and_no_network(directory: Path) -> None:
     links = {value for name, value in page.attributes if name == "href"}
     assert {link.removeprefix("#") for link in links} <= ids
     style = text.split("<style>")[1].split("</style>")[0]
-    assert not re.search(r"url\(|@import|expression", style)
+    assert not re.search(r"url\((?!#)|@import|expression", style)
 
 
 def test_text_from_hosts_is_escaped_and_made_visible(tmp_path: Path) -> None:
@@ -129,9 +129,9 @@ def test_long_output_is_shortened_in_the_page_and_complete_in_allure(tmp_path: P
 def test_the_outcome_comes_first(tmp_path: Path) -> None:
     write(tmp_path, interrupted)
     found = Page(write_all(tmp_path).read_text()).text
-    order = ["INTERRUPTED", "the result of 1 change is unknown", "Where the run stopped", "systemctl mask", "Next command",
-             "Last completed", "Backup", "Verdict", "Operator", "Hosts as surveyed", "Timeline", "Steps",
-             "Verifying this report"]  # fmt: skip
+    order = ["INTERRUPTED", "the result of 1 change is unknown", "Where the run stopped", "Last completed",
+             "systemctl mask", "Next command", "Time without quorum", "Operator", "Backups", "Timeline", "Contents",
+             "Verdict at the start", "This page was built"]  # fmt: skip
     body = found[found.index("etcd cluster") :]
     positions = [body.index(heading) for heading in order]
     assert positions == sorted(positions)
@@ -146,8 +146,8 @@ def test_backups_are_listed_in_their_own_section(tmp_path: Path) -> None:
     """The top of the page only links to them."""
     write(tmp_path, recovery)
     text = write_all(tmp_path).read_text()
-    assert '<a href="#backups">1 verified</a>' in text
-    assert text.index("Verdict at the start</h2>") < text.index('<h2 id="backups">') < text.index("Steps</h2>")
+    assert 'href="#backups">1 verified</a>' in text
+    assert text.index("Verdict at the start</h2>") < text.index('id="backups"') < text.index("Steps in detail</h2>")
     assert text.count("/backup/etcd-20261123/snap.db") == 1
 
 

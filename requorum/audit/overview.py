@@ -1,0 +1,165 @@
+"""Word the key facts at the top of report.html. A fact that does not apply to a run is left out. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Literal
+
+from requorum.audit.model import Report
+from requorum.audit.records import RunOutline
+from requorum.audit.recovery import Recovery
+from requorum.audit.times import between, clock, date_and_clock, duration
+
+
+@dataclass(frozen=True, slots=True)
+class Fact:
+    """A label, its value, and an explanation in smaller type."""
+
+    label: str
+    value: str
+    detail: str = ""
+    link: str = ""
+    style: Literal["", "broad", "broad prose"] = ""
+    """A broad fact takes two columns. Prose is a value of whole sentences."""
+
+
+def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
+    """Return the facts for the top of the page, the most important first."""
+    if report.run is None:
+        return []
+    facts = [
+        *_time_without_quorum(report, recovery),
+        *_data_loss(report, recovery),
+        *_survivor(report, recovery),
+        *_point_of_no_return(report, recovery),
+        Fact("Operators" if len(recovery.operators) > 1 else "Operator", "\n".join(recovery.operators)),
+        Fact("Reason", "\n".join(recovery.reasons)),
+        _duration(report, recovery),
+        *_members(report),
+        *_backups(report),
+        Fact("Planned against done", report.plan.counts if report.plan else "", link="#plan"),
+    ]
+    return [fact for fact in facts if fact.value]
+
+
+def absence(run: RunOutline) -> str:
+    """Return why an earlier run is not shown in full; empty if it is."""
+    if run.availability == "damaged":
+        return "Its journal is damaged or empty."
+    if run.availability == "unread":
+        return "Its journal was too large or too slow to read."
+    if run.availability == "missing":
+        return "Its directory was not on this control node."
+    return ""
+
+
+def _acts(report: Report, recovery: Recovery) -> bool:
+    """Return whether a recovery has begun, as opposed to being planned, refused or not needed."""
+    return bool(report.effective_changes) or len(recovery.runs) > 1
+
+
+def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    label = "Time without quorum"
+    if not recovery.outages:
+        if not recovery.is_complete:
+            yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
+        elif _acts(report, recovery) and recovery.runs[-1].verdict in ("degraded", "unfinished"):
+            yield Fact(label, "none observed", "No survey found the quorum lost.")
+        return
+    first, last = recovery.outages[0], recovery.outages[-1]
+    if first.is_start_estimated:
+        start = f"Start estimated from etcd's log: the leader was lost at {date_and_clock(first.began)}."
+    else:
+        start = f"Start not recorded; counted from the first survey, {date_and_clock(first.began)}."
+    end = {
+        "write": f"End measured: a write was verified at {_time_after(first.began, last.ended)}.",
+        "survey": f"End not measured: a later run found a quorum at {_time_after(first.began, last.over_by)}.",
+        "open": "No write had been verified when this run ended.",
+    }[last.end]
+    several = f" This is the sum of {len(recovery.outages)} periods." if len(recovery.outages) > 1 else ""
+    prefix = "about" if recovery.accuracy == "estimated" else "at least"
+    value = f"{prefix} {duration(recovery.seconds_without_quorum)}" if recovery.accuracy else "unknown"
+    yield Fact(label, value, f"{start} {end}{several}", style="broad")
+
+
+def _time_after(earlier: str, at: str) -> str:
+    """Format a time, with its date only if that differs from the earlier one's."""
+    return clock(at) if at[:10] == earlier[:10] else date_and_clock(at)
+
+
+def _concerns_recovery(report: Report, recovery: Recovery) -> bool:
+    own = recovery.runs[-1]
+    return own.mode != "checks" and (own.verdict != "healthy" or _acts(report, recovery))
+
+
+def _survivor(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    if not _concerns_recovery(report, recovery):
+        return
+    if not any(run.verdict == "lost" for run in recovery.runs):
+        detail = "Membership changes go through it."
+    elif recovery.no_return.state == "passed":
+        detail = "The new cluster was forced from its data."
+    else:
+        detail = "Chosen as the source of a new cluster."
+    yield Fact("Survivor", report.survivor, detail)
+
+
+def _data_loss(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    if not _concerns_recovery(report, recovery):
+        return
+    is_forced = any(run.verdict == "lost" for run in recovery.runs)
+    if recovery.runs[-1].mode == "abort" and not recovery.no_return.state:
+        if report.ended and report.ended.exit == 0 and report.effective_changes:
+            yield Fact("Data loss", "None from this recovery", "It was rolled back before the member list changed.")
+    elif not is_forced and not recovery.is_complete:
+        yield Fact("Data loss", "See the first run's report", recovery.loss, "#runs", "broad")
+    else:
+        label = "Data loss if a new cluster is forced" if is_forced and not recovery.no_return.state else "Data loss"
+        yield Fact(label, recovery.loss.replace("\n", " "), style="broad prose")
+
+
+def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
+    label, crossing = "Point of no return", recovery.no_return
+    names = [run.run for run in recovery.runs]
+    run = f", in run {names.index(crossing.run) + 1} of {len(names)}" if crossing.at and len(names) > 1 else ""
+    where = f"{date_and_clock(crossing.at)}{run}. Step {crossing.step}."
+    if crossing.state == "passed":
+        yield Fact(label, "Passed", where if crossing.at else "The member list had changed before this run.")
+    elif crossing.state == "possible":
+        yield Fact(label, "May have been passed", f"{where} That step did not succeed; the next run will find out.")
+    elif not recovery.is_complete and recovery.runs[-1].found_past_no_return is None:
+        yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
+    elif _acts(report, recovery):
+        yield Fact(label, "Not passed", "The member list was not changed.")
+
+
+def _duration(report: Report, recovery: Recovery) -> Fact:
+    span = f"{date_and_clock(recovery.began)} to {_time_after(recovery.began, report.last)}"
+    length = duration(between(recovery.began, report.last))
+    if len(recovery.runs) == 1:
+        return Fact("Duration" if report.ended else "Duration to the last record", length, span)
+    value = f"{'' if recovery.is_complete else 'at least '}{length} in {len(recovery.runs)} runs"
+    return Fact("Duration", value, span, "#runs")
+
+
+def _members(report: Report) -> Iterator[Fact]:
+    if report.ended and report.ended.healthy:
+        healthy, missing = report.ended.healthy, report.ended.missing
+        detail = f"Missing or unhealthy: {', '.join(missing)}" if missing else ""
+        yield Fact("Healthy members", f"{len(healthy)} of {len(healthy) + len(missing)}", detail)
+    elif report.effective_changes:
+        was_checked = report.ended is not None and bool(report.ended.missing)
+        yield Fact("Healthy members", "none" if was_checked else "not checked")
+    elif report.verdict:
+        yield Fact("Verdict at the start", report.verdict.verdict, link="#verdict")
+
+
+def _backups(report: Report) -> Iterator[Fact]:
+    if report.backups:
+        more = " in this run" if report.earlier else ""
+        yield Fact("Backups", f"{len(report.backups)} verified{more}", link="#backups")
+    elif report.effective_changes and report.earlier:
+        yield Fact("Backups", "see the earlier runs", link="#runs")
+    elif report.effective_changes and not (report.run and report.run.mode == "abort"):
+        yield Fact("Backups", "none recorded")  # an abort takes none: it keeps those of the recovery

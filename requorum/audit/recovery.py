@@ -1,0 +1,139 @@
+"""Combine the outlines of a recovery's runs: the time without quorum and the point of no return. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Literal
+
+from requorum.audit.model import Report
+from requorum.audit.outline import outline_of
+from requorum.audit.records import NoReturn, RunOutline
+from requorum.audit.times import between
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """A period without quorum."""
+
+    began: str
+    """When the leader was lost if a service log shows that, otherwise `observed`."""
+    observed: str
+    """When a survey first found no quorum."""
+    ended: str
+    """The first verified write, otherwise the last time at which there certainly was no quorum."""
+    end: Literal["write", "survey", "open"] = "open"
+    """What shows that it is over: a write, a later survey, or nothing."""
+    over_by: str = ""
+    """The time of that later survey."""
+
+    @property
+    def is_start_estimated(self) -> bool:
+        """Whether the start comes from a service log, or is that of the step that cost the quorum."""
+        return self.began != self.observed
+
+
+@dataclass(frozen=True, slots=True)
+class Crossing:
+    """Whether the point of no return was passed. `run`, `at` and `step` are empty if no journal shows that."""
+
+    state: NoReturn = ""
+    run: str = ""
+    at: str = ""
+    step: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Recovery:
+    """All runs of one recovery, up to and including that of the report."""
+
+    runs: tuple[RunOutline, ...]
+    outages: tuple[Outage, ...]
+    no_return: Crossing
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every run's journal was read to its end."""
+        return all(run.availability != "damaged" and run.began for run in self.runs)
+
+    @property
+    def began(self) -> str:
+        """The start of the first run that is known."""
+        return next((run.began for run in self.runs if run.began), "")
+
+    @property
+    def operators(self) -> tuple[str, ...]:
+        """The operators, in order of appearance."""
+        return tuple(dict.fromkeys(run.operator for run in self.runs if run.operator))
+
+    @property
+    def reasons(self) -> tuple[str, ...]:
+        """The distinct values of `--reason`."""
+        return tuple(dict.fromkeys(run.reason for run in self.runs if run.reason))
+
+    @property
+    def loss(self) -> str:
+        """The possible data loss, as determined by the last run that was to force a new cluster."""
+        return next((run.loss for run in reversed(self.runs) if run.verdict == "lost"), self.runs[-1].loss)
+
+    @property
+    def seconds_without_quorum(self) -> float | None:
+        """The length of all outages; None if there is none, or the clocks contradict each other."""
+        lengths = [between(outage.began, outage.ended) for outage in self.outages]
+        return None if not lengths or None in lengths else sum(length or 0 for length in lengths)
+
+    @property
+    def accuracy(self) -> Literal["", "estimated", "at least"]:
+        """How `seconds_without_quorum` is to be read. It is never exact: no run sees the quorum being lost."""
+        if self.seconds_without_quorum is None:
+            return ""
+        is_whole = self.is_complete and all(one.is_start_estimated and one.end == "write" for one in self.outages)
+        return "estimated" if is_whole else "at least"
+
+
+def recovery_of(report: Report) -> Recovery:
+    """Return the recovery that a run belongs to."""
+    runs = (*report.earlier, outline_of(report))
+    return Recovery(runs, tuple(_outages(runs)), _crossing(runs))
+
+
+def found_quorum(run: RunOutline) -> bool:
+    """Return whether the cluster had quorum when the run surveyed it."""
+    is_serving = any(one.state == "serving" and one.at <= run.surveyed_at for one in run.states)
+    return is_serving or run.verdict in ("healthy", "degraded")
+
+
+def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
+    current: Outage | None = None
+    previous_end = ""
+    for run in (run for run in runs if run.surveyed_at):
+        if current and not run.writable_at and found_quorum(run):
+            yield replace(current, end="survey", over_by=run.surveyed_at)
+            current, previous_end = None, run.surveyed_at
+        if current is None and (run.verdict == "lost" or run.writable_at):
+            # A host whose clock is ahead can report a time after the survey.
+            is_plausible = previous_end < run.leader_lost_at < run.surveyed_at
+            current = Outage(run.leader_lost_at if is_plausible else run.surveyed_at, run.surveyed_at, run.surveyed_at)
+        if current and run.writable_at:
+            yield replace(current, ended=run.writable_at, end="write")
+            yield from (Outage(began, ended, ended, "write") for began, ended in run.relapses)
+            current, previous_end = None, run.writable_at
+        elif current and run.verdict == "lost":  # a forced member may have served writes that no run verified
+            current = replace(current, ended=run.no_return_at or run.last)
+    if current:
+        yield current
+
+
+def _crossing(runs: Sequence[RunOutline]) -> Crossing:
+    """Return the first change of the member list. A later survey settles one whose result was not recorded."""
+    found = Crossing()
+    for run in runs:
+        if run.found_past_no_return:
+            return replace(found, state="passed")
+        if run.found_past_no_return is False:
+            found = Crossing()
+        if run.no_return:
+            found = Crossing(run.no_return, run.run, run.no_return_at, run.no_return_step)
+        if found.state == "passed":
+            break
+    return found

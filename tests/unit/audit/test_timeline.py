@@ -1,0 +1,85 @@
+"""The timeline picture and the table of contents."""
+
+from __future__ import annotations
+
+import re
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.html import render_page
+from requorum.audit.model import Report
+from requorum.audit.outline import MEANINGS
+from requorum.audit.recovery import recovery_of
+from requorum.audit.timeline import Timeline, timeline_of
+from requorum.engine import earlier_runs
+from tests.unit.audit.recoveries import (
+    FIRST,
+    LEADER_LOST,
+    LOST,
+    SECOND,
+    SINGLE,
+    forced,
+    recovered,
+    step,
+    survey,
+    write_run,
+)
+
+
+def picture(report: Report) -> Timeline:
+    timeline = timeline_of(report, recovery_of(report))
+    assert timeline is not None
+    return timeline
+
+
+def states(report: Report) -> list[list[str]]:
+    return [[bar.kind for bar in lane.states] for lane in picture(report).lanes]
+
+
+def test_every_step_with_a_meaning_is_in_the_runbook() -> None:
+    source = "".join(path.read_text() for path in (Path(__file__).parents[3] / "runbook").glob("*.py"))
+    assert set(MEANINGS) <= set(re.findall(r"^def (test_\w+)", source, re.MULTILINE))
+
+
+def test_each_of_five_members_has_a_lane(tmp_path: Path) -> None:
+    report = write_run(
+        tmp_path, FIRST, survey((*LOST, "fenced", "stopped"), "lost", LEADER_LOST), forced(), recovered(5)
+    )
+    assert states(report) == [
+        ["estimated", "no-writes", "writable"],
+        ["not-serving", "stopped", "forced", "serving"],
+        ["stopped", "fenced", "joining", "serving"],
+        ["unreachable", "joining", "serving"],
+        ["fenced", "joining", "serving"],
+        ["stopped", "joining", "serving"],
+    ]
+    for lane in picture(report).lanes:
+        assert all(one.left + one.width == pytest.approx(then.left) for one, then in pairwise(lane.states))
+
+
+def test_a_killed_step_leaves_its_member_unknown(tmp_path: Path) -> None:
+    report = write_run(tmp_path, FIRST, survey(), step("test_force_new_cluster", end="killed"))
+    assert states(report)[:2] == [["no-writes"], ["not-serving", "unknown"]]
+    assert "force interrupted</text>" in render_page(report)
+
+
+def test_hours_between_runs_are_cut_and_left_blank(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(earlier_runs, "SECONDS", 60)
+    write_run(tmp_path, FIRST, survey(), forced())
+    timeline = picture(write_run(tmp_path, SECOND, survey(SINGLE, "unfinished", past=True), recovered()))
+    (cut,) = timeline.breaks
+    assert cut.text == "2 h 59 min"
+    assert all(run.width > 25 for run in timeline.runs)
+    middle = cut.left + cut.width / 2
+    assert not [bar for lane in timeline.lanes for bar in lane.states if bar.left < middle < bar.left + bar.width]
+    assert {tick.text[:2] for tick in timeline.ticks if tick.size == "wide"} == {"02", "05"}
+
+
+def test_the_contents_list_every_section_and_every_link_has_a_target(tmp_path: Path) -> None:
+    page = render_page(write_run(tmp_path, SECOND, survey(), forced(), recovered()))
+    contents = re.findall(r'href="#([\w-]+)"', page[page.index("<nav") : page.index("</nav>")])
+    assert contents == re.findall(r'<(?:section|footer) id="(\w+)"', page)
+    assert set(re.findall(r'href="#([\w-]+)"', page)) <= set(re.findall(r' id="([\w-]+)"', page))
+    assert "128 MB used" in page
