@@ -11,7 +11,7 @@ from dataclasses import asdict
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench import runbook
+from bench import evidence, runbook
 from bench.rounds import Bench, Round
 from bench.runbook import Spent
 from lab import Lab, LabError, Spec, requirements, state
@@ -47,6 +47,7 @@ def with_lab(name: str, measure: Callable[[Path], int]) -> int:
 
 
 def _measure(arguments: argparse.Namespace, folder: Path) -> int:
+    evidence.prepare(folder)
     lab = Lab.up(Spec(name=arguments.name, members=arguments.members), say=_print)
     lab.restore("whole")
     ours, theirs = runbook.outline_seconds(lab)
@@ -57,10 +58,12 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
         lab, folder, arguments.reports.absolute() if arguments.reports else folder / "reports", tail=arguments.tail
     )
     rounds: list[Round] = []
+    sealing: list[float] = []
     _print("\nround   load  floor  first write    load  runbook   cpu  first write   ratio")
     for number in range(arguments.rounds):
         one = bench.round(floor_first=number % 2 == 0)
         rounds.append(one)
+        sealing.append(evidence.seconds(bench.reports))
         bare, whole = one.floor, one.runbook
         _print(
             f"{number + 1:5}  {bare.load:5.2f}  {bare.seconds:5.1f}  {bare.first_write:11.1f}"
@@ -68,6 +71,11 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
         )
     ratio = statistics.median(one.ratio for one in rounds)
     _print(f"median ratio {ratio:.2f} (limit {RATIO}), --collect-only adds {ours - theirs:.2f} s (limit {OUTLINE})")
+    share = statistics.median(spent / one.runbook.seconds for spent, one in zip(sealing, rounds, strict=True))
+    _print(
+        f"sealing and reports take {statistics.median(sealing):.2f} s, "
+        f"{share:.1%} of a recovery (limit {evidence.SHARE:.0%})"
+    )
     quickest = min(rounds, key=lambda one: one.runbook.seconds)
     _table("Where the floor's time went, in the runbook's quickest round:", quickest.floor.spent)
     _table("Where the runbook's time went, in the same round:", quickest.runbook.spent)
@@ -76,11 +84,12 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
         result = {
             "tail": arguments.tail,
             "ratio": ratio,
+            "sealing_and_reports": {"seconds": sealing, "share": share},
             "collect_only": outline,
             "rounds": [asdict(one) for one in rounds],
         }
         arguments.out.write_text(json.dumps(result, indent=1) + "\n", encoding="utf-8")
-    return 0 if ratio <= RATIO and ours - theirs <= OUTLINE else 1
+    return 0 if ratio <= RATIO and ours - theirs <= OUTLINE and share <= evidence.SHARE else 1
 
 
 def _table(title: str, parts: Sequence[Spent]) -> None:

@@ -72,7 +72,7 @@ class Evidence:
 
     def with_signer(self, ended: Ended) -> Ended:
         """Choose the signing key, and return the last record with the result, so that the report can show it."""
-        choice = getattr(self._option, "signing_key", None) or os.environ.get(KEY_VARIABLE, "")
+        choice = os.environ.get(KEY_VARIABLE, "")
         identities = [host.ssh.identity_file for host in self._run.inventory.etcd.hosts if host.ssh.identity_file]
         try:
             self._signer = choose_signer(choice, home() / ".ssh", identities)
@@ -130,7 +130,7 @@ class Evidence:
     def _deliver_results(self) -> None:
         from requorum.audit.allure_page import AllureError, deliver_results
 
-        if to := getattr(self._option, "requorum_alluredir", None):
+        if to := self._option.requorum_alluredir:
             try:
                 deliver_results(self._run.folder, Path(to))
             except AllureError as error:

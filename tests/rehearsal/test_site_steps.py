@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 
 from lab import Lab
 from requorum.audit.render import read_report
 from tests.plugin.site_examples import webhook, write_examples
-from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, run
+from tests.rehearsal.runbook_runs import PROJECT, assert_cluster_complete, assert_outcome, broken, run
+from tests.unit.audit.sealed_runs import allow, make_key
 
 STEPS = """
 from requorum.api import Role, action, postcondition, precondition, step
@@ -33,8 +36,9 @@ def test_site_steps_are_listed_in_a_plan_and_run_in_a_recovery(lab3: Lab, tmp_pa
     (tmp_path / "site/runbook/test_count.py").write_text(STEPS)
     inventory = tmp_path / "inventory.yaml"
     inventory.write_text(f"{lab3.inventory_path.read_text()}\nsteps: [site]\n")
+    key = make_key(tmp_path / "keys/ops")
     with webhook() as (url, messages):
-        variables = {"ONCALL_WEBHOOK": url, "no_proxy": "127.0.0.1"}
+        variables = {"ONCALL_WEBHOOK": url, "no_proxy": "127.0.0.1", "REQUORUM_SIGNING_KEY": str(key)}
         ready = run(lab3, "--preconditions", inventory=inventory, beside=variables)
         assert_outcome(ready, exit=0, outcome="preconditions", verdict="healthy")
         tried = [step.outcome for step in read_report(ready.report.parent).steps if step.id.startswith("site:")]
@@ -50,3 +54,8 @@ def test_site_steps_are_listed_in_a_plan_and_run_in_a_recovery(lab3: Lab, tmp_pa
     assert [len(steps[number].effective_changes) for number in (10.5, 41.5, 41.9)] == [0, 2, 1]
     assert steps[41.5].ended <= steps[41.9].began <= steps[41.9].ended <= steps[42].began
     assert_cluster_complete(lab3, writes)
+    for one in (ready, plan, done):
+        digest = one.output.partition("\nseal ")[2].split()[0]
+        verify = ["verify", one.report.parent, "--allowed-signers", allow(key), "--digest", digest]
+        checked = subprocess.run([sys.executable, "-m", "requorum", *verify], cwd=PROJECT, capture_output=True)
+        assert checked.returncode == 0, checked.stdout + checked.stderr
