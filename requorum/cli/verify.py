@@ -30,7 +30,7 @@ def add_parser(subparsers: Subparsers) -> None:
     )
     add = parser.add_argument
     add("directory", metavar="DIR", type=Path, help="the run directory, reports/<cluster>/<run>")
-    add("--allowed-signers", metavar="FILE", type=_readable, help="require a signature by one of these SSH keys")
+    add("--allowed-signers", metavar="FILE", type=_path, help="require a signature by one of these SSH keys")
     add("--digest", metavar="SHA256", type=_digest, help="require the digest that the run printed")
 
 
@@ -39,8 +39,11 @@ def run(args: argparse.Namespace) -> int:
     from requorum.audit.verify import NotARunError, Status, verify
     from requorum.audit.verify_text import describe_verification, show
 
+    signers = args.allowed_signers
+    if signers and not (os.path.isfile(signers) and os.access(signers, os.R_OK)):
+        args.parser.error(f"--allowed-signers: {signers} is not a readable file.")
     try:
-        found = verify(args.directory, digest=args.digest or "", allowed_signers=args.allowed_signers)
+        found = verify(args.directory, digest=args.digest or "", allowed_signers=signers)
     except NotARunError as error:
         sys.stderr.write(f"ERROR: {error}\n")
         return Status.UNUSABLE
@@ -55,8 +58,5 @@ def _digest(text: str) -> str:
     return digest
 
 
-def _readable(text: str) -> Path:
-    path = Path(os.path.expanduser(text))
-    if not (os.path.isfile(path) and os.access(path, os.R_OK)):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a readable file")
-    return path
+def _path(text: str) -> Path:
+    return Path(os.path.expanduser(text))

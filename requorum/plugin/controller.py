@@ -28,6 +28,8 @@ from requorum.plugin.failure import failure_block
 from requorum.plugin.layout import labelled, sentence
 from requorum.plugin.other_runs import refuse_if_locked
 from requorum.plugin.outcome import RERUN, UNCHANGED, end_of, has_begun, outcome, tally
+from requorum.plugin.plan_approval import Approval
+from requorum.plugin.plan_writer import PlanWriter
 from requorum.plugin.readiness_output import ASSUMPTION
 from requorum.plugin.runner import StepRunner, failure_of, step_id
 from requorum.plugin.screen import Screen
@@ -63,6 +65,9 @@ class Controller(StepRunner):
         super().__init__(config, run)
         self._screen = Screen(config)
         self._write = self._screen.write
+        self._approval = Approval(config, run, self._write)
+        self._plan_writer: PlanWriter | None = None
+        self._plan_lines: list[str] = []
         self._follower: Follower | None = None
         self._stopped = self._journal_error_shown = False
         self._failed: list[pytest.TestReport] = []
@@ -146,11 +151,14 @@ class Controller(StepRunner):
                 self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
         if self.mode == "plan" and run.acts:
             self._plan_summary = plan_summary(run)  # now, because the steps change the simulated hosts
+            self._plan_writer = PlanWriter(self._config, run, self.sites)
         if may_change and run.acts:
+            self._approval.require(self.sites)
             confirm(run, self._config, self._write)
             run.lock_hosts(run.all_reached)
             with reporting_progress(run, self._write):
                 resurvey_if_stale(run, breaking)
+            self._approval.require(self.sites)
 
     def _show_survey(self) -> None:
         has_failure_blocks = not self._config.option.collectonly
@@ -289,6 +297,8 @@ class Controller(StepRunner):
         self._final = final
         ended = outcome(self.run, final, stopped=stopped, refused=refused, status=status)
         self._last_record = self._evidence.with_signer(ended)
+        if self._plan_writer and not self._config.option.collectonly:
+            self._plan_lines = self._plan_writer.write(has_passed=self._last_record.exit == 0)
         try:
             self.run.journal.add(self._last_record)
         except JournalError as error:
@@ -326,6 +336,7 @@ class Controller(StepRunner):
             if self.run.checks_readiness:
                 self._replace_pytests_counts(last_block.precondition_counts(self.run), is_good=ended.exit == 0)
         lines += [*last_block.cluster_state(self.run, ended, self._final), *counts]
+        lines += [*self._plan_lines, *self._approval.summary()]
         answer = ended.answer
         if self.mode == "abort" and self.run.acts:  # the confirmation has listed what is left unchanged
             answer = answer.removesuffix("".join(f"\n{line}" for line in self.run.rollback_plan.left))

@@ -22,6 +22,7 @@ from requorum.audit.seal import ALLURE, ALLURE_PAGE, REPORT, SUMMARY, seal_of, w
 from requorum.audit.sign import KEY_VARIABLE, Signer, SigningError, choose_signer
 from requorum.engine.run import Run
 from requorum.inventory.ssh_client import home
+from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.layout import labelled
 from requorum.plugin.screen import Write
 
@@ -30,7 +31,7 @@ class Evidence:
     """The reports and the seal of one run."""
 
     def __init__(self, config: pytest.Config, run: Run, write: Write) -> None:
-        self._option, self._run, self._write = config.option, run, write
+        self._alluredir, self._run, self._write = alluredir_of(config), run, write
         self._signer: Signer | None = None
         self._descriptor: int | None = None
         self.lines: list[str] = []
@@ -130,9 +131,9 @@ class Evidence:
     def _deliver_results(self) -> None:
         from requorum.audit.allure_page import AllureError, deliver_results
 
-        if to := self._option.requorum_alluredir:
+        if to := self._alluredir:
             try:
-                deliver_results(self._run.folder, Path(to))
+                deliver_results(self._run.folder, to)
             except AllureError as error:
                 self._warn(str(error))
 
