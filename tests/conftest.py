@@ -7,6 +7,8 @@ import signal
 
 # No run that a test starts may sign with the developer's own key or agent.
 os.environ["REQUORUM_SIGNING_KEY"] = "off"
+# Nor may it spend seconds on allure.html just because Allure is installed.
+os.environ["REQUORUM_ALLURE"] = "off"
 
 # Some tests send SIGINT to runs that they start. A shell's background job ignores SIGINT, and its children would
 # inherit that.

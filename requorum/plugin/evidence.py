@@ -90,6 +90,7 @@ class Evidence:
             except (SigningError, OSError) as error:
                 if self._signer is None:
                     raise
+                report = _unwritten_report(self._run.folder, error)  # in case the next line fails
                 ended = self._withdraw_signer(ended, error)
                 report = self._write_reports()
                 seal = self._seal(ended)

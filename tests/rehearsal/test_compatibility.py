@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab
+from requorum.audit.verify import Status, verify
 from tests.rehearsal.runbook_runs import (
     HANGS,
     PROJECT,
@@ -65,6 +66,10 @@ def assert_fully_readable(folder: Path, checkout: Path) -> None:
     summaries = []
     for reader in (checkout, PROJECT):
         copy = shutil.copytree(folder, checkout.parent / f"read-{len(summaries)}" / folder.name)
+        assert verify(copy).status is Status.UNSEALED, verify(copy).findings
+        shutil.rmtree(copy / "allure-results", ignore_errors=True)  # today's reader renders only what is missing
+        for name in ("report.html", "summary.json"):
+            (copy / name).unlink(missing_ok=True)
         done = subprocess.run(
             [sys.executable, "-m", "requorum.audit", copy], cwd=reader, capture_output=True, text=True, check=False
         )
