@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Iterator, Sequence
 
 from requorum.audit.plan_file import Basis, PlannedChange
@@ -44,11 +45,9 @@ def on_resume(planned: Basis, now: Basis) -> list[str]:
     if forces or now.removals or any(REJOINS in roles for roles in now.roles.values()):
         lines += _changed("The survivor", planned.survivor, now.survivor)
     if forces and not is_join_rollback:
-        lines += _diff(
-            "The possible data loss",
-            [],
-            [line for line in now.data_loss if line.startswith("All ") and line not in planned.data_loss],
-        )
+        approved = {_without_numbers(line) for line in planned.data_loss}
+        losses = [line for line in now.data_loss if " are lost" in line and _without_numbers(line) not in approved]
+        lines += _diff("The data loss", [], losses)
     for host, roles in now.roles.items():
         before = set(planned.roles.get(host, ()))
         is_taken_out = bool({FENCED, STALE} & set(roles)) and not {FENCED, STALE, REJOINS} & before
@@ -85,6 +84,10 @@ def _by_step(changes: Sequence[PlannedChange]) -> dict[str, list[str]]:
 
 def _step_host(change: PlannedChange) -> str:
     return display_name(change.step.rpartition("[")[2].rstrip("]"))
+
+
+def _without_numbers(line: str) -> str:
+    return re.sub(r"(?<= )\d+", "", line)
 
 
 def _roles(basis: Basis, host: str) -> str:

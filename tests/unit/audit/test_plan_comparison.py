@@ -1,0 +1,102 @@
+"""The stable text of a change, and planned against done."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum.audit.plan_comparison import compare
+from requorum.audit.plan_text import stable_text
+from requorum.audit.records import (
+    ChangeEnded,
+    ChangeIntended,
+    ChangeResult,
+    HostSurveyed,
+    Planned,
+    PlannedStep,
+    PlanRecorded,
+    Record,
+    StepEnded,
+)
+
+HERE = (("/home/ada/reports/prod", "<reports>"), ("20260314T021500Z", "<recovery>"))
+THERE = (("/srv/my reports/prod", "<reports>"), ("20260314T024501Z-2", "<recovery>"))
+MARKER = '--- /dev/null\n+++ /var/lib/requorum/recovery.json\n@@ -0,0 +1,2 @@\n+  "operator": "{}",\n+  "term": {}'
+WAL = "append a hard state to /d/wal/0-0.wal at byte {0}: {1}\nsave the original segment as /d/aside/0-0.wal.{0}"
+EDIT = "--- /etc/a\n+++ /etc/a\n@@ -1 +1 @@\n-old\n+{}"
+
+
+@pytest.mark.parametrize(
+    ("here", "there"),
+    [
+        ("cp -a /d/. /b/etcd-data-2.38-20260314T021500Z/", "cp -a /d/. /b/etcd-data-7.912-20260314T024501Z-2/"),
+        (MARKER.format("ada@desk", 2), MARKER.format("grace@laptop", 9)),
+        (WAL.format(4096, "0a02"), WAL.format(4128, "0a09")),
+        ("rm /home/ada/reports/prod/x.json", "rm '/srv/my reports/prod/x.json'"),
+        ("until the edited manifest has replaced process 17", "until the edited manifest has replaced process 4711"),
+        ("+# Requorum keeps etcd down on this host: a recovery.", "+# Requorum keeps etcd down on this host: by ada."),
+    ],
+)
+def test_the_same_change_reads_the_same_in_another_run(here: str, there: str) -> None:
+    assert stable_text(here, HERE) == stable_text(there, THERE)
+
+
+@pytest.mark.parametrize(
+    ("one", "other"),
+    [
+        ("etcdctl member remove c4931e87715f94da", "etcdctl member remove d804f37efa60f446"),
+        ("cp -a /d/. /b/etcd-data-2.38-20260314T021500Z/", "cp -a /d/. /c/etcd-data-2.38-20260314T021500Z/"),
+        (EDIT.format("https://10.0.0.1:2380"), EDIT.format("https://10.0.0.2:2380")),
+        (f"{MARKER.format('ada', 2)}\nrm /a", f"{MARKER.format('ada', 2)}\nrm /b"),
+    ],
+)
+def test_different_changes_stay_different(one: str, other: str) -> None:
+    assert stable_text(one, HERE) != stable_text(other, HERE)
+
+
+def attempt(step: str, shown: str, result: ChangeResult | None) -> list[Record]:
+    ended = [ChangeEnded(step, "a", shown, shown, result, "")] if result else []
+    return [ChangeIntended(step, "a", shown, shown), *ended]
+
+
+def statuses(*records: Record) -> list[str]:
+    comparison = compare(records)
+    assert comparison is not None
+    return [row.status for row in comparison.rows]
+
+
+def test_each_result_has_its_status() -> None:
+    planned = ("reload", "reload", EDIT.format("new"), "fails", "cut", "never")
+    assert statuses(
+        PlanRecorded("matches", "", "", "", tuple(("s[a]", "a", text) for text in planned)),
+        *attempt("s[a]", "reload", "done"),
+        *attempt("s[a]", "reload", "held"),
+        *attempt("s[a]", EDIT.format("other"), "done"),
+        *attempt("s[a]", "fails", "failed"),
+        *attempt("other[a]", "never", "done"),
+        *attempt("s[a]", "cut", None),
+    ) == [
+        "done as planned",
+        "already applied",
+        "done differently",
+        "failed",
+        "outcome unknown",
+        "not done",
+        "not planned",
+    ]
+
+
+def test_commands_of_a_site_action_belong_to_it() -> None:
+    intent, end = attempt("site:s[a]", "site action: tell", "done")
+    plan = PlanRecorded("matches", "", "", "", (("site:s[a]", "a", "site action: tell"),))
+    assert statuses(plan, intent, *attempt("site:s[a]", "touch /told", "done"), end) == ["done as planned"]
+
+
+def test_a_resumed_run_claims_only_what_a_journal_shows() -> None:
+    steps = [("force[a]", "a"), ("stop[a]", "a"), ("fence[a]", "a"), ("join[a]", "a"), ("join[b]", "a")]
+    assert statuses(
+        HostSurveyed("b", False, ()),
+        PlanRecorded("resumed", "", "", "", tuple((step, host, "x") for step, host in steps), earlier=(0,)),
+        Planned(tuple(PlannedStep(step, 1, "", "a", "", "") for step in ("fence[a]", "join[a]"))),
+        StepEnded("fence[a]", "a", "passed", ""),
+        StepEnded("join[a]", "a", "blocked", ""),
+    ) == ["done earlier", "no longer pending", "no longer pending", "not done", "not done"]
