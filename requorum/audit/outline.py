@@ -50,10 +50,20 @@ MEANINGS = {
 }
 """By the name of the step's function, with the most important first."""
 
+_FIRST_RELEASE = {
+    "test_fence_old_peer": "test_fence_stale_member",
+    "test_keep_the_tail": "test_commit_wal",
+    "test_take_force_away": "test_restart_without_force",
+    "test_lift_fence": "test_remove_fence",
+    "test_as_found": "test_verify_original_state",
+}
+"""The names that some of these steps have in journals of the first release."""
+
 
 def function_of(step: str) -> str:
     """Return the part of a step's ID that is the same on every host."""
-    return step.partition("[")[0]
+    name = step.partition("[")[0]
+    return _FIRST_RELEASE.get(name, name)
 
 
 def outline_of(report: Report) -> RunOutline:

@@ -37,7 +37,7 @@ def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
         Fact("Reason", "\n".join(recovery.reasons)),
         _duration(report, recovery),
         *_members(report),
-        *_backups(report),
+        *_backups(report, recovery),
         Fact("Planned against done", report.plan.counts if report.plan else "", link="#plan"),
     ]
     return [fact for fact in facts if fact.value]
@@ -49,6 +49,8 @@ def absence(run: RunOutline) -> str:
         return "Its journal is damaged or empty."
     if run.availability == "unread":
         return "Its journal was too large or too slow to read."
+    if run.availability == "unrecorded":
+        return "This run recorded only its name."
     if run.availability == "missing":
         return "Its directory was not on this control node."
     return ""
@@ -125,7 +127,9 @@ def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
     run = f", in run {names.index(crossing.run) + 1} of {len(names)}" if crossing.at and len(names) > 1 else ""
     where = f"{date_and_clock(crossing.at)}{run}. Step {crossing.step}."
     if crossing.state == "passed":
-        yield Fact(label, "Passed", where if crossing.at else "The member list had changed before this run.")
+        yield Fact(
+            label, "Passed", where if crossing.at else "The member list has changed. No journal here shows when."
+        )
     elif crossing.state == "possible":
         yield Fact(label, "May have been passed", f"{where} That step did not succeed; the next run will find out.")
     elif not recovery.is_complete and recovery.runs[-1].found_past_no_return is None:
@@ -146,7 +150,7 @@ def _duration(report: Report, recovery: Recovery) -> Fact:
 def _members(report: Report) -> Iterator[Fact]:
     if report.ended and report.ended.healthy:
         healthy, missing = report.ended.healthy, report.ended.missing
-        detail = f"Missing or unhealthy: {', '.join(missing)}" if missing else ""
+        detail = "\n".join(("Missing or unhealthy:", *missing)) if missing else ""
         yield Fact("Healthy members", f"{len(healthy)} of {len(healthy) + len(missing)}", detail)
     elif report.effective_changes:
         was_checked = report.ended is not None and bool(report.ended.missing)
@@ -155,11 +159,11 @@ def _members(report: Report) -> Iterator[Fact]:
         yield Fact("Verdict at the start", report.verdict.verdict, link="#verdict")
 
 
-def _backups(report: Report) -> Iterator[Fact]:
+def _backups(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if report.backups:
-        more = " in this run" if report.earlier else ""
+        more = " in this run" if len(recovery.runs) > 1 else ""
         yield Fact("Backups", f"{len(report.backups)} verified{more}", link="#backups")
-    elif report.effective_changes and report.earlier:
+    elif report.effective_changes and len(recovery.runs) > 1:
         yield Fact("Backups", "see the earlier runs", link="#runs")
     elif report.effective_changes and not (report.run and report.run.mode == "abort"):
         yield Fact("Backups", "none recorded")  # an abort takes none: it keeps those of the recovery

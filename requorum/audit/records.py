@@ -20,7 +20,7 @@ MemberState = Literal[
     "serving", "not-serving", "stopped", "fenced", "forced", "joining", "restored", "unreachable", "unknown"
 ]
 NoReturn = Literal["", "possible", "passed"]
-Availability = Literal["read", "missing", "damaged", "unread"]
+Availability = Literal["read", "missing", "damaged", "unread", "unrecorded"]
 
 INVENTORY_COPY, CONFIRMATION = "inventory.yaml", "confirmation.txt"
 """The files in a run's directory with the inventory as it was loaded, and with the text to confirm."""

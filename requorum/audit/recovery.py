@@ -93,7 +93,9 @@ class Recovery:
 
 def recovery_of(report: Report) -> Recovery:
     """Return the recovery that a run belongs to."""
-    runs = (*report.earlier, outline_of(report))
+    runs, run = (*report.earlier, outline_of(report)), report.run
+    if run and run.mode in ("recovery", "abort") and run.recovery != run.run and not report.earlier:
+        runs = (RunOutline(run.recovery, "unrecorded"), *runs)  # as in journals of the first release
     return Recovery(runs, tuple(_outages(runs)), _crossing(runs))
 
 
@@ -126,8 +128,11 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
 
 def _crossing(runs: Sequence[RunOutline]) -> Crossing:
     """Return the first change of the member list. A later survey settles one whose result was not recorded."""
-    found = Crossing()
+    found, is_unseen = Crossing(), False
     for run in runs:
+        is_unseen = not run.began or (is_unseen and run.found_past_no_return is None and run.verdict != "lost")
+        if is_unseen and run.no_return == "passed":  # a run without a journal may have done so before
+            return Crossing("passed")
         if run.found_past_no_return:
             return replace(found, state="passed")
         if run.found_past_no_return is False:

@@ -19,7 +19,7 @@ from requorum.audit.times import duration, parse_time
 
 STATES = {
     "serving": "serving",
-    "not-serving": "running, not serving",
+    "not-serving": "not serving",
     "stopped": "stopped",
     "fenced": "fenced",
     "forced": "forced",
@@ -33,7 +33,7 @@ STATES = {
 }
 """The name of each state of a lane, in the order of the legend."""
 
-WIDTHS = {"wide": 680, "narrow": 330}
+WIDTHS = {"wide": 1000, "medium": 670, "narrow": 330}
 """Labels are placed once for each of these smallest widths, in pixels. The style sheet shows one set."""
 
 _CHARACTER, _PADDING = 7.0, 10.0
@@ -82,6 +82,7 @@ class Timeline:
     runs: tuple[Bar, ...]
     run_labels: tuple[Label, ...]
     breaks: tuple[Bar, ...]
+    break_labels: tuple[Label, ...]
     ticks: tuple[Label, ...]
     no_return: float | None
     """The position of the point of no return, if it was or may have been passed."""
@@ -111,16 +112,21 @@ def timeline_of(report: Report, recovery: Recovery) -> Timeline | None:
         if one.is_cut
     )
     used = {bar.kind for lane in lanes for bar in lane.states}
-    named = [*(bars if len(recovery.runs) > 1 else ()), *breaks]
+    bars = bars if len(recovery.runs) > 1 else ()
     return Timeline(
         lanes=tuple(lanes),
-        runs=bars if len(recovery.runs) > 1 else (),
-        run_labels=tuple(label for size in WIDTHS for label in _place([(b.left, b.text, b.kind) for b in named], size)),
+        runs=bars,
+        run_labels=_captions(bars),
         breaks=breaks,
+        break_labels=_captions(breaks),
         ticks=tuple(label for size in WIDTHS for label in _ticks(axis, size)),
         no_return=axis.position(_unix(recovery.no_return.at)) if recovery.no_return.at else None,
         legend={state: name for state, name in STATES.items() if state in used},
     )
+
+
+def _captions(bars: tuple[Bar, ...]) -> tuple[Label, ...]:
+    return tuple(label for size in WIDTHS for label in _place([(b.left, b.text, b.kind) for b in bars], size))
 
 
 def _unix(at: str) -> float:
@@ -213,7 +219,7 @@ def _ticks(axis: Axis, size: str) -> Iterator[Label]:
     moments = [datetime.fromtimestamp(time, timezone.utc) for time in axis.ticks(_width("00:00:00 ", size))]
     wanted = ((axis.position(one.timestamp()), f"{one:%H:%M:%S}", f"{one:%Y-%m-%d}") for one in moments)
     day = ""
-    for label in _place(wanted, size):
+    for label in sorted(_place(wanted, size), key=lambda label: label.at):
         if label.left == label.at:
             yield Label(label.left, label.text, size, label.at, "" if label.kind == day else label.kind)
             day = label.kind

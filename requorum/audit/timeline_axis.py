@@ -57,9 +57,11 @@ class Axis:
         return 100.0
 
     def ticks(self, spacing: float) -> Iterator[float]:
-        """Yield round times that are at least `spacing` percent apart. Every linear stretch gets at least one."""
+        """Yield the times to label: the start of each stretch if there are cuts, then round times `spacing` percent apart."""
         step = next((seconds for seconds in _TICK_SECONDS if seconds * self._scale >= spacing), None)
         step = step or math.ceil(spacing / self._scale)
-        for one in self.stretches:
-            if not one.is_cut:
-                yield from range(math.ceil(one.began / step) * step, math.floor(one.ended) + 1, step) or [one.began]
+        linear = [one for one in self.stretches if not one.is_cut]
+        if len(linear) > 1:
+            yield from (one.began for one in linear)
+        for one in linear:
+            yield from range(math.ceil(one.began / step) * step, math.ceil(one.ended - _MARGIN_SECONDS), step)

@@ -15,9 +15,10 @@ from pathlib import Path
 from requorum.audit.builder import build_report
 from requorum.audit.journal import Entry, Journal, VerificationError
 from requorum.audit.model import Report
-from requorum.audit.outline import outline_of
+from requorum.audit.overview import key_facts
 from requorum.audit.records import Run, RunOutline
-from requorum.audit.times import between
+from requorum.audit.recovery import recovery_of
+from requorum.audit.timeline import timeline_of
 
 SECONDS = 1.0
 """How long all earlier journals together may take to read."""
@@ -74,8 +75,10 @@ def _add(
     if report.run is None:
         found[name] = RunOutline(name, "damaged", recoveries.get(name, ""))
     elif not recoveries.keys().isdisjoint({report.run.recovery, *(earlier.run for earlier in report.earlier)}):
-        between(report.began, report.last)  # raises ValueError if these are not times
-        found[name] = replace(outline_of(report), run=name)
+        recovery = recovery_of(report)
+        timeline_of(report, recovery)  # what cannot be drawn must fail here, not in this run's report
+        key_facts(report, recovery)
+        found[name] = replace(recovery.runs[-1], run=name)
         for earlier in report.earlier:
             if earlier.run not in names:
                 found[earlier.run] = replace(earlier, availability="missing")

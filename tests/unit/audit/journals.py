@@ -132,7 +132,7 @@ def opening(mode: Mode = "recovery", verdict: str = "lost") -> Iterator[Timed]:
     if mode != "recovery":
         argv += (f"--{mode}",)
     yield 0, Run(
-        "20261123T024107Z-4f2a", "9c31d7", "prod", mode, "anna (via sudo)", "bastion.example.com", argv,
+        "20261123T024107Z-4f2a", "20261123T024107Z-4f2a", "prod", mode, "anna (via sudo)", "bastion.example.com", argv,
         ("requorum 0.1.0", "pytest 9.2.0", "etcd 3.4.23"), "prod site.yaml", "ab" * 32,
     )  # fmt: skip
     for index, host in enumerate(HOSTS):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import threading
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -107,9 +108,16 @@ def test_a_first_run_on_another_control_node_is_named(tmp_path: Path) -> None:
     found, page = facts(report), render_page(report)
     assert (found[QUORUM].value, found["Operators"].value) == ("unknown", "anna\nben")
     assert found["Data loss"].value == "See the first run's report"
-    assert found[NO_RETURN].detail == "The member list had changed before this run."
+    assert found[NO_RETURN].detail == "The member list has changed. No journal here shows when."
     assert "Its directory was not on this control node." in page
     assert "/report.html" not in page
+
+
+def test_a_resumed_run_of_the_first_release_claims_nothing_about_the_run_before_it(tmp_path: Path) -> None:
+    report = write_run(tmp_path, SECOND, survey(SINGLE, "unfinished"), step("test_take_force_away"), recovered())
+    found = facts(replace(report, earlier=()))
+    assert (found[QUORUM].value, found["Data loss"].value) == ("unknown", "See the first run's report")
+    assert found[NO_RETURN].detail == "The member list has changed. No journal here shows when."
 
 
 def test_a_removed_run_is_known_from_the_one_after_it(tmp_path: Path) -> None:
@@ -137,6 +145,12 @@ def test_a_bad_earlier_journal_is_only_mentioned(tmp_path: Path, fault: str, ava
     report = write_run(tmp_path, SECOND, RESUMED, recovered())
     assert [run.availability for run in report.earlier] == [availability]
     assert "Its journal " in render_page(report)
+
+
+def test_an_earlier_journal_with_a_valid_chain_but_nonsense_in_it_is_damaged(tmp_path: Path) -> None:
+    write_run(tmp_path, FIRST, survey(leader_lost="2026-11-22, at noon"), forced())
+    report = write_run(tmp_path, SECOND, RESUMED, recovered())
+    assert "Its journal is damaged" in render_page(report)
 
 
 def test_a_read_that_hangs_does_not_hold_up_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
