@@ -11,6 +11,9 @@ RECOVERY, REPORTS = "<recovery>", "<reports>"
 _OWN_RECORD = re.compile(rf"^--- .*\n\+\+\+ ((?:/var/lib/requorum|{REPORTS})/.*\.json)(?:\n[-+ @\\].*)*", re.MULTILINE)
 """The diff of a file in which a recovery describes itself: its operator, its time and the state that it found."""
 
+_QUOTED_LOCAL_PATH = re.compile(r"'((?:backup/|<)[^'\n]*)'")
+"""A path on the control node, which is quoted only on a machine where its directory has special characters."""
+
 _VOLATILE = tuple(
     (re.compile(pattern), replacement)
     for pattern, replacement in (
@@ -34,7 +37,7 @@ def stable_text(shown: str, placeholders: Iterable[tuple[str, str]]) -> str:
     """
     for text, placeholder in placeholders:
         shown = shown.replace(text, placeholder)
-    shown = re.sub(r"'([^'\s]*<[^'\n]*)'", r"\1", shown)  # a path is quoted only where it has special characters
+    shown = _QUOTED_LOCAL_PATH.sub(r"\1", shown)
     shown = _OWN_RECORD.sub(r"write \1", shown)
     for pattern, replacement in _VOLATILE:
         shown = pattern.sub(replacement, shown)

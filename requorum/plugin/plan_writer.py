@@ -47,7 +47,7 @@ class PlanWriter:
                 path.unlink()
             return [labelled("plan", f"No {plan_file.NAME} was written: {error}")]
         command = f"{invocation.command('recovery')} --plan-file {shlex.quote(str(path))}"
-        return [labelled("plan", str(path), f"SHA-256 {digest}", "Once it is approved, run:", f"  {command}")]
+        return [labelled("plan", f"  {path}", f"SHA-256 {digest}", "Once it is approved, run:", f"  {command}")]
 
     def _obstacle(self, *, has_passed: bool) -> str:
         if not has_passed:

@@ -79,7 +79,7 @@ def test_refusal_then_a_recovery_that_is_killed_and_resumed(lab3: Lab, tmp_path:
     assert_cluster_complete(lab, writes)
     statuses = {row.heading: row.status for row in comparison_of(done.journal).rows}
     assert statuses["write /run/requorum-force.env"] == NOT_PENDING
-    assert [status for heading, status in statuses.items() if "member add etcd-1" in heading] == [EARLIER]
+    assert statuses["rm /run/requorum-force.env"] == EARLIER
 
     assert_outcome(run(lab, plan), exit=0, outcome="healthy", verdict="healthy", says=["was not used"])
     lab.break_hosts(LOST, "destroyed")

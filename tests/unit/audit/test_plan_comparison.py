@@ -29,6 +29,7 @@ EDIT = "--- /etc/a\n+++ /etc/a\n@@ -1 +1 @@\n-old\n+{}"
     ("here", "there"),
     [
         ("cp -a /d/. /b/etcd-data-2.38-20260314T021500Z/", "cp -a /d/. /b/etcd-data-7.912-20260314T024501Z-2/"),
+        ("fetch /b/c to backup/c.tar.gz", "fetch /b/c to 'backup/c.tar.gz'"),
         (MARKER.format("ada@desk", 2), MARKER.format("grace@laptop", 9)),
         (WAL.format(4096, "0a02"), WAL.format(4128, "0a09")),
         ("rm /home/ada/reports/prod/x.json", "rm '/srv/my reports/prod/x.json'"),
