@@ -100,3 +100,20 @@ def test_a_full_disk_leaves_the_exit_code(project: Project) -> None:
     project.run().assert_output(0, "This run is NOT sealed", "No space left on device")
     assert verify(directory_of(project)).status is Status.UNSEALED
     assert json.loads((directory_of(project) / "summary.json").read_text())["exit"] == 0
+
+
+def test_the_page_of_an_installed_allure_is_sealed(
+    project: Project, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake = tmp_path / "bin/allure"
+    fake.parent.mkdir()
+    fake.write_text(
+        '#!/bin/sh\n[ "$1" = --version ] && exec echo 2.30.0\nmkdir out && echo "<head>" > out/index.html\n'
+    )
+    fake.chmod(0o755)
+    monkeypatch.setenv("PATH", str(fake.parent), prepend=":")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.delenv("REQUORUM_ALLURE")
+    found = assert_sealed(project, project.run())
+    assert found.seal
+    assert "allure.html" in found.seal.files
