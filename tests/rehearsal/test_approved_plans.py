@@ -54,7 +54,7 @@ def kill(lab: Lab, plan: str, step: str, host: int, change: int, reports: Path |
 
 
 def test_refusal_then_a_recovery_that_is_killed_and_resumed(lab3: Lab, tmp_path: Path) -> None:
-    lab, elsewhere = lab3, tmp_path / "another control node"
+    lab, elsewhere = lab3, tmp_path / "elsewhere"
     writes = broken(lab, LOST, "destroyed")
     outdated = approve(lab, tmp_path / "outdated.json")
     lab.run(
