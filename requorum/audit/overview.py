@@ -81,7 +81,9 @@ def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
     }[last.end]
     several = f" This is the sum of {len(recovery.outages)} periods." if len(recovery.outages) > 1 else ""
     prefix = "about" if recovery.accuracy == "estimated" else "at least"
-    value = f"{prefix} {duration(recovery.seconds_without_quorum)}" if recovery.accuracy else "unknown"
+    seconds = int(recovery.seconds_without_quorum or 0)  # the log has whole seconds
+    length = f"{seconds} s" if seconds < 60 else duration(seconds)
+    value = f"{prefix} {length}" if recovery.accuracy else "unknown"
     yield Fact(label, value, f"{start} {end}{several}", style="broad")
 
 

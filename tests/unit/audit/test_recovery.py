@@ -50,8 +50,8 @@ def facts(report: Report) -> dict[str, Fact]:
     ("leader_lost", "value", "start"),
     [
         (LEADER_LOST, "about 10 min 22 s", "Start estimated"),
-        ("", "at least 20.0 s", "Start not recorded"),
-        ("2026-11-23T03:00:00.000000Z", "at least 20.0 s", "Start not recorded"),  # the host's clock is ahead
+        ("", "at least 20 s", "Start not recorded"),
+        ("2026-11-23T03:00:00.000000Z", "at least 20 s", "Start not recorded"),  # the host's clock is ahead
     ],
 )
 def test_the_time_without_quorum_says_how_it_is_known(tmp_path: Path, leader_lost: str, value: str, start: str) -> None:
