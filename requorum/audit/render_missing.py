@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from requorum.audit import seal as seals
+from requorum.audit.journal import SEAL
 from requorum.audit.render import read_report, render_pages, render_results
 from requorum.audit.seal import ALLURE, JOURNAL, REPORT, SUMMARY, Seal
 from requorum.audit.verify import Finding, Verification, verify
@@ -44,7 +45,7 @@ def render_missing(directory: Path) -> tuple[Verification, list[str]]:
 def _may_render(found: Verification, missing: list[str]) -> bool:
     """Return whether the journal is the recorded one. Where nothing was recorded, a report may show its damage."""
     if not found.digest and len(missing) == len(_RENDERED):
-        return found.journal.run is not None and not any(f.path == seals.SEAL for f in found.findings)
+        return found.journal.run is not None and not any(f.path == SEAL for f in found.findings)
     return all(_is_harmless(finding, found) for finding in found.findings)
 
 

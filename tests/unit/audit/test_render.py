@@ -97,7 +97,19 @@ def test_the_page_uses_no_scripts_and_no_network(directory: Path) -> None:
         "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">"
         in text
     )
-    assert not page.tags & {"script", "link", "img", "iframe", "object", "embed", "base", "form", "image", "use", "video"}
+    assert not page.tags & {
+        "script",
+        "link",
+        "img",
+        "iframe",
+        "object",
+        "embed",
+        "base",
+        "form",
+        "image",
+        "use",
+        "video",
+    }
     names = {name for name, _ in page.attributes}
     assert not names & {"src", "srcset", "style", "action"}
     assert not [name for name in names if name.startswith("on")]
