@@ -168,7 +168,7 @@ def test_the_last_block_starts_with_the_outcome_and_prose_fits_80_columns(
 ) -> None:
     result = project.run(*args, **faults)
     assert last_block(result)[0].startswith(start), result.output
-    unbreakable = ("report    ", "mount -o")
+    unbreakable = ("report    ", "mount -o", "plan      /", "pytest runbook/ --inventory")
     assert [
         line for line in result.output.splitlines() if len(line) > 80 and not line.strip().startswith(unbreakable)
     ] == []
