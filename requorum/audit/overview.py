@@ -124,7 +124,7 @@ def _data_loss(report: Report, recovery: Recovery) -> Iterator[Fact]:
 
 
 def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
-    label, crossing = "Point of no return", recovery.no_return
+    label, crossing, own = "Point of no return", recovery.no_return, recovery.runs[-1]
     names = [run.run for run in recovery.runs]
     run = f", in run {names.index(crossing.run) + 1} of {len(names)}" if crossing.at and len(names) > 1 else ""
     where = f"{date_and_clock(crossing.at)}{run}. Step {crossing.step}."
@@ -134,7 +134,7 @@ def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
         )
     elif crossing.state == "possible":
         yield Fact(label, "May have been passed", f"{where} That step did not succeed; the next run will find out.")
-    elif not recovery.is_complete and recovery.runs[-1].found_past_no_return is None:
+    elif not recovery.is_complete and own.found_past_no_return is None and own.result != "aborted":
         yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
     elif _acts(report, recovery):
         yield Fact(label, "Not passed", "The member list was not changed.")

@@ -168,6 +168,12 @@ def test_a_rolled_back_join_is_not_certain_to_have_changed_the_member_list(tmp_p
     assert (facts(report)[NO_RETURN].value, facts(report)[QUORUM].value) == ("May have been passed", "none observed")
 
 
+def test_a_completed_abort_shows_that_the_point_of_no_return_was_not_passed(tmp_path: Path) -> None:
+    end = [(0, Ended("aborted", 0, "lost", HOSTS[0], (), HOSTS[:3], "", ""))]
+    report = write_run(tmp_path, SECOND, survey(), step("test_remove_fence", 1), end, mode="abort")
+    assert facts(report)[NO_RETURN].value == "Not passed"
+
+
 def test_an_abort_loses_nothing_and_leaves_the_outage_open(tmp_path: Path) -> None:
     write_run(tmp_path, FIRST, survey(), step("test_fence", 1))
     end = [(0, Ended("aborted", 0, "lost", HOSTS[0], (), HOSTS[:3], "", ""))]
