@@ -201,7 +201,7 @@ class SaveManifest(Change):
 
     def after(self, facts: HostFacts) -> HostFacts:
         pod = facts.unit.pod
-        if pod is None:
+        if pod is None or (pod.original is not None and pod.original.sha256 == self.sha256):
             return facts
         return replace(facts, unit=replace(facts.unit, pod=replace(pod, original=pod.manifest)))
 

@@ -174,6 +174,16 @@ def test_probe_is_restored_byte_for_byte() -> None:
     assert pod_probe.restore_probe(POD_HOST) == []
 
 
+def test_plan_restores_a_probe_that_two_steps_remove() -> None:
+    """The second removal is already applied, so it must not replace the simulated original."""
+    host = surveyed = facts(0, unit=pod_unit())
+    for change in pod_probe.remove_probe(surveyed) * 2:
+        host = change.after(host)
+    assert pod_probe.restore_probe(host)[0] == EditManifest(
+        ONE, MANIFEST, POD.manifest.text, POD.manifest.without_probe
+    )
+
+
 def test_interruption_before_the_edit_only_removes_the_saved_copy() -> None:
     kept = replace(POD, original=POD.manifest)
     assert pod_probe.restore_probe(facts(0, unit=pod_unit(PARKED, pod=kept))) == [RemoveFile(ONE, SAVED_MANIFEST)]
