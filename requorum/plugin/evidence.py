@@ -20,6 +20,7 @@ from requorum.audit.journal import SEAL, JournalError
 from requorum.audit.records import Ended
 from requorum.audit.seal import ALLURE, ALLURE_PAGE, REPORT, SUMMARY, seal_of, write_seal
 from requorum.audit.sign import KEY_VARIABLE, Signer, SigningError, choose_signer
+from requorum.engine.earlier_runs import MAX_BYTES
 from requorum.engine.run import Run
 from requorum.inventory.ssh_client import home
 from requorum.plugin.alluredir import alluredir_of
@@ -60,6 +61,11 @@ class Evidence:
         from requorum.audit.verify import NotARunError
 
         try:
+            if (directory / "journal.jsonl").stat().st_size > MAX_BYTES:
+                self._warn(
+                    f"Run {directory.name} is too large to render now. Run later:\n{_advised('report', directory)}"
+                )
+                return
             found, written = render_missing(directory)
         except StillRunningError:
             return

@@ -117,3 +117,11 @@ def test_the_page_of_an_installed_allure_is_sealed(
     found = assert_sealed(project, project.run())
     assert found.seal
     assert "allure.html" in found.seal.files
+
+
+def test_a_huge_journal_of_a_killed_run_is_not_read_before_a_recovery(project: Project) -> None:
+    killed = project.reports / "small" / "20200101T000000Z"
+    killed.mkdir(parents=True)
+    with (killed / "journal.jsonl").open("wb") as file:
+        file.truncate(100_000_000)
+    project.start("--confirm", "small").finish().assert_output(0, "too large to render now")
