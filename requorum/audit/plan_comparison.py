@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -105,11 +106,17 @@ def _match(rows: list[Row], attempt: Row, *, is_exact: bool) -> bool:
     for index, row in enumerate(rows):
         if row.done or (row.step, row.host) != (attempt.step, attempt.host):
             continue
-        if row.planned == attempt.done if is_exact else row.heading == attempt.heading:
+        if _sorted(row.planned) == _sorted(attempt.done) if is_exact else row.heading == attempt.heading:
             status = DIFFERENT if attempt.status == AS_PLANNED and not is_exact else attempt.status
             rows[index] = replace(row, status=status, done=attempt.done)
             return True
     return False
+
+
+def _sorted(text: str) -> str:
+    """Sort the members in initial-cluster. Their order follows their IDs, which etcd assigns when they join."""
+    members = r"""(ETCD_INITIAL_CLUSTER=["']?)([^\s"']+)"""
+    return re.sub(members, lambda found: found[1] + ",".join(sorted(found[2].split(","))), text)
 
 
 def _mark_earlier(rows: list[Row], plan: PlanRecorded, records: Sequence[Record]) -> None:
