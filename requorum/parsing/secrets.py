@@ -33,6 +33,16 @@ _STATUS_FIELDS = frozenset({
 })  # fmt: skip
 """What systemd and the tools call their own state in a message."""
 
+_LOG_FIELDS = HARMLESS_SETTINGS | _STATUS_FIELDS | {
+    "ts", "caller", "stacktrace", "target", "path", "dir", "dir-type", "member-dir", "address", "remote-addr",
+    "etcd-version", "cluster-version", "cluster-id", "local-member-id", "remote-peer-id", "member-id", "variable-name",
+}  # fmt: skip
+"""The fields of etcd's JSON log whose text is recorded."""
+
+_STRING = r'"(?:[^"\\]|\\.)*"?'  # the line may have been cut
+_JSON_FIELD = re.compile(rf'"([\w.-]+)":\s*(?:{_STRING}|\[(?:{_STRING}|[^\]"])*\]?)')
+_KEY_VALUE = re.compile(r'\b((?:Val|PrevValue|value):)\\*".*')
+"""The value of an etcd key in the log line about a slow request."""
 _WORD = r"(?:[\w.,:=/@%+*\[\]-]|, (?=\S+://))*"
 _VALUE = re.compile(rf"""\s*(?:"{_WORD}"|'{_WORD}'|["']?{_WORD})""")
 _ASSIGNMENT = re.compile(r"(\s*(?:export\s+)?)([A-Za-z_]\w*)(\s*=)(.*)", re.DOTALL)
@@ -121,6 +131,8 @@ def _is_harmless(dashes: str, name: str) -> bool:
 
 
 def _redact_log_line(line: str) -> str:
+    line = _JSON_FIELD.sub(lambda found: found[0] if found[1] in _LOG_FIELDS else f'"{found[1]}":"{HIDDEN}"', line)
+    line = _KEY_VALUE.sub(lambda found: f"{found[1]}{HIDDEN}", line)
     line = _QUOTES_A_LINE.sub(lambda found: f"{found[1].rstrip()} {HIDDEN}", line)
     line = _REJECTED_VALUE.sub(lambda m: m[0] if _is_harmless(m[2], m[3]) else f"{m[1]}{HIDDEN} for {m[2]}{m[3]}", line)
     at = 0

@@ -181,3 +181,25 @@ def test_credentials_of_an_endpoint_reach_neither_journal_nor_terminal(tmp_path:
     journal.add(HostSurveyed("h", True, (("Flannel", message),)))
     assert_clean(journal.path.read_text(encoding="utf-8"), "@a:2379")
     assert_clean(visible(message), "@a:2379")
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        '"initial-cluster-token":"PLANTED","name":"etcd-0"}',
+        '"variable-name":"ETCD_DISCOVERY","variable-value":"a \\"PLANTED\\" b"}',
+        '"args":["etcd","--discovery","a]PLANTED"]}',
+        '"request":"ID:1 Method:\\"PUT\\" Val:\\"PLANTED\\""}',
+        '"discovery-url":"https://d.example.com/PLANTED',
+    ],
+)
+def test_json_log_keeps_the_cause_and_hides_other_fields(fields: str) -> None:
+    start = '{"level":"fatal","msg":"discovery failed","error":"no such member","data-dir":"/var/lib/etcd",'
+    shown = recorded_errors(start + fields)
+    assert shown.startswith(start)
+    assert "PLANTED" not in shown
+
+
+def test_text_log_hides_the_value_of_a_slow_request() -> None:
+    shown = recorded_errors('W | etcdserver: request "ID:1 Path:\\"/1/a\\" Val:\\"PLANTED\\"" took too long')
+    assert shown == 'W | etcdserver: request "ID:1 Path:\\"/1/a\\" Val:[redacted]'
