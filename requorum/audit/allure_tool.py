@@ -15,6 +15,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.audit.cache import cache_directory
+
 PINNED = Path(__file__).parent / "allure_cli"
 """The directory with package.json and its lock file."""
 OLDEST_NODE = (20, 19)
@@ -52,7 +54,7 @@ class Node:
 
 def find_allure() -> Allure | None:
     """Return the Allure in the cache directory, or else a suitable one on PATH. Nothing is installed."""
-    if (cached := _cache_directory() / _ENTRY_POINT).is_file() and (node := find_node()):
+    if (cached := _install_directory() / _ENTRY_POINT).is_file() and (node := find_node()):
         return Allure((node.path, str(cached)), 3)
     if (path := shutil.which("allure")) and (version := _version_of(path)) >= OLDEST_ALLURE:
         return Allure((path,), version[0])
@@ -64,7 +66,7 @@ def install_allure(say: Callable[[str], None]) -> Allure:
     node = find_node(with_npm=True)
     if node is None:
         raise AllureError(_NO_NODE)
-    target = _cache_directory()
+    target = _install_directory()
     say(f"Installing Allure with npm into {target}. This happens once.")
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -142,8 +144,7 @@ def _version_of(program: str) -> tuple[int, ...]:
     return ()
 
 
-def _cache_directory() -> Path:
+def _install_directory() -> Path:
     """Return where the pinned Allure is installed. Each lock file gets its own directory."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")).absolute()
     digest = hashlib.sha256((PINNED / "package-lock.json").read_bytes()).hexdigest()
-    return cache / "requorum" / f"allure-{digest[:12]}"
+    return cache_directory() / f"allure-{digest[:12]}"

@@ -13,6 +13,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from requorum.audit import text, times
+from requorum.audit.cache import TemplateCache
 from requorum.audit.conclusion import conclude, rerun_command
 from requorum.audit.model import (
     AttachmentReport,
@@ -60,6 +61,7 @@ def render_page(report: Report) -> str:
 def _environment() -> Environment:
     environment = Environment(
         loader=PackageLoader("requorum.audit"),
+        bytecode_cache=TemplateCache(),
         autoescape=True,
         finalize=_finalize,
         undefined=StrictUndefined,

@@ -106,7 +106,7 @@ def test_a_failed_installation_does_not_count_as_installed(folder: Path, program
     )
     with pytest.raises(AllureError, match=r"^npm could not install Allure: npm error network request to it failed\.$"):
         write_page(folder, print)
-    assert list((tmp_path / "cache/requorum").iterdir()) == []
+    assert [name for name in os.listdir(tmp_path / "cache/requorum") if not name.startswith("templates-")] == []
 
 
 def test_a_hanging_allure_is_stopped(folder: Path, programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
