@@ -28,7 +28,8 @@ _VARIABLES = frozenset({
 """The harmless variables: etcd's, and those that tell Flannel where etcd and its keys are."""
 
 _STATUS_FIELDS = frozenset({
-    "LoadState", "ActiveState", "SubState", "UnitFileState", "MainPID", "Result", "ETCDCTL_API", "CN",
+    "LoadState", "ActiveState", "SubState", "UnitFileState", "MainPID", "ExecMainStartTimestampMonotonic", "Result",
+    "ETCDCTL_API", "CN",
     "pid", "code", "status", "level", "msg", "error", "err", "depth", "job-mode", "endpoints",
 })  # fmt: skip
 """What systemd and the tools call their own state in a message."""
