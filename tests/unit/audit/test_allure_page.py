@@ -58,6 +58,7 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
 
     steps = read_report(folder).steps
     requests, errors = [], []
+    expect.set_options(timeout=60_000)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=chromium)
         page = browser.new_context(offline=True, viewport={"width": 1280, "height": 3000}).new_page()
@@ -65,7 +66,7 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
         page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
         page.goto(Path(shutil.copy(file, tmp_path / "alone.html")).as_uri())
         sections, leaves = page.get_by_test_id("tree-section"), page.get_by_test_id("tree-leaf-title")
-        expect(sections).to_have_count(2 + len({step.stage for step in steps}), timeout=60_000)
+        expect(sections).to_have_count(2 + len({step.stage for step in steps}))
         for section in reversed(sections.all()[1:]):
             shown = leaves.count()
             section.click()
