@@ -17,17 +17,15 @@ from tests.rehearsal.sabotage import DISK_MIB, FULL, Point, lost, one_round, par
 ROUNDS = rounds()
 
 
-def _sample(count: int) -> set[tuple[Point, str]]:
-    """Return a random sample of rounds for CI, with at least one of each kind."""
+def _sample() -> set[tuple[Point, str]]:
+    """Return a random sample of rounds for CI, one of each kind."""
     kinds = sorted({(how, point.kind) for point, how in ROUNDS})
-    drawn = [
+    return {
         chance("kill matrix", *kind).choice([one for one in ROUNDS if (one[1], one[0].kind) == kind]) for kind in kinds
-    ]
-    others = [one for one in ROUNDS if one not in drawn]
-    return {*drawn, *chance("kill matrix").sample(others, count - len(drawn))}
+    }
 
 
-SAMPLE = _sample(12)
+SAMPLE = _sample()
 PASSED = {name for name, result in matrix_results.results().items() if not result["why"]}
 
 

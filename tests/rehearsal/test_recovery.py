@@ -101,6 +101,7 @@ def test_hosts_with_non_default_settings(labs: Labs, tmp_path: Path) -> None:
 
 
 @pytest.mark.system("5 members, 3 lost")
+@pytest.mark.full
 def test_three_of_five_with_workers(labs: Labs) -> None:
     lab = labs(members=5)
     writes = broken(lab, lost_hosts(lab), "destroyed")
@@ -189,6 +190,7 @@ def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path, back: str)
     assert left_behind(lab3) == []
 
 
+@pytest.mark.full
 def test_restarts_and_reboots_after_a_recovery(lab3: Lab) -> None:
     """A leftover --force-new-cluster would destroy the cluster at one of these starts."""
     writes = recovered(lab3)

@@ -403,6 +403,7 @@ def test_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, back
     assert_rejoined(lab, run(lab, inventory=inventory), writes, old, "No key differs")
 
 
+@pytest.mark.full
 def test_fenced_stale_members_while_the_survivor_is_unreachable(lab3: Lab, tmp_path: Path) -> None:
     """A run killed after step 11 leaves fences but no marker. Starting those members would revive the old cluster."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)

@@ -58,6 +58,7 @@ def test_data_restored_with_a_revision_bump(labs: Labs) -> None:
     assert_cluster_complete(lab, writes)
 
 
+@pytest.mark.full
 def test_a_store_compacted_at_a_deletion(lab3: Lab) -> None:
     """Before 3.4.34 `snapshot status` then reports a revision that has been compacted."""
     writes = written(lab3, 20)
