@@ -12,7 +12,9 @@ from requorum.audit.records import ChangeEnded, ChangeIntended, HostSurveyed, Pl
 
 AS_PLANNED, ALREADY_APPLIED, EARLIER = "done as planned", "already applied", "done earlier"
 NOT_PENDING = "no longer pending"
-"""A resumed run did not need the change, and this control node has no journal that shows it."""
+"""The run did not need the change, and this control node has no journal that shows it."""
+COMMIT_WAL = "test_commit_wal["
+"""The step that has nothing left to do if the survivor saves its commit index after the plan, as at its next election."""
 DIFFERENT, FAILED, UNKNOWN = "done differently", "failed", "outcome unknown"
 NOT_DONE, NOT_PLANNED = "not done", "not planned"
 
@@ -79,6 +81,9 @@ def compare(journal: Iterable[Record]) -> Comparison | None:
         others = [attempt for attempt in others if not _match(rows, attempt, is_exact=is_exact)]
     if plan.result == "resumed":
         _mark_earlier(rows, plan, records)
+    passed = {record.step for record in records if isinstance(record, StepEnded) and record.outcome == "passed"}
+    idle = {step for step in passed if step.startswith(COMMIT_WAL)} - {row.step for row in rows if row.done}
+    rows = [replace(row, status=NOT_PENDING) if row.step in idle and row.status == NOT_DONE else row for row in rows]
     unplanned = (replace(attempt, status=NOT_PLANNED) for attempt in others if attempt.status != ALREADY_APPLIED)
     return Comparison(plan, (*rows, *unplanned))
 

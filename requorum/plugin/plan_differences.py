@@ -6,6 +6,7 @@ import difflib
 import re
 from collections.abc import Iterator, Sequence
 
+from requorum.audit.plan_comparison import COMMIT_WAL
 from requorum.audit.plan_file import Basis, PlannedChange
 from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS
 from requorum.diagnosis.verdict import Verdict
@@ -66,7 +67,9 @@ def in_changes(planned: Sequence[PlannedChange], now: Sequence[PlannedChange]) -
     lines = []
     for step, title in titles.items():
         old, new = before.get(step, []), after.get(step, [])
-        if not (step.startswith(_BEFORE_MARKER) and set(new) <= set(old)):
+        # `at_start` compares the last WAL entry and the data loss, so the same entries are kept.
+        is_committed = step.startswith(COMMIT_WAL) and not new
+        if not (is_committed or (step.startswith(_BEFORE_MARKER) and set(new) <= set(old))):
             lines += _diff(title, old, new)
     if not lines and [step for step in before if step in after] != [step for step in after if step in before]:
         lines.append("The steps or their hosts are in another order.")

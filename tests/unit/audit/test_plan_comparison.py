@@ -107,3 +107,9 @@ def test_a_resumed_run_claims_only_what_a_journal_shows() -> None:
         StepEnded("fence[a]", "a", "passed", ""),
         StepEnded("join[a]", "a", "blocked", ""),
     ) == ["done earlier", "no longer pending", "no longer pending", "not done", "not done"]
+
+
+def test_a_wal_that_needed_no_commit_is_no_deviation() -> None:
+    plan = PlanRecorded("matches", "", "", "", (("test_commit_wal[a]", "a", "append"),))
+    assert statuses(plan, StepEnded("test_commit_wal[a]", "a", "passed", "")) == ["no longer pending"]
+    assert statuses(plan, StepEnded("test_commit_wal[a]", "a", "failed", "")) == ["not done"]

@@ -74,3 +74,10 @@ def test_only_the_step_before_the_marker_may_have_less_to_do() -> None:
     assert in_changes(early[1:], early) == ["Step 11 (Fence) on a:", "  now:     park"]
     assert in_changes(late, late[1:]) == ["Step 11 (Fence) on a:", "  planned: park"]
     assert in_changes([*early, *late], [*late, *early]) == ["The steps or their hosts are in another order."]
+
+
+def test_a_wal_that_the_survivor_has_committed_since_is_no_difference() -> None:
+    commit = [change("test_commit_wal", "try on a copy"), change("test_commit_wal", "append")]
+    assert in_changes(commit, []) == []
+    assert in_changes(commit, commit[1:]) != []
+    assert in_changes([], commit) != []
