@@ -94,7 +94,10 @@ def _meaning(found: Verification) -> Iterator[tuple[str, str]]:
     if found.principal:
         yield "proves", f"The key of {found.principal} signed exactly these files."
         if not found.is_anchored:
-            yield "but not", "When it did so: whoever has that key can seal other files. --digest rules that out."
+            yield (
+                "but not",
+                "When it was signed. The holder of that key can seal other files later. --digest rules that out.",
+            )
     elif found.is_anchored:
         how = "Give --allowed-signers to check whose key it is." if found.signer else "The seal is unsigned."
         yield "but not", f"Who wrote the files. {how}"
