@@ -55,6 +55,7 @@ seen() {{  # waits for an event of type $1 for the object that was just written
     case $line in *'"type":"'"$1"'"'*"$value"*) return;; esac
     last=$line
   done
+  last=${{last//'"'/}}  # the watch shows only our own probe; as JSON, it would be redacted like a service log
   echo "expected the ConfigMap $probe as $1 in a watch through the API of $(uname -n), within {EVENT_SECONDS} s; found" \\
     "${{last:0:200}}" >&2
   echo "Unless that shows another cause, the watch cache is stale because etcd's revision went back. Run on that master:" >&2
