@@ -12,7 +12,7 @@ from requorum.cli.parser import Parser, Subparsers
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
 _VALUES = ("confirm", "break-lock", "reports", "numprocesses", "plan-file", "reason", "alluredir")
-_FLAGS = ("preconditions", "ask-pass", "ask-become-pass")
+_FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version")
 
 
 def add_command(
@@ -43,6 +43,7 @@ def add_command(
     parser.add_argument("-v", "--verbose", action="count", default=0, help="show more detail")
     parser.add_argument("--ask-pass", action="store_true", help="ask for the SSH password")
     parser.add_argument("--ask-become-pass", action="store_true", help="ask for the sudo password")
+    parser.add_argument("--allow-untested-version", action="store_true", help="allow changes to etcd 3.6")
     parser.set_defaults(pytest_arguments=[])
     return parser
 

@@ -91,6 +91,9 @@ def add_options(parser: pytest.Parser) -> None:
     group.addoption("--reason", metavar="TEXT", help="record why this run is made, such as a ticket")
     group.addoption("--confirm", metavar="CLUSTER", help="confirm the changes to this cluster without a prompt")
     group.addoption("--break-lock", metavar="RUN", help="break the host locks of this run, whose control node is dead")
+    group.addoption(
+        "--allow-untested-version", action="store_true", help="change hosts whose etcd version is not rehearsed (3.6)"
+    )
     group.addoption("--ask-pass", action="store_true", help="ask for the SSH password")
     group.addoption("--ask-become-pass", action="store_true", help="ask for the sudo password")
     group.addoption("--reports", metavar="DIR", help="the directory for reports (default: reports/ in the checkout)")
@@ -304,7 +307,8 @@ def inventory_of(config: pytest.Config) -> Inventory:
 def _shared_options(config: pytest.Config) -> list[str]:
     """Return the options that an advised command must repeat to reach the same hosts and the same reports."""
     reports = ["--reports", config.option.reports] if config.option.reports else []
-    return [*reports, *(flag for flag in ("--ask-pass", "--ask-become-pass") if config.getoption(flag))]
+    flags = ("--ask-pass", "--ask-become-pass", "--allow-untested-version")
+    return [*reports, *(flag for flag in flags if config.getoption(flag))]
 
 
 def inventories_of(config: pytest.Config) -> list[Inventory]:

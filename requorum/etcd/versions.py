@@ -1,0 +1,101 @@
+"""What each etcd version can do: the one table that the rest of Requorum consults.
+
+Sources: etcd's changelogs and code. Every row but 3.6 is rehearsed with real binaries.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, fields
+from typing import NamedTuple
+
+Version = tuple[int, ...]
+
+OLDEST: Version = (3, 2)
+NEWEST: Version = (3, 6)
+NEWEST_REHEARSED: Version = (3, 5)
+
+
+@dataclass(frozen=True, slots=True)
+class Capabilities:
+    """What one etcd version can do. For an unknown version, every field is false."""
+
+    supported: bool
+    """Requorum can diagnose it and plan a recovery."""
+    untested: bool
+    """Support is written from etcd's source and has not been rehearsed, so changes need `--allow-untested-version`."""
+    has_hashkv: bool
+    """`etcdctl endpoint hashkv` exists."""
+    health_needs_all_members: bool
+    """The v2 `etcdctl cluster-health` fails if any member is down."""
+    has_v2: bool
+    """The v2 API and `etcdctl backup` exist."""
+    v2_by_default: bool
+    """The v2 API is served without `enable-v2`."""
+    refuses_flag_with_variable: bool
+    """etcd does not start if a setting is both a flag and a variable. Otherwise the flag wins."""
+    has_learners: bool
+    """A member can be added as a learner. An older etcd silently adds a voter instead."""
+    forces_with_learner: bool
+    """`--force-new-cluster` survives a WAL that adds a learner (etcd issue 12285)."""
+    saves_index_early: bool
+    """The consistent index can be saved before the write that it covers."""
+    stores_promotions: bool
+    """A learner's promotion is written to the database, from which 3.6 loads the member list."""
+    has_etcdutl: bool
+    """`etcdutl` exists."""
+    needs_etcdutl: bool
+    """`snapshot status` and `snapshot restore` exist only in `etcdutl`."""
+    restores_wal_dir: bool
+    """`snapshot restore` has `--wal-dir`."""
+    bumps_revision: bool
+    """`snapshot restore` has `--bump-revision` and `--mark-compacted`."""
+
+
+class _Range(NamedTuple):
+    first: Version
+    before: Version = (4,)
+
+
+_TABLE: dict[str, tuple[_Range, ...]] = {
+    "supported": (_Range(OLDEST, (NEWEST[0], NEWEST[1] + 1)),),
+    "untested": (_Range((NEWEST_REHEARSED[0], NEWEST_REHEARSED[1] + 1)),),
+    "has_hashkv": (_Range((3, 3)),),
+    "health_needs_all_members": (_Range((3, 3)),),
+    "has_v2": (_Range((2,), (3, 6)),),
+    "v2_by_default": (_Range((2,), (3, 4)),),
+    "refuses_flag_with_variable": (_Range((3, 4)),),
+    "has_learners": (_Range((3, 4)),),
+    "forces_with_learner": (_Range((3, 4, 14)),),
+    "saves_index_early": (_Range((3, 5), (3, 5, 3)),),
+    "stores_promotions": (_Range((3, 5, 20)),),
+    "has_etcdutl": (_Range((3, 5)),),
+    "needs_etcdutl": (_Range((3, 6)),),
+    "restores_wal_dir": (_Range((3, 3)),),
+    "bumps_revision": (_Range((3, 4, 27), (3, 5)), _Range((3, 5, 10))),
+}
+"""For each field of `Capabilities`, the versions for which it is true."""
+
+
+def capabilities(version: str | Version) -> Capabilities:
+    """Return what a version can do, given as `3.5.16` or as its numbers."""
+    numbers = numbers_of(version) if isinstance(version, str) else version
+    return Capabilities(
+        *(any(first <= numbers < before for first, before in _TABLE[field.name]) for field in fields(Capabilities))
+    )
+
+
+def numbers_of(version: str) -> Version:
+    """Return the numbers of a version, such as (3, 4, 23); empty if it is unknown."""
+    found = re.match(r"\d+(\.\d+){1,2}", version)
+    return tuple(map(int, found[0].split("."))) if found else ()
+
+
+def release_of(version: str) -> Version:
+    """Return the major and minor number of a version; empty if it is unknown."""
+    return numbers_of(version)[:2]
+
+
+def shown(version: Version) -> str:
+    """Return a version as it is written, such as `3.5`."""
+    return ".".join(map(str, version))
