@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import release_of
 from requorum.problems import Problem
 
 
@@ -74,4 +74,4 @@ def probe_needs_all_members(facts: HostFacts) -> bool:
     pod = facts.unit.pod
     if pod is None or not pod.manifest.probes_cluster:
         return False
-    return release_of(pod.etcdctl_version or facts.machine.etcd_version) >= (3, 3)
+    return capabilities(pod.etcdctl_version or facts.machine.etcd_version).health_needs_all_members

@@ -35,6 +35,7 @@ from requorum.plugin.runner import StepRunner, failure_of, step_id
 from requorum.plugin.screen import Screen
 from requorum.plugin.survey_output import describe_abort, describe_survey, reporting_progress
 from requorum.plugin.terminal import Follower, display_name
+from requorum.plugin.untested_version import OPTION, refuse_untested_version, untested_version_note
 from requorum.remote import RemoteError
 
 if TYPE_CHECKING:
@@ -149,6 +150,11 @@ class Controller(StepRunner):
             if breaking and not run.locked_by(breaking):
                 unlocked = f"No reachable host is locked, by run {breaking} or any other."
                 self._write(labelled("lock", unlocked, "--break-lock has nothing to break."), "bold")
+        if may_change and run.acts and not option.allow_untested_version:
+            refuse_untested_version(run)
+        if note := untested_version_note(run):
+            needs = () if option.allow_untested_version else (f"A run that changes hosts needs {OPTION}.",)
+            self._write(labelled("untested", note, *needs), "bold")
         if self.mode == "plan" and run.acts:
             self._plan_summary = plan_summary(run)  # now, because the steps change the simulated hosts
             self._plan_writer = PlanWriter(self._config, run, self.sites)

@@ -6,6 +6,7 @@ The FAULTS variable (JSON) injects faults:
 - in a step: {"20 b": "precondition"}
 - for --abort: {"undo": "nothing"} or {"undo": "problem"}
 - in the survey: {"survey": "wait"} blocks on host b until the file ``go`` exists; {"survey": "problem"} refuses.
+- {"version": "3.6.4"} is the version of etcd that the check for untested versions sees on host b.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ import os
 import time
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace as Fake
 
 import pytest
 import testinfra.host
@@ -44,7 +46,7 @@ from requorum.engine.cluster import Cluster
 from requorum.remote import testinfra_host
 from requorum.engine.run import Run
 from requorum.engine.survey import PendingRead
-from requorum.plugin import options
+from requorum.plugin import controller, options, untested_version
 from requorum.problems import Problem
 from requorum.plugin.state import run_of
 from requorum.diagnosis.rollback import RollbackPlan
@@ -86,6 +88,11 @@ def fake_survey(run, breaking=""):
             if undo == "problem" else (),
         )
 
+
+if VERSION := json.loads(os.environ.get("FAULTS", "{}")).get("version"):
+    note = untested_version.untested_version_note
+    hosts = Fake(reached={"b": Fake(api=Fake(status=None), machine=Fake(etcd_version=VERSION))})
+    controller.untested_version_note = untested_version.untested_version_note = lambda run: note(hosts)
 
 Run.pending_hosts = lambda run: dict(PENDING)
 Run.inspect_hosts = fake_survey
