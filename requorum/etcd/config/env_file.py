@@ -52,6 +52,10 @@ class EnvFile:
         """Return the variable of a setting."""
         return _PREFIX + setting.upper().replace("-", "_")
 
+    def needs_reload(self, path: str) -> bool:
+        """Return False: the file is read at every start."""
+        return False
+
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the settings; the last assignment of a variable counts.
 

@@ -6,6 +6,7 @@ Settings are named like etcd's flags without the dashes: `initial-cluster`, `dat
 from __future__ import annotations
 
 import hashlib
+import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -13,10 +14,20 @@ from urllib.parse import urlsplit
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
+URL_SETTINGS = ("listen-peer-urls", "listen-client-urls", "initial-advertise-peer-urls", "advertise-client-urls")
+"""etcd reads these at every start. It ignores `initial-cluster` once it has data."""
 
 
 class ConfigError(ValueError):
     """The settings contain something that Requorum cannot read or write safely."""
+
+
+class MissingFileError(ConfigError):
+    """A file without which etcd cannot start was not among the contents given to `ConfigSource.parse`."""
+
+    def __init__(self, path: str, named_by: str) -> None:
+        super().__init__(f"{named_by} refers to {path}, which does not exist or cannot be read.")
+        self.path = path
 
 
 class ConfigSource(Protocol):
@@ -24,13 +35,19 @@ class ConfigSource(Protocol):
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """The files on the host that contain settings. The first is the one that Requorum edits."""
+        """The files on the host that contain settings. The first is the main one."""
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the settings in these file contents, given by path. Raises ConfigError."""
 
     def edit(self, texts: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
-        """Return the file contents with these settings changed and every other byte kept. Raises ConfigError."""
+        """Return all file contents, with these settings changed and every other byte kept. Raises ConfigError.
+
+        The result may contain a new file.
+        """
+
+    def needs_reload(self, path: str) -> bool:
+        """Return whether a change of this file takes effect only after `systemctl daemon-reload`."""
 
     def spell(self, setting: str) -> str:
         """Return the name of a setting as it is written in this source, such as `ETCD_DATA_DIR`."""
@@ -43,6 +60,30 @@ class Setting:
     value: str
     path: str
     line: int
+    spelling: str = ""
+    """The name as it is written there, such as `--data-dir`; empty for the source's usual spelling."""
+
+
+@dataclass(frozen=True, slots=True)
+class Launch:
+    """How a unit starts etcd, after variables, shells and wrapper scripts have been resolved."""
+
+    executable: str
+    """The program as written; it may be a bare name. For a container, the program inside it, or empty."""
+    flags: frozenset[str] = frozenset()
+    """The names of the flags that etcd gets, without dashes."""
+    service_type: str = "simple"
+    """The unit's Type=."""
+    image: str = ""
+    """The image, if the unit runs a container."""
+    container: str = ""
+    """The container's name."""
+    volumes: tuple[tuple[str, str], ...] = ()
+    """The container's mounts, as pairs of host path and container path."""
+    config_file: str = ""
+    """The host path of the YAML file that makes etcd ignore flags and variables."""
+    conflicts: tuple[str, ...] = ()
+    """The settings given as both a flag and a variable, if this version of etcd refuses to start with that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,15 +98,33 @@ class EtcdConfig:
     """The environment variables that the source sets, including those that are not etcd's."""
     forced: bool = False
     """Requorum has added `force-new-cluster` to the source."""
+    defaults: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """What etcd uses for the settings that are not set. Empty if the source cannot tell."""
+    working_directory: str = ""
+    """The directory that relative paths start from; empty if it is unknown."""
+    launch: Launch | None = None
+    """How etcd is started, if the source includes the command."""
 
     def get(self, setting: str, default: str = "") -> str:
         """Return the value of a setting, or `default` if it is not set."""
         found = self.settings.get(setting)
         return found.value if found else default
 
+    def effective(self, setting: str) -> str:
+        """Return the value that etcd uses for a setting, which may be its default."""
+        return self.get(setting) or self.defaults.get(setting, "")
+
+    def file(self, setting: str) -> str:
+        """Return the path in a setting such as `cert-file`, resolved against the working directory; empty if not set."""
+        value = self.effective(setting)
+        if not value or value.startswith("/") or not self.working_directory:
+            return value
+        return posixpath.normpath(posixpath.join(self.working_directory, value))
+
     def spell(self, setting: str) -> str:
         """Return the name of a setting as the operator would write it."""
-        return self.source.spell(setting)
+        found = self.settings.get(setting)
+        return (found.spelling if found else "") or self.source.spell(setting)
 
     def locate(self, setting: str) -> str:
         """Return the name and file of a setting for a message, such as `ETCD_NAME in /etc/etcd/etcd.conf`."""
@@ -77,13 +136,22 @@ class EtcdConfig:
         found = self.settings.get(setting)
         return found.line if found else 0
 
+    def edits(self, settings: Mapping[str, str]) -> dict[str, str]:
+        """Return the new content, by path, of each file that must change for these settings. Raises ConfigError.
+
+        A path that is not in `texts` is a file to create.
+        """
+        return {
+            path: text for path, text in self.source.edit(self.texts, settings).items() if self.texts.get(path) != text
+        }
+
     def edited(self, settings: Mapping[str, str]) -> str:
         """Return the content of `path` with these settings changed. Raises ConfigError."""
         return self.source.edit(self.texts, settings)[self.path]
 
     @property
     def path(self) -> str:
-        """The file that Requorum edits."""
+        """The main file: the one with most of the settings."""
         return self.source.paths[0]
 
     @property
@@ -97,20 +165,28 @@ class EtcdConfig:
         return hashlib.sha256(self.text.encode("utf-8", "surrogateescape")).hexdigest()
 
     @property
+    def referenced_files(self) -> tuple[str, ...]:
+        """The certificates, keys and revocation lists that the settings refer to."""
+        paths = [self.file(name) for name in self.settings if name.endswith("-file") and name != "config-file"]
+        options = (option.partition("=") for option in self.get("auth-token").split(","))
+        keys = [posixpath.join(self.working_directory, path) for name, _, path in options if name.endswith("-key")]
+        return tuple(dict.fromkeys(path for path in (*paths, *keys) if path.startswith("/")))
+
+    @property
     def name(self) -> str:
         """The member's name; etcd uses `default` if it is not set."""
-        return self.get("name", "default")
+        return self.get("name") or "default"
 
     @property
     def data_dir(self) -> str:
-        """The data directory without a trailing slash; empty if it is not set."""
-        value = self.get("data-dir")
+        """The data directory without a trailing slash; empty if it is unknown."""
+        value = self.file("data-dir")
         return value.rstrip("/") or value[:1]
 
     @property
     def wal_dir(self) -> str:
         """The WAL directory."""
-        return self.get("wal-dir").rstrip("/") or f"{self.data_dir}/member/wal"
+        return self.file("wal-dir").rstrip("/") or f"{self.data_dir}/member/wal"
 
     @property
     def snap_dir(self) -> str:
@@ -125,38 +201,49 @@ class EtcdConfig:
     @property
     def peer_urls(self) -> tuple[str, ...]:
         """The advertised peer URLs, sorted as etcd lists them."""
-        return tuple(sorted(split_urls(self.get("initial-advertise-peer-urls"))))
+        return tuple(sorted(split_urls(self.effective("initial-advertise-peer-urls"))))
 
     @property
     def client_urls(self) -> tuple[str, ...]:
         """The advertised client URLs."""
-        return split_urls(self.get("advertise-client-urls"))
+        return split_urls(self.effective("advertise-client-urls"))
 
     @property
     def client_ports(self) -> frozenset[int]:
         """The ports on which the member listens for clients."""
-        return _ports(self.get("listen-client-urls"), CLIENT_PORT)
+        return _ports(self.effective("listen-client-urls"), CLIENT_PORT)
 
     @property
     def peer_ports(self) -> frozenset[int]:
         """The ports on which the member listens for peers."""
-        return _ports(self.get("listen-peer-urls"), PEER_PORT)
+        return _ports(self.effective("listen-peer-urls"), PEER_PORT)
 
     def serves(self, url: str) -> bool:
         """Return whether a client URL has a scheme and port that the member advertises or listens on."""
-        own = (*self.client_urls, *split_urls(self.get("listen-client-urls")))
+        own = (*self.client_urls, *split_urls(self.effective("listen-client-urls")))
         return _scheme_and_port(url) in map(_scheme_and_port, own)
 
     @property
     def initial_cluster(self) -> tuple[tuple[str, str], ...]:
         """The pairs of name and peer URL in `initial-cluster`, in the order written."""
-        pairs = (item.partition("=") for item in self.get("initial-cluster").split(",") if item)
+        pairs = (item.partition("=") for item in self.effective("initial-cluster").split(",") if item)
         return tuple((name.strip(), url.strip()) for name, _, url in pairs)
 
     @property
     def single_member_cluster(self) -> frozenset[tuple[str, str]]:
         """The pairs of `initial_cluster` for a cluster of this member alone."""
         return frozenset((self.name, url) for url in self.peer_urls)
+
+
+def variable_of(setting: str) -> str:
+    """Return the environment variable of a setting."""
+    return "ETCD_" + setting.upper().replace("-", "_")
+
+
+def setting_of(variable: str) -> str:
+    """Return the setting of an environment variable; empty if the variable is not etcd's."""
+    is_etcds = variable.startswith("ETCD_") and variable.isupper()
+    return variable.removeprefix("ETCD_").lower().replace("_", "-") if is_etcds else ""
 
 
 def split_urls(value: str) -> tuple[str, ...]:
