@@ -17,6 +17,8 @@ from requorum.facts.host import HostFacts
 from requorum.facts.runtime import TOOL
 
 SUMS = "SHA256SUMS"
+OTHER_FILES = "other-files"
+"""The subdirectory of a configuration backup for the files outside /etc/etcd."""
 
 _ALL_SUMS = rf"""
 all_sums() {{  # checksum every file below the current directory, in sha256sum's format, sorted by name
@@ -71,7 +73,9 @@ resolve_links() {{  # replace each symlink that leaves the tree by a copy of its
       [ -f "$to" ] || [ -d "$to" ] || continue
       to=${{to%/}}  # / becomes empty, so that every path is below it
       # Skip a symlink within the tree, and one to a parent of itself or of the copy: that would recurse forever.
-      [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $copy_root/ != "$to"/* ]] || continue
+      # An absolute symlink to a file is never skipped: in the copy it would still lead to the original.
+      [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $copy_root/ != "$to"/* ]] ||
+        [[ -f $to && $(readlink "$at") == /* ]] || continue
       rm -f {part}/"$link" && cp -a --sparse=always -T "$to" {part}/"$link" || return 1
       copied=yes
     done < <(cd {part} && find . -type l -print0)
@@ -90,17 +94,22 @@ copy() {{
       esac
     }}
     find {part} -path '*/member/wal/*.tmp' -delete || return 1  # etcd's preallocated next segment
-    [ "$(sums {source})" = "$(sums {part})" ] || continue
-    (cd {part} && all_sums > {SUMS}) || return 1
-    find {part} -type f -print0 | xargs -0 -r sync && mv -T {part} {to} && sync "$(dirname {to})"
-    return
+    [ "$(sums {source})" != "$(sums {part})" ] || return 0
   done
   echo {source}" changed or could not be copied in each of five attempts${{output:+: $output}}" >&2
   return 1
 }}
-copy && return 0
+seal() {{
+  (cd {part} && all_sums > {SUMS}) &&
+    find {part} -type f -print0 | xargs -0 -r sync && mv -T {part} {to} && sync "$(dirname {to})"
+}}
+{self._fill()} && seal && return 0
 rm -rf {part}  # free the space of the incomplete copy
 return 1"""
+
+    def _fill(self) -> str:
+        """Return the shell code that fills the incomplete copy. It may call `copy`."""
+        return "copy"
 
     @property
     def seconds(self) -> float:
@@ -109,6 +118,37 @@ return 1"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts
+
+
+@dataclass(frozen=True)
+class CopyConfiguration(CopyTree):
+    """Like CopyTree, and add files from elsewhere under `OTHER_FILES`, each with its full path.
+
+    The directory need not exist. A symlink among the files is replaced by a copy of its target.
+    """
+
+    required: tuple[str, ...] = ()
+    """The files outside the directory that contain settings."""
+    optional: tuple[str, ...] = ()
+    """The files that the settings refer to. A reprovisioned host may not have its certificates yet."""
+
+    def describe(self) -> str:
+        files = " ".join(map(quote, (*self.required, *self.optional)))
+        return f"cp -aL --parents {files} {quote(self.to)}/{OTHER_FILES}/\n{super().describe()}    (if it exists)"
+
+    def _fill(self) -> str:
+        part = quote(self.to + ".part")
+        return f"""add() {{
+  local to={part}/{OTHER_FILES}$1
+  mkdir -p "${{to%/*}}" && cp -aL -T "$1" "$to" && cmp "$1" "$to" >&2
+}}
+fill() {{
+  local path
+  if [ -d {quote(self.source)} ]; then copy; else rm -rf {part} && mkdir -m 0700 {part}; fi || return 1
+  for path in {" ".join(map(quote, self.required))}; do add "$path" || return 1; done
+  for path in {" ".join(map(quote, self.optional))}; do [ ! -f "$path" ] || add "$path" || return 1; done
+}}
+fill"""
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import re
 from dataclasses import dataclass, field, replace
+from difflib import SequenceMatcher
+from itertools import accumulate
 from typing import ClassVar
 
 from requorum.changes.base import LABELLED, UNFINISHED, ClientChange, new_file, quote
@@ -101,17 +104,18 @@ class WriteFile(ClientChange):
 
 @dataclass(frozen=True)
 class EditFile(WriteFile):
-    """Like WriteFile, but send only the changed part: the rest may contain secrets, and commands show in `ps`."""
+    """Like WriteFile, but send only the changed parts: the rest may contain secrets, and commands show in `ps`."""
 
     def _written(self) -> str:
         old, new = _bytes(self.before or ""), _bytes(self.content)
-        prefix = _common_prefix_length(old, new)
-        suffix = _common_prefix_length(old[prefix:][::-1], new[prefix:][::-1])
-        middle = _base64(new[prefix : len(new) - suffix])
-        return (
-            f'{{ head -c {prefix} "$path" && printf %s {middle!r} | base64 -d && '
-            f'tail -c +{len(old) - suffix + 1} "$path"; }}'
-        )
+        commands, at = [], 0
+        for start, end, replacement in _differences(old, new):
+            # `tail` reads all of its input, so no command of the pipe fails with SIGPIPE.
+            commands.append(f'head -c {start} "$path" | tail -c +{at + 1}')
+            commands.append(f"printf %s {_base64(replacement)!r} | base64 -d")
+            at = end
+        commands.append(f'tail -c +{at + 1} "$path"')
+        return f"{{ {' && '.join(commands)}; }}"
 
 
 @dataclass(frozen=True)
@@ -170,6 +174,19 @@ class RemoveUnfinished(ClientChange):
 
 def _with_client_file(facts: Facts, path: str, text: str | None) -> Facts:
     return with_clients(facts, *(client.with_file(path, text) for client in facts.clients.values()))
+
+
+def _differences(old: bytes, new: bytes) -> list[tuple[int, int, bytes]]:
+    """Return the start and end of each part of `old` that differs, word by word, with what replaces it."""
+    prefix = _common_prefix_length(old, new)
+    suffix = _common_prefix_length(old[prefix:][::-1], new[prefix:][::-1])
+    before, after = (re.findall(rb"\s+|\S+", text[prefix : len(text) - suffix]) for text in (old, new))
+    starts = list(accumulate(map(len, before), initial=prefix))
+    return [
+        (starts[old_start], starts[old_end], b"".join(after[new_start:new_end]))
+        for kind, old_start, old_end, new_start, new_end in SequenceMatcher(None, before, after, False).get_opcodes()
+        if kind != "equal"
+    ]
 
 
 def _common_prefix_length(one: bytes, other: bytes) -> int:
