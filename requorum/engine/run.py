@@ -103,6 +103,8 @@ class Run:
         self.journal = Journal(self.folder / "journal.jsonl")
         hosts = (*self.inventory.etcd.hosts, *self.inventory.client_hosts)
         self.remotes = {h.name: Remote(h, on_command=self._record_command, owner=self.token) for h in hosts}
+        for name, facts in self.reached.items():
+            self.remotes[name].variables = facts.variables
         members = {name: self.remotes[name] for name in self.inventory.host_names}
         lost = frozenset(host.name for host in self.inventory.etcd.hosts if host.lost)
         self.surveyor = Surveyor(members, str(self.inventory.backup.directory), self.platforms, lost)

@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from shlex import quote
@@ -34,6 +35,7 @@ from requorum.facts import (
     machine,
     marker,
     ports,
+    preamble,
     process,
     v2_api,
 )
@@ -42,6 +44,7 @@ from requorum.facts.clients import ClientState
 from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, UnreachableHost, commands
 from requorum.facts.mounts import remapped_directories
 from requorum.facts.nearby_data import NearbyData
+from requorum.facts.runtime import SERVICE
 from requorum.parsing.secrets import redact_value
 from requorum.remote import (
     LocalDiskFullError,
@@ -173,8 +176,13 @@ class Surveyor:
 
     def one(self, name: str) -> HostFacts:
         """Return the facts of one host, without its data. Raises RemoteError."""
-        outputs = self.remotes[name].batch(self._commands(name, again=False), together=_quick_facts(self.platforms))
-        return self._with_remapped_data(_parse_host(name, outputs, self.platforms))
+        remote, batch = self.remotes[name], self._commands(name, again=False)
+        with suppress(ValueError):  # the batch reads the file again, and reports what is wrong with it
+            conf = env_file.parse(as_file(remote.batch({"discovery": batch["conf"]})["discovery"]), by_systemd=False)
+            remote.variables = preamble.variables(conf, SERVICE)
+        facts = _parse_host(name, remote.batch(batch, together=_quick_facts(self.platforms)), self.platforms)
+        remote.variables = facts.variables
+        return self._with_remapped_data(facts)
 
     def again(self, facts: HostFacts, *names: str) -> HostFacts:
         """Return a host's facts with the named ones read again; by default, all that can change. Raises RemoteError."""
@@ -186,6 +194,8 @@ class Surveyor:
         batch = {one: available[one] for one in wanted}
         outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
         found = _parse_host(facts.name, outputs, self.platforms, facts)
+        if "conf" in batch:
+            self.remotes[facts.name].variables = found.variables
         return self._with_remapped_data(found) if "machine" in batch else found
 
     def _commands(self, host: str, *, again: bool) -> dict[str, str]:

@@ -14,16 +14,15 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from requorum import bundle
-from requorum.etcd.config.env_file import PATH, EnvFile
+from requorum.etcd.config.env_file import PATH
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.ca import public_pem
+from requorum.facts.preamble import TLS_FILES, variable_of
 from requorum.facts.process import TRUE
 from requorum.facts.runtime import FIND
-from requorum.facts.shell import CONF
 from requorum.problems import Problem
 
-_SETTINGS = ("trusted-ca-file", "cert-file", "key-file", "peer-trusted-ca-file", "peer-cert-file", "peer-key-file")
-_VARIABLES = {EnvFile().spell(setting): setting for setting in _SETTINGS}
+_VARIABLES = {variable_of(setting).upper(): setting for setting in TLS_FILES}
 """The setting behind each variable that COMMAND prints."""
 
 RENAME_CA_SETTINGS = (
@@ -79,13 +78,12 @@ PAIRS: dict[str, Pair] = {
 
 COMMAND = (
     "#: the certificates\n"
-    + CONF
     + FIND
     + f"find_runtime\nvariables='{' '.join(_VARIABLES)}'\n"
     + r"""
 user=$(systemctl show "$unit" -p User | cut -d= -f2)
 paths=()
-for variable in $variables; do conf_value $variable; paths+=("$value"); done
+for variable in $variables; do value=${variable,,}; paths+=("${!value}"); done
 ask=(bash -c 'for path; do [ -r "$path" ] && echo "$path"; done' readable)
 [ -z "$user" ] || ask=(runuser -u "$user" -- "${ask[@]}")  # one runuser session checks all the files
 readable=$("${ask[@]}" "${paths[@]}" 2>/dev/null)

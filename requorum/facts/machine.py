@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from requorum.facts.nearby_data import NEARBY
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
-from requorum.facts.shell import CONF, NEEDED
+from requorum.facts.shell import NEEDED
 
 BACKUP_STEM = "openshift-backup"
 BACKUP_PREFIX = f"{BACKUP_STEM}-"
@@ -87,7 +87,6 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
     """
     return (
         "#: inspect the machine: disk space, directories, ports, clock, tools\n"
-        + CONF
         + NEEDED
         + LOG
         + TOOL
@@ -98,8 +97,8 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
             f"find_runtime\nbackup={shlex.quote(backup_directory)}\n"
             + f"backup_stem={BACKUP_STEM} aside_prefix={ASIDE_PREFIX}\n"
             + r"""
-data=$(conf ETCD_DATA_DIR); root=${data:+/}; data=${data%/}
-wal=$(conf ETCD_WAL_DIR); wal=${wal%/}; wal=${wal:-$data/member/wal}
+data=$etcd_data_dir; root=${data:+/}; data=${data%/}
+wal=${etcd_wal_dir:-$data/member/wal}
 # Builtins are used wherever possible, as starting a process is slow on a busy host.
 nearest() {  # sets `near` to directory $1, or to its nearest existing parent
   near=$1
@@ -205,15 +204,23 @@ echo "near_by=$near_by"
 [ -s "$data/member/snap/db" ] && echo database=yes || echo database=
 unwritable= of_pods=
 [ $kind = static-pod ] && of_pods=/etc/origin/node
-for place in /etc/etcd $of_pods /etc/systemd/system /run /var/lib "${data:-/var/lib/etcd}" "$wal" "$backup"; do
+mapfile -t config_files <<< "$etcd_config_files"
+config_places=()
+for file in "${config_files[@]}"; do  # a packaged unit is overridden by a drop-in, so /usr may be read-only
+  [[ $file != /* || $file == /usr/lib/* || $file == /lib/* ]] || config_places+=("${file%/*}")
+done
+for place in "${config_places[@]}" $of_pods /etc/systemd/system /run /var/lib "${data:-/var/lib/etcd}" "$wal" "$backup"; do
+  [[ //$unwritable != *"//$place//"* ]] || continue
   # A dangling link in `member` is moved aside with it before anything is written there.
   [[ $place != "$data/member/wal" || $led_away != "$place -> "* ]] || continue
   # Check subdirectories too, as `member` may be a symlink, but do not list them if the data directory is listed.
   writable "$place" || [[ -n $data && $place == "$data"/* && //$unwritable == *"//$data//"* ]] || unwritable+=$place//
 done
 # Not even root can replace an immutable file. On a joining host, that would only show after its member was added.
-[[ $unwritable == */etc/etcd//* ]] || [ ! -e /etc/etcd/etcd.conf ] || [ -w /etc/etcd/etcd.conf ] ||
-  unwritable+=/etc/etcd/etcd.conf//
+for file in "${config_files[@]}"; do
+  [[ //$unwritable == *"//${file%/*}//"* || $file == /usr/lib/* || $file == /lib/* || ! -e $file || -w $file ]] ||
+    unwritable+=$file//
+done
 echo "unwritable=$unwritable"
 kept_log= ran_logs= first=
 for kept in "$data"/$aside_prefix*/wal{,-ran-*}/*.wal.*[0-9]; do

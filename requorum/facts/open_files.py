@@ -8,14 +8,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from requorum.facts.shell import CONF
-
 _DELETED = " (deleted)"
 _UNSEEN = " (not seen from the host)"
 
-ONLY_OPEN = (
-    CONF
-    + r"""
+ONLY_OPEN = r"""
 has_open() {  # succeeds if process $1 (/proc/PID) has file $2 open; tries low descriptors first, before the sockets
   local digits fd
   for digits in '?' '??' '*'; do
@@ -38,17 +34,14 @@ unseen() {  # sets `held` to the open files of $1 that are not in $data and $wal
   [ -n "$held" ]
 }
 only_open() {  # sets `held` to the files that etcd $1 (/proc/PID) has open outside its configured directories
-  local value data wal
+  local data=${etcd_data_dir%/} wal=$etcd_wal_dir
   held=
-  conf_value ETCD_DATA_DIR; data=${value%/}
-  [ -n "$value" ] || return 0
-  conf_value ETCD_WAL_DIR; wal=${value%/}; wal=${wal:-$data/member/wal}
+  [ -n "$etcd_data_dir" ] || return 0
   # Check twice: etcd briefly looks like this when it receives a snapshot or opens a new segment.
   if unseen "$1"; then sleep 0.3; unseen "$1"; fi
   return 0
 }
 """
-)
 """Shell: `only_open /proc/PID` sets `held` for `parse`. It compares inodes, because a container has its own mounts."""
 
 

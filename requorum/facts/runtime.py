@@ -43,7 +43,7 @@ SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 FIND = f"""
 find_runtime() {{  # sets kind and unit from files alone, without starting a process
   local folder
-  kind=service unit={SERVICE}
+  kind=service unit=${{etcd_unit:-{SERVICE}}}
   if [ -f {MANIFEST} ] || [ -f {PARKED} ] || [ -f {ASIDE} ]; then
     kind=static-pod unit={NODE_UNITS[1]}
     for folder in {_UNIT_ROOTS}; do [ ! -f $folder/systemd/system/{NODE_UNITS[0]} ] || unit={NODE_UNITS[0]}; done
@@ -80,7 +80,9 @@ beside_etcd() {{  # prints the path of program $1 in the root of a running etcd;
   done
   return 1
 }}
-tool() {{  # prints the path of etcd or etcdctl: the host's, else the extracted one, else that of a running etcd
+tool() {{  # prints the path of etcd, etcdctl or etcdutl: the host's, else the extracted one, else that of a running etcd
+  local discovered=$1_path
+  [ ! -x "${{!discovered}}" ] || {{ echo "${{!discovered}}"; return; }}
   type -P "$1" && return
   [ ! -x {TOOLS}/"$1" ] || {{ echo {TOOLS}/"$1"; return; }}
   beside_etcd "$1"
@@ -112,6 +114,7 @@ etcd_binary() {{  # prints the path of the etcd that the next start runs; option
     if extracted_is_current "$shown"; then echo {TOOLS}/etcd; else beside_etcd etcd apart; fi
     return
   fi
+  [ ! -x "$etcd_path" ] || {{ echo "$etcd_path"; return; }}
   while read -r path; do
     [ -f "$path" ] && [ -x "$path" ] && echo "$path" && return
   done < <(grep '^ExecStart=' <<< "$shown" | grep -oE '/[^][ ;"]*/etcd(-?v?[0-9][0-9.]*)?\\b')
@@ -201,6 +204,11 @@ class RuntimeFacts:
     def fence(self) -> str:
         """The path of Requorum's fence: a persistent drop-in, or the parked manifest."""
         return PARKED if self.kind == "static-pod" else f"/etc/systemd/system/{self.unit}.d/requorum-fence.conf"
+
+    @property
+    def force(self) -> str:
+        """The path of the drop-in that enables `--force-new-cluster` for a service. A reboot removes it."""
+        return f"/run/systemd/system/{self.unit}.d/requorum-force.conf"
 
     @property
     def guard(self) -> str:

@@ -32,9 +32,9 @@ from requorum.remote.recording import filtered
 NAME = SERVICE
 _SERVICE = RuntimeFacts()
 FENCE = _SERVICE.fence
-"""The fence of a service: a drop-in that survives a reboot."""
-FORCE = f"/run/systemd/system/{NAME}.d/requorum-force.conf"
-"""The drop-in that enables `--force-new-cluster` for a service. It is under /run, so a reboot removes it."""
+"""The fence of a unit with the usual name. For a surveyed host, use `RuntimeFacts.fence`."""
+FORCE = _SERVICE.force
+"""The force drop-in of a unit with the usual name. For a surveyed host, use `RuntimeFacts.force`."""
 FORCE_ENVIRONMENT = "/run/requorum-force.env"
 MANAGER = "systemd's own environment (systemctl unset-environment ETCD_FORCE_NEW_CLUSTER)"
 """Listed in `Unit.forces` if systemd's own environment forces every etcd that it starts."""
@@ -54,7 +54,7 @@ _READ = (
     + IS_RUNNING
     + f"""
 find_runtime
-ours='{FORCE} {FORCE_ENVIRONMENT}'
+ours="{FORCE.replace(NAME, "$unit")} {FORCE_ENVIRONMENT}"
 in_conf=  # set if Requorum forces through etcd.conf, as it does for containers and pods
 [ $kind = service ] || ! forced_by_us || in_conf=yes
 text() {{ if [ -n "$in_conf" ] && [ "$1" = {PATH} ]; then tail -c +{len(FORCE_LINES) + 1} "$1"; else cat "$1"; fi; }}
@@ -211,13 +211,13 @@ class Unit:
     @property
     def fence_active(self) -> bool:
         """Whether the fence is in effect: systemd has loaded it, and no force drop-in overrides it."""
-        voided = not {FORCE, self.runtime.guard}.isdisjoint(self.drop_ins)
+        voided = not {self.runtime.force, self.runtime.guard}.isdisjoint(self.drop_ins)
         return self.runtime.fence == self.runtime.manifest or (self.runtime.fence in self.drop_ins and not voided)
 
     @property
     def forced(self) -> bool:
         """Whether Requorum has enabled `--force-new-cluster` for the next start."""
-        return self.force_file or FORCE in self.drop_ins or self.runtime.guard in self.drop_ins
+        return self.force_file or self.runtime.force in self.drop_ins or self.runtime.guard in self.drop_ins
 
     @property
     def probed(self) -> bool:
@@ -251,7 +251,7 @@ class Unit:
 
     def without_file(self, path: str) -> Unit:
         """Return the facts as they are after `path` is deleted. Only Requorum's own files make a difference."""
-        if path == FORCE:
+        if path == self.runtime.force:
             return replace(self, force_file=False)
         if path == self.runtime.fence:
             return replace(self, fence_file=False)

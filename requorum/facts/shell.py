@@ -1,4 +1,4 @@
-"""Bash snippets that several commands share. They run on the host."""
+"""Bash snippets that several commands share. They run on the host, with the variables of `facts.preamble`."""
 
 from __future__ import annotations
 
@@ -37,12 +37,11 @@ conf() {{
 """
 
 CTL = (
-    CONF
-    + TOOL
+    TOOL
     + r"""
 own_access() {  # sets url, ca, cert and key for connecting to this host's own member
   local value at port
-  conf_value ETCD_ADVERTISE_CLIENT_URLS; url=${value%%,*}
+  value=$etcd_client_urls; url=${value%%,*}
   # etcdctl fails if any of several URLs is down, so use only the first that is reachable.
   [[ $value != *,* ]] || for value in ${value//,/ }; do
     at=${value#*://}; at=${at%%/*}; port=${at##*:}; at=${at%:*}; at=${at#[}; at=${at%]}
@@ -51,19 +50,16 @@ own_access() {  # sets url, ca, cert and key for connecting to this host's own m
       [[ $(ip route get "$at") == local* ]]' "$at" "$port" 2>/dev/null; then url=$value; break; fi
   done
   # Without a CA for clients, trust the member's own certificate.
-  conf_value ETCD_TRUSTED_CA_FILE; [ -n "$value" ] || conf_value ETCD_CERT_FILE
-  ca=$value
-  conf_value ETCD_PEER_CERT_FILE; cert=$value
-  conf_value ETCD_PEER_KEY_FILE; key=$value
-  [ -n "$cert" ] || { conf_value ETCD_CERT_FILE; cert=$value; conf_value ETCD_KEY_FILE; key=$value; }
+  ca=${etcd_trusted_ca_file:-$etcd_cert_file} cert=$etcd_peer_cert_file key=$etcd_peer_key_file
+  [ -n "$cert" ] || cert=$etcd_cert_file key=$etcd_key_file
 }
 ctl() {  # etcdctl against this host's own member, with the member's own certificates
-  local url ca cert key words etcdctl=etcdctl
+  local url ca cert key words etcdctl=${etcdctl_path:-etcdctl}
   own_access
   words=(--endpoints="$url" --command-timeout="${PATIENCE:-5s}")
   [ -n "$ca" ] && words+=(--cacert="$ca")
   [ -n "$cert" ] && words+=(--cert="$cert" --key="$key")
-  type -P etcdctl > /dev/null || etcdctl=$(tool etcdctl) || {
+  type -P "$etcdctl" > /dev/null || etcdctl=$(tool etcdctl) || {
     echo "etcdctl was found neither on the host nor in the image of a running etcd." >&2; return 127; }
   ETCDCTL_API=3 "$etcdctl" "${words[@]}" "$@"
 }

@@ -30,7 +30,7 @@ ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the memb
   ETCDCTL_API=2 "$etcdctl" "${words[@]}" "$@"
 }
 ctl2_within() {  # the same with a time limit of $1 seconds, because some v2 commands have no timeout
-  timeout "$1" bash -c "$(declare -f conf_value own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
+  timeout "$1" bash -c "$(declare -f own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
 }
 """
 """Defines the shell functions `ctl2 ARGUMENTS…` and `ctl2_within SECONDS ARGUMENTS…`; needs `CTL`."""

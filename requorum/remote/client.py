@@ -81,6 +81,8 @@ class Remote:
         """
         self.host = host
         self.name = host.name
+        self.variables: Mapping[str, str] = {}
+        """Exported to every script. They are visible in the host's process list, so they must contain no secret."""
         self._connect_seconds = connect_seconds
         self._on_command = on_command
         self._lock = threading.Lock()
@@ -365,7 +367,7 @@ class Remote:
         out, err = Marked(call.mark, stdout), Marked(call.mark, stderr)
         sudo = Sudo(self.host)
         command, stdin = wire.wrap(
-            call.script,
+            wire.exports(self.variables) + call.script,
             mark=call.mark,
             seconds=call.seconds,
             sudo=sudo.is_used,

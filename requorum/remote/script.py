@@ -14,7 +14,7 @@ import base64
 import binascii
 import secrets
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
 from requorum.remote import lock as hostlock
@@ -85,6 +85,12 @@ def new_mark() -> str:
 def _prologue(mark: str) -> str:
     announce = f"printf '\\n%s\\n' {mark}; printf '\\n%s\\n' {mark} >&2"
     return f'{announce}; umask 022; {_UNSET}; export LC_ALL=C TZ=UTC0 PATH="$PATH:{_PATH}"'
+
+
+def exports(variables: Mapping[str, str]) -> str:
+    """Return the line that exports these variables to a script and its children; empty if there are none."""
+    words = [f"{name}={shlex.quote(value)}" for name, value in variables.items()]
+    return f"export {' '.join(words)}\n" if words else ""
 
 
 def sudo_prompt(mark: str) -> bytes:

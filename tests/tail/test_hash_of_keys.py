@@ -6,7 +6,6 @@ import base64
 import subprocess
 from pathlib import Path
 
-from requorum.etcd.config import env_file
 from requorum.facts.api import Hash, hash_command, parse_hash
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 
@@ -16,9 +15,7 @@ AWKWARD = ("a line\n", "'quoted' $HOME `x` \\", '{"key":"eA==","more":true', "é
 
 
 def hash_of(member: Member, revision: int, *, of_keys: bool = True) -> subprocess.CompletedProcess[str]:
-    conf = member.folder / f"{member.name}.conf"
-    conf.write_text(f"ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:{member.client_port}\n")
-    script = hash_command(revision, of_keys=of_keys).replace(env_file.PATH, str(conf))
+    script = f"etcd_client_urls=http://127.0.0.1:{member.client_port}\n{hash_command(revision, of_keys=of_keys)}"
     return subprocess.run(
         ["bash"], input=script, env={"PATH": member.etcd.path}, capture_output=True, text=True, timeout=120, check=False
     )

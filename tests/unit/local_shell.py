@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import os
 import subprocess
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+
+from requorum.etcd.config import env_file
+from requorum.facts import preamble
+from requorum.remote.script import exports
 
 
 @dataclass(frozen=True)
@@ -27,6 +32,8 @@ class LocalShell:
     """If root runs the tests, hide other processes from the script: another test may be running an etcd."""
     asked: list[str] = field(default_factory=list)
     """The scripts that were run."""
+    variables: Mapping[str, str] = field(default_factory=dict)
+    """Exported to every script, as `Remote` does."""
 
     def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
         self.asked.append(script)
@@ -36,7 +43,7 @@ class LocalShell:
         prefix = ["unshare", "--mount", "--pid", "--fork", "--mount-proc"] if self.alone and os.geteuid() == 0 else []
         done = subprocess.run(
             [*prefix, "bash"], input=script, capture_output=True, text=True, timeout=seconds, check=False,
-            env={"PATH": path, "LC_ALL": "C"},
+            env={"PATH": path, "LC_ALL": "C", **self.variables},
         )  # fmt: skip
         return Said(done.returncode, done.stdout, done.stderr)
 
@@ -45,6 +52,16 @@ class LocalShell:
         with to.open("wb") as stream:
             subprocess.run(["bash"], input=script.encode(), stdout=stream, timeout=seconds, check=True)
         return ""
+
+
+def variables_of(text: str, path: str = env_file.PATH) -> dict[str, str]:
+    """Return the shell variables of a host that has this environment file."""
+    return preamble.variables(env_file.EnvFile(path).parse({path: text}), "etcd.service")
+
+
+def in_data_dir(directory: object, script: str) -> str:
+    """Return a script as it runs on a host that has this data directory."""
+    return exports(variables_of(f"ETCD_DATA_DIR={directory}\n")) + script
 
 
 def stand_in(directory: Path, name: str, script: str) -> Path:

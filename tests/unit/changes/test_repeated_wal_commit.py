@@ -19,7 +19,7 @@ from requorum.operations.etcd import move_data_aside
 from runbook import test_5_rejoin
 from tests.unit.builders import STOPPED, recovery_marker, unit
 from tests.unit.etcd.wal_writer import FIRST
-from tests.unit.local_shell import LocalShell
+from tests.unit.local_shell import LocalShell, in_data_dir
 from tests.unit.operations.test_commit_wal import SIZE, Disk, disk, log, printed_restore_command, record_of, shell
 
 __all__ = ["disk", "shell"]  # fixtures
@@ -28,7 +28,7 @@ NEXT = "0000000000000001-0000000000000020.wal"
 
 
 def seen(disk: Disk, shell: LocalShell) -> Machine:
-    command = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
+    command = in_data_dir(disk.folder, machine.command("/backup"))
     return machine.parse(shell.run(command, seconds=30).stdout)
 
 

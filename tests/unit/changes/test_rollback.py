@@ -17,7 +17,7 @@ from requorum.changes.rollback import wal_written_since
 from requorum.facts import machine
 from requorum.facts.machine import COMMITTED
 from tests.unit.builders import name
-from tests.unit.local_shell import LocalShell, stand_in
+from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
 
 HOST = name(0)
 SEGMENT, OFFSET, SIZE = "0000000000000001-0000000000000064.wal", 96, 4096
@@ -120,7 +120,7 @@ def test_a_wal_on_a_separate_disk_is_restored_atomically(
     assert (fast / SEGMENT).read_bytes() == (original if cut.startswith("rm") else committed)
     assert log.saved.read_bytes() == original
     assert log.written_since() == ""
-    survey = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(tmp_path))
+    survey = in_data_dir(tmp_path, machine.command("/backup"))
     seen = machine.parse(shell.run(survey, seconds=30).stdout)
     assert (seen.saved_segment, seen.ran_after_commit) == (str(log.saved), ())
     assert log.change.do(shell)

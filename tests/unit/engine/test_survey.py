@@ -118,7 +118,7 @@ class TimingOut:
         return {fact: Output(124, "", "") for fact in commands}
 
 
-@dataclass(frozen=True)
+@dataclass
 class Reprovisioned:
     """A reprovisioned host, on which the survey's own `etcd --version` is running. `more` is added to stderr."""
 

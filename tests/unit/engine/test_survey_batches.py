@@ -1,4 +1,4 @@
-"""How many round trips a survey makes: one batch per host, plus the data of any unhealthy member.
+"""How many round trips a survey makes: discovery and one batch per host, plus the data of any unhealthy member.
 
 Batches return output recorded on real hosts. Other commands run in a local bash, on a recorded data directory.
 """
@@ -26,6 +26,7 @@ from tests.unit.facts.samples import RECORDED, Sample
 from tests.unit.local_shell import LocalShell, Said
 
 EVERY = set(commands("/backup"))
+DISCOVERY = {"discovery"}
 SAMPLE = Sample("3.4.23")
 
 
@@ -90,24 +91,24 @@ def deaf(folder: Path, log: list[tuple[str, bytes]]) -> Counted:
 
 
 def test_one_batch_reads_a_host() -> None:
-    """Each fact is read once, in one round trip."""
+    """Each fact is read once, in one round trip after that of discovery."""
     remote = healthy()
     facts = Surveyor({name(0): remote}, "/backup").one(name(0))  # type: ignore[dict-item]
     assert facts.api.is_healthy
-    assert remote.calls == [EVERY]
+    assert remote.calls == [DISCOVERY, EVERY]
 
 
 def test_healthy_cluster_takes_one_batch_per_host() -> None:
     hosts = {name(n): healthy() for n in range(3)}
     assert all(facts.api.is_healthy for facts in surveyed(hosts).values())
-    assert [remote.calls for remote in hosts.values()] == [[EVERY]] * 3
+    assert [remote.calls for remote in hosts.values()] == [[DISCOVERY, EVERY]] * 3
 
 
 def test_second_survey_reads_only_what_can_change() -> None:
     hosts = {name(n): healthy() for n in range(3)}
     known = surveyed(hosts)
     Surveyor(hosts, "/backup").all(known)  # type: ignore[arg-type]
-    assert [remote.calls[1:] for remote in hosts.values()] == [[EVERY - STATIC_FACTS]] * 3
+    assert [remote.calls[2:] for remote in hosts.values()] == [[EVERY - STATIC_FACTS]] * 3
 
 
 def test_master_needs_no_extra_batch() -> None:
@@ -115,7 +116,7 @@ def test_master_needs_no_extra_batch() -> None:
     surveyor = Surveyor({name(0): remote}, "/backup", [OpenShiftPlatform(frozenset({name(0)})), FlannelPlatform()])  # type: ignore[dict-item]
     with pytest.raises(UnexpectedOutputError, match="a master's configuration"):  # the recording has none
         surveyor.one(name(0))
-    assert remote.calls == [EVERY | {"master", "flannel"}]
+    assert remote.calls == [DISCOVERY, EVERY | {"master", "flannel"}]
 
 
 def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
@@ -124,9 +125,9 @@ def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
     data = surveyed(hosts)[name(0)].data
     assert data is not None
     assert (data.error, data.log and data.log.last_index) == ("", 185)
-    assert hosts[name(0)].calls == [EVERY, "database", "log"]
+    assert hosts[name(0)].calls == [DISCOVERY, EVERY, "database", "log"]
     assert hosts[name(0)].meanwhile == ["leader loss"]
-    assert [hosts[name(n)].calls for n in (1, 2)] == [[EVERY, {"api"}]] * 2
+    assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}]] * 2
 
 
 @pytest.mark.parametrize("folder", ["member.bak", "x's/member"])
@@ -164,7 +165,7 @@ def test_older_wal_segments_are_read_only_if_the_newest_have_no_entry(tmp_path: 
     data = surveyed({name(0): remote})[name(0)].data
     assert data is not None
     assert (data.error, data.log and data.log.last_index) == ("", 185)
-    assert remote.calls == [EVERY, "database", "log", "snapshots", "log"]
+    assert remote.calls == [DISCOVERY, EVERY, "database", "log", "snapshots", "log"]
 
 
 def test_data_that_looks_damaged_is_read_once_more(tmp_path: Path) -> None:
@@ -173,4 +174,4 @@ def test_data_that_looks_damaged_is_read_once_more(tmp_path: Path) -> None:
     data = surveyed({name(0): remote})[name(0)].data
     assert data is not None
     assert data.error
-    assert remote.calls == [EVERY, *["database", "log"] * 2]
+    assert remote.calls == [DISCOVERY, EVERY, *["database", "log"] * 2]

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.etcd.config import env_file
 from requorum.facts import machine, process
+from tests.unit.local_shell import variables_of
 
 MOUNTS = Path("/proc/self/mountinfo")
 
@@ -83,7 +83,8 @@ def surveyed(
         systemctl.write_text(f"#!/bin/bash\necho {unit}\n", encoding="utf-8")
         systemctl.chmod(0o755)
         environ = {"PATH": f"{tmp_path}:{environ['PATH']}"}
-    script = machine.command(backup, versions=False).replace(env_file.PATH, str(conf))
+    environ |= variables_of(conf_text, str(conf))
+    script = machine.command(backup, versions=False)
     script = script.replace(str(MOUNTS), str(mounts))
     result = subprocess.run(
         ["bash", "-c", script], capture_output=True, text=True, check=False, timeout=30, env=environ

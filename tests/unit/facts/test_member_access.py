@@ -8,12 +8,11 @@ from pathlib import Path
 import pytest
 
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
-from requorum.etcd.config.env_file import PATH
 from requorum.facts.api import API_COMMAND, NOT_ACCEPTING
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.shell import CTL
 from tests.unit.builders import THREE, conf, facts, healthy_api, inventory, members, name, survey
-from tests.unit.local_shell import LocalShell, stand_in
+from tests.unit.local_shell import LocalShell, stand_in, variables_of
 
 SERVER = "ETCD_CERT_FILE=/s.crt\nETCD_KEY_FILE=/s.key\n"
 PEER = "ETCD_PEER_CERT_FILE=/p.crt\nETCD_PEER_KEY_FILE=/p.key\nETCD_PEER_TRUSTED_CA_FILE=/p-ca.crt\n"
@@ -22,10 +21,8 @@ CA = "ETCD_TRUSTED_CA_FILE=/ca.crt\n"
 
 def etcdctl_arguments(tmp_path: Path, text: str) -> list[str]:
     """Return the arguments that etcdctl gets on a host with this etcd.conf."""
-    conf = tmp_path / "etcd.conf"
-    conf.write_text(text)
-    shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", r'printf "%s\n" "$@"'))
-    result = shell.run(f"{CTL}ctl member list".replace(PATH, str(conf)), seconds=20)
+    shell = LocalShell(stand_in(tmp_path / "bin", "etcdctl", r'printf "%s\n" "$@"'), variables=variables_of(text))
+    result = shell.run(f"{CTL}ctl member list", seconds=20)
     assert result.exit == 0, result.stderr
     return result.stdout.splitlines()
 
@@ -111,15 +108,15 @@ def test_etcd_started_by_hand_is_queried(tmp_path: Path, state: str, lives: bool
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
-def test_listener_that_accepts_no_connection_is_detected(tmp_path: Path, family: socket.AddressFamily) -> None:
+def test_listener_that_accepts_no_connection_is_detected(family: socket.AddressFamily) -> None:
     """An etcd that has had no leader since it started behaves like this, and a request would only time out."""
     host = "127.0.0.1" if family == socket.AF_INET else "::1"
     with socket.create_server((host, 0), family=family) as server:
-        (tmp_path / "etcd.conf").write_text(f"ETCD_ADVERTISE_CLIENT_URLS=https://x:{server.getsockname()[1]}/\n")
-        script = f"{CTL}{NOT_ACCEPTING}deaf 2".replace(PATH, str(tmp_path / "etcd.conf"))
+        variables = variables_of(f"ETCD_ADVERTISE_CLIENT_URLS=https://x:{server.getsockname()[1]}/\n")
+        script = f"{CTL}{NOT_ACCEPTING}deaf 2"
 
         def deaf() -> bool:
-            return LocalShell().run(script, seconds=20).exit == 0
+            return LocalShell(variables=variables).run(script, seconds=20).exit == 0
 
         assert not deaf(), "no client has connected"
         with socket.create_connection(server.getsockname()[:2]):

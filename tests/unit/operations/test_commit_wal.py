@@ -29,7 +29,7 @@ from requorum.problems import Problem
 from tests.unit.builders import STOPPED, conf, data, facts, node, process, unit
 from tests.unit.etcd.wal_writer import FIRST, Writer, field, number
 from tests.unit.facts.samples import Sample
-from tests.unit.local_shell import LocalShell, stand_in
+from tests.unit.local_shell import LocalShell, in_data_dir, stand_in
 
 SIZE = 1 << 16
 BACKUP = PurePosixPath("/backup")
@@ -312,7 +312,7 @@ def test_the_wal_can_be_restored_until_etcd_runs(disk: Disk, shell: LocalShell) 
     assert record_of(disk).do(shell)
 
     def seen() -> Machine:
-        script = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
+        script = in_data_dir(disk.folder, machine.command("/backup"))
         return machine.parse(shell.run(script, seconds=30).stdout)
 
     saved, ran = seen().saved_segment, seen().ran_after_commit
@@ -338,7 +338,7 @@ def test_the_first_of_two_originals_is_restored(disk: Disk, shell: LocalShell) -
     second = replace(first, append=replace(first.append, offset=offset + 1000, size=disk.wal.stat().st_size, sha256=""))
     assert second.do(shell)
     assert len(list(aside.glob("*.wal.*"))) == 2
-    script = machine.command("/backup").replace("$(conf ETCD_DATA_DIR)", str(disk.folder))
+    script = in_data_dir(disk.folder, machine.command("/backup"))
     seen = machine.parse(shell.run(script, seconds=30).stdout)
     assert seen.saved_segment == f"{aside}/{FIRST}.{first.append.offset}"
     assert RestoreWal(first.host, first.wal_dir, str(aside)).do(shell)
