@@ -1,77 +1,173 @@
-"""Parse an environment file as systemd's `EnvironmentFile` does, keeping the position of each value."""
+"""Read and edit an environment file as the program that loads it does: systemd, Docker or a shell.
+
+An edit changes the given variables only. Its result is parsed again to verify that.
+"""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+import shlex
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import Enum
 
 from requorum.parsing.secrets import redact_assignment
+from requorum.parsing.shell_words import ShellCommand, ShellSyntaxError, commands, read_word
+from requorum.parsing.words import PLAIN, Word, WordBuilder, line_at, splice
 
-_ASSIGNMENT = re.compile(r"\s*([A-Za-z_][A-Za-z0-9_]*)=")
-_PLAIN = re.compile(r"""[^\s$`\\"'~;&|<>()]*|'[^'\\]*'|"[^$`\\"]*\"""")
-"""Matches a value that a shell and systemd read identically."""
+NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_SHELL_NAME = re.compile(rf"({NAME.pattern})=")
+_DOCKER_LINE = re.compile(r"^(?:\A\ufeff)?[^\S\n]*([^=\n]*?)(?:=(.*?))?\r?$", re.MULTILINE)
+_NO_EFFECT = re.compile(r"(set [-+](?:[aeux]+|o \w+)|\[[\w.-]+\]|[A-Z_][A-Z0-9_]* =.*|)\r?", re.DOTALL)
+"""Shell commands that assign nothing: options, and lines for which the shell reports `command not found`."""
+_QUOTES_CHANGED = 241
+"""Before this version, systemd removed every backslash between quotes."""
+_COMMENTS_CHANGED = 254
+"""Before this version, a backslash continued a comment on the next line."""
+NEWEST_SYSTEMD = _COMMENTS_CHANGED
 
 
 class EnvFileError(ValueError):
     """The file contains something that Requorum cannot read or write safely."""
 
 
+class Dialect(Enum):
+    """The program that loads the file."""
+
+    SYSTEMD = "systemd"
+    """`EnvironmentFile=`."""
+    DOCKER = "Docker"
+    """`docker run --env-file`."""
+    SHELL = "the shell"
+    """`source` or `.`."""
+
+
 @dataclass(frozen=True, slots=True)
-class Assignment:
-    """One assignment of a variable."""
+class Assignment(Word):
+    """One assignment of a variable. The fields of `Word` describe its value."""
 
     key: str
-    value: str = field(repr=False)
-    """The value without quotes. It is `text[start:end]`."""
-    start: int
-    end: int
-    line: int
-    """The line number, from 1."""
+    is_known: bool = True
+    """False if the value comes from outside the file, such as from a command."""
+    is_exported: bool = False
+    """A shell assigns it with `export`."""
 
 
-def assignments(text: str, path: str) -> tuple[Assignment, ...]:
-    """Return the assignments in a text, in order. For systemd, the last assignment of a variable counts.
+def assignments(
+    text: str, path: str, dialect: Dialect = Dialect.SYSTEMD, systemd_version: int | None = None
+) -> tuple[Assignment, ...]:
+    """Return all assignments in order, without the lines that the program ignores. Raises EnvFileError.
 
-    Raises EnvFileError for a line that is neither a comment nor an assignment, or that ends in a backslash.
+    Use `variables` for the effective values: it also checks that they are certain.
     """
-    found, at = [], 0
-    for number, raw_line in enumerate(text.splitlines(keepends=True), start=1):
-        begin, at = at, at + len(raw_line)
-        line = raw_line.splitlines()[0]
-        if not line.strip() or line.lstrip()[0] in "#;":
-            continue
-        match = _ASSIGNMENT.match(line)
-        if not match:
-            raise EnvFileError(f"{path}, line {number}: expected NAME=VALUE or a comment, found {_quote(line)}")
-        if line.endswith("\\"):
-            raise EnvFileError(f"{path}, line {number}: the line ends in a backslash. Join it with the next one.")
-        rest = line[match.end() :]
-        start, value = begin + match.end() + len(rest) - len(rest.lstrip()), rest.strip()
-        if value[:1] in ("'", '"'):
-            if len(value) < 2 or value[-1] != value[0]:
-                raise EnvFileError(f"{path}, line {number}: expected a closing {value[0]}, found {_quote(line)}")
-            start, value = start + 1, value[1:-1]
-        found.append(Assignment(match.group(1), value, start, start + len(value), number))
-    return tuple(found)
+    if dialect is Dialect.SYSTEMD:
+        return tuple(_read_as_systemd(text, path, systemd_version or NEWEST_SYSTEMD))
+    return tuple(_read_as_docker(text, path) if dialect is Dialect.DOCKER else _read_as_shell(text, path))
 
 
-def _quote(line: str) -> str:
-    return repr(redact_assignment(line.strip(" \t")))
+def variables(
+    text: str,
+    path: str,
+    dialect: Dialect = Dialect.SYSTEMD,
+    *,
+    is_needed: Callable[[str], bool] = lambda _: True,
+    systemd_version: int | None = None,
+) -> dict[str, Assignment]:
+    """Return the last assignment of each variable.
 
-
-def require_certain_comments(text: str, path: str) -> None:
-    """Raise EnvFileError if a comment ends in a backslash and the next line is the last assignment of its variable.
-
-    systemd before version 254 takes that line as part of the comment. Later versions, a shell and Docker read it.
+    Raises EnvFileError if the file cannot be read, or if the value of a variable that `is_needed` is uncertain: it comes
+    from outside the file, or depends on the version of systemd and `systemd_version` does not settle it.
     """
-    lines = text.splitlines(keepends=True)
-    for one in {one.key: one for one in assignments(text, path)}.values():
-        if one.line > 1 and is_continued_comment(lines[one.line - 2]):
+    first, *others = _readings(text, path, dialect, systemd_version)
+    for other in others:
+        for key in filter(is_needed, first | other):
+            if key not in first or key not in other or first[key].value != other[key].value:
+                raise _version_error(text, path, first.get(key) or other[key])
+    for one in first.values():
+        if not one.is_known and is_needed(one.key):
             raise EnvFileError(
-                f"{path}, line {one.line - 1}: the comment ends in a backslash, so systemd before version 254 ignores "
-                f"{one.key} in the next line, and later versions do not. Remove the backslash, and also that "
-                "assignment if it is not meant to apply."
+                f"{path}, line {one.line}: {dialect.value} takes the value of {one.key} from outside this file, "
+                "so Requorum cannot determine it. Write the value itself."
             )
+    return first
+
+
+def edit(
+    text: str,
+    path: str,
+    values: Mapping[str, str],
+    dialect: Dialect = Dialect.SYSTEMD,
+    *,
+    systemd_version: int | None = None,
+) -> str:
+    """Return the text with the last assignment of each variable changed, or one appended. Every other byte is kept.
+
+    Raises EnvFileError if a value cannot be written, or if another variable would change with it.
+    """
+
+    def read(candidate: str) -> list[dict[str, str]]:
+        readings = _readings(candidate, path, dialect, systemd_version)
+        return [{key: one.value for key, one in reading.items()} for reading in readings]
+
+    for key, value in values.items():
+        found = variables(text, path, dialect, is_needed=key.__eq__, systemd_version=systemd_version)
+        expected = [reading | {key: value} for reading in read(text)]
+        for candidate in _candidates(text, found, key, value, dialect):
+            try:
+                if read(candidate) == expected:
+                    text = candidate
+                    break
+            except EnvFileError:
+                continue
+        else:
+            raise EnvFileError(
+                f"{path}: {key} cannot be written so that {dialect.value} reads the new value "
+                "and every other variable keeps its own."
+            )
+    return text
+
+
+def quote(value: str, dialect: Dialect) -> str:
+    """Return a value as it is written after the equals sign. Docker has no quoting."""
+    if dialect is Dialect.DOCKER or PLAIN.fullmatch(value):
+        return value
+    return shlex.quote(value) if dialect is Dialect.SHELL else '"' + re.sub(r'(["\\`$])', r"\\\1", value) + '"'
+
+
+def _candidates(text: str, found: Mapping[str, Assignment], key: str, value: str, dialect: Dialect) -> Iterator[str]:
+    """Yield texts that may assign the value, the smallest change first."""
+    if old := found.get(key):
+        yield splice(text, old, value)
+        yield text[: old.start] + quote(value, dialect) + text[old.end :]
+        return
+    ending = "\r\n" if text.endswith("\r\n") and dialect is not Dialect.SHELL else "\n"
+    export = "export " if any(one.is_exported for one in found.values()) else ""
+    complete = text if text.endswith("\n") or not text else text + ending
+    for gap in ("", ending):  # a blank line ends a last line that is continued
+        yield f"{complete}{gap}{export}{key}={quote(value, dialect)}{ending}"
+
+
+def _readings(text: str, path: str, dialect: Dialect, version: int | None) -> list[dict[str, Assignment]]:
+    """Return the variables for each way in which the program may read the text."""
+    versions = [version]
+    if dialect is Dialect.SYSTEMD and version is None:
+        versions = [NEWEST_SYSTEMD, _QUOTES_CHANGED, _QUOTES_CHANGED - 1]
+    elif dialect is Dialect.SYSTEMD and version and version < _QUOTES_CHANGED:
+        versions.append(_QUOTES_CHANGED)  # a distribution may have backported the change
+    return [{one.key: one for one in assignments(text, path, dialect, each)} for each in versions]
+
+
+def _version_error(text: str, path: str, one: Assignment) -> EnvFileError:
+    if one.line > 1 and is_continued_comment(text.split("\n")[one.line - 2]):
+        return EnvFileError(
+            f"{path}, line {one.line - 1}: the comment ends in a backslash, so systemd before version {_COMMENTS_CHANGED} "
+            f"ignores {one.key} in the next line, and later versions do not. Remove the backslash, and also that "
+            "assignment if it is not meant to apply."
+        )
+    return EnvFileError(
+        f"{path}, line {one.line}: the value of {one.key} depends on the version of systemd, because of a backslash "
+        "between quotes or at the end of a comment. Remove that backslash."
+    )
 
 
 def is_continued_comment(line: str) -> bool:
@@ -80,15 +176,101 @@ def is_continued_comment(line: str) -> bool:
     return content.lstrip()[:1] in ("#", ";") and (len(content) - len(content.rstrip("\\"))) % 2 == 1
 
 
-def require_shell_compatible(text: str, path: str) -> None:
-    """Raise EnvFileError for a line that a shell would read differently from systemd."""
-    for number, line in enumerate(text.split("\n"), start=1):
-        if line.lstrip()[:1] in ("", "#"):
+def _read_as_systemd(text: str, path: str, version: int) -> Iterator[Assignment]:
+    comment = r"[^\r\n]*" if version >= _COMMENTS_CHANGED else r"(?:\\.|[^\r\n])*"
+    next_item = re.compile(rf"[#;]{comment}|([^ \t\r\n][^=\r\n]*)(=[ \t]*)?", re.DOTALL)
+    at = 0
+    while found := next_item.search(text, at):
+        at = found.end()
+        if found[2]:
+            word = _systemd_value(text, at, path, version)
+            at, key = word.end, found[1].rstrip(" \t")
+            if NAME.fullmatch(key):
+                yield Assignment(word.value, word.start, word.end, word.line, word.spans, key)
+
+
+def _systemd_value(text: str, start: int, path: str, version: int) -> Word:
+    """Read quoted parts, then an unquoted rest in which quotes are ordinary characters."""
+    word, at, end, quote_char, is_bare = WordBuilder(start), start, start, "", False
+    while at < len(text) and (quote_char or text[at] not in "\r\n"):
+        char, after, step = text[at], text[at + 1 : at + 2], 1
+        is_blank = not quote_char and char in " \t"
+        if char == "\\" and (not quote_char or version < _QUOTES_CHANGED):
+            step, is_bare = 2, not quote_char
+            word.add(after.strip("\r\n"), at, at + step)
+        elif char == "\\" and quote_char == '"' and after in '"\\`$\n':
+            step = 2
+            word.add(after.strip("\n"), at, at + step)
+        elif char == quote_char or (not quote_char and not is_bare and char in "'\""):
+            quote_char = "" if quote_char else char
+        elif is_bare or not is_blank:
+            is_bare = not quote_char
+            word.add(char, at, at + step)
+        at = min(at + step, len(text))
+        end = end if is_blank else at
+    if quote_char and version >= _QUOTES_CHANGED:
+        # systemd would take the rest of the file for the value, which is never intended.
+        raise _line_error(text, path, start, f"a closing {quote_char}")
+    length = sum(begin < end for begin, _ in word.spans)
+    word.value, word.spans = word.value[:length], word.spans[:length]
+    return word.build(text, end)
+
+
+def _read_as_docker(text: str, path: str) -> Iterator[Assignment]:
+    for found in _DOCKER_LINE.finditer(text):
+        key, value = found[1], found[2]
+        if key.startswith("#") or (not key and value is None):
             continue
-        match = _ASSIGNMENT.match(line)
-        if line.endswith("\r") or not match or not _PLAIN.fullmatch(line[match.end() :].rstrip(" \t")):
-            raise EnvFileError(
-                f"{path}, line {number}: a shell may read {_quote(line)} differently from systemd. "
-                "The etcd pod sources this file. "
-                "Remove trailing comments, `$`, `;` and carriage returns, and put values with spaces in single quotes."
-            )
+        if not key or " " in key or "\t" in key:
+            raise _line_error(text, path, found.start(), "NAME=VALUE or a comment, as Docker requires")
+        start, end = (found.end(1),) * 2 if value is None else found.span(2)
+        spans = tuple((at, at + 1) for at in range(start, end))
+        yield Assignment(value or "", start, end, line_at(text, start), spans, key, is_known=value is not None)
+
+
+def _read_as_shell(text: str, path: str) -> Iterator[Assignment]:
+    known: dict[str, str] = {}
+    try:
+        for command in commands(text, known):
+            yield from _shell_assignments(text, path, command, known)
+    except ShellSyntaxError as error:
+        raise EnvFileError(f"{path}, line {error.line}: expected NAME=VALUE for the shell, found {error}") from None
+
+
+def _shell_assignments(text: str, path: str, command: ShellCommand, known: dict[str, str]) -> Iterator[Assignment]:
+    """Yield the assignments of one command, and enter them in `known`."""
+    words, expected = command.words, "NAME=VALUE or a comment, as a shell sources this file"
+    if not words or command.operator not in ("", "\n", ";"):
+        raise _line_error(text, path, command.end, expected)
+    if _NO_EFFECT.fullmatch(" ".join(word.value for word in words)):
+        return
+    is_exported = words[0].value == "export"
+    visible = dict(known) if is_exported else known  # the arguments of a command are expanded before it runs
+    for word in words[is_exported:]:
+        if name := _SHELL_NAME.match(text, word.start):
+            one = read_word(text, name.end(), visible)
+            known[name[1]] = one.value
+            if not one.is_known:
+                del known[name[1]]
+            yield Assignment(one.value, one.start, one.end, one.line, one.spans, name[1], one.is_known, is_exported)
+        elif not is_exported or not NAME.fullmatch(word.value):
+            raise _line_error(text, path, words[0].start, expected)
+
+
+def _line_error(text: str, path: str, at: int, expected: str) -> EnvFileError:
+    number = line_at(text, at)
+    shown = redact_assignment(text.split("\n")[number - 1].strip(" \t"))
+    return EnvFileError(f"{path}, line {number}: expected {expected}, found {shown!r}")
+
+
+def require_certain_comments(text: str, path: str) -> None:
+    """Raise EnvFileError if a value depends on the version of systemd."""
+    variables(text, path)
+
+
+def require_shell_compatible(text: str, path: str) -> None:
+    """Raise EnvFileError if a shell would read the text differently from systemd."""
+    expected = {one.key: one.value for one in assignments(text, path)}
+    for one in variables(text, path, Dialect.SHELL).values():
+        if expected.get(one.key) != one.value:
+            raise _line_error(text, path, one.start, "a value that a shell and systemd read identically")

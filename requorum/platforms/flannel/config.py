@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from requorum.parsing.env_file import Assignment, EnvFileError, assignments, require_certain_comments
+from requorum.parsing.env_file import Assignment, EnvFileError, edit, variables
 from requorum.parsing.secrets import redact_value
 
 PATH = "/etc/sysconfig/flanneld"
@@ -38,9 +38,6 @@ class FlanneldConf:
     field: str
     """The variable from which flanneld takes its endpoints."""
     urls: tuple[str, ...]
-    start: int
-    """The variable's value, without quotes, is `text[start:end]`."""
-    end: int
     line: int
     prefix: str
     ca: str = ""
@@ -68,14 +65,16 @@ class FlanneldConf:
             raise FlanneldConfError(f"{PATH}: {self.field} would have no endpoints")
         if new == list(self.urls):
             return self.text
-        return self.text[: self.start] + ",".join(new) + self.text[self.end :]
+        try:
+            return edit(self.text, PATH, {self.field: ",".join(new)})
+        except EnvFileError as error:
+            raise FlanneldConfError(str(error)) from None
 
 
 def parse(text: str) -> FlanneldConf | None:
     """Parse the file; None if Flannel does not use etcd. Raises FlanneldConfError, with the line number."""
     try:
-        require_certain_comments(text, PATH)
-        found = {one.key: one for one in assignments(text, PATH)}
+        found = variables(text, PATH, is_needed={*_ENDPOINTS, *_PREFIX, _OPTIONS}.__contains__)
     except EnvFileError as error:
         raise FlanneldConfError(str(error)) from None
     options = found.get(_OPTIONS)
@@ -107,8 +106,6 @@ def parse(text: str) -> FlanneldConf | None:
         text=text,
         field=endpoints.key,
         urls=urls,
-        start=endpoints.start,
-        end=endpoints.end,
         line=endpoints.line,
         prefix=key_prefix,
         ca=flags.get("etcd-cafile", ""),

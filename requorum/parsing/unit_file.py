@@ -1,0 +1,238 @@
+"""Read a systemd unit file or drop-in as systemd does, and replace one word of it.
+
+A value passes through three stages: splitting into words, `%` specifiers, and in a command `$` variables.
+`Word.value` is the result of the first stage.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+from requorum.parsing.words import PLAIN, Word, WordBuilder, line_at, splice
+
+_BLANKS = " \t\r\n"
+_LINE = re.compile(r"([^\r\n]*)(?:\r\n|\n\r|\r|\n|\Z)")
+_ASSIGNMENT = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
+_PREFIX = re.compile(r"[-@:+!|]*")
+_ESCAPE = re.compile(
+    r"""\\(?:([abfnrtvs\\"'])|x([0-9a-fA-F]{2})|([0-3][0-7]{2})|u([0-9a-fA-F]{4})|U(00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4}))"""
+)
+_ESCAPED = dict(zip("abfnrtvs", "\a\b\f\n\r\t\v ", strict=True))
+_COMMENTS_CHANGED = 240
+"""From this version on, a backslash at the end of a comment has no effect."""
+
+
+class UnitFileError(ValueError):
+    """The file contains something that Requorum cannot read or write safely."""
+
+
+@dataclass(frozen=True, slots=True)
+class Directive(Word):
+    """One `Name=value`. The fields of `Word` describe the value, with its lines joined and its quotes still in it."""
+
+    section: str
+    name: str
+    path: str
+    lines: tuple[int, ...] = field(repr=False)
+    """The line of each character of the value."""
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """One command line of a directive such as `ExecStart=`."""
+
+    prefix: str
+    """The characters before the executable, such as `-`. With `:`, variables are not expanded."""
+    executable: Word
+    """Its value is without the prefix."""
+    arguments: tuple[Word, ...]
+    """Without the name for the process that follows the executable if the prefix has `@`."""
+
+
+def directives(text: str, path: str, systemd_version: int | None = None) -> tuple[Directive, ...]:
+    """Return the directives in order, without the lines that systemd ignores.
+
+    Raises UnitFileError if systemd would refuse the file, or if a directive of `[Service]` depends on the version of
+    systemd and `systemd_version` does not settle it.
+    """
+    found, section = [], ""
+    for line, follows_continued_comment in _logical_lines(text):
+        name, equals, rest = line.value.partition("=")
+        name, where = name.strip(_BLANKS), f"{path}, line {line.line}"
+        if name.startswith(".include "):
+            raise UnitFileError(f"{where}: Requorum does not follow .include, which systemd no longer supports.")
+        if name.startswith("["):
+            if equals or not name.endswith("]"):
+                raise UnitFileError(f"{where}: expected a section header such as [Service].")
+            section = name[1:-1]
+        elif section and name and equals:
+            value, first = rest.strip(_BLANKS), len(line.value) - len(rest.lstrip(_BLANKS))
+            spans = line.spans[first : first + len(value)]
+            start, end = (spans[0][0], spans[-1][1]) if spans else (line.spans[-len(rest) - 1][1],) * 2
+            lines = tuple(line_at(text, at) for at, _ in spans)
+            found.append(Directive(value, start, end, line.line, spans, section, name, path, lines))
+        else:
+            continue
+        if follows_continued_comment and section == "Service" and (systemd_version or 0) < _COMMENTS_CHANGED:
+            raise UnitFileError(
+                f"{path}, line {line.line - 1}: the comment ends in a backslash, so old versions of systemd ignore the "
+                "next line, and later versions do not. Remove the backslash, and also that line if it is not meant to apply."
+            )
+    return tuple(found)
+
+
+def effective(found: Iterable[Directive], name: str, section: str = "Service") -> tuple[Directive, ...]:
+    """Return the directives of a name after the last empty one, which resets the list.
+
+    `found` are the directives of the unit file, followed by those of its drop-ins.
+    """
+    kept: list[Directive] = []
+    for one in found:
+        if (one.section, one.name) == (section, name):
+            kept = [*kept, one] if one.value else []
+    return tuple(kept)
+
+
+def environment(directive: Directive) -> tuple[Word, ...]:
+    """Return the `NAME=value` words of `Environment=`. Like systemd, skip other words and stop at a syntax error."""
+    words = []
+    for word, is_closed, has_bad_escape in _split(directive):
+        if not is_closed or has_bad_escape:
+            break
+        if _ASSIGNMENT.match(word.value):
+            words.append(word)
+    return tuple(words)
+
+
+def commands(directive: Directive) -> tuple[Command, ...]:
+    """Return the command lines of a directive such as `ExecStart=`. Raises UnitFileError for an unclosed quote."""
+    lines: list[list[Word]] = [[]]
+    for word, is_closed, _ in _split(directive):
+        if not is_closed:
+            raise UnitFileError(f"{directive.path}, line {directive.line}: a quote in {directive.name}= is not closed.")
+        if word.value == ";" and word.end - word.start == 1:
+            lines.append([])
+        elif word.value == "\\;" and word.end - word.start == 2:
+            lines[-1].append(replace(word, value=";", spans=((word.start, word.end),)))
+        else:
+            lines[-1].append(word)
+    found = []
+    for first, *rest in filter(None, lines):
+        prefix = match[0] if (match := _PREFIX.match(first.value)) else ""
+        executable = replace(first, value=first.value[len(prefix) :], spans=first.spans[len(prefix) :])
+        found.append(Command(prefix, executable, tuple(rest["@" in prefix :])))
+    return tuple(found)
+
+
+def expand_specifiers(value: str, specifiers: Mapping[str, str]) -> str:
+    """Replace `%%` and specifiers such as `%H`, which are given by their letter. Raises KeyError for another letter."""
+    return re.sub(r"%([%A-Za-z0-9])", lambda found: "%" if found[1] == "%" else specifiers[found[1]], value)
+
+
+def expand_variables(argument: str, variables: Mapping[str, str]) -> list[str]:
+    """Return the arguments that one word of a command becomes. Only a word that is just `$NAME` is split."""
+    if argument.startswith("$") and argument[1:2] not in ("{", "$"):
+        return [word.value for word in split_variable(variables.get(argument[1:], ""))]
+    return [re.sub(r"\$\$|\$\{([^}:]*)\}", lambda m: "$" if m[1] is None else variables.get(m[1], ""), argument)]
+
+
+def split_variable(value: str) -> tuple[Word, ...]:
+    """Return the words that `$NAME` becomes in a command. Their offsets are in `value`."""
+    whole = Word(value, 0, len(value), 1, tuple((at, at + 1) for at in range(len(value))))
+    return tuple(word for word, _, _ in _split(whole, has_c_escapes=False))
+
+
+def escape(value: str, *, is_command: bool) -> str:
+    """Return a value with `%`, and in a command also `$`, doubled so that systemd does not expand them."""
+    value = value.replace("%", "%%")
+    return value.replace("$", "$$") if is_command else value
+
+
+def quote(value: str) -> str:
+    """Return the text of a word with this value. The quotes surround the whole word, as old versions require."""
+    if value and PLAIN.fullmatch(value):
+        return value
+    escaped = re.sub(r'(["\\])', r"\\\1", value)
+    return '"' + re.sub(r"[\x01-\x1f\x7f]", lambda found: f"\\x{ord(found[0]):02x}", escaped) + '"'
+
+
+def replace_word(text: str, path: str, word: Word, value: str) -> str:
+    """Return the text with one argument or one word of `Environment=` changed, and every other byte kept.
+
+    `value` takes the place of `word.value`, so pass literal text through `escape`. The offsets of later words change:
+    replace several words from the last to the first. Raises UnitFileError if another word would change too.
+    """
+    expected = [(name, value if one.start == word.start else one.value) for name, one in _all_words(text, path)]
+    is_simple = PLAIN.fullmatch(value) or text[word.start] in "'\""
+    candidates = [splice(text, word, value)] if is_simple and "\\" not in value else []
+    for candidate in (*candidates, text[: word.start] + quote(value) + text[word.end :]):
+        try:
+            if [(name, one.value) for name, one in _all_words(candidate, path)] == expected:
+                return candidate
+        except UnitFileError:
+            continue
+    raise UnitFileError(f"{path}, line {word.line}: the value cannot be replaced without changing another one.")
+
+
+def _all_words(text: str, path: str) -> Iterator[tuple[tuple[str, bool], Word]]:
+    for one in directives(text, path, _COMMENTS_CHANGED):
+        for word, is_closed, _ in _split(one):
+            yield (one.name, is_closed), word
+
+
+def _logical_lines(text: str) -> Iterator[tuple[Word, bool]]:
+    """Yield each line joined with its continuations, and whether a comment that ends in a backslash precedes it.
+
+    A comment between continued lines is skipped. Old versions pass it on as arguments, with which etcd does not start.
+    """
+    line, follows_continued_comment = None, False
+    for found in _LINE.finditer(text, int(text.startswith("\ufeff"))):
+        content = found[1]
+        is_continued = (len(content) - len(content.rstrip("\\"))) % 2 == 1
+        if content.lstrip(_BLANKS)[:1] in ("#", ";"):
+            follows_continued_comment = follows_continued_comment if line else is_continued
+            continue
+        line = line or WordBuilder(found.start())
+        for at, char in enumerate(content[:-1] + " " if is_continued else content, found.start()):
+            line.add(char, at, at + 1)
+        if is_continued:
+            line.spans[-1] = (found.end(1) - 1, found.end())
+        else:  # the last match is empty, and ends a line that is continued at the end of the file
+            yield line.build(text, found.end(1)), follows_continued_comment
+            line, follows_continued_comment = None, False
+
+
+def _split(whole: Word, *, has_c_escapes: bool = True) -> Iterator[tuple[Word, bool, bool]]:
+    """Yield each word, whether its quotes are closed, and whether it has an escape that systemd does not know."""
+    text, spans, at = whole.value, whole.spans, 0
+    while at < len(text):
+        if text[at] in _BLANKS:
+            at += 1
+            continue
+        word, quote_char, has_bad_escape = WordBuilder(spans[at][0]), "", False
+        first = at
+        while at < len(text) and (quote_char or text[at] not in _BLANKS):
+            char, end = text[at], at + 1
+            if char == "\\":
+                char, end = _unescape(text, at) if has_c_escapes else (text[end : end + 1], end + 1)
+                end = min(end, len(text))
+                has_bad_escape |= char == text[at:end]
+            elif char == quote_char or (not quote_char and char in "'\""):
+                char, quote_char = "", "" if quote_char else char
+            word.add(char, spans[at][0], spans[end - 1][1])
+            at = end
+        line = whole.lines[first] if isinstance(whole, Directive) else whole.line
+        yield Word(word.value, word.start, spans[at - 1][1], line, tuple(word.spans)), not quote_char, has_bad_escape
+
+
+def _unescape(text: str, at: int) -> tuple[str, int]:
+    """Return the character of the escape at an offset, and its end. An unknown escape is returned as it is written."""
+    if found := _ESCAPE.match(text, at):
+        if found[1]:
+            return _ESCAPED.get(found[1], found[1]), found.end()
+        if code := int(found[3], 8) if found[3] else int(found[2] or found[4] or found[5], 16):
+            is_byte = found[2] or found[3]
+            return bytes([code]).decode("utf-8", "surrogateescape") if is_byte else chr(code), found.end()
+    return text[at : at + 2], at + 2
