@@ -307,5 +307,5 @@ return 1"""
 def snapshot_status(path: str) -> str:
     """Return the command that runs `snapshot status` on a snapshot or a copied database, with etcdutl if it exists (3.5)."""
     return f"""{TOOL}
-reader=$(type -P etcdutl || tool etcdctl) || {{ echo "expected etcdctl on this host; found none" >&2; exit 127; }}
+reader=$(tool etcdutl || tool etcdctl) || {{ echo "expected etcdctl on this host; found none" >&2; exit 127; }}
 ETCDCTL_API=3 "$reader" snapshot status {quote(path)} -w json"""

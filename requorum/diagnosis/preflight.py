@@ -17,15 +17,13 @@ from requorum.diagnosis.start_failures import (
     stray_processes,
 )
 from requorum.etcd.config.model import ConfigError
+from requorum.etcd.versions import NEWEST, OLDEST, capabilities, release_of, shown
 from requorum.facts.api import Member
 from requorum.facts.certificates import trust_mismatch
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import BACKUP_STEM, numbers_of, release_of
+from requorum.facts.machine import BACKUP_STEM
 from requorum.facts.process import FORCE_FLAG, Process
 from requorum.problems import Problem
-
-FIRST_FORCEABLE_WITH_LEARNER = (3, 4, 14)
-"""The first etcd version that survives `--force-new-cluster` when its WAL adds a learner."""
 
 MAX_CLOCK_SKEW_SECONDS = 5.0
 """The largest clock difference between a joining host and the survivor. Certificates and leases need it; Raft does not."""
@@ -287,7 +285,8 @@ def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], ba
 def check_forceable(facts: HostFacts) -> list[Problem]:
     """Return a problem if the survivor's etcd would crash under `--force-new-cluster` (etcd issue 12285)."""
     version, log = facts.machine.etcd_version, facts.data.log if facts.data else None
-    if log is None or not (3, 4) <= numbers_of(version) < FIRST_FORCEABLE_WITH_LEARNER:
+    can = capabilities(version)
+    if log is None or not can.has_learners or can.forces_with_learner:
         return []
     if not any(change.kind == "add-learner" and change.index > log.snapshot_index for change in log.conf_changes):
         return []
@@ -303,7 +302,7 @@ def check_forceable(facts: HostFacts) -> list[Problem]:
 
 def consistent_index_notes(facts: HostFacts) -> list[str]:
     """Return a warning for etcd 3.5.0 to 3.5.2, which save the consistent index before the write that it covers."""
-    if not (3, 5) <= numbers_of(facts.machine.etcd_version) < (3, 5, 3):
+    if not capabilities(facts.machine.etcd_version).saves_index_early:
         return []
     return [
         f"etcd {facts.machine.etcd_version} can record a write as applied before it is (fixed in 3.5.3). "
@@ -313,7 +312,7 @@ def consistent_index_notes(facts: HostFacts) -> list[str]:
 
 
 def check_binaries(facts: HostFacts) -> list[Problem]:
-    """Return a problem if etcd or etcdctl is missing or is an untested release.
+    """Return a problem if etcd or etcdctl is missing or is an unsupported release.
 
     A pod or a container takes both from its image, so the remedy is then never to install a package.
     """
@@ -325,8 +324,8 @@ def check_binaries(facts: HostFacts) -> list[Problem]:
     if not machine.etcd_version:
         remedy = f"Make sure that Docker can run the image {facts.image}." if in_image else "Install etcd-server."
         problems.append(Problem("etcd-missing", name, "etcd is not installed, or does not run.", remedy))
-    elif not (3, 2) <= release_of(machine.etcd_version) <= (3, 5):
-        summary = f"etcd is {machine.etcd_version}. This version of Requorum supports etcd 3.2 to 3.5."
+    elif not capabilities(machine.etcd_version).supported:
+        summary = f"etcd is {machine.etcd_version}. Requorum supports etcd {shown(OLDEST)} to {shown(NEWEST)}."
         return [Problem("etcd-version-unsupported", name, summary, "Follow etcd's own disaster recovery guide.")]
     elif facts.enables_v2 and facts.v2.there and not facts.v2.supports_v2:
         remedy = f"{own_etcdctl} Remove it." if in_image else "Install the etcdctl of this etcd release."

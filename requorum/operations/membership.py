@@ -5,24 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.changes import AddMember, Change, PromoteMember, RemoveMember, UpdatePeerUrls
-from requorum.diagnosis.preflight import FIRST_FORCEABLE_WITH_LEARNER
+from requorum.etcd.versions import capabilities, numbers_of
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
-from requorum.facts.machine import numbers_of
 from requorum.parsing.urls import THIS_MACHINE, host_of
 
 
-def has_learners(
-    through: HostFacts, members: Iterable[HostFacts], since: tuple[int, ...] = FIRST_FORCEABLE_WITH_LEARNER
-) -> bool:
-    """Return whether learners can be used: etcdctl and every member's etcd must be at least version `since`.
+def has_learners(through: HostFacts, members: Iterable[HostFacts], *, forceable: bool = True) -> bool:
+    """Return whether learners can be used: etcdctl and every member's etcd must support them.
 
     An older etcd that is asked to add a learner silently adds a voter. One that replicates the addition of a learner panics,
-    then and at every start, so a half-upgraded cluster would lose quorum. The default is 3.4.14, because earlier releases
+    then and at every start, so a half-upgraded cluster would lose quorum. `forceable` requires 3.4.14, as earlier releases
     cannot force a new cluster on a WAL that mentions a learner. A join rollback or the next recovery would fail.
     """
     versions = [numbers_of(through.machine.etcdctl_version), *map(_version, (through, *members))]
-    return min(versions) >= since
+    can = capabilities(min(versions))
+    return can.forces_with_learner if forceable else can.has_learners
 
 
 def _version(facts: HostFacts) -> tuple[int, ...]:
@@ -50,7 +48,7 @@ def _add(through: HostFacts, joiner: HostFacts, *, learner: bool) -> AddMember:
 
 def promote(through: HostFacts, joiner: HostFacts, members: Iterable[HostFacts]) -> list[Change]:
     """Promote a learner that has caught up, including one added manually. Does nothing before etcd 3.4."""
-    if not has_learners(through, members, (3, 4)):
+    if not has_learners(through, members, forceable=False):
         return []
     conf = joiner.conf
     clients = tuple(url for url in conf.client_urls if host_of(url) not in THIS_MACHINE)
