@@ -1,8 +1,8 @@
 """Fingerprint the lab's hosts, so that a test can verify that nothing was changed.
 
 Recorded for each host:
-- mode, owner and SHA-256 of every file under /etc, /root, /home, /backup and /var/lib/requorum, of etcd's unit files,
-  of units created at run time, and of the files through which Requorum sets `--force-new-cluster`;
+- mode, owner and SHA-256 of every file under /etc, /root, /home, /backup, /opt, /srv/tls and /var/lib/requorum, of etcd's
+  unit files, of units created at run time, and of the files through which Requorum sets `--force-new-cluster`;
 - the names in /var/lib, the boot ID, and the PID and start time of sshd;
 - for an active etcd: its process, revision and member list;
 - for an etcd that has its WAL open and listens, but waits for quorum: the unit's invocation ID and restart count.
@@ -21,11 +21,10 @@ from __future__ import annotations
 
 import shlex
 
-from lab import runtimes
 from lab.errors import LabError
 from lab.hosts import LabHosts
 from lab.parallel import in_parallel
-from lab.spec import Host
+from lab.spec import IN_CONTAINERS, Host
 
 PLACES = (
     "/etc",
@@ -33,8 +32,8 @@ PLACES = (
     "/home",
     "/backup",
     "/var/lib/requorum",
-    "/usr/lib/systemd/system/etcd.service",
-    "/usr/lib/systemd/system/etcd.service.d",
+    "/opt",
+    "/srv/tls",
     "/run/systemd/system",
     "/run/systemd/transient",
     "/run/requorum-force.env",
@@ -43,17 +42,20 @@ PLACES = (
 
 DEAF = "etcd that waits for a quorum"
 
-# An emptied member fails about five times within two seconds of booting, until systemd gives up. Wait for that.
+# An emptied member fails about five times within two seconds of booting, until systemd gives up. Wait for that. Where
+# systemd never gives up, wait for the pause between two attempts.
 _INSPECT_SERVICE = r"""
+has_wal() { [ -n "$(find "/proc/$(systemctl show --property=MainPID --value "$unit")/fd" -lname '*/wal/*.wal')" ]; }
 for _ in {1..100}; do
-    read -r active sub job < <(systemctl show --property=ActiveState,SubState,Job --value etcd | xargs)
+    read -r active sub job < <(systemctl show --property=ActiveState,SubState,Job --value "$unit" | xargs)
     case $active/$sub/$job in
-        active/*|failed/*|inactive/dead/) break ;;
+        failed/*|inactive/dead/) break ;;
+        # A unit of Type=simple is active even if its etcd is about to fail.
+        active/*) [ -z "$restarts_forever" ] || has_wal && break ;;
+        activating/auto-restart/*) [ -n "$restarts_forever" ] && break ;;
         # An etcd that is about to fail also listens, but has no WAL open: the WAL is missing or unreadable.
         activating/start/*)
-            [ -n "$(ss -Hltn 'sport = :2379')" ] &&
-                [ -n "$(find "/proc/$(systemctl show --property=MainPID --value etcd)/fd" -lname '*/wal/*.wal')" ] &&
-                waiting=yes && break ;;
+            [ -n "$(ss -Hltn 'sport = :2379')" ] && has_wal && waiting=yes && break ;;
     esac
     sleep 0.2
 done > /dev/null
@@ -61,8 +63,9 @@ done > /dev/null
 
 _SCRIPT = r"""
 export LC_ALL=C
+unit={unit} restarts_forever={restarts_forever}
 {inspect}
-places=({places})
+places=({places} /usr/lib/systemd/system/"$unit".service{{,.d}})
 case $active$(pgrep -x etcd) in inactive|failed) live=(); places+=({data}) ;; *) live=({data}/member) ;; esac
 found=()
 for place in "${{places[@]}}"; do [ -e "$place" ] && found+=("$place"); done
@@ -75,10 +78,10 @@ find "${{found[@]}}" -xdev "${{skip[@]}}" -o -type f -print0 | sort -zu | xargs 
     while read -r sum path; do printf '%s\tsha256 %s\n' "$path" "$sum"; done
 start() {{ printf '%s\t%s %s\n' "$1" "$2" "$(cut -d')' -f2- "/proc/$2/stat" | cut -d' ' -f21)"; }}
 printf 'boot\t%s\n' "$(cat /proc/sys/kernel/random/boot_id)"
-printf 'etcd enabled\t%s\n' "$(systemctl is-enabled etcd)"
+printf 'etcd enabled\t%s\n' "$(systemctl is-enabled "$unit")"
 start 'process sshd' "$(systemctl show --property=MainPID --value ssh)"
 [ "$active" != active ] || start 'process etcd' "$({pid})"
-[ -z "${{waiting-}}" ] || printf '{waits}\t%s\n' "$(systemctl show --property=InvocationID,NRestarts etcd | sort | xargs)"
+[ -z "${{waiting-}}" ] || printf '{waits}\t%s\n' "$(systemctl show --property=InvocationID,NRestarts "$unit" | sort | xargs)"
 """
 
 
@@ -87,17 +90,26 @@ def of_host(lab: LabHosts, host: Host) -> dict[str, str]:
     if not lab.is_on(host):
         return {"power": "off"}
     data = shlex.quote(lab.record.spec.data_dir.rstrip("/"))
-    if lab.runtime == runtimes.SERVICE:
-        inspect, pid = _INSPECT_SERVICE, "systemctl show --property=MainPID --value etcd"
+    is_service = lab.record.spec.topology not in IN_CONTAINERS
+    if is_service:
+        inspect, pid = _INSPECT_SERVICE, 'systemctl show --property=MainPID --value "$unit"'
     else:
         inspect, pid = f"read -r active _ < <({lab.runtime.state})", "pidof etcd"
-    script = _SCRIPT.format(inspect=inspect, pid=pid, places=shlex.join(PLACES), data=data, waits=DEAF)
+    script = _SCRIPT.format(
+        unit=host.layout.unit,
+        restarts_forever="yes" if host.layout.restarts_forever else "",
+        inspect=inspect,
+        pid=pid,
+        places=shlex.join(PLACES),
+        data=data,
+        waits=DEAF,
+    )
     printed = lab.run(host, script).stdout
     result = {"power": "on"}
     for line in printed.splitlines():
         name, _, value = line.partition("\t")
         result[name] = f"{result[name]} {value}" if name in result and value.startswith("sha256 ") else value
-    if lab.runtime != runtimes.SERVICE and not lab.healthy(host):
+    if not is_service and not lab.healthy(host):
         result.pop("process etcd", None)
     if "process etcd" in result:
         client = lab.client(host, timeout=1)

@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from lab import inotify, machine, rehearse, requirements, saved, spec, state, writer
+from lab import inotify, layouts, machine, rehearse, requirements, saved, spec, state, writer
 from lab.cluster import HOWS, Lab
 from lab.errors import LabError
 from lab.spec import Host, Spec
@@ -36,6 +36,7 @@ def _up(arguments: argparse.Namespace) -> None:
         masters=arguments.masters,
         nodes=arguments.nodes,
         etcd=_custom_etcd(arguments),
+        layout=arguments.layout,
     )
     lab = Lab.up(wanted, say=_print)
     _print(
@@ -71,7 +72,7 @@ def _describe_host(lab: Lab, host: Host) -> str:
         if host not in lab.hosts:
             return "on; client-only host"
         try:
-            shown = lab.run(host, lab.runtime.state, check=False)
+            shown = lab.run(host, lab.runtime_of(host).state, check=False)
         except LabError as error:
             if machine.init_pid(lab.record, host) is not None:
                 return f"on; {error}"
@@ -80,7 +81,7 @@ def _describe_host(lab: Lab, host: Host) -> str:
         else:
             unit = "/".join(shown.stdout.split()) or "unknown"
             answers = "serves linearizable reads" if lab.healthy(host) else "does not serve linearizable reads"
-            return f"on; {lab.runtime.what} {unit}; {answers}"
+            return f"on; {lab.runtime_of(host).what} {unit}; {answers}"
     since = machine.last_power(lab.record, host)
     return "without power" + (f" ({since})" if since else "")
 
@@ -161,7 +162,7 @@ def _install(arguments: argparse.Namespace) -> None:
 
 
 def _rehearse(arguments: argparse.Namespace) -> int:
-    return rehearse.rehearse(arguments.name, _print, _custom_etcd(arguments))
+    return rehearse.rehearse(arguments.name, _print, _custom_etcd(arguments), arguments.layout)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -188,6 +189,8 @@ def _parser() -> argparse.ArgumentParser:
         choices=spec.ETCD_NAMES,
         help="ETCD_NAME is the full host name, its first label, or m0, m1 and so on",
     )
+    layout = "how etcd is installed and configured; with mixed, the hosts differ (default: openshift)"
+    up.add_argument("--layout", default=layouts.DEFAULT, choices=layouts.NAMES, help=layout)
     up.add_argument("--quoted", action="store_true", help="put the values in etcd.conf in double quotes")
     up.add_argument("--exec-start", default="bash", choices=spec.EXEC_STARTS, help="form of the unit's ExecStart")
     up.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
@@ -237,6 +240,7 @@ def _parser() -> argparse.ArgumentParser:
         "--name", default=rehearse.NAME, help=f"name of the temporary lab (default: {rehearse.NAME})"
     )
     rehearsal.add_argument("--etcd", default="", metavar="FOLDER", help=own)
+    rehearsal.add_argument("--layout", default=layouts.DEFAULT, choices=layouts.NAMES, help=layout)
     command("check", _check, "check whether a lab can run on this machine", takes_name=False)
     command("install", _install, "install the Debian packages a lab needs", takes_name=False)
     return parser

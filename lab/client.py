@@ -33,10 +33,13 @@ class KeyValue:
 class Client:
     """A persistent connection to one member. Not thread-safe."""
 
-    def __init__(self, address: str, secrets: Path, timeout: float = 5) -> None:
-        """`secrets` contains `ca/ca.crt` and `client.{crt,key}`. `timeout` is in seconds per request."""
+    def __init__(self, address: str, secrets: Path | None, timeout: float = 5) -> None:
+        """`secrets` contains `ca/ca.crt` and `client.{crt,key}`; None means no TLS. `timeout` is seconds per request."""
         self.address = address
         self._gateway = _GATEWAYS[0]
+        if secrets is None:
+            self._connection = http.client.HTTPConnection(address, 2379, timeout=timeout)
+            return
         context = ssl.create_default_context(cafile=str(secrets / "ca/ca.crt"))
         context.load_cert_chain(str(secrets / "client.crt"), str(secrets / "client.key"))
         self._connection = http.client.HTTPSConnection(address, 2379, timeout=timeout, context=context)

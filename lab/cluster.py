@@ -156,10 +156,13 @@ class Lab(PoweredHosts):
         broken = list(map(self.host, hosts))
         others = [host for host in self.hosts if host not in broken and self.is_on(host)] if reboot_survivor else []
         if how in ("stopped", "masked"):
-            if how == "masked" and not self.runtime.mask:
-                raise LabError(f"--how masked: {self.runtime.what} cannot be masked")
-            line = self.runtime.stop + (f" && {self.runtime.mask}" if how == "masked" else "")
-            in_parallel(lambda host: self.run(host, line), broken)
+            lines = {}
+            for host in broken:
+                runtime = self.runtime_of(host)
+                if how == "masked" and not runtime.mask:
+                    raise LabError(f"--how masked: {runtime.what} cannot be masked on {host.short}")
+                lines[host] = runtime.stop + (f" && {runtime.mask}" if how == "masked" else "")
+            in_parallel(lambda host: self.run(host, lines[host]), broken)
             self.power_off(*others)
             self.boot(*others)
             return
@@ -178,7 +181,7 @@ class Lab(PoweredHosts):
         """Bring all members back: with their present data if that suffices, else by restoring the state after `up`."""
         off = [host for host in self.machines if not self.is_on(host)]
         self.boot(*off)
-        in_parallel(lambda host: self.run(host, self.runtime.start), self.hosts)
+        in_parallel(lambda host: self.run(host, self.runtime_of(host).start), self.hosts)
         if any(one.empty for one in in_parallel(lambda host: saved.look(self, host), self.hosts)):
             self.restore(WHOLE)
             return

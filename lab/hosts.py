@@ -39,6 +39,10 @@ class LabHosts:
         known = ", ".join(host.short for host in self.machines)
         raise LabError(f"the lab {self.record.spec.name!r} has no host {name!r}; it has {known}")
 
+    def runtime_of(self, host: str | Host) -> runtimes.Runtime:
+        """Return the commands that control etcd on a host. They differ from `runtime` only in a `mixed` lab."""
+        return runtimes.of(self.record.spec, self.host(host))
+
     def is_on(self, host: str | Host) -> bool:
         """Return whether the host is powered on."""
         return machine.is_on(self.record, self.host(host))
@@ -61,13 +65,15 @@ class LabHosts:
         """Run etcdctl (v3) on the host against its own member. A single argument is shell text, such as `put a b`."""
         where = self.host(host)
         text = arguments[0] if len(arguments) == 1 else shlex.join(arguments)
-        tls = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/peer.crt --key /etc/etcd/peer.key"
-        line = f"{self.runtime.etcdctl} --endpoints {where.client_url} {tls} {text}"
+        paths = where.certificates
+        tls = f"--cacert {paths.ca} --cert {paths.peer} --key {paths.peer_key}" if paths else ""
+        line = f"{self.runtime_of(where).etcdctl} --endpoints {where.client_url} {tls} {text}"
         return self.run(where, line, timeout=timeout, check=check)
 
     def client(self, host: str | Host, timeout: float = 5) -> Client:
         """Return a client that connects to the host's member from this machine."""
-        return Client(self.host(host).address, self.secrets, timeout)
+        where = self.host(host)
+        return Client(where.address, self.secrets if where.certificates else None, timeout)
 
     def healthy(self, host: str | Host) -> bool:
         """Return whether the host's member serves a linearizable read."""

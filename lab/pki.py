@@ -13,6 +13,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from lab import layouts
 from lab.shell import run
 from lab.spec import Host
 
@@ -78,6 +79,8 @@ def make_all(directory: Path, hosts: tuple[Host, ...], ssh_user: str, ssh_port: 
             own = directory / host.short
             own.mkdir(exist_ok=True)
             names, usage = f"IP:{host.address},DNS:{host.name}", "serverAuth,clientAuth"
+            if host.layout_name != layouts.DEFAULT:  # the other layouts also listen on the loopback address
+                names += ",IP:127.0.0.1"
             for offset, kind in enumerate(("server", "peer")):
                 serial = 16 + 2 * host.index + offset
                 waiting.append(pool.submit(make_certificate, ca, own / kind, serial, host.name, names, usage))

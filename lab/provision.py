@@ -10,13 +10,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from lab import authority, docker, etcd_files, flannel, masters, pods, runtimes, standins
+from lab import authority, docker, flannel, layout_files, layouts, masters, pods, runtimes, standins
 from lab.docker import File, Link
 from lab.errors import LabError
-from lab.spec import Host
+from lab.spec import ALL_PROGRAMS, IN_CONTAINERS, Host
 from lab.state import Record
 
-ETCD_UNIT = "lib/systemd/system/etcd.service"
+PACKAGE_UNIT = f"{layouts.PACKAGE_UNITS}/etcd.service"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +62,11 @@ class Disk:
         self.directory(os.path.dirname(path))
         os.mknod(self.upper / path, stat.S_IFCHR, os.makedev(0, 0))
 
+    def resolve(self, absolute: str) -> str:
+        """Return the relative path at which to write a file. An upper directory `lib` would hide a symlink to usr/lib."""
+        path = absolute.lstrip("/")
+        return f"usr/{path}" if path.startswith("lib/") and (self.lower / "lib").is_symlink() else path
+
     def owner_of(self, user: str) -> tuple[int, int]:
         """Return the UID and GID of a user in the lower layer."""
         for line in (self.lower / "etc/passwd").read_text(encoding="utf-8").splitlines():
@@ -87,22 +92,17 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
     upper.mkdir(parents=True)
     disk = Disk(Path(record.root), upper)
     disk.directory(".", 0o755, (0, 0))
-    # /lib is a symlink to usr/lib on a merged-usr Debian; an upper directory called lib would hide it.
-    unit_path = f"usr/{ETCD_UNIT}" if (disk.lower / "lib").is_symlink() else ETCD_UNIT
     is_member = host in record.hosts
     if not is_member:
-        for path in (unit_path, "usr/bin/etcd", "usr/bin/etcdctl"):  # a client-only host has no etcd
+        for path in (disk.resolve(PACKAGE_UNIT), "usr/bin/etcd", "usr/bin/etcdctl"):  # a client-only host has no etcd
             disk.hide(path)
-    else:
-        disk.write(unit_path, etcd_files.unit(spec))
-        if runtimes.of(spec) == runtimes.SERVICE:
-            disk.link(runtimes.SERVICE.wants, runtimes.SERVICE.wants_points_at)
     disk.write("etc/hostname", f"{host.name}\n")
     disk.write("etc/machine-id", f"{uuid.uuid4().hex}\n", 0o444)
     names = "".join(f"{one.address} {one.name} {one.short}\n" for one in record.machines)
     disk.write("etc/hosts", f"127.0.0.1 localhost\n::1 localhost ip6-localhost\n{names}")
     _ssh(record, host, secrets, disk)
     if is_member:
+        _install(record, host, disk)
         _etcd(record, host, secrets, disk, certificates=certificates)
         disk.directory("backup", 0o700, (0, 0))
     for one in _openshift(record, host, secrets):
@@ -128,18 +128,38 @@ def _ssh(record: Record, host: Host, secrets: Path, disk: Disk) -> None:
     disk.write(f"{home}/.ssh/authorized_keys", (secrets / "id_ed25519.pub").read_bytes(), 0o600, owner)
 
 
+def _install(record: Record, host: Host, disk: Disk) -> None:
+    """Put etcd's programs, unit and settings where the host's layout has them, and hide what it lacks of the package."""
+    spec, layout = record.spec, host.layout
+    for path, text in layout_files.files(spec, record.hosts, host).items():
+        disk.write(disk.resolve(path), text)
+    if layout.unit_file != PACKAGE_UNIT:
+        disk.hide(disk.resolve(PACKAGE_UNIT))
+    if layout.programs != layouts.PACKAGE_PROGRAMS:
+        for program in ALL_PROGRAMS:
+            packaged = disk.lower / "usr/bin" / program
+            if packaged.exists():
+                disk.write(disk.resolve(f"{layout.programs}/{program}"), packaged.read_bytes(), 0o755)
+                disk.hide(f"usr/bin/{program}")
+    if spec.topology not in IN_CONTAINERS:
+        runtime = runtimes.of(spec, host)
+        disk.link(runtime.wants, runtime.wants_points_at)
+    if host.layout_name == "debian":
+        disk.link("etc/systemd/system/etcd2.service", PACKAGE_UNIT)  # the package's alias
+
+
 def _etcd(record: Record, host: Host, secrets: Path, disk: Disk, *, certificates: bool) -> None:
     spec = record.spec
     # In a container, etcd runs as root.
-    etcd = disk.owner_of("etcd") if runtimes.of(spec) == runtimes.SERVICE else (0, 0)
+    etcd = (0, 0) if spec.topology in IN_CONTAINERS else disk.owner_of(host.layout.user)
     own = secrets / host.short
-    disk.directory("etc/etcd", 0o700, etcd)
-    disk.write("etc/etcd/etcd.conf", etcd_files.conf(spec, record.hosts, host), 0o644, (0, 0))
-    if certificates:
-        disk.write("etc/etcd/ca.crt", (secrets / "ca/ca.crt").read_bytes(), 0o600, etcd)
-        for name in ("server", "peer"):
-            for suffix in ("crt", "key"):
-                disk.write(f"etc/etcd/{name}.{suffix}", (own / f"{name}.{suffix}").read_bytes(), 0o600, etcd)
+    if tls := host.certificates:
+        disk.directory(disk.resolve(os.path.dirname(tls.ca)), 0o700, etcd)
+        sources = {tls.ca: secrets / "ca/ca.crt", tls.server: own / "server.crt", tls.server_key: own / "server.key"}
+        sources |= {tls.peer: own / "peer.crt", tls.peer_key: own / "peer.key"}
+        for path, source in sources.items() if certificates else ():
+            disk.write(disk.resolve(path), source.read_bytes(), 0o600, etcd)
+    if certificates and host.layout_name == layouts.DEFAULT:
         # Only the first host has the CA. On the others the installer leaves an empty directory.
         disk.directory("etc/etcd/ca", 0o700, (0, 0))
         if host.index == 0:

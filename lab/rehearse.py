@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import FrameType
 
-from lab import inotify, requirements, state, wait, writer
+from lab import inotify, layouts, requirements, state, wait, writer
 from lab.cluster import Lab
 from lab.errors import LabError
 from lab.spec import Spec
@@ -21,7 +21,7 @@ KEYS = 200
 PROJECT = Path(__file__).resolve().parents[1]
 
 
-def rehearse(name: str, say: Callable[[str], None], etcd: str = "") -> int:
+def rehearse(name: str, say: Callable[[str], None], etcd: str = "", layout: str = layouts.DEFAULT) -> int:
     """Rehearse a recovery from quorum loss and return the runbook's exit code.
 
     `etcd` is a directory with the etcd and etcdctl to use; if it is empty, Debian's are used. The lab is always taken
@@ -30,7 +30,7 @@ def rehearse(name: str, say: Callable[[str], None], etcd: str = "") -> int:
     Raises:
         LabError: no lab can run here, or the recovered members differ or lack acknowledged writes.
     """
-    wanted = Spec(name=name, etcd=etcd)
+    wanted = Spec(name=name, etcd=etcd, layout=layout)
     wanted.validate()
     with _signals(_interrupt), contextlib.ExitStack() as locks:
         if reason := requirements.impossible():

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from lab import docker, images, pods
-from lab.spec import Spec
+from lab import docker, images, layouts, pods
+from lab.spec import Host, Spec
 
 _WAIT_FOR_EXIT = (
     "for _ in {1..400}; do pidof etcd > /dev/null || exit 0; sleep 0.1; done; echo etcd still runs >&2; exit 1"
@@ -46,16 +46,24 @@ def _state(unit: str) -> str:
     return "{ " + "; ".join(shown) + "; } | xargs"
 
 
-SERVICE = Runtime(
-    what="etcd.service",
-    stop="systemctl stop etcd",
-    mask="systemctl mask etcd",
-    start="systemctl unmask etcd && systemctl start --no-block etcd",
-    state=_state("etcd"),
-    wants="etc/systemd/system/multi-user.target.wants/etcd.service",
-    wants_points_at="/lib/systemd/system/etcd.service",
-    etcdctl="env ETCDCTL_API=3 etcdctl",
-)
+def _service(layout: layouts.Layout) -> Runtime:
+    unit = layout.unit
+    # A mask is a link in /etc, so a unit whose file is there cannot be masked.
+    can_mask = layout.units == layouts.PACKAGE_UNITS
+    directory = "" if layout.programs == layouts.PACKAGE_PROGRAMS else f"{layout.programs}/"
+    return Runtime(
+        what=f"{unit}.service",
+        stop=f"systemctl stop {unit}",
+        mask=f"systemctl mask {unit}" if can_mask else "",
+        start=(f"systemctl unmask {unit} && " if can_mask else "") + f"systemctl start --no-block {unit}",
+        state=_state(unit),
+        wants=f"etc/systemd/system/multi-user.target.wants/{unit}.service",
+        wants_points_at=layout.unit_file,
+        etcdctl=f"env ETCDCTL_API=3 {directory}etcdctl",
+    )
+
+
+SERVICE = _service(layouts.OF_HOST[layouts.DEFAULT])
 
 CONTAINER = Runtime(
     what=docker.ETCD_UNIT,
@@ -86,6 +94,7 @@ STATIC_POD = Runtime(
 )
 
 
-def of(spec: Spec) -> Runtime:
-    """Return the runtime of a lab."""
-    return {"static-pod": STATIC_POD, "container": CONTAINER}.get(spec.topology, SERVICE)
+def of(spec: Spec, host: Host | None = None) -> Runtime:
+    """Return the runtime of a lab's host, by default of its first."""
+    layout = host.layout if host else layouts.OF_HOST[layouts.name_for_host(spec.layout, 0)]
+    return {"static-pod": STATIC_POD, "container": CONTAINER}.get(spec.topology) or _service(layout)

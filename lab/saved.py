@@ -113,16 +113,17 @@ def _boot(lab: PoweredHosts, wanted: list[Host], hosts: dict[Host, Saved]) -> No
     """Boot hosts. Where etcd was stopped, keep it from starting but leave its unit enabled."""
 
     def wants(host: Host) -> Path:
-        return lab.record.upper(host) / lab.runtime.wants
+        return lab.record.upper(host) / lab.runtime_of(host).wants
 
     # A static pod has no such link: its manifest simply stays where it was moved.
-    suppressed = [host for host in wanted if hosts[host].stopped and lab.runtime.wants and wants(host).is_symlink()]
+    suppressed = [host for host in wanted if hosts[host].stopped and wants(host).is_symlink()]
     for host in suppressed:
         wants(host).unlink()
     lab.boot(*wanted)
     for host in suppressed:
         # Create the link directly, because `systemctl enable` would reload systemd and log that.
-        lab.run(host, f"ln -s {lab.runtime.wants_points_at} /{lab.runtime.wants}")
+        runtime = lab.runtime_of(host)
+        lab.run(host, f"ln -s {runtime.wants_points_at} /{runtime.wants}")
 
 
 def look(lab: PoweredHosts, host: Host) -> Saved:
@@ -131,7 +132,7 @@ def look(lab: PoweredHosts, host: Host) -> Saved:
         return Saved(powered=False, stopped=False, empty=False, healthy=False)
     if host not in lab.hosts:  # a client-only host runs no etcd
         return Saved(powered=True, stopped=False, empty=False, healthy=False)
-    active = (lab.run(host, lab.runtime.state).stdout.split() or ["unknown"])[0]
+    active = (lab.run(host, lab.runtime_of(host).state).stdout.split() or ["unknown"])[0]
     healthy = active == "active" and lab.healthy(host)
     # A crash-looping emptied member is also briefly `inactive` or `failed`. Its data distinguishes it from a stopped
     # one.

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from pathlib import Path, PurePosixPath
 
+from lab import layouts
 from lab.errors import LabError
 
 DOMAIN = "example.com"
@@ -20,6 +21,8 @@ ETCD_NAMES = ("host", "short", "other")
 EXEC_STARTS = ("bash", "plain", "rhel")
 MEMBERS = (1, 3, 5, 7)
 PROGRAMS = ("etcd", "etcdctl")
+ALL_PROGRAMS = (*PROGRAMS, "etcdutl")
+"""etcdutl exists from etcd 3.5 on."""
 SYSTEM = (
     "backup", "bin", "boot", "dev", "etc", "lib", "lib32", "lib64", "libx32", "proc", "root", "run", "sbin",
     "sys", "tmp", "usr",
@@ -56,6 +59,8 @@ class Spec:
         nodes: the number of hosts that run only Flannel. Requires the `external` topology.
         etcd: a directory on this machine with the `etcd` and `etcdctl` to install. If empty, Debian's are used.
         v2: enable the v2 API (`ETCD_ENABLE_V2`). etcd 3.3 serves it regardless.
+        layout: how etcd is installed and configured (`lab.layouts`). With `debian`, the default of `data_dir` is the
+            package's.
     """
 
     name: str = "lab"
@@ -74,6 +79,12 @@ class Spec:
     masters: int = 0
     nodes: int = 0
     etcd: str = ""
+    layout: str = layouts.DEFAULT
+
+    def __post_init__(self) -> None:
+        """Apply the layout's default data directory."""
+        if self.layout == "debian" and self.data_dir == "/var/lib/etcd":
+            object.__setattr__(self, "data_dir", layouts.DEBIAN_DATA_DIR)
 
     @property
     def has_standins(self) -> bool:
@@ -94,6 +105,7 @@ class Spec:
             ("exec_start", self.exec_start, EXEC_STARTS),
             ("topology", self.topology, TOPOLOGIES),
             ("release", self.release, RELEASES),
+            ("layout", self.layout, layouts.NAMES),
         )
         for field, value, allowed in choices:
             if value not in allowed:
@@ -113,6 +125,13 @@ class Spec:
                 )
             if self.exec_start != "bash":
                 errors.append(f"exec_start {self.exec_start!r}: topology {self.topology!r} does not use etcd.service")
+        if self.layout != layouts.DEFAULT and (
+            self.topology != "external" or self.has_standins or self.quoted or self.exec_start != "bash"
+        ):
+            errors.append(
+                f"layout {self.layout!r}: topology, masters, flannel, quoted and exec_start "
+                f"apply only to layout {layouts.DEFAULT!r}"
+            )
         if self.topology == "container" and self.quoted:
             errors.append("quoted: docker --env-file keeps quotes, so etcd would not start")
         if self.topology != "external" and (self.masters or self.nodes):
@@ -154,6 +173,7 @@ class Host:
         short: its first label.
         address: IPv4, on the lab's own bridge.
         etcd_name: the value of ETCD_NAME; empty for a client-only host.
+        layout_name: a key of `layouts.OF_HOST`.
     """
 
     index: int
@@ -161,16 +181,33 @@ class Host:
     short: str
     address: str
     etcd_name: str
+    layout_name: str = layouts.DEFAULT
+
+    @property
+    def layout(self) -> layouts.Layout:
+        """How etcd is installed on this host."""
+        return layouts.OF_HOST[self.layout_name]
+
+    @property
+    def certificates(self) -> layouts.Certificates | None:
+        """The paths of this host's TLS files, or None if etcd does not use TLS."""
+        paths = self.layout.certificates
+        return paths and layouts.Certificates(*(path.format(host=self.short) for path in astuple(paths)))
+
+    @property
+    def scheme(self) -> str:
+        """The scheme of this member's URLs."""
+        return "https" if self.layout.certificates else "http"
 
     @property
     def peer_url(self) -> str:
         """The URL at which the other members reach this one."""
-        return f"https://{self.address}:2380"
+        return f"{self.scheme}://{self.address}:2380"
 
     @property
     def client_url(self) -> str:
         """The URL at which clients reach this member."""
-        return f"https://{self.address}:2379"
+        return f"{self.scheme}://{self.address}:2379"
 
 
 def hosts_of(spec: Spec, network: int) -> tuple[Host, ...]:
@@ -180,7 +217,8 @@ def hosts_of(spec: Spec, network: int) -> tuple[Host, ...]:
         short = f"{prefix}-{index}"
         name = f"{short}.{DOMAIN}"
         etcd_name = {"host": name, "short": short, "other": f"m{index}"}[spec.etcd_names]
-        hosts.append(Host(index, name, short, f"10.213.{network}.{10 + index}", etcd_name))
+        layout = layouts.name_for_host(spec.layout, index)
+        hosts.append(Host(index, name, short, f"10.213.{network}.{10 + index}", etcd_name, layout))
     return tuple(hosts)
 
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from lab import Lab, checksums, saved, wait, writer
+from lab import Lab, checksums, layout_files, saved, wait, writer
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
@@ -243,20 +243,26 @@ def assert_cluster_complete(lab: Lab, writes: Iterable[Write], hosts: Sequence[s
 def left_behind(lab: Lab) -> list[str]:
     """Return the leftovers of a recovery: --force-new-cluster in any configuration or process, a fence, or a marker."""
     script = r"""
-grep -rnIE 'force.new.cluster' /etc/systemd /run/systemd /usr/lib/systemd/system /etc/etcd /etc/environment -i
+grep -rnIE 'force.new.cluster' /etc/systemd /run/systemd /usr/lib/systemd/system /etc/etcd /etc/environment $settings -i
 systemctl show $unit --property=ExecStart,Environment,EnvironmentFiles,DropInPaths | grep -iE 'force|requorum'
 for pid in $(pidof etcd); do
     for file in cmdline environ; do tr '\0' '\n' < /proc/$pid/$file | grep -i force; done
 done
 find /etc/systemd /run/systemd /run/requorum* /var/lib/requorum ! -type d -path '*requorum*' 2>/dev/null
-find /etc -name '*.requorum.*'
+find /etc /usr/lib/systemd/system -name '*.requorum.*'
 [ ! -d /etc/origin/node/pods ] || find /etc/origin/node \( -name 'pods-stopped*' -o -name '.*' \)
 systemctl is-enabled $unit | grep -vx enabled
 true
 """
-    unit = {"container": "etcd_container", "static-pod": "origin-node"}.get(lab.record.spec.topology, "etcd")
-    script = f"unit={unit}\n{script}"
-    found = in_parallel(lambda host: lab.run(host, script).stdout.splitlines(), lab.hosts)
+    spec = lab.record.spec
+
+    def search(host: Host) -> list[str]:
+        unit = {"container": "etcd_container", "static-pod": "origin-node"}.get(spec.topology, host.layout.unit)
+        paths = layout_files.files(spec, lab.hosts, host)
+        settings = " ".join(path for path in paths if "/systemd/" not in path and not path.startswith("/etc/etcd/"))
+        return lab.run(host, f"unit={unit} settings='{settings}'\n{script}").stdout.splitlines()
+
+    found = in_parallel(search, lab.hosts)
     return [f"{host.short}: {line}" for host, lines in zip(lab.hosts, found, strict=True) for line in lines]
 
 

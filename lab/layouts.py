@@ -1,0 +1,91 @@
+"""The ways in which etcd is installed on a host: its unit, its programs, its certificates and the source of its settings.
+
+`lab.layout_files` renders the files of each layout.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+DEFAULT = "openshift"
+MIXED = "mixed"
+"""A lab whose hosts have different layouts, in the order of `MIXED_HOSTS`."""
+MIXED_HOSTS = ("mixture", "yaml", "flags", "kubespray", "environment")
+NAMES = (DEFAULT, "debian", "kubespray", "flags", "environment", "yaml", MIXED)
+"""The layouts that a lab can be built with."""
+
+PACKAGE_UNITS = "/lib/systemd/system"
+PACKAGE_PROGRAMS = "/usr/bin"
+DEBIAN_DATA_DIR = "/var/lib/etcd/default"
+
+
+@dataclass(frozen=True, slots=True)
+class Certificates:
+    """The paths of a host's TLS files. `{host}` stands for the first label of its name."""
+
+    ca: str
+    server: str
+    server_key: str
+    peer: str
+    peer_key: str
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """How etcd is installed on one host.
+
+    Attributes:
+        unit: the unit's name, without `.service`.
+        units: the directory of the unit file.
+        programs: the directory of etcd, etcdctl and etcdutl.
+        user: the user that etcd runs as.
+        certificates: None if etcd does not use TLS.
+        restarts_forever: systemd waits so long between restarts that it never gives up on a failing etcd.
+    """
+
+    unit: str = "etcd"
+    units: str = "/etc/systemd/system"
+    programs: str = PACKAGE_PROGRAMS
+    user: str = "etcd"
+    certificates: Certificates | None = None
+    restarts_forever: bool = False
+
+    @property
+    def unit_file(self) -> str:
+        """The path of the unit file."""
+        return f"{self.units}/{self.unit}.service"
+
+
+def _certificates_in(directory: str) -> Certificates:
+    names = ("ca.crt", "server.crt", "server.key", "peer.crt", "peer.key")
+    return Certificates(*(f"{directory}/{name}" for name in names))
+
+
+_MEMBER = ("/etc/ssl/etcd/ssl/member-{host}.pem", "/etc/ssl/etcd/ssl/member-{host}-key.pem")
+
+OF_HOST = {
+    DEFAULT: Layout(units=PACKAGE_UNITS, certificates=_certificates_in("/etc/etcd")),
+    "debian": Layout(units=PACKAGE_UNITS),
+    "kubespray": Layout(
+        programs="/usr/local/bin",
+        user="root",
+        certificates=Certificates("/etc/ssl/etcd/ssl/ca.pem", *_MEMBER, *_MEMBER),
+        restarts_forever=True,
+    ),
+    "flags": Layout(
+        unit="kv-store",
+        programs="/opt/kv/bin",
+        user="root",
+        certificates=_certificates_in("/opt/kv/tls"),
+        restarts_forever=True,
+    ),
+    "environment": Layout(programs="/usr/local/bin", certificates=_certificates_in("/etc/pki/etcd")),
+    "yaml": Layout(units=PACKAGE_UNITS, certificates=_certificates_in("/etc/etcd/pki")),
+    "mixture": Layout(unit="etcd-member", units=PACKAGE_UNITS, certificates=_certificates_in("/srv/tls")),
+}
+"""The layouts of a single host, by name."""
+
+
+def name_for_host(layout: str, index: int) -> str:
+    """Return the name of the layout of the host at `index` in a lab with this layout."""
+    return MIXED_HOSTS[index % len(MIXED_HOSTS)] if layout == MIXED else layout
