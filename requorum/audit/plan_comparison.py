@@ -120,7 +120,9 @@ def _match(rows: list[Row], attempt: Row, *, is_exact: bool) -> bool:
 
 def _sorted(text: str) -> str:
     """Sort the members in initial-cluster. Their order follows their IDs, which etcd assigns when they join."""
-    members = r"""(ETCD_INITIAL_CLUSTER=["']?)([^\s"']+)"""
+    members = (
+        r"""((?:ETCD_INITIAL_CLUSTER=|-initial-cluster(?:=|[ \t]+)|initial-cluster["']?:[ \t]*)["']?)([^\s"';\\]+)"""
+    )
     return re.sub(members, lambda found: found[1] + ",".join(sorted(found[2].split(","))), text)
 
 

@@ -24,7 +24,8 @@ _QUOTES_CHANGED = 241
 """Before this version, systemd removed every backslash between quotes."""
 _COMMENTS_CHANGED = 254
 """Before this version, a backslash continued a comment on the next line."""
-NEWEST_SYSTEMD = _COMMENTS_CHANGED
+OLDEST_SYSTEMD, NEWEST_SYSTEMD = _QUOTES_CHANGED - 1, _COMMENTS_CHANGED
+"""Versions that stand for the oldest and the newest syntax."""
 
 
 class EnvFileError(ValueError):
@@ -151,7 +152,7 @@ def _readings(text: str, path: str, dialect: Dialect, version: int | None) -> li
     """Return the variables for each way in which the program may read the text."""
     versions = [version]
     if dialect is Dialect.SYSTEMD and version is None:
-        versions = [NEWEST_SYSTEMD, _QUOTES_CHANGED, _QUOTES_CHANGED - 1]
+        versions = [NEWEST_SYSTEMD, _QUOTES_CHANGED, OLDEST_SYSTEMD]
     elif dialect is Dialect.SYSTEMD and version and version < _QUOTES_CHANGED:
         versions.append(_QUOTES_CHANGED)  # a distribution may have backported the change
     return [{one.key: one for one in assignments(text, path, dialect, each)} for each in versions]

@@ -21,7 +21,7 @@ HARMLESS_SETTINGS = frozenset({
 })  # fmt: skip
 """etcd's settings whose values are recorded, as flags or as `ETCD_*` variables. Tokens and discovery URLs are left out."""
 
-_VARIABLES = frozenset({
+HARMLESS_VARIABLES = frozenset({
     *(f"ETCD_{name.upper().replace('-', '_')}" for name in HARMLESS_SETTINGS),
     "FLANNEL_ETCD", "FLANNEL_ETCD_ENDPOINTS", "FLANNEL_ETCD_KEY", "FLANNEL_ETCD_PREFIX",
 })  # fmt: skip
@@ -80,7 +80,7 @@ def redact_assignment(line: str) -> str:
     if found is None:
         return HIDDEN
     start, name, equals, value = found.groups()
-    if name in _VARIABLES:
+    if name in HARMLESS_VARIABLES:
         return f"{start}{name}{equals}{redact_value(value)}"
     # A line of base64 that ends in padding looks like an assignment, and its "name" is the secret.
     return f"{start}{name}{equals}{HIDDEN}" if value.strip("= \t\r") else HIDDEN
@@ -128,7 +128,7 @@ def redact_log(text: str) -> str:
 
 
 def _is_harmless(dashes: str, name: str) -> bool:
-    return name in _STATUS_FIELDS or name in (HARMLESS_SETTINGS if dashes else _VARIABLES)
+    return name in _STATUS_FIELDS or name in (HARMLESS_SETTINGS if dashes else HARMLESS_VARIABLES)
 
 
 def _redact_log_line(line: str) -> str:
@@ -139,7 +139,7 @@ def _redact_log_line(line: str) -> str:
     at = 0
     while "=" in line and (found := _NAMED.search(line, at)):
         at = found.end()
-        if found[2] in _VARIABLES or (found[1] and found[2] in HARMLESS_SETTINGS):
+        if found[2] in HARMLESS_VARIABLES or (found[1] and found[2] in HARMLESS_SETTINGS):
             value = _VALUE.match(line, at)
             at = value.end() if value else at
             if line[at:].lstrip().startswith("#"):

@@ -54,8 +54,8 @@ def splice(text: str, word: Word, value: str) -> str:
     if not word.spans:
         middle = (word.start + word.end) // 2  # between the quotes, if there are any
         return text[:middle] + value + text[middle:]
-    head = _common_length(word.value, value)
-    tail = _common_length(word.value[head:][::-1], value[head:][::-1])
+    head = common_length(word.value, value)
+    tail = common_length(word.value[head:][::-1], value[head:][::-1])
     if removed := word.spans[head : len(word.spans) - tail]:
         start, end = removed[0][0], removed[-1][1]
     else:
@@ -63,6 +63,7 @@ def splice(text: str, word: Word, value: str) -> str:
     return text[:start] + value[head : len(value) - tail] + text[end:]
 
 
-def _common_length(one: str, other: str) -> int:
+def common_length(one: str, other: str) -> int:
+    """Return the length of the beginning that two texts have in common."""
     shorter = min(len(one), len(other))
     return next((at for at in range(shorter) if one[at] != other[at]), shorter)

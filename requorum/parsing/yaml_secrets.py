@@ -1,4 +1,4 @@
-"""The allow-list for YAML files: master-config.yaml, a pod's manifest and an Ansible inventory."""
+"""The allow-list for YAML files: etcd's configuration file, master-config.yaml, a pod's manifest and an Ansible inventory."""
 
 from __future__ import annotations
 
@@ -8,29 +8,41 @@ from functools import lru_cache
 
 import yaml
 
-from requorum.parsing.secrets import redact_value
+from requorum.parsing.secrets import HARMLESS_SETTINGS, redact_value
 from requorum.parsing.tabs import without_tabs
 from requorum.parsing.urls import HIDDEN
 
 _ENDPOINT_LISTS = (("etcdClientInfo", "urls"), ("apiServerArguments", "etcd-servers"))
 """The last keys of the paths whose values are recorded."""
+_TLS_SECTIONS = (("client-transport-security",), ("peer-transport-security",))
 _COMMENT = re.compile(r"#[^\r\n]*")
+_URL_LINE = re.compile(r"""["']?(?:[\w.-]+=)?https?://|[>|][+-]?$""")
 _TEXT_OF_LINE = re.compile(r"\S[^\r\n]*")
 
 
 @lru_cache(maxsize=16)
-def redact_yaml(text: str) -> str:
-    """Return YAML, line for line, with its keys, etcd's endpoints and a probe's timing. Invalid YAML is redacted whole."""
+def redact_yaml(text: str, *, shows_settings: bool = False) -> str:
+    """Return YAML, line for line, with its keys, etcd's endpoints and a probe's timing. Invalid YAML is redacted whole.
+
+    With `shows_settings`, the harmless settings of etcd's configuration file are left too.
+    """
     parts, at = [], 0
     try:
-        for start, end, is_shown in _scalars(text):
+        for start, end, is_shown in _scalars(text, shows_settings=shows_settings):
             scalar = text[start:end]
             parts.append(_COMMENT.sub(f"# {HIDDEN}", text[at:start]))
-            parts.append(redact_value(scalar) if is_shown and "\n" not in scalar else _TEXT_OF_LINE.sub(HIDDEN, scalar))
+            parts.append(_redact_harmless(scalar) if is_shown else _TEXT_OF_LINE.sub(HIDDEN, scalar))
             at = end
     except yaml.YAMLError:
         return _TEXT_OF_LINE.sub(HIDDEN, text)
     return "".join([*parts, _COMMENT.sub(f"# {HIDDEN}", text[at:])])
+
+
+def _redact_harmless(scalar: str) -> str:
+    """Return a scalar that may be shown. If it has several lines, only those with URLs are left."""
+    if "\n" not in scalar:
+        return redact_value(scalar)
+    return _TEXT_OF_LINE.sub(lambda line: redact_value(line[0]) if _URL_LINE.match(line[0]) else HIDDEN, scalar)
 
 
 def is_yaml_mapping(text: str) -> bool:
@@ -39,7 +51,7 @@ def is_yaml_mapping(text: str) -> bool:
     return bool(re.match(r"---|[%{]|[^\s\[=]+\s*:(\s|$)", first.removeprefix("\ufeff")))
 
 
-def _scalars(text: str) -> Iterator[tuple[int, int, bool]]:
+def _scalars(text: str, *, shows_settings: bool) -> Iterator[tuple[int, int, bool]]:
     """Yield the start and end of each scalar or alias, and whether it may be shown."""
     # For each open mapping: its current key, or None if a key comes next. For a sequence: "".
     path: list[str | None] = []
@@ -56,10 +68,11 @@ def _scalars(text: str) -> Iterator[tuple[int, int, bool]]:
         elif isinstance(event, yaml.NodeEvent) and event.start_mark and event.end_mark:
             keys = tuple(key for key in path if key)
             is_timing = keys[-2:-1] == ("livenessProbe",) and value.isdigit()
+            is_setting = bool(keys) and keys[-1] in HARMLESS_SETTINGS and keys[:-1] in ((), *_TLS_SECTIONS)
             yield (
                 event.start_mark.index,
                 event.end_mark.index,
-                path[-1:] == [None] or is_timing or keys[-2:] in _ENDPOINT_LISTS,
+                path[-1:] == [None] or is_timing or keys[-2:] in _ENDPOINT_LISTS or (shows_settings and is_setting),
             )
         if path and is_mapping[-1]:
             path[-1] = value if path[-1] is None else None

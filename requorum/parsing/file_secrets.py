@@ -1,0 +1,191 @@
+"""Apply the allow-list to a whole file: an environment file, a unit file, a shell script or YAML.
+
+A character is recorded only if a parser finds it in a name or in a harmless value. Line breaks always stay.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import lru_cache
+from itertools import groupby
+
+from requorum.parsing import env_file, shell_words, unit_file
+from requorum.parsing.secrets import HARMLESS_SETTINGS, HARMLESS_VARIABLES, redact_value
+from requorum.parsing.urls import HIDDEN
+from requorum.parsing.words import Word, common_length
+from requorum.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
+
+Marks = dict[int, bool]
+"""For an offset in a text: True if the character may be shown, False if it may be a secret. Others are not shown either."""
+
+_HARMLESS_DIRECTIVES = frozenset({
+    "After", "Before", "Wants", "Requires", "Conflicts", "PartOf", "BindsTo", "WantedBy", "RequiredBy", "Alias",
+    "Type", "User", "Group", "WorkingDirectory", "StateDirectory", "EnvironmentFile", "KillMode", "NotifyAccess",
+    "Restart", "RestartSec", "TimeoutStartSec", "TimeoutStopSec", "LimitNOFILE",
+})  # fmt: skip
+_SECTION = re.compile(r"^[ \t]*\[(?:Unit|Service|Install)\](?=[ \t\r]*$)", re.MULTILINE)
+_UNIT_PATH = re.compile(r"\.service$|[./]service\.d/[^/]+\.conf$")
+_FLAG = re.compile(r"--?([a-z][a-z0-9-]*)(=|\Z)")
+_ASSIGNMENT = re.compile(rf"({env_file.NAME.pattern})=")
+_SHELL = re.compile(r"(?:/[\w/]+/)?(?:ba|da)?sh")
+_HARMLESS_WORD = re.compile(
+    rf"exec|export|(?:/[\w./-]+/)?etcd|{_SHELL.pattern}|\$@|\$\{{?\w*(?:OPTS|OPTIONS|ARGS|FLAGS)\}}?"
+)
+_SWALLOWED = re.compile(r"\\\n(\w+=(?!https?://).*)")
+"""An assignment that a stray backslash has joined to the value before it."""
+_REFERENCE = re.compile(r"\$\{\w+\}")
+
+
+def redact_file(path: str, text: str) -> str:
+    """Return what may be recorded of a configuration file, line for line. The format follows from the path or the text."""
+    if _UNIT_PATH.search(path):
+        return redact_unit_file(text)
+    if text.startswith("#!"):
+        return redact_script(text)
+    if path.endswith((".yaml", ".yml", ".json")) or is_yaml_mapping(text):
+        return redact_yaml(text, shows_settings=True)
+    return redact_unit_file(text) if _SECTION.search(text) else redact_env_file(text)
+
+
+@lru_cache(maxsize=32)
+def redact_env_file(text: str) -> str:
+    """Return an environment file without anything that is a secret as systemd or as a shell reads it."""
+    shell = _script_marks(text)
+    # What the shell takes for a command is no secret as such, but the further lines of a secret value are.
+    marks = {at: mark for at, mark in shell.items() if mark or shell.get(text.rfind("\n", 0, at)) is False}
+    with suppress(env_file.EnvFileError):
+        # Old versions read an unclosed quote to the end of the text, so this reading also covers a damaged file.
+        for version in (env_file.OLDEST_SYSTEMD, env_file.NEWEST_SYSTEMD):
+            for one in env_file.assignments(text, "", systemd_version=version):
+                _mark_word(marks, text, one, _value_marks(one.key, one.value))
+                if one.key in HARMLESS_VARIABLES or one.value.strip("="):
+                    _show(marks, text.rfind(one.key, 0, one.start), one.start)
+    return _render(text, marks)
+
+
+def redact_script(text: str) -> str:
+    """Return a shell script with only its variables' names, its long flags and the harmless values of both."""
+    return _render(text, _script_marks(text))
+
+
+def redact_unit_file(text: str) -> str:
+    """Return a unit file or drop-in with the names of its directives and their harmless values."""
+    marks: Marks = {}
+    with suppress(unit_file.UnitFileError):
+        for one in unit_file.directives(text, "", env_file.NEWEST_SYSTEMD):
+            is_command = re.fullmatch(r"Exec(?:(?:Start|Stop)(?:Pre|Post)?|Reload|Condition)", one.name)
+            is_known = is_command or one.name in {"Environment", *_HARMLESS_DIRECTIVES}
+            if is_known or (re.fullmatch(r"[A-Z][A-Za-z]+", one.name) and one.value.strip("=")):
+                name_at = text.rfind(one.name, 0, one.start)
+                _show(marks, name_at, text.find("=", name_at) + 1 if name_at >= 0 else name_at)
+            if one.name in _HARMLESS_DIRECTIVES:
+                _mark_word(marks, text, one, _harmless_marks(one.value))
+            elif one.name == "Environment":
+                _mark_arguments(marks, text, unit_file.environment(one))
+            elif is_command:
+                with suppress(unit_file.UnitFileError):
+                    for command in unit_file.commands(one):
+                        _mark_arguments(marks, text, [command.executable, *command.arguments])
+                        _show(marks, command.executable.start, command.executable.start + len(command.prefix))
+    for section in _SECTION.finditer(text):
+        _show(marks, *section.span())
+    return _render(text, marks)
+
+
+def _script_marks(text: str) -> Marks:
+    """Mark shell text up to the first part whose end is unknown: a syntax error or a here-document."""
+    marks: Marks = {}
+    with suppress(shell_words.ShellSyntaxError):
+        for command in shell_words.commands(text, {}):
+            _mark_arguments(marks, text, command.words)
+            if command.operator.startswith("<<"):
+                break
+    return marks
+
+
+def _mark_arguments(marks: Marks, text: str, words: Sequence[Word]) -> None:
+    """Mark the words of a command, which may be flags, their values, assignments or a script for `sh -c`."""
+    values = [word.value for word in words]
+    for at, word in enumerate(words):
+        value, before = word.value, values[at - 1] if at else ""
+        flag, flag_before = _FLAG.match(value), _FLAG.fullmatch(before)
+        inner: Marks = {}
+        if flag and flag[1] in HARMLESS_SETTINGS:
+            inner = _with_name(flag.end(), _harmless_marks(value[flag.end() :]))
+        elif flag and value.startswith("--"):
+            inner = _with_name(flag.end(), {})
+        elif flag_before and flag_before[1] in HARMLESS_SETTINGS and not flag_before[2] and value[:1] != "-":
+            inner = _harmless_marks(value)
+        elif re.fullmatch(r"-[a-z]*c", before) and any(map(_SHELL.fullmatch, values[:at])):
+            inner = _script_marks(value)
+        elif _HARMLESS_WORD.fullmatch(value):
+            inner = _with_name(len(value), {})
+        elif (name := _ASSIGNMENT.match(value)) and not before.startswith("-"):
+            rest = value[name.end() :]
+            # A line of base64 that ends in padding looks like an assignment, and its "name" is the secret.
+            if name[1] in HARMLESS_VARIABLES or rest.strip("=\r"):
+                inner = _with_name(name.end(), _value_marks(name[1], rest))
+        _mark_word(marks, text, word, inner)
+
+
+def _value_marks(name: str, value: str) -> Marks:
+    """Mark the value of a variable. One that is not harmless itself may contain flags for etcd."""
+    if name in HARMLESS_VARIABLES:
+        return _harmless_marks(value)
+    marks: Marks = {}
+    words = unit_file.split_variable(value)
+    flags = [_FLAG.match(word.value) for word in words]
+    if flags and flags[0] and any(flag and flag[1] in HARMLESS_SETTINGS for flag in flags):
+        _mark_arguments(marks, value, words)
+    return marks
+
+
+def _harmless_marks(value: str) -> Marks:
+    """Mark the beginning and the end that `redact_value` leaves of a value."""
+    value = _REFERENCE.sub(lambda found: "x" * len(found[0]), value)
+    shown = redact_value(value)
+    head = common_length(value, shown)
+    tail = common_length(value[head:][::-1], shown[head:][::-1])
+    return dict.fromkeys([*range(head), *range(len(value) - tail, len(value))], True)
+
+
+def _with_name(length: int, value: Marks) -> Marks:
+    return dict.fromkeys(range(length), True) | {length + at: is_shown for at, is_shown in value.items()}
+
+
+def _mark_word(marks: Marks, text: str, word: Word, inner: Marks) -> None:
+    """Transfer the marks of a word's value to the text. Quotes are shown if some of the value is."""
+    for index, (start, end) in enumerate(word.spans):
+        if inner.get(index):
+            _show(marks, start, end)
+        else:
+            marks.update(dict.fromkeys(range(start, end), False))
+    for swallowed in _SWALLOWED.finditer(text, word.start, word.end):
+        marks.update(dict.fromkeys(range(*swallowed.span(1)), False))
+    if any(inner.values()) or not word.value:
+        for at in range(word.start, word.end):
+            if text[at] in "'\"":
+                marks.setdefault(at, True)
+
+
+def _show(marks: Marks, start: int, end: int) -> None:
+    for at in range(start, end):
+        marks.setdefault(at, True)
+
+
+def _render(text: str, marks: Marks) -> str:
+    """Return the text with a placeholder for each part of a line that is not shown."""
+    for found in re.finditer(r"^[ \t]*([#;])|(\\)\r?$", text, re.MULTILINE):
+        if found[2]:
+            marks[found.start()] = True
+        else:
+            marks.setdefault(found.start(1), True)
+    parts: list[str] = []
+    for is_shown, group in groupby(enumerate(text), lambda one: one[1] == "\n" or marks.get(one[0], False)):
+        part = "".join(char for _, char in group)
+        is_comment = part.strip() and parts and parts[-1].rpartition("\n")[2].strip() in ("#", ";")
+        hidden = f" {HIDDEN}" if is_comment else re.sub(r"(?s)\S(?:.*\S)?", HIDDEN, part)
+        parts.append(part if is_shown else hidden)
+    return "".join(parts)
