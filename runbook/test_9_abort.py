@@ -86,7 +86,7 @@ def test_restore_configuration(host: Host) -> None:
         executor.apply(liveness_probe.restore_probe_while_parked(host.etcd.read_facts("unit")))
         executor.apply(operations.etcd.restore_boot_state(facts))
     with postcondition("etcd's configuration is the original one"):
-        assert host.file(facts.conf.path).sha256sum == host.baseline.original.conf
+        assert host.baseline.original.changed_files(host.etcd.conf) == []
 
 
 @step(95, "Start the survivor again", on=Role.ABORT_SURVIVOR, when=ABORT)

@@ -1,7 +1,7 @@
 """The changes: idempotent values that describe everything Requorum can do to a host."""
 
 from requorum.changes.alarm import DisarmNoSpace
-from requorum.changes.backup import CopyTree, FetchTree, RemovePartialCopies, SaveSnapshot
+from requorum.changes.backup import CopyConfiguration, CopyTree, FetchTree, RemovePartialCopies, SaveSnapshot
 from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell
 from requorum.changes.certificates import (
     InstallCertificates,
@@ -11,13 +11,14 @@ from requorum.changes.certificates import (
     SignRequest,
 )
 from requorum.changes.config import SetForce
-from requorum.changes.data_dir import MoveAside, MoveBack
+from requorum.changes.data_dir import CreateDataDir, MoveAside, MoveBack
 from requorum.changes.files import EditFile, RemoveFile, RemoveUnfinished, WriteFile
 from requorum.changes.local import CopyLocalFile, EditLocalFile, RemoveUnfinishedLocalFile, WriteLocalCopy
 from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls
 from requorum.changes.rollback import RestoreFile, RestoreWal
 from requorum.changes.sequence import ChangeSequence
 from requorum.changes.service import DisableEtcd, EnableEtcd, ReloadUnits, RunEtcd, StartEtcd, StopEtcd
+from requorum.changes.settings import EditSettings, ReloadSettings
 from requorum.changes.v2 import BackUpV2
 from requorum.changes.wal import Append, CommitWal, VerifyOnCopy
 
@@ -30,12 +31,15 @@ __all__ = [
     "ChangeSequence",
     "ClientChange",
     "CommitWal",
+    "CopyConfiguration",
     "CopyLocalFile",
     "CopyTree",
+    "CreateDataDir",
     "DisableEtcd",
     "DisarmNoSpace",
     "EditFile",
     "EditLocalFile",
+    "EditSettings",
     "EnableEtcd",
     "FetchTree",
     "InstallCertificates",
@@ -43,6 +47,7 @@ __all__ = [
     "MoveAside",
     "MoveBack",
     "PromoteMember",
+    "ReloadSettings",
     "ReloadUnits",
     "RemoveCertificateRequests",
     "RemoveFile",

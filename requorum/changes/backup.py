@@ -72,10 +72,11 @@ resolve_links() {{  # replace each symlink that leaves the tree by a copy of its
       to=$(readlink -e "$at") || continue  # a dangling symlink
       [ -f "$to" ] || [ -d "$to" ] || continue
       to=${{to%/}}  # / becomes empty, so that every path is below it
+      # An absolute symlink to a file of the tree would still lead to the original.
+      [[ ! -f $to || $to != "$root"/* || $(readlink "$at") != /* || ! -f $copy_root${{to#"$root"}} ]] ||
+        ln -sfrT "$copy_root${{to#"$root"}}" {part}/"$link" || return 1
       # Skip a symlink within the tree, and one to a parent of itself or of the copy: that would recurse forever.
-      # An absolute symlink to a file is never skipped: in the copy it would still lead to the original.
-      [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $copy_root/ != "$to"/* ]] ||
-        [[ -f $to && $(readlink "$at") == /* ]] || continue
+      [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $copy_root/ != "$to"/* ]] || continue
       rm -f {part}/"$link" && cp -a --sparse=always -T "$to" {part}/"$link" || return 1
       copied=yes
     done < <(cd {part} && find . -type l -print0)

@@ -58,6 +58,32 @@ location. So an interrupted move is resumed, in either direction, and is never m
 
 
 @dataclass(frozen=True)
+class CreateDataDir(Change):
+    """Create a missing data directory for etcd's user, who may not be allowed to do that."""
+
+    path: str
+    owner: str
+
+    def describe(self) -> str:
+        return f"install -d -m 0700 -o {quote(self.owner)} {quote(self.path)}"
+
+    def test(self) -> str:
+        return f"[ -d {quote(self.path)} ]"
+
+    def act(self) -> str:
+        # The directory gets its name last, so that a kill cannot leave it with the wrong owner.
+        return f"""path={quote(self.path)} owner={quote(self.owner)}
+[ ! -L "$path" ] || {{ echo "$path is a symlink to a directory that does not exist" >&2; return 1; }}
+group=$(id -g "$owner") && install -d -m 0700 -o "$owner" -g "$group" "$path.requorum.new" &&
+  mv -T "$path.requorum.new" "$path" || return 1
+if {LABELLED}; then restorecon "$path"; fi
+sync "$(dirname "$path")\""""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return replace(facts, machine=replace(facts.machine, data_exists=True))
+
+
+@dataclass(frozen=True)
 class MoveAside(Change):
     """Move the contents of a data directory into a subdirectory, except for backups and `lost+found`.
 

@@ -155,12 +155,17 @@ class RemoveUnfinished(ClientChange):
     """Remove the temporary files of interrupted writes. A resumed recovery replaces them anyway, but an abort does not."""
 
     places: tuple[str, ...] = ("/etc/etcd", "/etc/origin", "/etc/sysconfig", "/etc/systemd/system", "/var/lib/requorum")
+    files: tuple[str, ...] = ()
+    """Files that were written elsewhere. The temporary file of a symlink is next to its target."""
 
     def describe(self) -> str:
-        return f"rm *{UNFINISHED} under {', '.join(map(quote, self.places))}"
+        beside = f" and next to {', '.join(map(quote, self.files))}" if self.files else ""
+        return f"rm *{UNFINISHED} under {', '.join(map(quote, self.places))}{beside}"
 
     def _find(self) -> str:
-        return f"find -H {' '.join(map(quote, self.places))} -xdev -type f -name {quote(f'*{UNFINISHED}')} 2>/dev/null"
+        beside = (f'"$(readlink -m {quote(path)})"{UNFINISHED}' for path in self.files)
+        starts = " ".join([*map(quote, self.places), *beside])
+        return f"find -H {starts} -xdev -type f -name {quote(f'*{UNFINISHED}')} 2>/dev/null"
 
     def test(self) -> str:
         return f'[ -z "$({self._find()})" ]'

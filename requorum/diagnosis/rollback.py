@@ -149,8 +149,8 @@ def _restoring_actions(facts: HostFacts) -> list[str]:
         actions.append(f"Disable {facts.unit.runtime.unit} again.")
     if facts.unit.forced:
         actions.append("Remove --force-new-cluster.")
-    if facts.conf.sha256 != baseline.conf:
-        actions.append(f"Restore {facts.conf.path}.")
+    for path in baseline.changed_files(facts.conf):
+        actions.append(f"{'Restore' if baseline.checksums[path] else 'Remove'} {path}.")
     if facts.unit.probe_removed:
         actions.append("Restore the liveness probe in the manifest.")
     actions += _client_actions(facts)

@@ -6,19 +6,19 @@ It is known from the recovery marker and the backup on that host.
 from __future__ import annotations
 
 import shlex
-from pathlib import PurePosixPath
 
 from requorum import invocation, operations
 from requorum.diagnosis.client_hosts import client_differences
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import EtcdMember
 from requorum.engine.run import Run
+from requorum.etcd.config.editable import checksums, foreign_edits
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.marker import Baseline
-from requorum.operations.backup import BackupPaths
+from requorum.operations.backup import BackupPaths, copy_of
 from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.runtimes.static_pod import probe as pod_probe
@@ -44,7 +44,7 @@ class HostBaseline:
     @property
     def conf(self) -> EtcdConfig:
         """The original settings: the current ones if they are unchanged, otherwise the backup's. Raises RemoteError."""
-        if self._facts.conf.sha256 == self.original.conf:
+        if not self.original.changed_files(self._facts.conf):
             return self._facts.conf
         return self._member.conf_in(self.backup.configuration)
 
@@ -73,20 +73,24 @@ class HostBaseline:
         return [Problem("abort-wal-written", self._facts.name, summary, remedy)]
 
     def _check_settings(self) -> list[Problem]:
-        conf = self._facts.conf
-        if conf.sha256 == self.original.conf:
+        conf, backup = self._facts.conf, self.backup.configuration
+        changed = self.original.changed_files(conf)
+        if not changed:
             return []
-        copy = self.backup.configuration / PurePosixPath(conf.path).name
+        copy = copy_of(changed[0], backup)
         try:
-            damaged = self._member.damaged_files_in(self.backup.configuration)
+            damaged = self._member.damaged_files_in(backup)
             original = self.conf
         except RemoteError as error:
-            return [self._unusable_backup(f"Its backup {copy} cannot be read: {error.found}")]
-        if damaged or original.sha256 != self.original.conf:
-            return [self._unusable_backup("\n".join([f"Its backup {copy} is not the original either.", *damaged]))]
-        if operations.etcd.has_only_our_edits(conf, original):
-            return []
-        return [self._edited_externally(conf.path, str(copy))]
+            return [self._unusable_backup(changed[0], f"Its backup {copy} cannot be read: {error.found}")]
+        if (wrong := self.original.changed_files(original)) or damaged:
+            path = (wrong or changed)[0]
+            detail = "\n".join([f"Its backup {copy_of(path, backup)} is not the original either.", *damaged])
+            return [self._unusable_backup(path, detail)]
+        return [
+            self._edited_externally(path, str(copy_of(path, backup)) if path in original.texts else "/dev/null")
+            for path in foreign_edits(conf, original, changed)
+        ]
 
     def _check_manifest(self) -> list[Problem]:
         pod = self._facts.unit.pod
@@ -94,8 +98,7 @@ class HostBaseline:
             return []
         return [self._edited_externally(self._facts.unit.runtime.manifest, SAVED_MANIFEST)]
 
-    def _unusable_backup(self, detail: str) -> Problem:
-        path = self._facts.conf.path
+    def _unusable_backup(self, path: str, detail: str) -> Problem:
         summary = f"{path} has changed since the recovery began.\n{detail}"
         remedy = f"Restore the original content of {path} manually, then abort again."
         return Problem("abort-backup-unusable", self._facts.name, summary, remedy)
@@ -112,9 +115,12 @@ class HostBaseline:
     def differences(self) -> list[Problem]:
         """Read the host again, and return each way in which it differs from its original state."""
         now = self._member.read_facts("conf", "unit", "process", "machine", "issuing", "clients")
-        original = self.original
+        original, current = self.original, checksums(now.conf)
         comparisons: list[tuple[str, str | bool, str | bool]] = [
-            (f"The checksum of {now.conf.path}", original.conf, now.conf.sha256),
+            *(
+                (f"The checksum of {path}", checksum or False, current.get(path, False))
+                for path, checksum in original.checksums.items()
+            ),
             ("The boot state of etcd", self._expected_boot_state(now), now.unit.file_state),
             ("A fence", self._expects_fence(now), now.unit.fenced),
             ("The flag --force-new-cluster", False, now.unit.forced),
@@ -178,9 +184,11 @@ def check_unmarked_survivor(run: Run) -> list[Problem]:
     has_backup = run.remotes[facts.name].run(f"[ -e {shlex.quote(str(backup))} ]", seconds=30).exit == 0
     if has_backup:  # without one, the recovery did not get as far as editing anything
         original = member.conf_in(backup)
-        if original.sha256 != facts.conf.sha256 and operations.etcd.has_only_our_edits(facts.conf, original):
-            copy = backup / PurePosixPath(facts.conf.path).name
-            findings.append(f"{facts.conf.path} still has the recovery's edits. The original is {copy}.")
+        changed = [path for path, text in facts.conf.texts.items() if text != original.texts.get(path)]
+        foreign = foreign_edits(facts.conf, original, changed)
+        for path in (path for path in changed if path not in foreign):
+            was = f"The original is {copy_of(path, backup)}." if path in original.texts else "It did not exist before."
+            findings.append(f"{path} still has the recovery's edits. {was}")
     if facts.machine.saved_segment or plan.recovery in facts.machine.ran_after_commit:
         findings.append("Its WAL still has the commit record that the recovery appended.")
     if plan.restores_hosts and not member.listeners():

@@ -5,6 +5,7 @@ They read from hosts and change nothing, except for the test key of `EtcdMember.
 
 from __future__ import annotations
 
+import base64
 import json
 import shlex
 from collections.abc import Callable, Iterable, Sequence
@@ -22,6 +23,7 @@ from requorum.engine.fetch import compute_expected_state
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey import UnexpectedOutputError
+from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
@@ -35,10 +37,9 @@ from requorum.facts.process import Process
 from requorum.facts.runtime import NO_TOOLS
 from requorum.facts.service import Unit
 from requorum.facts.shell import CTL, PROBE
-from requorum.operations.backup import BackupPaths
-from requorum.parsing.secrets import redact_env_file
+from requorum.operations.backup import BackupPaths, copy_of
 from requorum.problems import Problem
-from requorum.remote import as_file, filtered, harmless
+from requorum.remote import filtered, harmless
 from requorum.runtimes.registry import parse_unit
 
 Parsed = TypeVar("Parsed")
@@ -111,27 +112,16 @@ class EtcdMember:
             raise ValueError(f"{self.name} was unreachable in the survey")
         return facts
 
-    def _read(
-        self, command: str, parse: Callable[[str], Parsed], *, seconds: float = 30, is_file: bool = False
-    ) -> Parsed:
+    def _read(self, command: str, parse: Callable[[str], Parsed], *, seconds: float = 30) -> Parsed:
         result = self._remote.run(command, seconds=seconds)
         try:
             if result.exit != 0:
                 raise ValueError(result.stderr.strip() or f"exit {result.exit}")
-            return parse(as_file(result) if is_file else result.stdout)
+            return parse(result.stdout)
         except ValueError as error:
             raise UnexpectedOutputError(
                 self.name, expected="a valid response", found=str(error), advice=self.log_advice
             ) from None
-
-    def _read_settings(self, path: str) -> EtcdConfig:
-        """Return the settings that the member would have with this file in place of its settings file."""
-        conf = self.surveyed.conf
-        return self._read(
-            filtered(f"cat {shlex.quote(path)}", redact_env_file),
-            lambda text: conf.source.parse({**conf.texts, conf.path: text}),
-            is_file=True,
-        )
 
     @property
     def log_advice(self) -> str:
@@ -152,7 +142,7 @@ class EtcdMember:
     @property
     def conf(self) -> EtcdConfig:
         """The current settings."""
-        return self._read_settings(self.surveyed.conf.path)
+        return self._run.surveyor.again(self.surveyed, "conf").conf
 
     @property
     def marker(self) -> Marker | None:
@@ -216,8 +206,29 @@ class EtcdMember:
         return self._read(harmless(wal_written_since(self.surveyed.conf.wal_dir, aside)), str.splitlines, seconds=120)
 
     def conf_in(self, copy: PurePosixPath) -> EtcdConfig:
-        """Return the settings in a backup of the configuration directory."""
-        return self._read_settings(str(copy / PurePosixPath(self.surveyed.conf.path).name))
+        """Return the settings in a configuration backup. A file that the backup lacks did not exist when it was made.
+
+        If all settings were in /etc/etcd/etcd.conf, the backup does not have the unit, and the current one is used.
+        """
+        conf, baseline = self.surveyed.conf, self.surveyed.marker.found if self.surveyed.marker else None
+        recorded = baseline.checksums if baseline else {}
+        is_single = (not baseline.files) if baseline else is_single_file(conf)
+        paths = list(recorded or [conf.path]) if is_single else list({**recorded, **conf.texts})
+        sources = [shlex.quote(str(copy_of(path, copy))) for path in paths]
+        read = (
+            "base64 -w0 {0} || exit" if is_single else "if [ -e {0} ]; then base64 -w0 {0} || exit; else printf -; fi"
+        )
+        script = "\n".join(f"{read.format(source)}; echo" for source in sources)
+
+        def parse(output: str) -> EtcdConfig:
+            texts = {
+                path: base64.b64decode(line).decode("utf-8", "surrogateescape")
+                for path, line in zip(paths, output.splitlines(), strict=True)
+                if line != "-"
+            }
+            return conf.source.parse({**conf.texts, **texts} if is_single else texts)
+
+        return self._read(script, parse)  # the output is not recorded
 
     def damaged_files_in(self, copy: PurePosixPath) -> list[str]:
         """Return the output of `sha256sum` for the files of a backup that fail their checksum; empty if all are intact."""

@@ -13,6 +13,10 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
 from typing import Any
 
+from requorum.etcd.config import env_file
+from requorum.etcd.config.editable import checksums
+from requorum.etcd.config.model import EtcdConfig
+
 PATH = "/var/lib/requorum/recovery.json"
 FORCED_PATH = "/var/lib/requorum/forced.json"
 COMMAND = f"{{ cat {PATH} 2>/dev/null && echo; }} || true"
@@ -55,7 +59,22 @@ class Baseline:
     written: bool
     """The data belonged to a real member. It was not created by etcd starting on a host that had lost its data."""
     conf: str
-    """The SHA-256 of etcd's configuration file."""
+    """The SHA-256 of the main file of etcd's settings."""
+    files: tuple[tuple[str, str], ...] = ()
+    """The path and SHA-256 of each file with settings. The checksum is empty for a file that the recovery may create.
+
+    Omitted if all settings are in /etc/etcd/etcd.conf, which `conf` then describes.
+    """
+
+    @property
+    def checksums(self) -> dict[str, str]:
+        """The original SHA-256 of each file with settings, by path; empty for a file that did not exist."""
+        return dict(self.files) or {env_file.PATH: self.conf}
+
+    def changed_files(self, conf: EtcdConfig) -> list[str]:
+        """Return the files that have been edited, created or removed since."""
+        current = checksums(conf)
+        return [path for path, original in self.checksums.items() if current.get(path, "") != original]
 
     @property
     def runs(self) -> bool:
@@ -119,7 +138,8 @@ class Marker:
         values = {one.name: getattr(self, one.name) for one in fields(self)}
         data = {one.name: values[one.name] for one in fields(self) if values[one.name] != one.default}
         if self.found is not None:
-            data["found"] = asdict(self.found)
+            found = {**asdict(self.found), "files": dict(self.found.files)}
+            data["found"] = {key: value for key, value in found.items() if value != {}}
         if self.earlier is not None:
             data["earlier"] = self.earlier._as_dict()
         return data
@@ -170,11 +190,16 @@ def _from_dict(data: dict[str, Any]) -> Marker:
             **known,
             "members": tuple(str(line) for line in known.get("members", ())),
             "unseen": tuple(str(name) for name in known.get("unseen", ())),
-            "found": Baseline(**_known_fields(Baseline, found)) if found else None,
+            "found": _baseline(found) if found else None,
             "earlier": _from_dict(earlier) if earlier else None,
             "forces": bool(known.get("forces", True)),
         }
     )
+
+
+def _baseline(data: dict[str, Any]) -> Baseline:
+    files = tuple((str(path), str(checksum)) for path, checksum in data.get("files", {}).items())
+    return Baseline(**{**_known_fields(Baseline, data), "files": files})
 
 
 def _known_fields(kind: type[Marker] | type[Baseline], data: dict[str, Any]) -> dict[str, Any]:

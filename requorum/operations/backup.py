@@ -6,9 +6,21 @@ import re
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from requorum.changes import BackUpV2, Change, CopyTree, FetchTree, RemovePartialCopies, RestoreFile
+from requorum.changes import (
+    BackUpV2,
+    Change,
+    CopyConfiguration,
+    CopyTree,
+    FetchTree,
+    ReloadSettings,
+    RemoveFile,
+    RemovePartialCopies,
+    RestoreFile,
+)
+from requorum.changes.backup import OTHER_FILES
 from requorum.changes.snapshot import snapshot_change
 from requorum.diagnosis.capacity import seconds_to_load
+from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
 
@@ -28,7 +40,7 @@ class BackupPaths:
 
     @property
     def configuration(self) -> PurePosixPath:
-        """The copy of /etc/etcd."""
+        """The copy of /etc/etcd and of the other files of the configuration. See `copy_of`."""
         return self.directory / f"etcd-config-{self.recovery}"
 
     def data(self, facts: HostFacts) -> PurePosixPath:
@@ -90,18 +102,46 @@ def _fetch(facts: HostFacts, copy: PurePosixPath, label: str, paths: BackupPaths
     return [FetchTree(facts.name, str(copy), str(archive))] if archive else []
 
 
+def copy_of(path: str, backup: PurePosixPath) -> PurePosixPath:
+    """Return where a configuration backup has a file: /etc/etcd is at its top, and any other file has its full path."""
+    if _is_in_tree(path):
+        return backup / PurePosixPath(path).relative_to(CONFIGURATION)
+    return backup / OTHER_FILES / path.lstrip("/")
+
+
+def _is_in_tree(path: str) -> bool:
+    return PurePosixPath(path).is_relative_to(CONFIGURATION) and "/../" not in path
+
+
 def back_up_configuration(facts: HostFacts, paths: BackupPaths) -> list[Change]:
-    """Copy /etc/etcd, including certificates, with owners and modes."""
-    copy = CopyTree(facts.name, str(CONFIGURATION), str(paths.configuration))
+    """Copy /etc/etcd, every file with settings, and the certificates and keys that they refer to, with owners and modes."""
+    conf, baseline = facts.conf, facts.marker.found if facts.marker else None
+    created = [path for path, checksum in baseline.files if not checksum] if baseline else []
+    settings = () if is_single_file(conf) else sorted(conf.texts.keys() - created)
+    required = tuple(path for path in settings if not _is_in_tree(path))
+    optional = tuple(sorted(path for path in conf.referenced_files if not _is_in_tree(path)))
+    tree = (facts.name, str(CONFIGURATION), str(paths.configuration))
+    copy = CopyConfiguration(*tree, required=required, optional=optional) if required or optional else CopyTree(*tree)
     return [copy, *_fetch(facts, paths.configuration, "config", paths)]
 
 
 def restore_configuration(facts: HostFacts, paths: BackupPaths, saved: EtcdConfig) -> list[Change]:
-    """Restore the settings file from the backup. `saved` is the backup's content, as just read."""
-    if saved.sha256 == facts.conf.sha256:
-        return []
-    copy = paths.configuration / PurePosixPath(facts.conf.path).name
-    return [RestoreFile(facts.name, facts.conf.path, str(copy), saved.sha256, facts.conf.sha256)]
+    """Restore each edited file from the backup, and remove the created ones. `saved` is the backup's content, as just read.
+
+    systemd is reloaded even if the files are the original ones: an earlier abort may have been killed before that.
+    """
+    conf, baseline = facts.conf, facts.marker.found if facts.marker else None
+    current, original = checksums(conf), checksums(saved)
+    changes: list[Change] = []
+    for path, checksum in (baseline.checksums if baseline else original).items():
+        if not checksum:
+            changes.append(RemoveFile(facts.name, path))
+        elif original[path] != current[path]:
+            copy = str(copy_of(path, paths.configuration))
+            changes.append(RestoreFile(facts.name, path, copy, original[path], current[path]))
+    if any(map(conf.source.needs_reload, editable_paths(saved))):
+        changes.append(ReloadSettings(facts.name, facts.unit.runtime.unit))
+    return changes
 
 
 def back_up_data(facts: HostFacts, paths: BackupPaths) -> list[Change]:

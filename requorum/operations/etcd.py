@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from requorum.changes import (
     Append,
     Change,
     CommitWal,
+    CreateDataDir,
     DisableEtcd,
     DisarmNoSpace,
+    EditSettings,
     MoveAside,
     MoveBack,
+    ReloadSettings,
     RestoreWal,
     VerifyOnCopy,
-    WriteFile,
 )
 from requorum.diagnosis.capacity import NOSPACE, has_alarm, seconds_to_load
-from requorum.etcd.config.model import ConfigError, EtcdConfig
+from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.expected_state import ExpectedState
 from requorum.etcd.storage.wal.hard_state import state_record
@@ -157,25 +159,28 @@ def _set_initial_cluster(facts: HostFacts, members: Iterable[Member], state: str
     values = {"initial-cluster": ",".join(f"{wanted[url]}={url}" for url in order)}
     if state is not None:
         values["initial-cluster-state"] = state
-    if all(facts.conf.get(setting) == value for setting, value in values.items()):
-        return []
+    return change_settings(facts, values)
+
+
+def change_settings(facts: HostFacts, values: Mapping[str, str]) -> list[Change]:
+    """Change each setting in the file where it is written, and reload systemd if that is a unit file or a drop-in.
+
+    The reload is returned even if the files have the values already: an earlier run may have been killed before it.
+    Raises MissingFactError if a value cannot be written.
+    """
+    conf = facts.conf
     try:
-        content = facts.conf.edited(values)
+        is_set = all(conf.get(setting) == value for setting, value in values.items())
+        edits = {} if is_set else conf.edits(values)
     except ConfigError as error:
-        raise MissingFactError(facts.name, "member names that need no quoting", str(error)) from None
-    return [WriteFile(facts.name, facts.conf.path, content, before=facts.conf.text)]
-
-
-def has_only_our_edits(current: EtcdConfig, original: EtcdConfig) -> bool:
-    """Return whether `current` differs from `original` only by edits of the `list_*` operations, whichever came last."""
-    settings = ("initial-cluster", "initial-cluster-state")
-    for edited in (settings[:1], settings):
-        try:
-            if original.edited({setting: current.get(setting) for setting in edited}) == current.text:
-                return True
-        except ConfigError:  # Requorum never writes a value that needs quoting
-            continue
-    return False
+        raise MissingFactError(facts.name, "settings that can be edited", str(error)) from None
+    changes: list[Change] = [
+        EditSettings(facts.name, path, text, before=conf.texts.get(path)) for path, text in edits.items()
+    ]
+    paths = [*edits, *(conf.settings[setting].path for setting in values if setting in conf.settings)]
+    if any(map(conf.source.needs_reload, paths)):
+        changes.append(ReloadSettings(facts.name, facts.unit.runtime.unit))
+    return changes
 
 
 def start_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
@@ -241,11 +246,12 @@ def move_data_aside(facts: HostFacts, recovery: str) -> list[Change]:
     """Move the old data into a subdirectory that etcd ignores. Nothing is deleted.
 
     A separate WAL directory is emptied into the same place, because etcd deletes that directory when it creates a WAL.
+    A missing data directory is created.
     """
-    return [
-        MoveAside(facts.name, source, to, needed=source == facts.conf.data_dir)
-        for source, to in _moves(facts, recovery)
-    ]
+    data_dir = facts.conf.data_dir
+    moves = [MoveAside(facts.name, source, to, needed=source == data_dir) for source, to in _moves(facts, recovery)]
+    create = [] if facts.machine.data_exists else [CreateDataDir(facts.name, data_dir, facts.unit.user or "root")]
+    return [*create, *moves]
 
 
 def _moves(facts: HostFacts, recovery: str) -> list[tuple[str, str]]:

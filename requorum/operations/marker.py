@@ -8,6 +8,8 @@ from dataclasses import replace
 from requorum.changes import Change, RemoveFile, RemoveUnfinished, WriteFile
 from requorum.diagnosis.lineage import dropped_by_force
 from requorum.diagnosis.rollback import member_lines
+from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
+from requorum.etcd.config.model import EtcdConfig
 from requorum.facts import marker
 from requorum.facts.api import Member
 from requorum.facts.client_host import AnyFacts
@@ -32,8 +34,15 @@ def marker_for(facts: HostFacts, template: Marker, *, removed: bool = False, los
     unit, conf = facts.unit, facts.conf
     written = facts.has_data and not (facts.data and facts.data.unwritten)
     etcd, fenced = ("inactive", True) if removed else (unit.active, unit.fenced)
-    baseline = Baseline(etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256)
+    baseline = Baseline(etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256, _files(conf))
     return replace(template, found=baseline)
+
+
+def _files(conf: EtcdConfig) -> tuple[tuple[str, str], ...]:
+    """Return `Baseline.files`."""
+    if is_single_file(conf):
+        return ()
+    return tuple(sorted({**dict.fromkeys(editable_paths(conf), ""), **checksums(conf)}.items()))
 
 
 def write_marker(facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False) -> list[Change]:
@@ -90,7 +99,8 @@ def remove_marker_after_abort(facts: HostFacts) -> list[Change]:
     if facts.marker and force_marker and force_marker.recovery == facts.marker.recovery:
         earlier = force_marker.earlier
         forced = [_write(facts, marker.FORCED_PATH, earlier) if earlier else RemoveFile(facts.name, marker.FORCED_PATH)]
-    return [RemoveUnfinished(facts.name), *forced, RemoveFile(facts.name, marker.PATH)]
+    unfinished = RemoveUnfinished(facts.name, files=() if is_single_file(facts.conf) else editable_paths(facts.conf))
+    return [unfinished, *forced, RemoveFile(facts.name, marker.PATH)]
 
 
 def clear_unfinished(facts: AnyFacts) -> list[Change]:

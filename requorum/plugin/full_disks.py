@@ -57,7 +57,13 @@ def _paths(run: Run) -> dict[str, list[str]]:
     """Return where a recovery writes, for each host that the survey reached."""
     backup = str(run.inventory.backup.directory)
     paths = {
-        name: [dirname(facts.conf.path), "/etc/systemd/system", *STATE_PATHS, facts.conf.data_dir, backup]
+        name: [
+            *sorted(set(map(dirname, facts.conf.texts))),
+            "/etc/systemd/system",
+            *STATE_PATHS,
+            facts.conf.data_dir,
+            backup,
+        ]
         for name, facts in run.reached.items()
     }
     for name in run.hosts(Role.CLIENT_HOSTS):

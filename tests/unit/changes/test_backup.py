@@ -90,6 +90,7 @@ def test_symlinks_that_leave_the_tree_are_followed(tmp_path: Path, source: Path,
     assert (to / "etcd.conf").read_text() == "ETCD_NAME=etcd-0"
     links = {str(path.relative_to(to)) for path in to.rglob("*") if path.is_symlink()}
     assert links == {"absolute", "nothing", "above", "root", "device", "itself", "member/round"}
+    assert (to / "absolute").readlink() == Path(".hidden"), "it must not lead to the original"
     assert {"./member/wal/0.wal", "./member/snap/db", "./etcd.conf"} <= {
         line.partition("  ")[2] for line in (to / SUMS).read_text().splitlines()
     }

@@ -19,7 +19,7 @@ from requorum.facts.certificate_requests import CertificateRequests
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED
-from requorum.operations.etcd import has_only_our_edits
+from requorum.etcd.config.editable import foreign_edits
 from requorum.operations.marker import marker_for
 from requorum.platforms.flannel import config as flanneld_conf
 from requorum.platforms.flannel.facts import Flannel
@@ -66,7 +66,7 @@ def after(*steps: str) -> HostFacts:
 @pytest.mark.parametrize("steps", [("32",), ("32", "60"), ("51",), ("32", "51", "60"), ("60",), ()])
 def test_own_edits_are_recognized_in_any_order(steps: tuple[str, ...]) -> None:
     """For example: quorum came back by itself, and a rerun listed all members in another order before it was killed."""
-    assert has_only_our_edits(after(*steps).conf, ORIGINAL)
+    assert foreign_edits(after(*steps).conf, ORIGINAL, ORIGINAL.texts) == []
 
 
 @pytest.mark.parametrize(("edit", "problems"), [("", 0), ("# mine\n", 1)])
@@ -93,7 +93,7 @@ def test_other_edits_are_not_taken_for_our_own(edit: str) -> None:
         [written] = [WriteFile(name(0), "/etc/etcd/etcd.conf", text)]
         now = written.after(facts(0))
         assert isinstance(now, HostFacts)
-        assert not has_only_our_edits(now.conf, ORIGINAL)
+        assert foreign_edits(now.conf, ORIGINAL, ORIGINAL.texts) == [env_file.PATH]
 
 
 def aborting(directory: Path, host: HostFacts) -> Run:

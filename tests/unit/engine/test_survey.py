@@ -177,10 +177,9 @@ def test_latin_1_comment_does_not_prevent_editing_the_config(tmp_path: Path) -> 
     text, path = "# der Schlüssel\nETCD_NAME=m0\n".encode("latin-1"), tmp_path / "etcd.conf"
     path.write_bytes(text)
     remote = WithConfig(text)
-    run = SimpleNamespace(remotes={name(0): remote}, survey={name(0): facts(0)})
-    member = EtcdMember(run, name(0))  # type: ignore[arg-type]
     read = Surveyor({name(0): remote}, "/backup").again(facts(0), "conf").conf  # type: ignore[dict-item]
-    assert read == member.conf == member.conf_in(PurePosixPath("/copy"))
+    run = SimpleNamespace(remotes={name(0): LocalShell()}, survey={name(0): facts(0)})
+    assert read == EtcdMember(run, name(0)).conf_in(PurePosixPath(tmp_path))  # type: ignore[arg-type]
     assert read.sha256 == hashlib.sha256(text).hexdigest()
     change = WriteFile(name(0), str(path), read.edited({"name": "m1"}), before=read.text)
     assert " # [redacted]\n-ETCD_NAME=m0\n" in change.describe()

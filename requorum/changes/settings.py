@@ -1,0 +1,61 @@
+"""Edit a file that contains etcd's settings, and make systemd read it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from requorum.changes.base import Change, quote
+from requorum.changes.files import EditFile, WriteFile
+from requorum.facts.client_host import Facts
+from requorum.facts.host import HostFacts
+from requorum.parsing.file_secrets import redact_file
+
+
+@dataclass(frozen=True)
+class EditSettings(EditFile):
+    """Edit an environment file, a unit, a script or a YAML file of etcd. If `before` is None, create the file."""
+
+    def _redact(self, text: str) -> str:
+        return redact_file(self.path, text)
+
+    def _written(self) -> str:
+        return WriteFile._written(self) if self.before is None else super()._written()
+
+    def act(self) -> str:
+        if self.before is not None:
+            return super().act()
+        path = quote(self.path)
+        return f"""[ ! -e {path} ] || {{ echo {path}" was created outside Requorum after the survey" >&2; return 1; }}
+umask 022  # for a new drop-in directory
+{super().act()}"""
+
+    def after(self, facts: Facts) -> Facts:
+        if not isinstance(facts, HostFacts):
+            return facts
+        return replace(facts, conf=facts.conf.source.parse({**facts.conf.texts, self.path: self.content}))
+
+
+@dataclass(frozen=True)
+class ReloadSettings(Change):
+    """Reload systemd, so that etcd's next start uses the edited unit. This restarts nothing.
+
+    It reloads every time, because systemd cannot tell whether that is needed. NeedDaemonReload misses a restored file,
+    whose modification time is older, and a drop-in in a new directory.
+    """
+
+    unit: str
+
+    def describe(self) -> str:
+        return "systemctl daemon-reload"
+
+    def test(self) -> str:
+        return f"""[ -n "$reloaded" ] || return 1
+case $(systemctl show {quote(self.unit)} -p LoadState) in LoadState=loaded|LoadState=masked) ;; *) return 1;; esac"""
+
+    def act(self) -> str:
+        return f"""systemctl daemon-reload || return 1
+reloaded=yes
+holds || {{ systemctl show {quote(self.unit)} -p LoadState -p LoadError >&2; return 1; }}"""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return facts

@@ -1,0 +1,46 @@
+"""Which settings and files a recovery edits, and how its edits are told from those of others."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from itertools import combinations
+
+from requorum.etcd.config.env_file import PATH
+from requorum.etcd.config.model import ConfigError, EtcdConfig
+
+EDITED_SETTINGS = ("initial-cluster", "initial-cluster-state")
+"""The settings that a recovery may change, in the order in which it adds them to a file."""
+
+_TRIAL = "requorum=http://requorum.invalid:1"
+"""A value that no member has, so that setting it changes a file."""
+
+
+def editable_paths(conf: EtcdConfig, settings: Iterable[str] = EDITED_SETTINGS) -> tuple[str, ...]:
+    """Return the files that a change of these settings would write or create. Raises ConfigError if it is impossible."""
+    return tuple(conf.edits(dict.fromkeys(settings, _TRIAL)))
+
+
+def is_single_file(conf: EtcdConfig) -> bool:
+    """Return whether every setting is in /etc/etcd/etcd.conf. Markers and backups then have the first release's format."""
+    return conf.path == PATH and all(setting.path == PATH for setting in conf.settings.values())
+
+
+def checksums(conf: EtcdConfig) -> dict[str, str]:
+    """Return the SHA-256 of each file with settings, by path."""
+    return {
+        path: hashlib.sha256(text.encode("utf-8", "surrogateescape")).hexdigest() for path, text in conf.texts.items()
+    }
+
+
+def foreign_edits(current: EtcdConfig, original: EtcdConfig, paths: Iterable[str]) -> list[str]:
+    """Return those of `paths` that differ from the original in a way that no change of `EDITED_SETTINGS` explains."""
+    foreign = [path for path in paths if current.texts.get(path) != original.texts.get(path)]
+    for count in range(1, len(EDITED_SETTINGS) + 1):
+        for settings in combinations(EDITED_SETTINGS, count):
+            try:
+                ours = original.edits({setting: current.get(setting) for setting in settings})
+            except ConfigError:  # Requorum never writes such a value
+                continue
+            foreign = [path for path in foreign if path not in ours or ours[path] != current.texts.get(path)]
+    return foreign
