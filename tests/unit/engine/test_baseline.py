@@ -15,11 +15,11 @@ from requorum.engine.baseline import HostBaseline
 from requorum.engine.cluster import EtcdMember
 from requorum.engine.run import Run
 from requorum.etcd.config import env_file
+from requorum.etcd.config.editable import foreign_edits
 from requorum.facts.certificate_requests import CertificateRequests
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import ASIDE, MANIFEST, PARKED
-from requorum.etcd.config.editable import foreign_edits
 from requorum.operations.marker import marker_for
 from requorum.platforms.flannel import config as flanneld_conf
 from requorum.platforms.flannel.facts import Flannel

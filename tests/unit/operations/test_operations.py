@@ -169,9 +169,7 @@ def test_the_survivor_lists_only_itself() -> None:
 def test_a_name_that_needs_quoting_raises_missing_fact_error() -> None:
     """A step reports that error and rolls back, which removes the learner it has added."""
     listed = (replace(member(0), name="etcd 0"), member(2, started=False, learner=True))
-    with pytest.raises(
-        MissingFactError, match="settings that can be edited, found ETCD_INITIAL_CLUSTER cannot be"
-    ):
+    with pytest.raises(MissingFactError, match="settings that can be edited, found ETCD_INITIAL_CLUSTER cannot be"):
         operations.etcd.list_members_for_joiner(emptied(2), healthy(0, listed))
 
 
