@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from requorum.diagnosis.preflight import MAX_CLOCK_SKEW_SECONDS
 from requorum.facts import ca
-from requorum.facts.certificates import PAIRS, CertificateFile, is_address, trust_mismatch
+from requorum.facts.certificates import PAIRS, CertificateFile, is_address, matches_name, names_in, trust_mismatch
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
 from requorum.problems import Problem
@@ -149,6 +149,26 @@ def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> t
     return tuple(
         k for k in configured if k in begun or not (_file(host, PAIRS[k].cert).there or _file(host, PAIRS[k].key).there)
     )
+
+
+def _configured_kinds(host: HostFacts) -> list[str]:
+    file = host.certificates.file
+    return [k for k, one in PAIRS.items() if one.urls_in(host.conf) and all(map(file, (one.cert, one.key, one.ca)))]
+
+
+def _begun_kinds(host: HostFacts) -> set[str]:
+    return {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
+
+
+def kinds_to_renew(moved: HostFacts) -> tuple[str, ...]:
+    """Return the kinds whose certificate lacks a moved host's new address, or that an interrupted run began to issue."""
+
+    def lacks_address(kind: str) -> bool:
+        chain = moved.certificates.certificates_in(PAIRS[kind].cert)
+        hosts = (urlsplit(url).hostname or "" for url in PAIRS[kind].urls_in(moved.conf))
+        return bool(chain) and not all(matches_name(name, names_in(chain[0])) for name in hosts)
+
+    return tuple(kind for kind in _configured_kinds(moved) if kind in _begun_kinds(moved) or lacks_address(kind))
 
 
 def _file(host: HostFacts, setting: str) -> CertificateFile:

@@ -1,0 +1,372 @@
+"""Members that are known by addresses that their hosts no longer have.
+
+Invariant: a member counts as moved only if none of its peer addresses leads to the host that has its data. A missing
+interface address alone does not show that, because a host behind NAT never has the address that it advertises.
+
+`with_move` records a move in the host's facts and gives their settings the new address. Everything that follows (the
+certificates, the member list, the clients' endpoints, every query of the member) then uses the new address only.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from ipaddress import ip_address
+from urllib.parse import urlsplit
+
+from requorum.diagnosis.certificates import certificate_orders, kinds_to_renew
+from requorum.diagnosis.lineage import own_id
+from requorum.diagnosis.members import Hosts, MemberState, Outage, Quorum
+from requorum.diagnosis.survivor import UNKNOWN_LOSS
+from requorum.diagnosis.wording import RERUN, lines, names_of
+from requorum.etcd.config.model import ConfigError, EtcdConfig, split_urls
+from requorum.etcd.storage.backend import DbMember
+from requorum.facts.addresses import ADDRESS_SETTINGS, LISTEN_SETTINGS, Move
+from requorum.facts.api import Api, Member
+from requorum.facts.certificates import PAIRS, is_address
+from requorum.facts.host import HostFacts
+from requorum.parsing.urls import host_of
+from requorum.problems import Problem
+
+ALL_READ = "The data of every voting member was read, so no write is unaccounted for."
+
+
+@dataclass(frozen=True)
+class _Network:
+    """The addresses of one host, and what names resolve to there."""
+
+    addresses: Collection[str]
+    resolved: Mapping[str, Collection[str]]
+
+    def addresses_of(self, host: str) -> Collection[str]:
+        return (str(ip_address(host)),) if is_address(host) else self.resolved.get(host, ())
+
+    def has(self, host: str) -> bool:
+        """Return whether an address or name is this host's own. A wildcard and a loopback address are."""
+        return host == "localhost" or any(one in self.addresses or _is_anywhere(one) for one in self.addresses_of(host))
+
+    def external(self, host: str) -> list[str]:
+        """Return the host's addresses, other than loopback, that an address or name stands for."""
+        return [one for one in self.addresses_of(host) if one in self.addresses and not _is_anywhere(one)]
+
+
+def _is_anywhere(address: str) -> bool:
+    return ip_address(address).is_loopback or ip_address(address).is_unspecified
+
+
+def _hosts(urls: Iterable[str]) -> list[str]:
+    """Return the hosts of these URLs in their order, without those of Unix sockets."""
+    return list(dict.fromkeys(host for url in urls if url.startswith("http") and (host := host_of(url))))
+
+
+# Recognizing a move
+
+
+def missing_listen_addresses(facts: HostFacts) -> list[str]:
+    """Return the addresses on which etcd is to listen and that the host does not have; none if its own are unknown."""
+    network = _Network(facts.machine.addresses, {})
+    hosts = _hosts(url for setting in LISTEN_SETTINGS for url in split_urls(facts.conf.get(setting)))
+    return [host for host in hosts if network.addresses and is_address(host) and not network.has(host)]
+
+
+def without_foreign_response(facts: HostFacts) -> HostFacts:
+    """Discard what etcd's API reported if it was queried at an address that this host has lost."""
+    queried = _hosts(facts.conf.client_urls)
+    if not queried or not set(queried) <= set(missing_listen_addresses(facts)):
+        return facts
+    return replace(facts, api=Api(None, None, linear=False, error=f"this host does not have {', '.join(queried)}"))
+
+
+def _own_entry(facts: HostFacts) -> Member | DbMember | None:
+    """Return the member's entry in its own member list."""
+    listed = facts.api.members if facts.api.is_healthy else facts.data or facts.api.members
+    return next((member for member in listed.members if member.id == own_id(facts)), None) if listed else None
+
+
+def names_to_resolve(facts: HostFacts, address: str) -> set[str]:
+    """Return the host names that `with_move` depends on. There are none if nothing suggests a move."""
+    own, network = _own_entry(facts), _Network(facts.machine.addresses, {})
+    listed, advertised = set(_hosts(own.peer_urls if own else ())), set(_hosts(facts.conf.peer_urls))
+    is_foreign = not facts.api.is_healthy and any(is_address(one) and not network.has(one) for one in listed)
+    if not network.addresses or not (listed - advertised or is_foreign or missing_listen_addresses(facts)):
+        return set()
+    return {name for name in (*listed, *advertised, address.lower()) if not is_address(name)}
+
+
+def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[str]], *, quorum: bool) -> HostFacts:
+    """Return a host's facts with `move` set and the new address in `conf`, if its member has moved.
+
+    Args:
+        facts: The host, with its settings as they are written.
+        address: The host's address in the inventory.
+        resolved: What `names_to_resolve` resolve to on that host.
+        quorum: Some member is healthy.
+    """
+    move = _find_move(facts, address.lower(), _Network(facts.machine.addresses, resolved), quorum=quorum)
+    if move is None:
+        return replace(facts, move=None)
+    moved = replace(facts, conf=move.applied_to(facts.conf))
+    kinds = kinds_to_renew(moved) if move.new and not facts.api.is_healthy else ()
+    return replace(moved, move=replace(move, certificates=kinds))
+
+
+def _find_move(facts: HostFacts, address: str, network: _Network, *, quorum: bool) -> Move | None:
+    conf, own = facts.conf, _own_entry(facts)
+    if not network.addresses or (own is not None and own.name not in ("", conf.name)):  # another member's data
+        return None
+    listed, advertised = _hosts(own.peer_urls if own else ()), _hosts(conf.peer_urls)
+    unbound = [] if facts.api.is_healthy else missing_listen_addresses(facts)
+    at_ssh = {address, *network.addresses_of(address)}
+    if any(network.has(host) or (host in at_ssh and host not in unbound) for host in listed):
+        return None
+    edited = [
+        host for host in advertised if host not in (*listed, *unbound) and (network.external(host) or host in at_ssh)
+    ]
+    is_inferred = False
+    if not listed:
+        if not unbound:
+            return None
+    elif not edited:
+        # A name may fail to resolve for a while, and is corrected in DNS.
+        if facts.api.is_healthy or not all(map(is_address, listed)):
+            return None
+        is_inferred = not set(listed) & set(unbound)
+        if is_inferred and (quorum or not _has_run(facts)):
+            return None
+    old = tuple(dict.fromkeys((*listed, *unbound)))
+    for_clients = _hosts(own.client_urls if own else ())
+    dropped = tuple(
+        one for one in for_clients if is_address(one) and not network.has(one) and one not in _hosts(conf.client_urls)
+    )
+    move = Move(old, "", conf, cannot_bind=bool(unbound), is_inferred=is_inferred, old_for_clients=dropped)
+    outdated = [] if facts.api.is_healthy else [host for host in _configured_hosts(conf) if host in old]
+    if not outdated:
+        return replace(move, new=edited[0]) if edited else None
+    new = _new_address(edited or [address], network)
+    # Two lost addresses, or a lost one next to one that stayed, belong to different networks.
+    if not new or len([host for host in outdated if is_address(host)]) > 1 or (not edited and new in for_clients):
+        return move
+    values = {setting: _readdressed(conf.get(setting), old, new) for setting in ADDRESS_SETTINGS}
+    return replace(move, new=new, settings={name: value for name, value in values.items() if value != conf.get(name)})
+
+
+def _has_run(facts: HostFacts) -> bool:
+    """Return whether etcd is running, or was until a recovery stopped it."""
+    baseline = facts.marker.found if facts.marker else None
+    return bool(facts.processes) or (baseline is not None and baseline.runs)
+
+
+def _configured_hosts(conf: EtcdConfig) -> list[str]:
+    return _hosts(url for setting in ADDRESS_SETTINGS for url in split_urls(conf.get(setting)))
+
+
+def _new_address(hosts: Iterable[str], network: _Network) -> str:
+    """Return the one interface address that these addresses or names stand for; empty if there is none or several."""
+    found = {one for host in hosts for one in network.external(host)}
+    return found.pop() if len(found) == 1 else ""
+
+
+def _readdressed(value: str, old: Collection[str], new: str) -> str:
+    """Return a list of URLs with the new address in place of the old ones. A value without those stays as it is."""
+    urls = split_urls(value)
+    if not set(_hosts(urls)) & set(old):
+        return value
+    host = f"[{new}]" if ":" in new else new
+
+    def moved(url: str) -> str:
+        parts = urlsplit(url)
+        return f"{parts.scheme}://{host}:{parts.netloc.rpartition(':')[2]}" if host_of(url) in old else url
+
+    return ",".join(dict.fromkeys(map(moved, urls)))
+
+
+def new_settings(facts: HostFacts, cluster: Iterable[HostFacts]) -> dict[str, str]:
+    """Return the settings to write on a moved host: its own URLs, and the moved members' URLs in `initial-cluster`."""
+    moves = {one.conf.name: one.move for one in cluster if one.move is not None and one.move.new}
+    written = facts.conf.initial_cluster if facts.conf.get("initial-cluster") else ()
+    pairs = tuple(
+        (name, _readdressed(url, moves[name].old, moves[name].new) if name in moves else url) for name, url in written
+    )
+    own = dict(facts.move.settings) if facts.move else {}
+    return own | ({"initial-cluster": ",".join(map("=".join, dict.fromkeys(pairs)))} if pairs != written else {})
+
+
+# What it means for the verdict
+
+
+def _moved(hosts: Hosts) -> list[tuple[HostFacts, Move]]:
+    return [(facts, facts.move) for facts in hosts.reached if facts.move is not None]
+
+
+def describe_moves(hosts: Hosts) -> tuple[str, ...]:
+    """Return a line of evidence for each member that has moved."""
+    return tuple(
+        f"{facts.name}: Its address has changed from {', '.join(move.old)} to {move.new or 'an unknown one'}. "
+        f"{_describe_settings(move)}"
+        for facts, move in _moved(hosts)
+    )
+
+
+def _describe_settings(move: Move) -> str:
+    if move.cannot_bind:
+        return "Its settings still have the old address, so etcd cannot bind."
+    if move.settings or not move.new:
+        return "Its settings still have the old address."
+    return "Its settings have the new address, but the member list in its data has the old one."
+
+
+def without_moved(outage: Outage) -> Outage:
+    """Return the outage in which only the members that their peers can still find count as intact."""
+    moved = {facts.name for facts, _ in _moved(outage.hosts)}
+    forced = [facts for facts in outage.hosts.current if facts.own_marker or facts.forced_by]
+    if len(outage.voters) == 1 and any(facts.move and not facts.move.settings for facts in forced):
+        return outage  # the forced start is done, and the survivor only has to start
+    return replace(outage, intact=outage.intact - moved)
+
+
+def prevents_restart(outage: Outage) -> bool:
+    """Return whether enough voters have their data for a quorum, but too few of them have kept their address."""
+    return len(without_moved(outage).intact) < outage.quorum <= len(outage.intact)
+
+
+def describe_need_to_force(outage: Outage) -> str:
+    """Return why a restart does not help, although enough members have their data."""
+    moved = [facts for facts, _ in _moved(outage.hosts) if facts.name in outage.intact]
+    return (
+        f"Restarting etcd will not help: the member list has addresses for {names_of(moved)} that are no longer theirs. "
+        "Changing it takes a quorum, so a new cluster has to be formed on the new addresses."
+    )
+
+
+def describe_loss(loss: str, outage: Outage) -> str:
+    """Return the survivor's loss, without the warning about lost members if there are none."""
+    is_complete = len(outage.having(MemberState.INTACT, MemberState.HALF_FORCED)) == len(outage.voters)
+    return loss.replace(UNKNOWN_LOSS, ALL_READ) if is_complete else loss
+
+
+def may_elect(outage: Outage) -> bool:
+    """Return whether the running members may yet elect a leader. A moved member can still call one that has not moved."""
+    running = [
+        facts
+        for facts in outage.hosts.current
+        if facts.name in outage.intact and facts.processes and not (facts.move and facts.move.cannot_bind)
+    ]
+    return len(running) >= outage.quorum and any(facts.move is None or facts.move.is_inferred for facts in running)
+
+
+def pending_updates(quorum: Quorum) -> list[str]:
+    """Describe the entries of a running cluster's member list that still have an old address."""
+    return [
+        f"{one.host}: The member list has to get its new address, {one.facts.move.new}."
+        for one in quorum.members
+        if one.facts and one.facts.move and set(one.member.peer_urls) != set(one.facts.conf.peer_urls)
+    ]
+
+
+def obstacles(hosts: Hosts, survivor: str, staying: Collection[str]) -> list[Problem]:
+    """Return why the hosts in `staying`, which are to be members, cannot run on their new addresses."""
+    moved = [(facts, move) for facts, move in _moved(hosts) if facts.name in staying]
+    problems = [_unknown_address(facts, move, hosts) for facts, move in moved if not move.new]
+    problems += [problem for facts, move in moved for problem in _check_editable(facts, move)]
+    reached = {facts.name: facts for facts in hosts.reached}
+    renewing = [facts.name for facts, move in moved if move.certificates]
+    for order in certificate_orders(hosts.inventory, reached, survivor, renewing, {}):
+        if order.problems:
+            problems += [_certificate_problem(reached[order.host], order.kinds)]
+            problems += [one for one in order.problems if one.code != "ca-unavailable" or _has_ca(hosts)]
+    return problems
+
+
+def _has_ca(hosts: Hosts) -> bool:
+    return any(facts.ca.there for facts in hosts.reached)
+
+
+def _check_editable(facts: HostFacts, move: Move) -> list[Problem]:
+    try:
+        if move.settings:
+            move.written.edits(move.settings)
+    except ConfigError as error:
+        values = (f"  {move.written.locate(setting)}: {value}" for setting, value in move.settings.items())
+        summary = f"Its new address cannot be written into its settings: {error}"
+        return [Problem("address-not-editable", facts.name, summary, lines("Set these values:", *values, RERUN))]
+    return []
+
+
+def _unknown_address(facts: HostFacts, move: Move, hosts: Hosts) -> Problem:
+    own = ", ".join(address for address in facts.machine.addresses if _is_routable(address)) or "none"
+    settings = [move.written.locate(name) for name in ADDRESS_SETTINGS if _has_old(move, name)]
+    return Problem(
+        "new-address-unknown",
+        facts.name,
+        f"It no longer has {', '.join(move.old)}, and its address in the inventory, "
+        f"{hosts.inventory.host(facts.name).address}, does not determine the replacement. Its addresses are: {own}.",
+        lines(
+            f"Set `address:` for {facts.name} under etcd.hosts to the address that etcd is to use.",
+            f"If etcd is to use several, or SSH cannot use that one, write them into {', '.join(settings)}.",
+            RERUN,
+        ),
+    )
+
+
+def _is_routable(address: str) -> bool:
+    return not (_is_anywhere(address) or ip_address(address).is_link_local)
+
+
+def _has_old(move: Move, setting: str) -> bool:
+    return bool(set(_hosts(split_urls(move.written.get(setting)))) & set(move.old))
+
+
+def _certificate_problem(facts: HostFacts, kinds: Iterable[str]) -> Problem:
+    pairs = [PAIRS[kind] for kind in kinds]
+    paths = dict.fromkeys(file.path for pair in pairs if (file := facts.certificates.file(pair.cert)))
+    names = ", ".join(_hosts(url for pair in pairs for url in pair.urls_in(facts.conf)))
+    return Problem(
+        "certificate-lacks-new-address",
+        facts.name,
+        f"Its new address is missing from {' and '.join(paths)}, and Requorum cannot issue a replacement.",
+        lines(
+            f"Have the cluster's CA issue {' and '.join(paths)} again, with {names} in the SAN.",
+            f"Install the result at the same path. Do not restart etcd. {RERUN}",
+        ),
+    )
+
+
+def cannot_listen(outage: Outage) -> list[Problem]:
+    """Return the members to start whose listen address is gone, although the member list may still be right."""
+    problems = []
+    for facts in (facts for facts in outage.hosts.current if facts.name in outage.intact):
+        if missing := missing_listen_addresses(facts):
+            conf = facts.conf
+            settings = [one for one in ADDRESS_SETTINGS if set(_hosts(split_urls(conf.get(one)))) & set(missing)]
+            remedy = lines(
+                f"Give the host that address again, or put its new one into {', '.join(map(conf.locate, settings))}.",
+                f"Its peers must reach it at {', '.join(conf.peer_urls)}.",
+            )
+            summary = f"etcd is to listen on {', '.join(missing)}, which the host does not have."
+            problems.append(Problem("listen-address-missing", facts.name, summary, remedy))
+    return problems
+
+
+def moved_member_still_voting(quorum: Quorum) -> list[Problem]:
+    """Refuse to restart a member on its new address if the quorum may depend on the connections that it still has."""
+    running = [
+        one.facts
+        for one in quorum.failed
+        if one.facts
+        and one.facts.move
+        and one.facts.processes
+        and (one.facts.move.settings or one.facts.move.certificates)
+    ]
+    if not running or len(quorum.hosts.healthy) > len(quorum.listed.voters) // 2:
+        return []
+    return [
+        Problem(
+            "moved-member-still-voting",
+            "",
+            f"The quorum depends on {names_of(running)}, where etcd still runs on an address that the host has lost.",
+            lines(
+                f"Stop etcd on {names_of(running)}. Writes stop until the recovery has formed a new cluster.",
+                RERUN,
+            ),
+        )
+    ]
