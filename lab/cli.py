@@ -46,7 +46,8 @@ def _up(arguments: argparse.Namespace) -> None:
 
 
 def _custom_etcd(arguments: argparse.Namespace) -> str:
-    return os.path.abspath(arguments.etcd) if arguments.etcd else ""
+    wanted: str = arguments.etcd
+    return os.path.abspath(wanted) if Spec(etcd=wanted).has_own_etcd else wanted
 
 
 def _status(arguments: argparse.Namespace) -> None:
@@ -196,8 +197,11 @@ def _parser() -> argparse.ArgumentParser:
     up.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
     etcd = "Debian release, which determines the etcd version: bullseye 3.3, bookworm 3.4 (default), trixie 3.5"
     up.add_argument("--release", default="bookworm", choices=spec.RELEASES, help=etcd)
-    own = "directory with the etcd and etcdctl to use instead of Debian's, such as those from your hosts"
-    up.add_argument("--etcd", default="", metavar="FOLDER", help=own)
+    own = (
+        f"etcd to use instead of the release's: {' or '.join(spec.FETCHED_VERSIONS)}, which is fetched, "
+        "or a directory with your own etcd, etcdctl and, from 3.5 on, etcdutl"
+    )
+    up.add_argument("--etcd", default="", metavar="VERSION|DIRECTORY", help=own)
     up.add_argument("--disk-mib", type=int, default=0, help="size of each host's disk; 0 shares this machine's disk")
     up.add_argument(
         "--flannel", action="store_true", help="run a fake flanneld on the client-only hosts, or else on every host"
@@ -239,7 +243,7 @@ def _parser() -> argparse.ArgumentParser:
     rehearsal.add_argument(
         "--name", default=rehearse.NAME, help=f"name of the temporary lab (default: {rehearse.NAME})"
     )
-    rehearsal.add_argument("--etcd", default="", metavar="FOLDER", help=own)
+    rehearsal.add_argument("--etcd", default="", metavar="VERSION|DIRECTORY", help=own)
     rehearsal.add_argument("--layout", default=layouts.DEFAULT, choices=layouts.NAMES, help=layout)
     command("check", _check, "check whether a lab can run on this machine", takes_name=False)
     command("install", _install, "install the Debian packages a lab needs", takes_name=False)

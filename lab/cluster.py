@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from lab import (
+    binaries,
     cgroups,
     checksums,
     disks,
@@ -77,7 +78,7 @@ class Lab(PoweredHosts):
                 lab._remove_all()  # left by an interrupted `up`
             with state.forgotten_if_refused(spec.name):
                 inotify.require(spec.members + spec.masters + spec.nodes)
-                wanted = (spec.release, spec.topology, spec.has_standins, spec.etcd)
+                wanted = (spec.release, spec.topology, spec.has_standins, binaries.directory(spec.etcd))
                 say(f"root file system ({spec.release}): {rootfs.path_of(*wanted)}")
                 root = rootfs.build(*wanted)
             with state.locked(state.MACHINE_LOCK, "the list of networks"):

@@ -94,8 +94,7 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
     disk.directory(".", 0o755, (0, 0))
     is_member = host in record.hosts
     if not is_member:
-        for path in (disk.resolve(PACKAGE_UNIT), "usr/bin/etcd", "usr/bin/etcdctl"):  # a client-only host has no etcd
-            disk.hide(path)
+        disk.hide(disk.resolve(PACKAGE_UNIT))
     disk.write("etc/hostname", f"{host.name}\n")
     disk.write("etc/machine-id", f"{uuid.uuid4().hex}\n", 0o444)
     names = "".join(f"{one.address} {one.name} {one.short}\n" for one in record.machines)
@@ -110,8 +109,8 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
             disk.link(one.path, one.points_at)
         else:
             disk.write(one.path, one.content, one.mode)
-    if spec.topology == "static-pod":
-        for program in ("etcd", "etcdctl"):  # they are in the image only
+    if spec.topology == "static-pod" or not is_member:  # a static pod's programs are in the image only
+        for program in ALL_PROGRAMS:
             disk.hide(f"usr/bin/{program}")
 
 

@@ -24,8 +24,8 @@ PROJECT = Path(__file__).resolve().parents[1]
 def rehearse(name: str, say: Callable[[str], None], etcd: str = "", layout: str = layouts.DEFAULT) -> int:
     """Rehearse a recovery from quorum loss and return the runbook's exit code.
 
-    `etcd` is a directory with the etcd and etcdctl to use; if it is empty, Debian's are used. The lab is always taken
-    down afterwards, even after Ctrl-C, SIGTERM or a closed terminal, which all raise KeyboardInterrupt.
+    `etcd` and `layout` are as in `Spec`. The lab is always taken down afterwards, even after Ctrl-C, SIGTERM or a closed
+    terminal, which all raise KeyboardInterrupt.
 
     Raises:
         LabError: no lab can run here, or the recovered members differ or lack acknowledged writes.
@@ -101,9 +101,11 @@ def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
     names = " and ".join(host.short for host in lost)
     say(f"{names} lost power and their data, and have rebooted. Quorum is lost: {survivor.short} cannot accept writes.")
 
-    command = [sys.executable, "-m", "pytest", "runbook/", "--inventory", str(lab.inventory_path)]
-    say(f"\n$ pytest runbook/ --inventory {lab.inventory_path}")
-    code = _run(command)
+    arguments = ["runbook/", "--inventory", str(lab.inventory_path)]
+    if lab.record.spec.has_own_etcd:  # to try an untested version is the purpose of such a rehearsal
+        arguments.append("--allow-untested-version")
+    say(f"\n$ pytest {' '.join(arguments)}")
+    code = _run([sys.executable, "-m", "pytest", *arguments])
     if code != 0:
         say(f"\nThe runbook ended with exit code {code}: see its last lines above.")
         return code

@@ -9,7 +9,7 @@ from pathlib import Path
 from lab import images, mounts, state
 from lab.errors import LabError
 from lab.shell import run
-from lab.spec import PROGRAMS
+from lab.spec import ALL_PROGRAMS
 
 # The packages of an etcd host. Python is left out on purpose: the runbook must work without it.
 PACKAGES = (
@@ -113,8 +113,8 @@ def path_of(release: str, topology: str = "external", flannel: bool = False, etc
     """Return the path of a root file system, built or not. It includes a hash of the recipe and of any custom etcd."""
     parts = (release, *packages(topology, flannel), *MASKED, *GENERATORS, SSHD, JOURNALD, SUDOERS)
     recipe = "\n".join([str(RECIPE), *parts])
-    for program in PROGRAMS if etcd else ():
-        recipe += f"\n{hashlib.sha256((Path(etcd) / program).read_bytes()).hexdigest()}"
+    for program in _programs_in(etcd):
+        recipe += f"\n{hashlib.sha256(program.read_bytes()).hexdigest()}"
     if topology != "external":
         recipe += f"\n{images.RECIPE}"
     return state.base() / f"rootfs-{release}-{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
@@ -123,7 +123,7 @@ def path_of(release: str, topology: str = "external", flannel: bool = False, etc
 def build(release: str, topology: str = "external", flannel: bool = False, etcd: str = "") -> Path:
     """Build the root file system for a release and topology unless it exists. This takes about half a minute.
 
-    `etcd` is a directory with the etcd and etcdctl to install. If it is empty, Debian's are used.
+    `etcd` is a directory with the programs to install. If it is empty, Debian's are used.
 
     Returns:
         Its path.
@@ -151,12 +151,20 @@ def build(release: str, topology: str = "external", flannel: bool = False, etcd:
         own_mounts = [*mounts.OWN[1:], *mounts.ENTER]
         run([*enclosed, *own_mounts, *command], timeout=900, keep_open=[lock])
         _customize(part)
-        for program in PROGRAMS if etcd else ():
-            shutil.copyfile(Path(etcd) / program, part / "usr/bin" / program)  # owner and mode stay Debian's
+        if etcd:
+            (part / "usr/bin/etcdutl").unlink(missing_ok=True)  # Debian's is of another version
+        for program in _programs_in(etcd):
+            installed = part / "usr/bin" / program.name
+            shutil.copyfile(program, installed)
+            installed.chmod(0o755)
         if topology != "external":
             images.make(part)
         part.rename(path)
     return path
+
+
+def _programs_in(etcd: str) -> list[Path]:
+    return [Path(etcd) / program for program in ALL_PROGRAMS if etcd and (Path(etcd) / program).is_file()]
 
 
 def _apt_options() -> list[str]:

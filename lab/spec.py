@@ -23,6 +23,8 @@ MEMBERS = (1, 3, 5, 7)
 PROGRAMS = ("etcd", "etcdctl")
 ALL_PROGRAMS = (*PROGRAMS, "etcdutl")
 """etcdutl exists from etcd 3.5 on."""
+FETCHED_VERSIONS = ("3.2", "3.5.30")
+"""The etcd versions that `lab.binaries` can fetch."""
 SYSTEM = (
     "backup", "bin", "boot", "dev", "etc", "lib", "lib32", "lib64", "libx32", "proc", "root", "run", "sbin",
     "sys", "tmp", "usr",
@@ -57,7 +59,8 @@ class Spec:
             otherwise on every host.
         masters: the number of separate OpenShift masters. Requires the `external` topology.
         nodes: the number of hosts that run only Flannel. Requires the `external` topology.
-        etcd: a directory on this machine with the `etcd` and `etcdctl` to install. If empty, Debian's are used.
+        etcd: one of FETCHED_VERSIONS, or a directory on this machine with the `etcd`, `etcdctl` and, if there is one,
+            `etcdutl` to install. If empty, those of the release are used.
         v2: enable the v2 API (`ETCD_ENABLE_V2`). etcd 3.3 serves it regardless.
         layout: how etcd is installed and configured (`lab.layouts`). With `debian`, the default of `data_dir` is the
             package's.
@@ -91,6 +94,11 @@ class Spec:
         """Whether the hosts need the fakes even in the `external` topology."""
         return self.flannel or self.masters > 0
 
+    @property
+    def has_own_etcd(self) -> bool:
+        """Whether `etcd` is a directory that the user supplied."""
+        return self.etcd not in ("", *FETCHED_VERSIONS)
+
     def validate(self) -> None:
         """Raise a LabError that lists every invalid field."""
         errors: list[str] = []
@@ -114,7 +122,7 @@ class Spec:
             errors.append(
                 f"ssh_port {self.ssh_port}: must be a port from 1 to 65535 that neither etcd nor a master uses"
             )
-        if self.exec_start == "rhel" and self.release != "bullseye":
+        if self.exec_start == "rhel" and self.release != "bullseye" and self.etcd != "3.2":
             errors.append(
                 f"exec_start 'rhel': etcd of {self.release} refuses flags that repeat variables; use release bullseye"
             )
@@ -142,8 +150,11 @@ class Spec:
             errors.append(f"nodes {self.nodes}: nodes run only Flannel, so they require flannel")
         if self.disk_mib and self.disk_mib < LEAST_DISK_MIB:
             errors.append(f"disk_mib {self.disk_mib}: must be 0 or at least {LEAST_DISK_MIB}")
-        if self.etcd and not all((Path("/") / self.etcd / program).is_file() for program in PROGRAMS):
-            errors.append(f"etcd {self.etcd!r}: must be the absolute path of a directory with {' and '.join(PROGRAMS)}")
+        if self.has_own_etcd and not all((Path("/") / self.etcd / program).is_file() for program in PROGRAMS):
+            errors.append(
+                f"etcd {self.etcd!r}: must be the absolute path of a directory with {' and '.join(PROGRAMS)}, "
+                f"or one of the versions {', '.join(FETCHED_VERSIONS)}"
+            )
         path = PurePosixPath(self.data_dir)
         if not re.fullmatch(r"(/[A-Za-z0-9._-]+){2,}/?", self.data_dir) or ".." in path.parts:
             errors.append(f"data_dir {self.data_dir!r}: must be an absolute path of at least two plain components")

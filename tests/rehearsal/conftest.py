@@ -4,7 +4,7 @@
 saved state `whole` before each test. States that a test saves are kept, so later tests can restore them.
 `labs(members=5, user="ops", ...)` provides other kinds of lab in the same way. Only one lab is powered on at a time.
 
-Set REQUORUM_ETCD to a directory with etcd and etcdctl to use those on all hosts instead of Debian's.
+Set REQUORUM_ETCD to a version or a directory (see `Spec.etcd`) to use that etcd on all hosts instead of Debian's.
 """
 
 from __future__ import annotations

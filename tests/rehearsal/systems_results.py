@@ -13,14 +13,13 @@ from __future__ import annotations
 import json
 import os
 import re
-import subprocess
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from datetime import datetime, timezone
 from pathlib import Path
 
-from lab import Lab
+from lab import Lab, binaries
 from lab.spec import Spec
 from lab.state import write_atomically
 from requorum.audit.journal import Journal
@@ -107,8 +106,7 @@ def etcd_of(spec: Spec) -> str:
     """Return the etcd version on a lab's hosts: Debian's, unless the lab has its own binaries."""
     if not spec.etcd:
         return RELEASES[spec.release]
-    output = subprocess.run([f"{spec.etcd}/etcd", "--version"], capture_output=True, text=True, check=True).stdout
-    return output.split()[2]
+    return binaries.version_in(binaries.directory(spec.etcd))
 
 
 def record(spec: Spec, row: str, why: str, seconds: float = 0.0, platform: float = 0.0) -> None:

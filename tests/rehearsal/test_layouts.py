@@ -104,3 +104,13 @@ def rehearse(lab: Lab) -> None:
 @pytest.mark.parametrize("layout", [name for name in layouts.NAMES if name != layouts.DEFAULT])
 def test_layout_is_recovered(labs: Labs, layout: str) -> None:
     rehearse(labs(layout=layout))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("version", "layout"), [("3.2", "openshift"), ("3.2", "mixed"), ("3.5.30", "debian"), ("3.5.30", "mixed")]
+)
+def test_fetched_version_is_recovered(labs: Labs, version: str, layout: str) -> None:
+    lab = labs(etcd=version, layout=layout)
+    assert f'"version":"{version}' in lab.etcdctl("etcd-0", "endpoint status -w json").stdout
+    rehearse(lab)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from lab import binaries
 from tests.tail.etcd_versions import SUITES, EtcdUnavailableError, get
 from tests.tail.tail_cluster import Etcd
 from tests.tail.tail_results import Results
@@ -26,7 +27,7 @@ def etcds(pytestconfig: pytest.Config) -> list[Etcd]:
     if os.geteuid() != 0:
         pytest.skip("needs root: the sandbox etcd runs in its own network namespace, as the owner of the data")
     if OWN_ETCD:
-        return [Etcd(Path(OWN_ETCD))]
+        return [Etcd(Path(binaries.directory(OWN_ETCD)))]
     found, missing = [], []
     for suite in SUITES:
         try:

@@ -1,0 +1,90 @@
+"""Fetch the etcd versions that no Debian release of the lab has, and keep them in the state directory."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+from lab import requirements, state
+from lab.errors import LabError
+from lab.shell import run
+from lab.spec import ALL_PROGRAMS, FETCHED_VERSIONS
+
+_CERTIFICATE_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR", "CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE")
+_DEBIAN = "deb [signed-by={keyring}] http://deb.debian.org/debian forky main\n"
+
+
+def directory(etcd: str) -> str:
+    """Return the directory of the programs that `Spec.etcd` selects, after fetching them if necessary.
+
+    Raises:
+        LabError: the package client is missing or failed, or it delivered another version.
+    """
+    if etcd not in FETCHED_VERSIONS:
+        return etcd
+    target = state.base() / f"etcd-{etcd}"
+    with state.locked(state.base() / "etcd.lock", "the fetched etcd versions"):
+        if not target.is_dir():
+            with tempfile.TemporaryDirectory(prefix=".etcd-", dir=state.base()) as name:
+                work = Path(name)
+                _keep(etcd, _FETCHERS[etcd](etcd, work), work / "programs").rename(target)
+    return str(target)
+
+
+def version_in(programs: str | Path) -> str:
+    """Return the version of the etcd in a directory, such as `3.2.21`."""
+    return run([f"{programs}/etcd", "--version"]).stdout.split()[2]
+
+
+def _keep(wanted: str, source: Path, target: Path) -> Path:
+    """Copy etcd's programs to the new directory `target`, after checking their version."""
+    found = version_in(source)
+    if not f"{found}.".startswith(f"{wanted}."):
+        raise LabError(f"the package has etcd {found}, not {wanted}; pass a directory with etcd {wanted} to --etcd")
+    target.mkdir()
+    for program in ALL_PROGRAMS:
+        if (source / program).exists():
+            shutil.copy(source / program, target)
+    return target
+
+
+def _from_conda_forge(version: str, work: Path) -> Path:
+    micromamba = shutil.which("micromamba")
+    if micromamba is None:
+        raise LabError(
+            f"etcd {version} comes from conda-forge, and micromamba is not installed here; "
+            f"install it, or pass a directory with etcd {version} to --etcd"
+        )
+    variables = {name: os.environ[name] for name in _CERTIFICATE_VARIABLES if name in os.environ}
+    places = ["--root-prefix", str(work / "cache"), "--prefix", str(work / "environment")]
+    channel = ["--override-channels", "--channel", "conda-forge"]
+    command = [micromamba, "create", "--yes", "--quiet", *places, *channel, f"etcd={version}"]
+    run(command, timeout=600, extra_environment={**variables, "HOME": str(work)})
+    return work / "environment/bin"
+
+
+def _from_debian(version: str, work: Path) -> Path:
+    """Download and unpack the packages with an apt state of their own. This machine's packages are untouched."""
+    for name in ("lists/partial", "cache/archives/partial"):
+        (work / name).mkdir(parents=True)
+    (work / "sources.list").write_text(_DEBIAN.format(keyring=requirements.KEYRING), encoding="utf-8")
+    options = {
+        "Dir::Etc::SourceList": work / "sources.list",
+        "Dir::Etc::SourceParts": os.devnull,
+        "Dir::State::Lists": work / "lists",
+        "Dir::State::Status": os.devnull,
+        "Dir::Cache": work / "cache",
+    }
+    apt = ["env", f"--chdir={work}", "apt-get", "-q", *(f"-o{name}={value}" for name, value in options.items())]
+    work.chmod(0o755)  # apt downloads as an unprivileged user
+    run([*apt, "update", "--error-on=any"], timeout=600)
+    run([*apt, "download", "etcd-server", "etcd-client"], timeout=600)
+    for package in work.glob("*.deb"):
+        run(["dpkg-deb", "--extract", str(package), str(work / "unpacked")])
+    return work / "unpacked/usr/bin"
+
+
+_FETCHERS: dict[str, Callable[[str, Path], Path]] = {"3.2": _from_conda_forge, "3.5.30": _from_debian}
