@@ -15,8 +15,10 @@ from functools import partial
 from shlex import quote
 from typing import TypeVar
 
+from requorum.diagnosis.addresses import without_foreign_response
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.lineage import drop_finished_markers
+from requorum.engine.addresses import locate_member
 from requorum.engine.fetch import read_data, read_database
 from requorum.engine.platform import Platform
 from requorum.engine.shared_history import find_unrelated, have_common_record
@@ -46,6 +48,7 @@ from requorum.facts.mounts import remapped_directories
 from requorum.facts.nearby_data import NearbyData
 from requorum.facts.runtime import SERVICE
 from requorum.parsing.secrets import redact_value
+from requorum.parsing.urls import host_of
 from requorum.remote import (
     LocalDiskFullError,
     LoginRefusedError,
@@ -145,13 +148,16 @@ class Surveyor:
         """
         before, each = known or {}, self._readers.each
         found = each(self.remotes, "facts", lambda name: self.one_or_unreachable(name, before.get(name)))
-        reached = {name: facts for name, facts in found.items() if isinstance(facts, HostFacts)}
+        reached = {name: without_foreign_response(f) for name, f in found.items() if isinstance(f, HostFacts)}
         unhealthy = [name for name, facts in reached.items() if facts.has_data and not facts.api.is_healthy]
         db_only = [name for name, facts in reached.items() if not facts.has_data and facts.machine.has_database]
         readers = dict.fromkeys(unhealthy, self._with_data) | dict.fromkeys(db_only, self._with_db_only_revision)
         reached |= each(readers, "data", lambda name: readers[name](reached[name]))
+        quorum = any(facts.api.is_healthy for facts in reached.values())
+        located = [name for name, facts in reached.items() if facts.machine.addresses]
+        reached |= each(located, "facts", lambda name: locate_member(self.remotes[name], reached[name], quorum=quorum))
         found |= reached
-        if not any(facts.api.is_healthy for facts in reached.values()):  # with quorum, old copies do not matter
+        if not quorum:  # with quorum, old copies do not matter
             nearby = [name for name, facts in reached.items() if facts.machine.nearby_data and is_empty_host(facts)]
             with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
             reached |= find_unrelated(self.remotes, with_data)
@@ -381,8 +387,10 @@ def as_unreachable(name: str, error: RemoteError, *, alive: bool | None = None) 
 
 
 def foreign_urls(reached: Sequence[HostFacts]) -> list[str]:
-    """Return the member URLs that these hosts know of and that belong to none of them."""
-    return sorted(set().union(*map(_known_urls, reached)) - set().union(*map(_own_urls, reached)))
+    """Return the member URLs that these hosts know of and that belong, or used to belong, to none of them."""
+    former = {address for facts in reached if facts.move for address in facts.move.former}
+    urls = set().union(*map(_known_urls, reached)) - set().union(*map(_own_urls, reached))
+    return sorted(url for url in urls if host_of(url) not in former)
 
 
 def _known_urls(facts: HostFacts) -> set[str]:
@@ -441,6 +449,7 @@ def _parse_host(
         ca=read("ca", ca.parse, lambda facts: facts.ca),
         issuing=read("issuing", certificate_requests.parse, lambda facts: facts.issuing),
         clients=clients,
+        move=known.move if known else None,
         v2=read("v2", v2_api.parse, lambda facts: facts.v2),
     )
 

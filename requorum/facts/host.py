@@ -12,6 +12,7 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts import api as members
 from requorum.facts import ca, certificate_requests, certificates, machine, marker, preamble, process, service, v2_api
+from requorum.facts.addresses import Move
 from requorum.facts.api import Api, Member
 from requorum.facts.ca import NO_CA, Ca
 from requorum.facts.certificate_requests import NO_REQUESTS, CertificateRequests
@@ -88,11 +89,13 @@ class HostFacts:
     """The data found in `machine.near_by`. It is read only if the configured data directory has no usable data."""
     unrelated_to: frozenset[str] = frozenset()
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
+    move: Move | None = None
+    """Set if the host no longer has its member's address. As surveyed, `conf` then has the new address already."""
 
     @property
     def variables(self) -> dict[str, str]:
         """The shell variables that commands on this host need. See `facts.preamble`."""
-        return preamble.variables(self.conf, self.unit.runtime.unit)
+        return preamble.variables(self.move.applied_to(self.conf) if self.move else self.conf, self.unit.runtime.unit)
 
     @property
     def own_marker(self) -> Marker | None:

@@ -6,6 +6,7 @@ import re
 import shlex
 from dataclasses import dataclass, replace
 
+from requorum.facts.addresses import OWN_ADDRESSES, parse_addresses
 from requorum.facts.nearby_data import NEARBY
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
@@ -142,6 +143,7 @@ user=
             # after the check.
             + f"ports=\netcd_lives || ports=$({PORTS_COMMAND.strip()})\netcd_lives && ports=\n"
             + 'echo "ports=$ports"\n'
+            + f'echo "addresses=$({OWN_ADDRESSES})"\n'
             + (_VERSIONS if versions else "")
             + f"[ ! -e {MASTER_CONFIG} ] || echo master=yes\n"
             + r"""
@@ -327,6 +329,8 @@ class Machine:
     """Mount points inside the data directory, or at or inside a separate WAL directory. They cannot be moved."""
     is_master: bool = False
     """The host has a master-config.yaml, whether or not the inventory lists it as a master."""
+    addresses: tuple[str, ...] = ()
+    """The IP addresses of its interfaces; empty if they are unknown."""
 
     @property
     def data_hidden(self) -> str:
@@ -417,6 +421,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             has_database=values.get("database") == "yes",
             mounted_within=_split(values.get("mounted_within", ""), "//"),
             is_master=values.get("master") == "yes",
+            addresses=parse_addresses(values.get("addresses", "")),
         )
     except (KeyError, ValueError) as error:
         raise ValueError(f"expected machine facts, found {output[:300]!r} ({error!r})") from None
