@@ -120,7 +120,7 @@ def test_certificates(host: Host) -> None:
     with postcondition("clients and peers trust the certificates today"):
         require(host.etcd.certificate_problems())
         if not host.facts.certificates.files:
-            skip(f"{host.facts.conf.path} sets no certificate files")
+            skip("etcd's settings have no certificate files")
     with postcondition(f"the certificates are valid for another {CERTIFICATE_DAYS} days"):
         require(host.etcd.check_certificate_expiry(CERTIFICATE_DAYS))
 

@@ -25,7 +25,7 @@ from requorum.api import (
 
 @step(20, "The host could be recovered", on=Role.REACHED, when=ALWAYS, parallel=True)
 def test_could_be_changed(host: Host, cluster: Cluster) -> None:
-    """A recovery needs root, etcdctl, a service that reads etcd's configuration, and room for twice the data."""
+    """A recovery needs root, etcdctl, settings that it can edit, and room for twice the data."""
     with precondition("the host can be changed safely"):
         problems = check_host(host.facts, cluster.backup.directory)
         problems += check_backup_not_shared(host.facts, cluster.reached, cluster.backup.directory)

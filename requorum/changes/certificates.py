@@ -247,8 +247,9 @@ while read -r sum name path; do
       echo "$to has changed since it was installed, so it is kept" >&2; continue; }}
     rm -f "$to" || return 1
   fi
+  [ ! -d "$(dirname "$to")" ] || sync "$(dirname "$to")" || return 1
 done < {TARGETS}
-sync /etc/etcd && rm -rf --one-file-system -- "$aside" && rm -f {TARGETS} {PLACED} && sync {FOLDER}"""
+rm -rf --one-file-system -- "$aside" && rm -f {TARGETS} {PLACED} && sync {FOLDER}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts

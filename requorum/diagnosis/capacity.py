@@ -11,7 +11,8 @@ from __future__ import annotations
 import re
 
 from requorum.diagnosis.wording import etcdctl, lines
-from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.editable import is_single_file
+from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 
@@ -101,15 +102,17 @@ def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
 
 
 def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
-    if facts.has_flag(QUOTA) or _configured_flag(facts):
+    conf, start = facts.conf, "Raise the quota on this host. Do not restart etcd."
+    if conf.launch is None and (facts.has_flag(QUOTA) or _configured_flag(facts)):
         return (
             f"Set --{QUOTA}={quota} on etcd's command line. Do not restart etcd. Then run:\n  systemctl daemon-reload"
         )
-    key = facts.conf.spell(QUOTA)
-    return (
-        "Raise the quota on this host. Do not restart etcd.\n"
-        f"  sed -i --follow-symlinks -e '$a {key}={quota}' -e '/^{key}=/d' {facts.conf.path}"
-    )
+    key, found = conf.spell(QUOTA), conf.settings.get(QUOTA)
+    if is_single_file(conf) and key == variable_of(QUOTA):
+        return f"{start}\n  sed -i --follow-symlinks -e '$a {key}={quota}' -e '/^{key}=/d' {conf.path}"
+    place = f"{found.path}, line {found.line}" if found else conf.path
+    reload = conf.source.needs_reload(found.path if found else conf.path)
+    return lines(f"{start} Set {key} to {quota} in {place}.", "Then run:\n  systemctl daemon-reload" if reload else "")
 
 
 def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
@@ -141,7 +144,7 @@ def _nested_mount(facts: HostFacts, path: str) -> Problem:
             "wal-mount-point",
             facts.name,
             f"A file system is mounted at {path}, so etcd cannot create a new WAL there.",
-            f"Use a subdirectory: set {conf.spell('wal-dir')}={path}/wal in {conf.path}. "
+            f"Use a subdirectory: set {conf.locate('wal-dir')} to {path}/wal. "
             f"Make etcd's user the owner of {path}, because etcd recreates that subdirectory. "
             "If there is a WAL already, stop etcd and move the WAL into the subdirectory first.",
         )
@@ -191,7 +194,12 @@ def seconds_to_load(through: HostFacts) -> int:
 
 
 def _configured_flag(facts: HostFacts) -> str:
-    """Return the value of a quota flag in ExecStart, or in a configuration variable that ExecStart expands; else empty."""
+    """Return the value of a quota flag in ExecStart, or in a configuration variable that ExecStart expands; else empty.
+
+    This concerns only a source that does not include etcd's command. Otherwise the flag is among the settings.
+    """
+    if facts.conf.launch is not None:
+        return ""
     lines = (line for line in facts.conf.text.splitlines() if not line.lstrip().startswith("#"))
     match = _QUOTA_FLAG.search("\n".join((facts.unit.exec_start, *lines)))
     return match[1] if match else ""

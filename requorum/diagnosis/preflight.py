@@ -16,6 +16,8 @@ from requorum.diagnosis.start_failures import (
     start_obstacles,
     stray_processes,
 )
+from requorum.diagnosis.wording import as_sentence
+from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.versions import NEWEST, OLDEST, capabilities, release_of, shown
 from requorum.facts.api import Member
@@ -34,7 +36,7 @@ SANDBOX_BYTES = 128 << 20
 LEAVE_OUT = "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
 """The alternative for a host that cannot join and so blocks the hosts after it."""
 
-_REQUIRED_SETTINGS = ("name", "data-dir", "initial-advertise-peer-urls", "advertise-client-urls")
+_PEER_URLS = "initial-advertise-peer-urls"
 _MAX_LISTED = 3
 """How many file names a message lists before it abbreviates."""
 _DATA_ENTRY = re.compile(
@@ -132,6 +134,9 @@ def _check_no_strays(facts: HostFacts, *, will_start: bool) -> list[Problem]:
 
 
 def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd reads a YAML file that is not among its known settings, as in a static pod."""
+    if facts.conf.launch is not None:
+        return []
     places = [f"{p.config_file}, read by process {p.pid}" for p in facts.processes if p.config_file]
     places += [f"set in {path}" for path in facts.unit.config_file]
     if not places:
@@ -142,7 +147,7 @@ def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
             facts.name,
             f"etcd is started with a YAML configuration file ({', '.join(places)}). "
             "It would ignore the variable with which Requorum forces a new cluster.",
-            f"Requorum does not support this. To use it, move the settings into {facts.conf.path}.",
+            "Requorum cannot recover an etcd that is started in this way. Follow etcd's own disaster recovery guide.",
         )
     ]
 
@@ -180,34 +185,52 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
 
 def _check_settings(facts: HostFacts) -> list[Problem]:
     conf, problems = facts.conf, []
-    if "-wal-dir" in facts.unit.exec_start or any(has_wal_elsewhere(facts, process) for process in facts.processes):
-        summary = f"etcd writes its WAL to another directory than {conf.path} specifies."
-        remedy = f"Set {conf.locate('wal-dir')}, and do not use the --wal-dir flag."
+    has_unread_flag = conf.launch is None and "-wal-dir" in facts.unit.exec_start
+    if has_unread_flag or any(has_wal_elsewhere(facts, process) for process in facts.processes):
+        summary = f"etcd writes its WAL to another directory than its settings specify: {conf.wal_dir}."
+        remedy = f"Set {conf.locate('wal-dir')} to the directory that contains the WAL. Do not restart etcd."
         problems.append(Problem("wal-dir-mismatch", facts.name, summary, remedy))
-    return problems + [
-        Problem(
-            "config-setting-missing",
-            facts.name,
-            f"{conf.path} does not set {conf.spell(setting)}.",
-            "Add it with the value that this member uses.",
-        )
-        for setting in _REQUIRED_SETTINGS
-        if not conf.get(setting)
+    known = {"data-dir": conf.data_dir, _PEER_URLS: conf.peer_urls, "advertise-client-urls": conf.client_urls}
+    problems += [_setting_missing(facts, setting) for setting, value in known.items() if not value]
+    try:
+        editable_paths(conf)
+    except ConfigError as error:
+        remedy = "Requorum has to edit the member list there. Follow etcd's own disaster recovery guide instead."
+        problems.append(Problem("config-not-editable", facts.name, as_sentence(str(error)), remedy))
+    return problems
+
+
+def _setting_missing(facts: HostFacts, setting: str, consequence: str = "") -> Problem:
+    summary = f"{facts.conf.path} does not set {facts.conf.spell(setting)}.{consequence}"
+    return Problem("config-setting-missing", facts.name, summary, "Add it with the value that this member uses.")
+
+
+def _check_own_peer_url(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
+    """Return a problem for each of the two hosts that advertises etcd's default peer URL, which is on localhost."""
+    return [
+        _setting_missing(facts, _PEER_URLS, f" No other host can reach its default, {facts.conf.peer_urls[0]}.")
+        for facts in (joiner, survivor)
+        if facts.conf.peer_urls and not facts.conf.get(_PEER_URLS)
     ]
 
 
 def _check_member_name(facts: HostFacts) -> list[Problem]:
-    """Return a problem if the member's name cannot be written into `initial-cluster` without quotes."""
+    """Return a problem if the member's name cannot be written into `initial-cluster`."""
     conf = facts.conf
     try:
-        conf.edited({"name": conf.name})
+        editable_paths(conf)
+    except ConfigError:  # `_check_settings` reports that no name can be written
+        return []
+    try:
+        conf.edits({"initial-cluster": conf.name})
     except ConfigError as error:
         return [
             Problem(
                 "member-name-invalid",
                 facts.name,
-                f"{conf.path}: {str(error).removesuffix('.')}. The name must also go into {conf.spell('initial-cluster')}.",
-                "Choose a name of letters, digits, dots and dashes. Restart etcd if it is serving in a quorum.",
+                f"The member's name cannot go into the member list. {as_sentence(str(error))}",
+                f"Set {conf.locate('name')} to a name of letters, digits, dots and dashes. "
+                "Restart etcd if it is serving in a quorum.",
             )
         ]
     return []
@@ -383,7 +406,7 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) ->
 def manual_force_flags(facts: HostFacts) -> list[str]:
     """Return the files and running processes in which someone other than Requorum forces a new cluster.
 
-    Requorum only ever uses a variable in a file of its own, and only on a host that has its recovery marker.
+    Requorum never uses the flag, and forces only on a host that has its recovery marker.
     """
     return _force_places(facts, (p for p in facts.processes if p.forced_by_flag or not facts.marker))
 
@@ -422,7 +445,7 @@ def check_joinable(
         made: The kinds of certificate that will be issued for it before it joins.
     """
     name, conf = joiner.name, joiner.conf
-    problems = [*certificate_problems, *_check_member_name(joiner)]
+    problems = [*certificate_problems, *_check_member_name(joiner), *_check_own_peer_url(joiner, survivor)]
     if "peer" not in made:
         problems += trust_mismatch(joiner.certificates, name, survivor.certificates, survivor.name)
     problems += check_not_masked(joiner)
@@ -434,9 +457,10 @@ def check_joinable(
     if abs(skew := joiner.machine.clock - survivor.machine.clock) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."
         problems.append(Problem("clock-skew", name, summary, "Synchronize the clocks of both hosts."))
-    if not joiner.machine.data_exists:
-        summary = f"The data directory {conf.data_dir} does not exist."
-        problems.append(Problem("data-dir-missing", name, summary, "Create it, owned by etcd's user."))
+    if not joiner.machine.data_exists and (away := joiner.machine.dangling_link):
+        summary = f"The data directory {conf.data_dir} does not exist, because a symlink has no target: {away}."
+        remedy = "Mount the disk that the symlink leads to, or create its target, owned by etcd's user."
+        problems.append(Problem("data-dir-missing", name, summary, remedy))
     return problems + _check_no_unrelated_files(joiner)
 
 

@@ -206,10 +206,12 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
 def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
     """Return the problem that a member advertises another peer URL than the one in its membership entry, `own`."""
     conf = facts.conf
+    found = conf.settings.get("initial-advertise-peer-urls")
     return Problem(
         "peer-url-mismatch",
         facts.name,
-        f"{conf.path} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, but the other members know this one at "
+        f"{found.path if found else conf.path} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
+        "but the other members know this one at "
         f"{', '.join(own.peer_urls)}.",
         f"Correct {conf.locate('initial-advertise-peer-urls')}.",
     )

@@ -32,9 +32,9 @@ def etcdctl(conf: EtcdConfig, arguments: str) -> str:
     prefix = "peer-" if conf.get("peer-cert-file") else ""
     options = {
         "endpoints": next(iter(conf.client_urls), ""),
-        "cacert": conf.get("trusted-ca-file") or conf.get("cert-file"),
-        "cert": conf.get(f"{prefix}cert-file"),
-        "key": conf.get(f"{prefix}key-file"),
+        "cacert": conf.file("trusted-ca-file") or conf.file("cert-file"),
+        "cert": conf.file(f"{prefix}cert-file"),
+        "key": conf.file(f"{prefix}key-file"),
     }
     flags = [f"--{name}={shlex.quote(value)}" for name, value in options.items() if value]
     return command(" ".join(["ETCDCTL_API=3 etcdctl", arguments, *flags]))

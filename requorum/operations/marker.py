@@ -99,7 +99,8 @@ def remove_marker_after_abort(facts: HostFacts) -> list[Change]:
     if facts.marker and force_marker and force_marker.recovery == facts.marker.recovery:
         earlier = force_marker.earlier
         forced = [_write(facts, marker.FORCED_PATH, earlier) if earlier else RemoveFile(facts.name, marker.FORCED_PATH)]
-    unfinished = RemoveUnfinished(facts.name, files=() if is_single_file(facts.conf) else editable_paths(facts.conf))
+    baseline = facts.marker.found if facts.marker else None
+    unfinished = RemoveUnfinished(facts.name, files=tuple(path for path, _ in baseline.files) if baseline else ())
     return [unfinished, *forced, RemoveFile(facts.name, marker.PATH)]
 
 

@@ -169,7 +169,7 @@ def test_joiner_needs_space_for_the_survivors_data() -> None:
     [
         ("/var/lib/etcd/member", "mount it at /var/lib/etcd with its contents in a directory `member`"),
         ("/var/lib/etcd/member/wal", "&& mv -T /var/lib/etcd/member/wal.copy /var/lib/etcd/member/wal\n"),
-        ("/log", f"ETCD_WAL_DIR=/log/wal in {PATH}. Make etcd's user the owner of /log"),
+        ("/log", f"ETCD_WAL_DIR in {PATH} to /log/wal. Make etcd's user the owner of /log"),
         ("/var/lib/etcd/snapshots", "\n  umount /var/lib/etcd/snapshots"),
     ],
 )

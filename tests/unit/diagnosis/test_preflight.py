@@ -87,9 +87,9 @@ def test_an_assumed_outage_requires_what_a_healthy_survivor_does_not_need_today(
         (replace(FIT, machine=machine(0, data_error="ls: Input/output error")), "Input/output error"),
         (
             replace(FIT, conf=conf(0, ETCD_WAL_DIR="/wal")),
-            "its WAL to another directory than /etc/etcd/etcd.conf",
+            "its WAL to another directory than its settings specify: /wal",
         ),
-        (replace(FIT, conf=conf(0, ETCD_NAME="")), "does not set ETCD_NAME"),
+        (replace(FIT, conf=conf(0, ETCD_ADVERTISE_CLIENT_URLS="")), "does not set ETCD_ADVERTISE_CLIENT_URLS"),
     ],
 )
 def test_host_problem_is_reported(host: HostFacts, expected: str) -> None:
@@ -103,7 +103,7 @@ def test_name_that_needs_quotes_is_refused_where_it_must_be_written(named: str) 
     survivor, joiner = (replace(host, conf=conf(n, ETCD_NAME=f'"{named}"')) for n, host in enumerate((FIT, emptied(1))))
     [problem] = check_host(survivor, BACKUP, survivor=FIT.name)
     assert [replace(problem, host=joiner.name)] == check_joinable(joiner, FIT, ())
-    assert f"ETCD_NAME cannot be written without quotes: '{named}'" in str(problem)
+    assert f"ETCD_INITIAL_CLUSTER cannot be written without quotes: '{named}'" in str(problem)
     assert (
         check_host(survivor, BACKUP, survivor=joiner.name) == []
     )  # a host that is removed and does not rejoin keeps its name
@@ -287,7 +287,7 @@ def test_masked_unit_needs_no_environment_file() -> None:
         (replace(emptied(1), machine=machine(1, etcd_version="3.5.16")), "3.5.16 here and 3.4.23 on"),
         (replace(emptied(1), conf=conf(1, ETCD_NAME="m0")), "ETCD_NAME is m0"),
         (replace(emptied(1), machine=machine(1, clock=1_700_000_060.0)), "+60 s"),
-        (replace(emptied(1), machine=machine(1, data_exists=False)), "does not exist"),
+        (replace(emptied(1), machine=machine(1, data_exists=False, dangling_link="/d -> /e")), "no target: /d -> /e"),
     ],
 )
 def test_join_problem_is_reported(joiner: HostFacts, expected: str) -> None:
