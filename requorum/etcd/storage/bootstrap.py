@@ -6,11 +6,12 @@ Both have the same member and cluster IDs, so only their WAL entries differ. Sou
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from zlib import crc32
 
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.protobuf import parse
+from requorum.etcd.storage.protobuf import as_varint, parse
 from requorum.etcd.storage.wal.samples import Samples
 
 HOUSEKEEPING = frozenset({1, 10, 100, 1300, 1301, 1302})
@@ -25,6 +26,10 @@ _START = (1 << 48) - 1
 """The low six bytes of a request ID: the start time of the etcd process in milliseconds, times 256, plus a counter."""
 _OWN_V2_PATH = b"/0/"
 """etcd keeps its members and version under this path of the v2 store. Client data is under /1 and /2."""
+_ATTRIBUTES_PATH = re.compile(rb"/0/members/([0-9a-f]{1,16})/attributes")
+_SET_ATTRIBUTES = 1301
+"""A member announces its name and client URLs by a v2 write to that path or, in later releases, in this field."""
+_ATTRIBUTES_TAG = as_varint(_SET_ATTRIBUTES << 3 | 2)
 
 EVERY = 32
 """One entry in this many is sampled. So are the first this many, because a new cluster has few entries."""
@@ -40,12 +45,19 @@ class BootstrapDetector:
     """The term and checksum of some entries, by index."""
     last_start: int = 0
     """The latest start of an etcd process among the request IDs of the samples."""
+    first_start: int = 0
+    """The start of the etcd process that created the first sample with a request ID."""
+    announced: set[int] = field(default_factory=set)
+    """The members that have announced their name and client URLs, which they do at every start."""
 
     def visit(self, index: int, term: int, kind: int, data: bytes) -> None:
         """Process the next entry."""
         if index % EVERY == 0 or index <= EVERY:
             self.samples[index] = (term, crc32(data))
-            self.last_start = max(self.last_start, 0 if kind else _process_start(data))
+            start = 0 if kind else _process_start(data)
+            self.first_start, self.last_start = self.first_start or start, max(self.last_start, start)
+        if not kind and (member := _announced_member(data)):
+            self.announced.add(member)
         self.wrote = self.wrote or _may_write(kind, data)
 
 
@@ -54,6 +66,20 @@ def _process_start(data: bytes) -> int:
     try:
         request = parse(data)
         return (request.number(1) or parse(request.bytes(_HEADER)).number(1)) & _START
+    except DataError:
+        return 0
+
+
+def _announced_member(data: bytes) -> int:
+    """Return the ID of the member whose attributes an entry sets; 0 for any other entry."""
+    if _ATTRIBUTES_TAG not in data and b"/attributes" not in data:  # much faster than parsing every entry
+        return 0
+    try:
+        request = parse(data)
+        if request.bytes(2) in V2_METHODS:
+            path = _ATTRIBUTES_PATH.fullmatch(request.bytes(3))
+            return int(path[1], 16) if path else 0
+        return parse(request.bytes(_SET_ATTRIBUTES)).number(1)
     except DataError:
         return 0
 

@@ -44,6 +44,10 @@ class DataDir:
     """The latest start of an etcd process that the samples show (see `BootstrapDetector`)."""
     busy: bool = False
     """etcd kept writing to the database while it was read. This is not damage."""
+    first_start: int = 0
+    """The start of the etcd process that created the first sampled request; 0 if there is none."""
+    announced: frozenset[int] = frozenset()
+    """The members whose start the WAL records, committed or not."""
 
     @property
     def has_wal(self) -> bool:
@@ -178,6 +182,12 @@ class DataDir:
     def has_bootstrap_entries(self) -> bool:
         """Whether the WAL reaches back to the bootstrap, and so contains every membership change."""
         return bool(bootstrap_entries(self._changes))
+
+    @property
+    def initial_members(self) -> frozenset[int]:
+        """The members that bootstrapped the cluster; empty if the WAL does not reach back that far."""
+        indexes = bootstrap_entries(self._changes)
+        return frozenset(change.node_id for change in self._changes if change.index in indexes)
 
     @property
     def is_freshly_restored(self) -> bool:
@@ -329,7 +339,16 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
     fresh = not problems and known and db is not None and db.revision <= 1
     unwritten = fresh and not detector.wrote
     return DataDir(
-        log, db, "; ".join(problems), unwritten, detector.samples, tail, last_start=detector.last_start, busy=busy
+        log,
+        db,
+        "; ".join(problems),
+        unwritten,
+        detector.samples,
+        tail,
+        last_start=detector.last_start,
+        busy=busy,
+        first_start=detector.first_start,
+        announced=frozenset(detector.announced),
     )
 
 

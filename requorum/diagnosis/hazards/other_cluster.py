@@ -1,0 +1,192 @@
+"""A cluster that emptied hosts have bootstrapped by themselves, next to the data of the original one.
+
+Invariant: a host counts as part of such a cluster only if its own WAL shows that it bootstrapped without data, later
+than the original cluster began, and that the two histories differ. `survivor` and `accept_loss` alone never discard a
+host's data, so they are harmless if they were left in the inventory.
+
+Once the operator has accepted the loss, those hosts are diagnosed as if they were still empty, and every other rule applies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
+from requorum.diagnosis.keep_stopped import keep_stopped_command
+from requorum.diagnosis.lineage import first_difference
+from requorum.diagnosis.survivor import candidates
+from requorum.diagnosis.unreachable import Survey, reached_hosts
+from requorum.diagnosis.wording import RERUN, command, lines, member_names, names_of
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.api import Api
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import urls_of
+from requorum.facts.v2_api import NOT_QUERIED
+from requorum.inventory import Inventory
+from requorum.problems import Problem
+
+_NO_RESPONSE = Api(None, None, linear=False, error="")
+_NO_DATA = DataDir(None, None, "", unwritten=True)
+
+
+@dataclass(frozen=True)
+class OtherCluster:
+    """The hosts that have bootstrapped again, and those that have the original data."""
+
+    hosts: tuple[HostFacts, ...]
+    originals: tuple[HostFacts, ...]
+    survivor: HostFacts
+    """The original that the inventory names, or else the one with the most data."""
+    is_accepted: bool
+    """The inventory names that survivor and accepts the loss."""
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether one of its members responds to a linearizable read."""
+        return any(facts.api.is_healthy for facts in self.hosts)
+
+    @property
+    def is_written(self) -> bool:
+        """Whether a client has written to it."""
+        return any(data is not None and not data.unwritten for data in (facts.on_disk for facts in self.hosts))
+
+    @property
+    def entangled(self) -> tuple[HostFacts, ...]:
+        """The originals that have quorum only together with its members. Raft mistakes them for one cluster."""
+        peers = {
+            m.id for f in self.hosts if f.api.is_healthy and f.api.members is not None for m in f.api.members.members
+        }
+        healthy = [facts for facts in self.originals if facts.api.is_healthy]
+        return tuple(
+            facts
+            for facts in healthy
+            if facts.api.members is not None and len(healthy) < facts.api.members.quorum
+            if facts.on_disk is not None and facts.on_disk.node_id in peers
+        )
+
+    @property
+    def exposed(self) -> tuple[HostFacts, ...]:
+        """The originals that are running without a quorum of their own. Its leader can send them its entries."""
+        running = [facts for facts in self.originals if facts.unit.is_running or facts.processes]
+        return tuple(f for f in running if self.is_serving and (not f.api.is_healthy or f in self.entangled))
+
+    @property
+    def loss(self) -> str:
+        """What a recovery leaves behind. It contains no counts, since they change while clients write."""
+        mixed = names_of(self.entangled)
+        return lines(
+            f"Whatever was written to the other cluster on {names_of(self.hosts)} is lost, as `accept_loss: true` allows. "
+            "It stays in their backups.",
+            f"{mixed} is serving together with that cluster, and keeps what it has received from it." if mixed else "",
+        )
+
+    def describe(self) -> tuple[str, ...]:
+        """Return what it contains, without keys or values. Hosts that have bootstrapped separately get a line each."""
+        groups: dict[tuple[int | None, frozenset[int]], list[HostFacts]] = {}
+        for facts in self.hosts:
+            if (data := facts.on_disk) is not None:
+                groups.setdefault((data.cluster_id, frozenset(m.id for m in data.members)), []).append(facts)
+        return tuple(map(self._describe_group, groups.values()))
+
+    def _describe_group(self, hosts: Sequence[HostFacts]) -> str:
+        newest = max(hosts, key=_revision)
+        data, original = newest.on_disk or _NO_DATA, self.survivor.on_disk or _NO_DATA
+        ids = "the old cluster ID" if data.cluster_id == original.cluster_id else "a new cluster ID"
+        state = "is serving" if any(facts.api.is_healthy for facts in hosts) else "is not serving"
+        keys = "unknown" if newest.key_count is None else newest.key_count
+        return (
+            f"{names_of(hosts)} bootstrapped another cluster without data, under {ids}. It {state}.\n"
+            f"Members: {member_names(data.members)}. Revision: {_revision(newest)}. Keys: {keys}.\n"
+            f"The original cluster's data on {self.survivor.name} is at revision {_revision(self.survivor)}."
+        )
+
+    def problem(self) -> Problem:
+        """Return the refusal, with the inventory lines that settle it."""
+        name, originals = self.survivor.name, names_of(self.originals)
+        remedy = lines(
+            "Do not start or restart etcd on any host. The other cluster's leader could overwrite the original data.",
+            *(f"Stop etcd on {f.name} now:\n{command(keep_stopped_command(f))}" for f in self.exposed),
+            f"To recover from {name}, set these two lines under `etcd:` in the inventory, then rerun:",
+            command(f"survivor: {name}"),
+            command("accept_loss: true"),
+            f"Requorum then fences {names_of(self.hosts)} and backs up the data there. It is not merged.",
+            f"To keep the other cluster and give up the original data instead, stop etcd on {originals}.",
+            move_aside_steps(self.originals),
+            RERUN,
+        )
+        return Problem("other-cluster-bootstrapped", "", lines(*self.describe()), remedy)
+
+    def disregarded_in(self, survey: Survey) -> Survey:
+        """Return the survey as it would be if these hosts had stayed empty."""
+        emptied = {
+            facts.name: replace(facts, api=_NO_RESPONSE, v2=NOT_QUERIED, data=_NO_DATA, live_data=None)
+            for facts in self.hosts
+        }
+        alone = {f.name: replace(f, api=_NO_RESPONSE, v2=NOT_QUERIED, data=f.on_disk) for f in self.entangled}
+        return {**survey, **emptied, **alone}
+
+
+def find_other_cluster(inventory: Inventory, survey: Survey) -> OtherCluster | None:
+    """Return the cluster that emptied hosts have bootstrapped; None if the facts show none."""
+    reached, named = reached_hosts(survey), inventory.etcd.survivor
+    found = {facts.name: others for facts in reached if (others := bootstrapped_since(facts, reached))}
+    younger = {facts.name for others in found.values() for facts in others}
+    originals = tuple(facts for facts in reached if facts.name in found.keys() - younger)
+    ranked = candidates([replace(f, data=f.on_disk) for f in originals], keep_tail=inventory.etcd.keep_tail)
+    if not ranked:
+        return None
+    best = min(ranked, key=lambda c: (c.name != named, bool(c.refusal))).name
+    survivor = next(facts for facts in originals if facts.name == best)
+    return OtherCluster(found[best], originals, survivor, best == named and inventory.etcd.accept_loss)
+
+
+def without_other_cluster(inventory: Inventory, survey: Survey) -> Survey:
+    """Return the survey on which a recovery acts: without the other cluster, if the inventory accepts its loss."""
+    other = find_other_cluster(inventory, survey)
+    return other.disregarded_in(survey) if other is not None and other.is_accepted else survey
+
+
+def bootstrapped_since(original: HostFacts, reached: Sequence[HostFacts]) -> tuple[HostFacts, ...]:
+    """Return the hosts of `original`'s cluster that have since lost their data and bootstrapped a cluster again."""
+    old = original.on_disk
+    if old is None or old.error or old.unwritten or not old.first_start:
+        return ()
+    return tuple(
+        facts
+        for facts in reached
+        if (new := facts.on_disk) is not None and facts is not original and is_founder(new)
+        if _began_later(facts, new, original, old) and _has_other_history(facts, new, original, old)
+    )
+
+
+def is_founder(data: DataDir) -> bool:
+    """Return whether a member took part in bootstrapping its cluster from nothing, according to its whole WAL.
+
+    That excludes a member that joined later, and a restored snapshot, whose revision its entries cannot have produced.
+    """
+    if data.error or data.log is None or data.db is None or data.db.revision > data.log.last_index:
+        return False
+    return data.node_id in data.initial_members
+
+
+def _began_later(facts: HostFacts, new: DataDir, original: HostFacts, old: DataDir) -> bool:
+    """Compare the start times in the WALs. A quorum without any write needs no clock, which may be wrong after a boot."""
+    is_empty_quorum = new.unwritten and facts.api.is_healthy and not original.api.is_healthy
+    return is_empty_quorum or new.first_start > old.first_start
+
+
+def _has_other_history(facts: HostFacts, new: DataDir, original: HostFacts, old: DataDir) -> bool:
+    if new.cluster_id != old.cluster_id:  # Its settings list other initial members, or it is an unrelated cluster.
+        recorded = [line for marker in (original.own_marker, original.forced_by) if marker for line in marker.members]
+        urls = {url for m in old.members for url in m.peer_urls} | {url for line in recorded for url in urls_of(line)}
+        return bool(urls & set(facts.conf.peer_urls))
+    if first_difference((facts, new), (original, old)) or original.name in facts.unrelated_to:
+        return True
+    # The WALs have no index in common. A member of the same cluster could not serve without any of those entries.
+    return new.unwritten and facts.api.is_healthy and not new.samples.keys() & old.samples.keys()
+
+
+def _revision(facts: HostFacts) -> int:
+    source = facts.api.status if facts.api.is_healthy and facts.api.status else facts.on_disk
+    return (source.revision or 0) if source is not None else 0
