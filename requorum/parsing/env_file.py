@@ -106,13 +106,13 @@ def edit(
     Raises EnvFileError if a value cannot be written, or if another variable would change with it.
     """
 
-    def read(candidate: str) -> list[dict[str, str]]:
+    def read(candidate: str) -> list[dict[str, tuple[str, bool]]]:
         readings = _readings(candidate, path, dialect, systemd_version)
-        return [{key: one.value for key, one in reading.items()} for reading in readings]
+        return [{key: (one.value, one.is_known) for key, one in reading.items()} for reading in readings]
 
     for key, value in values.items():
         found = variables(text, path, dialect, is_needed=key.__eq__, systemd_version=systemd_version)
-        expected = [reading | {key: value} for reading in read(text)]
+        expected = [reading | {key: (value, True)} for reading in read(text)]
         for candidate in _candidates(text, found, key, value, dialect):
             try:
                 if read(candidate) == expected:

@@ -19,7 +19,9 @@ from requorum.changes.command import RunCommand
 from requorum.etcd.config import env_file
 from requorum.facts import manifest, process, service
 from requorum.facts.host import commands
-from requorum.parsing.secrets import redact_env_file
+from requorum.parsing.env_file import Dialect, variables
+from requorum.parsing.file_secrets import redact_env_file
+from requorum.parsing.unit_file import directives
 from requorum.platforms.ansible import ini
 from requorum.platforms.flannel import facts as flannel
 from requorum.platforms.openshift import api, config
@@ -121,11 +123,12 @@ def test_service_log(plant: Plant, line: str) -> None:
 @pytest.mark.parametrize(
     ("parse", "text"),
     [
-        (env_file.parse, "{secret}"),
-        (env_file.parse, "export {name}={secret}"),
+        (lambda text: variables(text, "f", Dialect.DOCKER), "export {name}={secret}"),
+        (lambda text: variables(text, "f", Dialect.SHELL), "{secret}"),
+        (lambda text: variables(text, "f", Dialect.SHELL), "{name}=${secret}"),
+        (lambda text: directives(text, "f"), "[{secret}"),
         (env_file.parse, '{name}="{secret}'),
         (env_file.parse, "ETCD_LISTEN_PEER_URLS=https://a:1 # {secret}"),
-        (env_file.parse_sourced, "{name}=${secret}"),
         (env_file.parse_sourced, "; {secret}"),
         (config.parse, "{name}: *{secret}"),
         (config.parse, "{name}: !{secret}!a b"),
@@ -139,7 +142,7 @@ def test_service_log(plant: Plant, line: str) -> None:
     ],
 )
 def test_parse_error(plant: Plant, parse: Callable[[str], object], text: str) -> None:
-    with pytest.raises(ValueError, match=r"expected|may read") as raised:
+    with pytest.raises(ValueError, match=r"expected|cannot determine") as raised:
         parse(plant(text))
     assert_clean(str(raised.value))
 

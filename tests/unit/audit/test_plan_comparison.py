@@ -87,9 +87,12 @@ def test_each_result_has_its_status() -> None:
 
 
 @pytest.mark.parametrize(("done", "status"), [("b=2,a=1", "done as planned"), ("a=2,b=1", "done differently")])
-def test_the_order_of_initial_cluster_is_no_deviation(done: str, status: str) -> None:
-    plan = PlanRecorded("matches", "", "", "", (("s[a]", "a", EDIT.format("ETCD_INITIAL_CLUSTER=a=1,b=2")),))
-    assert statuses(plan, *attempt("s[a]", EDIT.format(f"ETCD_INITIAL_CLUSTER={done}"), "done")) == [status]
+@pytest.mark.parametrize(
+    "form", ["ETCD_INITIAL_CLUSTER={}", "--initial-cluster={} \\", "--initial-cluster '{}'", "initial-cluster: {}"]
+)
+def test_the_order_of_initial_cluster_is_no_deviation(form: str, done: str, status: str) -> None:
+    plan = PlanRecorded("matches", "", "", "", (("s[a]", "a", EDIT.format(form.format("a=1,b=2"))),))
+    assert statuses(plan, *attempt("s[a]", EDIT.format(form.format(done)), "done")) == [status]
 
 
 def test_commands_of_a_site_action_belong_to_it() -> None:

@@ -78,7 +78,7 @@ def test_unit_file_stays_readable() -> None:
 
 def test_environment_file_stays_readable() -> None:
     start = "ETCD_NAME = 'c'\nexport ETCD_DATA_DIR=\"/d\"\n\nETCD_DEBUG=\n"
-    assert redact_file("/etc/etcd.env", f'{start}# a\nDB="b"\n') == f"{start}# [redacted]\nDB=\"[redacted]\"\n"
+    assert redact_file("/etc/etcd.env", f'{start}# a\nDB="b"\n') == f'{start}# [redacted]\nDB="[redacted]"\n'
 
 
 def test_yaml_shows_certificate_paths() -> None:
