@@ -2,39 +2,10 @@
 
 from __future__ import annotations
 
-from requorum.etcd.config.env_file import PATH
 from requorum.facts.runtime import TOOL
 
 PROBE = "requorum/probe"
 """The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""
-
-CONF = rf"""
-conf_value() {{  # sets `value` to the last assignment of $1 in etcd.conf or in file $2, without quotes
-  local line lines=()
-  value=
-  mapfile -t lines 2>/dev/null < "${{2:-{PATH}}}"
-  for line in "${{lines[@]}}"; do
-    [[ $line == *"$1="* ]] || continue
-    line=${{line#"${{line%%[![:space:]]*}}"}}
-    case $line in "$1="*) value=${{line#*=}};; esac
-  done
-  value=${{value#"${{value%%[![:space:]]*}}"}}
-  value=${{value%"${{value##*[![:space:]]}}"}}
-  case $value in
-    \"*\") value=${{value#\"}}; value=${{value%\"}};;
-    \'*\') value=${{value#\'}}; value=${{value%\'}};;
-  esac
-}}
-conf() {{
-  local value
-  conf_value "$@"
-  printf %s "$value"
-}}
-"""
-"""Shell: `conf VARIABLE [FILE]` prints a value from etcd.conf or another environment file.
-
-`conf_value` stores it in `value` instead, which avoids a subshell.
-"""
 
 CTL = (
     TOOL

@@ -19,7 +19,7 @@ PATH = "/etc/sysconfig/flanneld"
 _ENDPOINTS = ("FLANNEL_ETCD_ENDPOINTS", "FLANNEL_ETCD")
 _PREFIX = ("FLANNEL_ETCD_PREFIX", "FLANNEL_ETCD_KEY")
 _OPTIONS = "FLANNEL_OPTIONS"
-_DEFAULT_PREFIX = "/coreos.com/network"
+DEFAULT_PREFIX = "/coreos.com/network"
 _KEY = re.compile(r"(/[A-Za-z0-9._-]+)+")
 _URL = re.compile(r"https?://(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.-]+)(:[0-9]{1,5})?/?")
 _WITHOUT_ETCD = "kube-subnet-mgr"
@@ -97,7 +97,7 @@ def parse(text: str) -> FlanneldConf | None:
                 f"a URL such as https://etcd-0.example.com:2379 in {endpoints.key}",
                 repr(redact_value(url)),
             )
-    key_prefix = "/" + (prefix.value if prefix else _DEFAULT_PREFIX).strip("/")
+    key_prefix = "/" + (prefix.value if prefix else DEFAULT_PREFIX).strip("/")
     if prefix and not _KEY.fullmatch(key_prefix):
         raise _error(
             prefix.line, f"an etcd key such as /openshift.com/network in {prefix.key}", repr(redact_value(prefix.value))

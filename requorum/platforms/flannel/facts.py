@@ -14,11 +14,11 @@ from typing import ClassVar
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.facts.host import MissingFactError
-from requorum.facts.shell import CONF, is_begun
+from requorum.facts.shell import is_begun
 from requorum.parsing import utf8
-from requorum.parsing.secrets import redact_env_file
+from requorum.parsing.file_secrets import redact_env_file
 from requorum.platforms.flannel import config as flanneld_conf
-from requorum.platforms.flannel.config import PATH, FlanneldConf
+from requorum.platforms.flannel.config import DEFAULT_PREFIX, PATH, FlanneldConf
 from requorum.remote.recording import filtered, omitted
 
 PROCESS = "flanneld"
@@ -54,16 +54,20 @@ def _part(name: str) -> str:
 _NOTES, _CONF, _ORIGINAL, _LEASES, _KEYS = map(_part, ("notes", "configuration", "found", "leases", "keys"))
 
 _KEYS_COMMAND = """
-own=$(conf ETCD_ADVERTISE_CLIENT_URLS) words=()
-ca=$(conf ETCD_TRUSTED_CA_FILE) cert=$(conf ETCD_PEER_CERT_FILE) key=$(conf ETCD_PEER_KEY_FILE)
-[ -z "$ca" ] || words+=(--cacert "$ca")
-[ -z "$cert" ] || words+=(--cert "$cert" --key "$key")
-curl -sS --max-time 2 "${words[@]}" "${own%%,*}/v2/keys/${prefix#/}?recursive=true" 2>/dev/null || true"""
+words=()
+[ -z "$etcd_trusted_ca_file" ] || words+=(--cacert "$etcd_trusted_ca_file")
+[ -z "$etcd_peer_cert_file" ] || words+=(--cert "$etcd_peer_cert_file" --key "$etcd_peer_key_file")
+curl -sS --max-time 2 "${words[@]}" "${etcd_client_urls%%,*}/v2/keys/${prefix#/}?recursive=true" 2>/dev/null"""
 """A shell snippet that queries this host's member for all keys under `$prefix`, using its peer certificate."""
+
+_PREFIX_CANDIDATES = (
+    rf"""sed -e :a -e '/^[^#;].*\\$/{{N;s/\\\n//;ba}}' {PATH} | tr -d '"\047\\ \t\r' |"""
+    r" sed -nE 's,^FLANNEL_ETCD_(PREFIX|KEY)=/*([A-Za-z0-9._/-]*[A-Za-z0-9._-])/*$,/\2,p' | sort -u"
+)
+"""A shell command that guesses the prefix, to save a round trip. `parse` uses a response only if its prefix is the real one."""
 
 _READ = f"""#: read Flannel
 [ -e {PATH} ] || exit 0
-{CONF}
 echo '{_NOTES}'
 systemctl show {UNIT} -p ActiveState -p UnitFileState -p Job
 command -v curl >/dev/null || echo 'missing=curl'
@@ -76,10 +80,10 @@ echo '{_CONF}'; cat {PATH} || exit 1
 printf '\\n%s\\n' '{_ORIGINAL}'; cat {ORIGINAL} 2>/dev/null
 printf '\\n%s\\n' '{_LEASES}'; cat {LEASES} 2>/dev/null
 printf '\\n%s\\n' '{_KEYS}'
-# Query this host's own member, which responds even without a leader.
-prefix=$(conf FLANNEL_ETCD_PREFIX {PATH}); [ -n "$prefix" ] || prefix=$(conf FLANNEL_ETCD_KEY {PATH})
-[ -n "$prefix" ] || prefix=/coreos.com/network
-{_KEYS_COMMAND}"""
+# Query this host's own member, which responds even without a leader, for everything that may be the prefix.
+for prefix in $({_PREFIX_CANDIDATES}) {DEFAULT_PREFIX}; do
+  printf '\\n%s\\n' "{_part("$prefix")}"{_KEYS_COMMAND} || break
+done"""
 
 
 def _recorded(output: str) -> str:
@@ -222,7 +226,8 @@ def parse(output: str) -> Flannel | None:
         return None
     if config is None:
         return None
-    keys, leases = parse_keys(rest)
+    response = rest.partition(f"\n{_part(config.prefix)}\n")[2]
+    keys, leases = parse_keys(response.partition("\n--- requorum: ")[0])
     return Flannel(
         config=config,
         original=flanneld_conf.parse(original) if original else None,
@@ -241,7 +246,7 @@ def parse(output: str) -> Flannel | None:
 
 def keys_command(prefix: str) -> str:
     """Return the command that queries a host's member for all keys under Flannel's prefix."""
-    return f"{CONF}\nprefix={shlex.quote(prefix)}{_KEYS_COMMAND}"
+    return f"prefix={shlex.quote(prefix)}{_KEYS_COMMAND} || true"
 
 
 def parse_keys(output: str) -> tuple[str, tuple[Lease, ...]]:

@@ -5,15 +5,12 @@ flanneld_confs/ has golden files: NAME.conf, and NAME.edited.conf with etcd-1 re
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from lab import flannel as lab_flannel
 from lab.spec import Spec, hosts_of
-from requorum.etcd.config import env_file as etcd_conf
-from requorum.parsing import env_file
 from requorum.platforms.flannel import config
 from requorum.platforms.flannel.config import FlanneldConf, FlanneldConfError
 
@@ -93,9 +90,8 @@ WHERE = r"/etc/sysconfig/flanneld, line "
         ("", WHERE + r"1: expected FLANNEL_ETCD_ENDPOINTS=https://HOST:2379,… .*found none"),
         ("# only\n# comments\n", WHERE + "2: expected FLANNEL_ETCD_ENDPOINTS"),
         ("# one\nFLANNEL_ETCD=\n", WHERE + "2: expected FLANNEL_ETCD_ENDPOINTS"),
-        ("\nexport FLANNEL_ETCD=http://a:2379\n", WHERE + "2: expected NAME=VALUE or a comment"),
+        ("\nexport FLANNEL_ETCD=http://a:2379\n", WHERE + "2: expected FLANNEL_ETCD_ENDPOINTS"),
         ("FLANNEL_ETCD='http://a:2379\n", WHERE + "1: expected a closing '"),
-        ("FLANNEL_ETCD=http://a:2379,\\\nhttp://b:2379\n", WHERE + "1: the line ends in a backslash"),
         ("FLANNEL_ETCD=a:2379\n", WHERE + "1: expected a URL such as .* in FLANNEL_ETCD, found 'a:2379'"),
         ("FLANNEL_ETCD=http://a:2379 # mine\n", WHERE + "1: expected a URL"),
         ("FLANNEL_ETCD=http://a:2379 http://b:2379\n", WHERE + "1: expected a URL"),
@@ -113,32 +109,7 @@ def test_malformed_file_is_reported_with_its_line(text: str, says: str) -> None:
         config.parse(text)
 
 
-def test_positions_are_correct() -> None:
-    text = "# a\n  A='x y' \r\nB = 1\n".replace("B = 1\n", 'B=""\nC= z\t\n; c\nD=\n')
-    found = env_file.assignments(text, "f")
-    assert [(one.key, one.value, one.line) for one in found] == [
-        ("A", "x y", 2),
-        ("B", "", 3),
-        ("C", "z", 4),
-        ("D", "", 6),
-    ]
-    assert [text[one.start : one.end] for one in found] == [one.value for one in found]
-
-
-@pytest.mark.parametrize("name", NAMES)
-def test_the_shell_reads_what_python_reads(name: str, tmp_path: Path) -> None:
-    """The survey's command needs one value on the host, before the file is parsed here."""
-    from requorum.facts.shell import CONF
-
-    file = tmp_path / "flanneld"
-    file.write_bytes((GOLDEN / f"{name}.conf").read_bytes())
-    conf = parsed(read(f"{name}.conf"))
-    done = subprocess.run(
-        ["bash", "-c", f"{CONF}\nconf {conf.field} {file}"], capture_output=True, text=True, check=True
-    )
-    assert tuple(url.strip() for url in done.stdout.split(",")) == conf.urls
-
-
-def test_errors_in_etcd_conf_name_that_file() -> None:
-    with pytest.raises(etcd_conf.ConfigError, match="/etc/etcd/etcd.conf, line 1: expected NAME=VALUE"):
-        etcd_conf.parse("nonsense\n")
+def test_continued_list_is_read_and_edited() -> None:
+    conf = parsed('export A=1\nFLANNEL_ETCD = "http://a:2379,\\\nhttp://b:2379"\n')
+    assert conf.urls == ("http://a:2379", "http://b:2379")
+    assert conf.edited(lambda _: True, lambda _: [NEW]) == conf.text.replace("b:2379", f"b:2379,{NEW}")

@@ -44,7 +44,7 @@ from requorum.platforms.flannel.operations import (
     set_endpoints,
 )
 from tests.unit.builders import healthy, inventory, members, name, names, recovery_marker, survey, unreachable
-from tests.unit.local_shell import LocalShell, stand_in
+from tests.unit.local_shell import LocalShell, stand_in, variables_of
 
 URLS = {name(n): f"https://10.0.0.{10 + n}:2379" for n in range(3)}
 PENDING = ("flanneld",)
@@ -86,6 +86,7 @@ def printed(content: str, *, found: str = "", leases: str = "", keys: str = "", 
     head = f"ActiveState=active\nUnitFileState=enabled\nJob=0\n{notes}"
     digest = hashlib.sha256(content.encode()).hexdigest()
     parts = [f"--- requorum: notes ---\n{head}sum={digest}  -\n--- requorum: configuration ---\n{content}"]
+    keys = f"\n--- requorum: /net ---\n{keys}\n--- requorum: /coreos.com/network ---\n404"
     parts += [
         f"\n--- requorum: {one} ---\n{had}" for one, had in (("found", found), ("leases", leases), ("keys", keys))
     ]
@@ -126,25 +127,31 @@ def test_output_is_parsed(content: str) -> None:
     )
 
 
-@pytest.mark.parametrize(("has_saved_files", "old"), [(False, False), (True, False), (True, True)])
-def test_command_prints_what_the_parser_expects(tmp_path: Path, has_saved_files: bool, old: bool) -> None:
+@pytest.mark.parametrize(
+    ("has_saved_files", "prefix"),
+    [(False, "_PREFIX=/net"), (True, "_KEY=net/"), (True, '_PREFIX = "/n\\\net"\nFLANNEL_ETCD_KEY=/a')],
+)
+def test_command_prints_what_the_parser_expects(tmp_path: Path, has_saved_files: bool, prefix: str) -> None:
     """It runs in bash, and queries the host's own member with etcd's certificates."""
-    content = text(0, 1, 2).replace("_PREFIX=/net", "_KEY=net/" if old else "_PREFIX=/net")
-    places = {config.PATH: content, "/etc/etcd/etcd.conf": "ETCD_ADVERTISE_CLIENT_URLS=https://a:1,https://b:2\n"
-              "ETCD_TRUSTED_CA_FILE=/ca\nETCD_PEER_CERT_FILE=/crt\nETCD_PEER_KEY_FILE=/key\n"}  # fmt: skip
+    content = text(0, 1, 2).replace("_PREFIX=/net", prefix)
+    places = {config.PATH: content}
+    variables = variables_of(
+        "ETCD_ADVERTISE_CLIENT_URLS=https://a:1,https://b:2\n"
+        "ETCD_TRUSTED_CA_FILE=/ca\nETCD_PEER_CERT_FILE=/crt\nETCD_PEER_KEY_FILE=/key\n"
+    )
     if has_saved_files:
         places |= {ORIGINAL: text(1), LEASES: flannel_facts.format_leases([MINE]), RESTART_PENDING: ""}
     (tmp_path / "keys").write_text(keys(MINE, OTHER))
     tools = stand_in(tmp_path / "tools", "systemctl", "printf 'ActiveState=failed\\nUnitFileState=enabled\\n'")
-    words = "-sS --max-time 2 --cacert /ca --cert /crt --key /key https://a:1/v2/keys/net{}?recursive=true"
-    stand_in(tools, "curl", f'[ "$*" = "{words.format("/" if old else "")}" ] && cat {tmp_path}/keys')
+    words = "-sS --max-time 2 --cacert /ca --cert /crt --key /key https://a:1/v2/keys/net?recursive=true"
+    stand_in(tools, "curl", f'[ "$*" = "{words}" ] && cat {tmp_path}/keys || echo 404')
     command = flannel_facts.COMMAND
-    for path in (config.PATH, "/etc/etcd/etcd.conf", ORIGINAL, LEASES, RESTART_PENDING):
+    for path in (config.PATH, ORIGINAL, LEASES, RESTART_PENDING):
         here = tmp_path / path.replace("/", "-")
         command = command.replace(path, str(here))
         if path in places:
             here.write_text(places[path])
-    found = flannel_facts.parse(LocalShell(tools).run(command, seconds=10).stdout)
+    found = flannel_facts.parse(LocalShell(tools, variables=variables).run(command, seconds=10).stdout)
     expected = Flannel(conf(content), active="failed", keys=SERVED, leases=(MINE, OTHER))
     assert found == (
         replace(expected, original=conf(text(1)), saved_leases=(MINE,), pending_restarts=PENDING)
