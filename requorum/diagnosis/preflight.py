@@ -170,7 +170,7 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
                 _unforce_advice(facts),
             )
         ]
-    if will_start and facts.has_flag(FORCE_FLAG):
+    if will_start and facts.conf.launch is None and facts.has_flag(FORCE_FLAG):  # a unit's flag is overridden
         return [
             Problem(
                 "force-flag-disabled",
@@ -406,7 +406,7 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) ->
 def manual_force_flags(facts: HostFacts) -> list[str]:
     """Return the files and running processes in which someone other than Requorum forces a new cluster.
 
-    Requorum never uses the flag, and forces only on a host that has its recovery marker.
+    Requorum uses a variable in a file of its own, and only on a host that has its recovery marker.
     """
     return _force_places(facts, (p for p in facts.processes if p.forced_by_flag or not facts.marker))
 

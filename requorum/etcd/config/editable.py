@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from itertools import combinations
 
 from requorum.etcd.config.env_file import PATH
@@ -36,11 +37,18 @@ def checksums(conf: EtcdConfig) -> dict[str, str]:
 def foreign_edits(current: EtcdConfig, original: EtcdConfig, paths: Iterable[str]) -> list[str]:
     """Return those of `paths` that differ from the original in a way that no change of `EDITED_SETTINGS` explains."""
     foreign = [path for path in paths if current.texts.get(path) != original.texts.get(path)]
+    for texts in _own_results(current, original):
+        foreign = [path for path in foreign if texts.get(path) != current.texts.get(path)]
+    return foreign
+
+
+def _own_results(current: EtcdConfig, original: EtcdConfig) -> Iterator[Mapping[str, str]]:
+    """Yield the files as Requorum would have left them, had it set some of `EDITED_SETTINGS` to their current values."""
+    edit = original.source.edit
     for count in range(1, len(EDITED_SETTINGS) + 1):
         for settings in combinations(EDITED_SETTINGS, count):
-            try:
-                ours = original.edits({setting: current.get(setting) for setting in settings})
-            except ConfigError:  # Requorum never writes such a value
-                continue
-            foreign = [path for path in foreign if path not in ours or ours[path] != current.texts.get(path)]
-    return foreign
+            values = {setting: current.get(setting) for setting in settings}
+            with suppress(ConfigError):  # Requorum never writes such a value
+                yield edit(original.texts, values)
+                # A value that was changed and changed back may have lost its line breaks.
+                yield edit(edit(original.texts, dict.fromkeys(settings, _TRIAL)), values)
