@@ -80,8 +80,8 @@ class Container(UnitRuntime):
             Problem(
                 "config-quoted-value",
                 facts.name,
-                f"{facts.conf.path}, line {line}, has quotes or spaces around its value: {redact_assignment(assignment)!r}.",
+                f"{path}, line {line}, has quotes or spaces around its value: {redact_assignment(assignment)!r}.",
                 "Remove them. Docker passes them to etcd as part of the value.",
             )
-            for line, assignment in env_file.quoted_assignments(facts.conf)
+            for path, line, assignment in env_file.quoted_assignments(facts.conf)
         ]

@@ -1,20 +1,22 @@
-"""Settings in an environment file, read as systemd's `EnvironmentFile` does."""
+"""Settings in one environment file."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from requorum.etcd.config.model import ConfigError, EtcdConfig, Setting, is_url, split_urls
-from requorum.parsing.env_file import (
-    EnvFileError,
-    assignments,
-    is_continued_comment,
-    require_certain_comments,
-    require_shell_compatible,
+from requorum.etcd.config.model import (
+    ConfigError,
+    EtcdConfig,
+    Setting,
+    printable,
+    require_plain,
+    require_valid_urls,
+    setting_of,
+    variable_of,
 )
-from requorum.parsing.secrets import redact_value
+from requorum.parsing import env_file
+from requorum.parsing.env_file import Dialect, EnvFileError
 
 PATH = "/etc/etcd/etcd.conf"
 """Where RHEL's package and OpenShift keep the file."""
@@ -28,20 +30,14 @@ FORCE_LINES = f"{FORCE_MARK}\nETCD_FORCE_NEW_CLUSTER=true\n"
 UNFORCE = f"sed -i --follow-symlinks '/^# Requorum forces /,+1d' {PATH}"
 """The command that removes those lines by hand. It is idempotent."""
 
-_PREFIX = "ETCD_"
-_ASSIGNMENT = re.compile(r"^\s*([A-Za-z_][A-Za-z0-9_]*)=(.*)$")
-_NEEDS_NO_QUOTES = re.compile(r"[A-Za-z0-9_.,:=/@%+\[\]-]*")
-_URL_SETTINGS = ("listen-peer-urls", "listen-client-urls", "initial-advertise-peer-urls", "advertise-client-urls")
-"""etcd reads these at every start. It ignores `initial-cluster` once it has data."""
-
 
 @dataclass(frozen=True, slots=True)
 class EnvFile:
     """A `ConfigSource`: one file of `ETCD_*` variables."""
 
     path: str = PATH
-    by_systemd: bool = field(default=True, compare=False)
-    """systemd loads the file for etcd. Otherwise a shell or Docker does, for which a comment always ends with its line."""
+    dialect: Dialect = field(default=Dialect.SYSTEMD, compare=False)
+    """The program that loads the file for etcd."""
 
     @property
     def paths(self) -> tuple[str, ...]:
@@ -50,85 +46,65 @@ class EnvFile:
 
     def spell(self, setting: str) -> str:
         """Return the variable of a setting."""
-        return _PREFIX + setting.upper().replace("-", "_")
+        return variable_of(setting)
 
     def needs_reload(self, path: str) -> bool:
         """Return False: the file is read at every start."""
         return False
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
-        """Return the settings; the last assignment of a variable counts.
-
-        Raises ConfigError for a line that is neither a comment nor an assignment, and for a URL that etcd would refuse.
-        """
+        """Return the settings. Raises ConfigError for an uncertain value, and for a URL that etcd would refuse."""
         text = texts[self.path].removeprefix(FORCE_LINES)
-        # Values go into commands and messages, where a byte that is not UTF-8 has to be spelled out.
-        printable = text.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
         try:
-            found = assignments(printable, self.path)
-            if self.by_systemd:
-                require_certain_comments(printable, self.path)
+            found = env_file.variables(text, self.path, self.dialect, is_needed=lambda key: bool(setting_of(key)))
         except EnvFileError as error:
-            raise ConfigError(str(error)) from None
+            raise ConfigError(printable(str(error))) from None
+        intended = unquoted if self.dialect is Dialect.DOCKER else str
+        environment = {key: printable(intended(one.value)) for key, one in found.items()}
         settings = {
-            one.key.removeprefix(_PREFIX).lower().replace("_", "-"): Setting(one.value, self.path, one.line)
-            for one in found
-            if one.key.startswith(_PREFIX) and one.key.isupper()
+            setting_of(key): Setting(environment[key], self.path, one.line)
+            for key, one in found.items()
+            if setting_of(key)
         }
-        for name, setting in settings.items():
-            for url in split_urls(setting.value) if name in _URL_SETTINGS else ():
-                if not is_url(url):
-                    raise ConfigError(
-                        f"{self.path}, line {setting.line}: expected URLs such as https://192.0.2.1:2380 in "
-                        f"{self.spell(name)}, with commas between them and nothing behind, found {redact_value(url)!r}"
-                    )
-        environment = {one.key: one.value for one in found}
-        return EtcdConfig(self, {self.path: text}, settings, environment, forced=text != texts[self.path])
+        config = EtcdConfig(self, {self.path: text}, settings, environment, forced=text != texts[self.path])
+        require_valid_urls(config)
+        return config
 
     def edit(self, texts: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
-        """Replace the last assignment of each variable, or append one.
-
-        Values are written without quotes, because systemd, the shell and Docker read quotes differently. Raises ConfigError
-        for a value that would need them.
-        """
-        lines = texts[self.path].splitlines(keepends=True)
-        for setting, value in settings.items():
-            key = self.spell(setting)
-            if not _NEEDS_NO_QUOTES.fullmatch(value):
-                shown = redact_value(value) if " #" in value else value  # systemd reads a comment as part of the value
-                raise ConfigError(f"{key} cannot be written without quotes: {shown!r}")
-            at = [i for i, line in enumerate(lines) if (m := _ASSIGNMENT.match(line)) and m.group(1) == key]
-            if at:
-                ending = lines[at[-1]][len(lines[at[-1]].rstrip("\r\n")) :]
-                lines[at[-1]] = f"{key}={value}{ending}"
-            else:
-                if lines and not lines[-1].endswith("\n"):
-                    lines[-1] += "\n"
-                if lines and is_continued_comment(lines[-1]):
-                    lines.append("\n")
-                lines.append(f"{key}={value}\n")
-        return {self.path: "".join(lines)}
+        """Replace the last assignment of each variable, or append one. Raises ConfigError."""
+        values = {variable_of(setting): value for setting, value in settings.items()}
+        for key, value in values.items():
+            require_plain(key, value)
+        try:
+            return {self.path: env_file.edit(texts[self.path], self.path, values, self.dialect)}
+        except EnvFileError as error:
+            raise ConfigError(printable(str(error))) from None
 
 
 def parse(text: str, *, by_systemd: bool = True) -> EtcdConfig:
-    """Return the settings in the content of the usual file. Raises ConfigError."""
-    return EnvFile(by_systemd=by_systemd).parse({PATH: text})
+    """Return the settings in the content of the usual file, which systemd or else Docker loads. Raises ConfigError."""
+    return EnvFile(dialect=Dialect.SYSTEMD if by_systemd else Dialect.DOCKER).parse({PATH: text})
 
 
 def parse_sourced(text: str) -> EtcdConfig:
-    """Like `parse`, for a file that a shell sources. Raises ConfigError if the shell would read it differently."""
-    try:
-        require_shell_compatible(text, PATH)
-    except EnvFileError as error:
-        raise ConfigError(str(error)) from None
-    return parse(text, by_systemd=False)
+    """Like `parse`, for a file that a shell sources."""
+    return EnvFile(dialect=Dialect.SHELL).parse({PATH: text})
 
 
-def quoted_assignments(config: EtcdConfig) -> tuple[tuple[int, str], ...]:
-    """Return the line and text of each effective assignment that has quotes or blanks around its value."""
-    lines = enumerate(config.text.splitlines(), start=1)
-    last = {m[1]: (number, m[2]) for number, line in lines if (m := _ASSIGNMENT.match(line))}
-    return tuple((at, f"{key}={value}") for key, (at, value) in last.items() if value != config.environment[key])
+def unquoted(value: str) -> str:
+    """Return what the author of a Docker environment file meant. `quoted_assignments` reports the difference."""
+    value = value.strip(" \t")
+    return value[1:-1] if len(value) > 1 and value[0] == value[-1] and value[0] in "'\"" else value
+
+
+def quoted_assignments(config: EtcdConfig) -> tuple[tuple[str, int, str], ...]:
+    """Return the file, line and text of each of etcd's variables that Docker would pass on with quotes or blanks."""
+    return tuple(
+        (path, one.line, printable(f"{key}={one.value}"))
+        for path in (config.launch.env_files if config.launch else (config.path,))
+        for key, one in env_file.variables(config.texts[path], path, Dialect.DOCKER, is_needed=lambda _: False).items()
+        if setting_of(key) and one.value != unquoted(one.value)
+    )
 
 
 def is_gone(stderr: str) -> bool:

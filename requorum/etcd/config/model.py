@@ -12,6 +12,9 @@ from dataclasses import dataclass, field
 from typing import Protocol
 from urllib.parse import urlsplit
 
+from requorum.parsing.secrets import redact_value
+from requorum.parsing.words import PLAIN
+
 CLIENT_PORT = 2379
 PEER_PORT = 2380
 URL_SETTINGS = ("listen-peer-urls", "listen-client-urls", "initial-advertise-peer-urls", "advertise-client-urls")
@@ -30,6 +33,10 @@ class MissingFileError(ConfigError):
         self.path = path
 
 
+class NotEtcdError(ConfigError):
+    """The unit's command does not lead to an etcd member, as far as Requorum can follow it."""
+
+
 class ConfigSource(Protocol):
     """The extension point for where a member's settings are stored."""
 
@@ -41,10 +48,7 @@ class ConfigSource(Protocol):
         """Return the settings in these file contents, given by path. Raises ConfigError."""
 
     def edit(self, texts: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
-        """Return all file contents, with these settings changed and every other byte kept. Raises ConfigError.
-
-        The result may contain a new file.
-        """
+        """Return all file contents, with these settings changed and every other byte kept. Raises ConfigError."""
 
     def needs_reload(self, path: str) -> bool:
         """Return whether a change of this file takes effect only after `systemctl daemon-reload`."""
@@ -80,6 +84,8 @@ class Launch:
     """The container's name."""
     volumes: tuple[tuple[str, str], ...] = ()
     """The container's mounts, as pairs of host path and container path."""
+    env_files: tuple[str, ...] = ()
+    """The container's environment files."""
     config_file: str = ""
     """The host path of the YAML file that makes etcd ignore flags and variables."""
     conflicts: tuple[str, ...] = ()
@@ -137,10 +143,7 @@ class EtcdConfig:
         return found.line if found else 0
 
     def edits(self, settings: Mapping[str, str]) -> dict[str, str]:
-        """Return the new content, by path, of each file that must change for these settings. Raises ConfigError.
-
-        A path that is not in `texts` is a file to create.
-        """
+        """Return the new content, by path, of each file that must change for these settings. Raises ConfigError."""
         return {
             path: text for path, text in self.source.edit(self.texts, settings).items() if self.texts.get(path) != text
         }
@@ -260,6 +263,30 @@ def is_url(text: str) -> bool:
         )
     except ValueError:
         return False
+
+
+def require_valid_urls(config: EtcdConfig) -> None:
+    """Raise ConfigError for a URL with which etcd would not start."""
+    for name in URL_SETTINGS:
+        for url in split_urls(config.get(name)):
+            if not is_url(url):
+                raise ConfigError(
+                    f"{config.settings[name].path}, line {config.line_of(name)}: expected URLs such as "
+                    f"https://192.0.2.1:2380 in {config.spell(name)}, with commas between them and nothing behind, "
+                    f"found {redact_value(url)!r}"
+                )
+
+
+def require_plain(name: str, value: str) -> None:
+    """Raise ConfigError if a value would need quotes, which systemd, the shell and Docker read differently."""
+    if not PLAIN.fullmatch(value):
+        shown = redact_value(value) if " #" in value else value  # systemd reads a comment as part of the value
+        raise ConfigError(f"{name} cannot be written without quotes: {shown!r}")
+
+
+def printable(value: str) -> str:
+    """Return a value for commands and messages, in which a byte that is not UTF-8 has to be spelled out."""
+    return value.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
 
 
 def _scheme_and_port(url: str) -> tuple[str, str]:

@@ -2,10 +2,43 @@
 
 from __future__ import annotations
 
+import posixpath
+from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from typing import Literal
 
-from requorum.etcd.config.model import EtcdConfig, variable_of
+from requorum.etcd.config import traced, yaml_file
+from requorum.etcd.config.env_file import FORCE_LINES, PATH
+from requorum.etcd.config.model import (
+    CLIENT_PORT,
+    PEER_PORT,
+    URL_SETTINGS,
+    EtcdConfig,
+    Launch,
+    Setting,
+    printable,
+    require_valid_urls,
+    split_urls,
+    variable_of,
+)
+from requorum.etcd.config.resolve import Resolution, resolve
+from requorum.etcd.config.systemd import specifiers_of
+from requorum.etcd.config.traced import UNKNOWN, plain
+from requorum.etcd.config.unit_edit import splices_for
+from requorum.etcd.versions import capabilities
+
+_OWN_DROP_INS = ("requorum-fence.conf", "requorum-force.conf", "zzz-requorum-force.conf", "zz-requorum-start.conf")
+_NEEDED = (
+    "name",
+    "data-dir",
+    "wal-dir",
+    "initial-cluster",
+    "initial-cluster-state",
+    "force-new-cluster",
+    *URL_SETTINGS,
+)
+"""The settings without which Requorum cannot work, besides the certificates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,24 +60,126 @@ class UnitSource:
     """Set by `parse`: the files that it read, with the main one first."""
     absent: tuple[str, ...] = field(default=(), kw_only=True)
     """Set by `parse`: the files that would count if they existed. Read them along with `paths` for the next `parse`."""
+    style: Literal["variable", "flag", "yaml"] = field(default="variable", kw_only=True, compare=False)
+    """Set by `parse`: how most settings are written."""
 
     @property
     def paths(self) -> tuple[str, ...]:
         """The unit's files and the files that they load."""
-        return self.used or self.unit_files
+        return self.used or self.operator_files
+
+    @property
+    def operator_files(self) -> tuple[str, ...]:
+        """The unit file and the drop-ins that are not Requorum's."""
+        return tuple(path for path in self.unit_files if posixpath.basename(path) not in _OWN_DROP_INS)
+
+    def resolve(self, texts: Mapping[str, str], last_drop_ins: tuple[str, ...] = ()) -> Resolution:
+        """Return how the unit starts etcd, possibly with further drop-ins. Raises ConfigError."""
+        paths = (*self.operator_files, *last_drop_ins)
+        return resolve(self.unit, paths, specifiers_of(self.unit, self.specifiers), self.version, texts)
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
-        """Return the effective settings. Raises ConfigError, or MissingFileError for a required file."""
-        raise NotImplementedError
+        """Return the effective settings. Raises ConfigError, or its kinds MissingFileError and NotEtcdError."""
+        unforced = {path: text.removeprefix(FORCE_LINES) if path == PATH else text for path, text in texts.items()}
+        found = self.resolve(unforced)
+        settings, files = _settings(found), found.files
+        used = tuple(dict.fromkeys((_main_file(found, settings), *files.used)))
+        flags = sum(one.spelling.startswith("-") for one in settings.values())
+        source = replace(
+            self,
+            unit_files=self.operator_files,
+            used=used,
+            absent=tuple(dict.fromkeys(files.absent)),
+            style="yaml" if found.config_file else "flag" if flags * 2 > len(settings) else "variable",
+        )
+        directory = found.command.directory
+        config = EtcdConfig(
+            source,
+            {path: unforced[path] for path in used},
+            settings,
+            {key: printable(plain(value.text)) for key, value in found.command.environment.items()},
+            forced=PATH in used and texts[PATH] != unforced[PATH],
+            working_directory="" if UNKNOWN in directory else posixpath.normpath(directory),
+            launch=self._launch(found),
+        )
+        require_valid_urls(config)
+        return replace(config, defaults=_defaults(config))
 
     def edit(self, texts: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
-        """Change each setting where it is written. Raises ConfigError."""
-        raise NotImplementedError
+        """Change each setting where it is written, and add one that is not set next to the others. Raises ConfigError."""
+        edited = dict(texts)
+        for setting, value in settings.items():
+            edited = traced.spliced(edited, splices_for(self.resolve(edited), setting, value, self.resolve))
+        return edited
 
     def needs_reload(self, path: str) -> bool:
         """Return whether a file is the unit file or a drop-in."""
-        return path in self.unit_files or f"/{self.unit}.d/" in path
+        return path in self.unit_files
 
     def spell(self, setting: str) -> str:
         """Return the name that a setting would have next to the others."""
-        return variable_of(setting)
+        if self.style == "yaml":
+            return yaml_file.key_of(setting)
+        return f"--{setting}" if self.style == "flag" else variable_of(setting)
+
+    def _launch(self, found: Resolution) -> Launch:
+        program, container = plain(found.command.words[0]), found.command.container
+        launch = Launch(
+            found.command.resolve(program) if "/" in program and not container else program,
+            frozenset(found.flags),
+            found.service.value("Type") or "simple",
+            config_file=found.config_file,
+            conflicts=found.shadowed if capabilities(self.version).refuses_flag_with_variable else (),
+        )
+        if UNKNOWN in launch.executable:
+            raise found.files.computed(found.command.words[0], "the path of etcd")
+        if container is None:
+            return launch
+        return replace(
+            launch,
+            image=container.image,
+            container=container.name,
+            volumes=container.volumes,
+            env_files=container.env_files,
+        )
+
+
+def _settings(found: Resolution) -> dict[str, Setting]:
+    """Return the settings with their origins. A flag that a variable feeds is located at that variable."""
+    settings = {}
+    for name, value in found.settings.items():
+        text, place = plain(value.text), traced.origin(value.text) or traced.origin(value.word)
+        if UNKNOWN in text and (name in _NEEDED or name.endswith("-file")):
+            raise found.files.computed(value.text, value.spelling)
+        if UNKNOWN in text or place is None:
+            continue
+        feeding = (key for key, one in found.command.environment.items() if traced.origin(one.text) == place)
+        spelling = next(feeding, value.spelling) if value.word else value.spelling
+        line = traced.line_of(place, found.files.texts)
+        settings[name] = Setting(printable(text), place.path, line, spelling)
+    return settings
+
+
+def _main_file(found: Resolution, settings: Mapping[str, Setting]) -> str:
+    if found.config_file:
+        return found.config_file
+    if PATH in found.files.used:  # markers of earlier releases have the checksum of this file alone
+        return PATH
+    counts = Counter(setting.path for setting in settings.values())
+    return max(found.files.used, key=lambda path: counts[path])
+
+
+def _defaults(config: EtcdConfig) -> dict[str, str]:
+    """Return etcd's defaults. The data directory is left out if it is unknown what it is relative to."""
+    peer, client = f"http://localhost:{PEER_PORT}", f"http://localhost:{CLIENT_PORT}"
+    advertised = split_urls(config.get("initial-advertise-peer-urls") or peer)
+    return {
+        "name": config.name,
+        **({"data-dir": f"{config.name}.etcd"} if config.working_directory else {}),
+        "listen-peer-urls": peer,
+        "listen-client-urls": client,
+        "initial-advertise-peer-urls": peer,
+        "advertise-client-urls": client,
+        "initial-cluster": ",".join(f"{config.name}={url}" for url in advertised),
+        "initial-cluster-state": "new",
+    }

@@ -120,14 +120,9 @@ def test_urls_are_compared_without_spaces_and_slashes() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("ETCD_NAME=a\nnonsense\n", "line 2: expected NAME=VALUE"),
-        ("export ETCD_NAME=a\n", "line 1: expected NAME=VALUE"),
         ('ETCD_NAME="a\n', "line 1: expected a closing"),
         ("ETCD_NAME='a\"\n", "line 1: expected a closing '"),
         ('ETCD_NAME="\n', "line 1: expected a closing"),
-        ('ETCD_NAME="a" # why\n', "line 1: expected a closing"),
-        ("ETCD_NAME=a\\\n", "line 1: the line ends in a backslash"),
-        ("ETCD_NAME=a\\\r\nETCD_X=b\r\n", "line 1: the line ends in a backslash"),
     ],
 )
 def test_malformed_line_is_reported_with_its_number(text: str, message: str) -> None:
@@ -167,8 +162,8 @@ def test_an_edit_changes_the_effective_assignment() -> None:
     assert parse("ETCD_A=1\n#ETCD_A=0\nETCD_A=2\n").edited({"a": "3"}) == "ETCD_A=1\n#ETCD_A=0\nETCD_A=3\n"
 
 
-def test_an_edit_writes_unquoted_values() -> None:
-    assert parse('ETCD_A="1"\n').edited({"a": "2"}) == "ETCD_A=2\n"
+def test_an_edit_keeps_the_quotes() -> None:
+    assert parse('ETCD_A="1"\n').edited({"a": "2"}) == 'ETCD_A="2"\n'
 
 
 def test_a_missing_variable_is_appended() -> None:
@@ -217,8 +212,8 @@ def test_value_that_is_not_utf8_is_escaped() -> None:
 SOURCED = {
     "installed": (INSTALLED, ""),
     "forced": (FORCE_LINES + INSTALLED, ""),
-    "comment": ("A=1\nETCD_X=/var/lib/etcd/   # ssd\n", "line 2"),
-    "comment, tab": ("ETCD_X=/var/lib/etcd/\t#ssd\n", "line 1"),
+    "comment": ("A=1\nETCD_X=/var/lib/etcd/   # ssd\n", ""),
+    "comment, tab": ("ETCD_X=/var/lib/etcd/\t#ssd\n", ""),
     "no comment": ("ETCD_X=a#b\n", ""),
     "blanks behind": ("ETCD_X=a  \t\n", ""),
     "blank before": ("ETCD_X= a\n", "line 1"),
@@ -229,32 +224,30 @@ SOURCED = {
     "variable in single quotes": ("ETCD_X='$HOME/etcd'\n", ""),
     "command": ("ETCD_X=`id`\n", "line 1"),
     "quoted": ("ETCD_X='a b'\nETCD_Y=\"c  d\"\n", ""),
-    "quotes within": ('ETCD_X="a"b"c"\n', "line 1"),
-    "quote within": ("ETCD_X=a'b'\n", "line 1"),
-    "backslash": ("ETCD_X=a\\b\n", "line 1"),
+    "quotes within": ('ETCD_X="a"b"c"\n', ""),
+    "quote within": ("ETCD_X=a'b'\n", ""),
+    "backslash": ("ETCD_X=a\\b\n", ""),
     "home": ("ETCD_X=~/etcd\n", "line 1"),
-    "two": ("ETCD_X=a;ETCD_X=b\n", "line 1"),
+    "two": ("ETCD_X=a;ETCD_X=b\n", ""),
     "systemd's other comment": ("; ETCD_X=a\n", "line 1"),
-    "windows": ("ETCD_X=a\r\n", "line 1"),
+    "windows": ("ETCD_X=a\r\n", ""),
     "glob and brackets": ("ETCD_X=https://[::1]:2380,*,{a,b}?\n", ""),
     "empty": ("ETCD_X=\n", ""),
 }
 
 
 @pytest.mark.parametrize(("text", "refused"), SOURCED.values(), ids=list(SOURCED))
-def test_sourced_file_is_refused_unless_the_shell_reads_it_identically(text: str, refused: str, tmp_path: Path) -> None:
+def test_sourced_file_is_read_as_the_shell_does_or_refused(text: str, refused: str, tmp_path: Path) -> None:
     path = tmp_path / "etcd.conf"
     path.write_bytes(text.encode())
-    conf = parse(text)
-    script = f". {path} 2>/dev/null\n" + "".join(f'printf "%s\\0" "${key}"\n' for key in conf.environment)
-    output = subprocess.run(["bash", "-c", script], capture_output=True, check=False, text=True).stdout.split("\0")[:-1]
-    read = output == list(conf.environment.values())
     if refused:
-        with pytest.raises(ConfigError, match=f"{PATH}, {refused}: a shell may read"):
+        with pytest.raises(ConfigError, match=f"{PATH}, {refused}: "):
             parse_sourced(text)
-    else:
-        assert read
-        assert parse_sourced(text) == conf
+        return
+    conf = parse_sourced(text)
+    script = f". {path} 2>/dev/null\n" + "".join(f'printf "%s\\0" "${key}"\n' for key in conf.environment)
+    output = subprocess.run(["bash", "-c", script], capture_output=True, check=False).stdout.decode().split("\0")[:-1]
+    assert output == list(conf.environment.values())
 
 
 @pytest.mark.parametrize(("written", "value"), [(" /a", "/a"), ('\t "/a" ', "/a"), ('" /a"', " /a")])

@@ -1,0 +1,140 @@
+"""The command that starts etcd, as it passes from systemd through shells and Docker, and the files read on the way."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from requorum.etcd.config.model import ConfigError, MissingFileError
+from requorum.etcd.config.traced import UNKNOWN, Span, Splice, Traced, line_of, of_word, origin, plain
+from requorum.parsing.env_file import Dialect, EnvFileError, variables
+
+_ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
+
+
+class Slot(NamedTuple):
+    """A place where one more setting can be written."""
+
+    span: Span
+    template: str
+    """The text to insert, with the fields `variable`, `setting` and `value`."""
+
+    def fill(self, variable: str, setting: str, value: str) -> Splice:
+        """Return the insertion of one setting."""
+        return Splice(self.span, self.template.format(variable=variable, setting=setting, value=value))
+
+
+class Value(NamedTuple):
+    """The value of a variable, a flag or a YAML key."""
+
+    text: Traced
+    slot: Slot | None = None
+    """Where to write another one of its kind next to it."""
+    spelling: str = ""
+    """Its name as it is written."""
+    word: Traced = ()
+    """The word that contains the name of a flag."""
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """The container of a `docker run` command."""
+
+    image: str
+    name: str
+    volumes: tuple[tuple[str, str], ...]
+    """Pairs of host path and container path."""
+    env_files: tuple[str, ...]
+    restarts: bool
+    """Docker restarts it by itself, even after a reboot."""
+    end_of_options: Span | None
+
+    def host_path(self, path: str) -> str:
+        """Return where a path of the container is on the host; empty if no volume contains it."""
+        for source, target in sorted(self.volumes, key=lambda pair: -len(pair[1])):
+            if source.startswith("/") and f"{path}/".startswith(f"{target.rstrip('/')}/"):
+                return posixpath.normpath(f"{source}/{path.removeprefix(target)}")
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A program that is about to be run."""
+
+    words: tuple[Traced, ...]
+    environment: Mapping[str, Value]
+    directory: str
+    """The working directory; it contains `UNKNOWN` if it is computed."""
+    container: Container | None = None
+
+    @property
+    def program(self) -> str:
+        """The program's name without its directory."""
+        return posixpath.basename(plain(self.words[0])) if self.words else ""
+
+    @property
+    def is_etcd(self) -> bool:
+        """Whether the program is etcd, possibly with a version in its name."""
+        return bool(_ETCD.fullmatch(self.program))
+
+    def resolve(self, path: str) -> str:
+        """Return the absolute form of a path."""
+        return posixpath.normpath(posixpath.join(self.directory, path))
+
+
+@dataclass(slots=True)
+class Files:
+    """The contents of a host's files, and a record of which were asked for."""
+
+    texts: Mapping[str, str]
+    hostname: str = ""
+    used: dict[str, Traced] = field(default_factory=dict)
+    """The files that were read, each with the text that refers to it."""
+    absent: list[str] = field(default_factory=list)
+    interpreters: dict[str, str] = field(default_factory=dict)
+    """The `#!` line of each script that is run as a program."""
+    slots: list[Slot] = field(default_factory=list)
+    """Places for a new setting that may have no other setting next to them."""
+
+    def open(self, path: str, reference: Traced, *, optional: bool = False) -> str | None:
+        """Return a file's content, or None for an optional file that is absent. Raises ConfigError."""
+        if UNKNOWN in path:
+            raise self.computed(reference, "the name of a file")
+        if path in self.texts:
+            self.used.setdefault(path, reference)
+            return self.texts[path]
+        if not optional:
+            raise MissingFileError(path, self.where(reference))
+        self.absent.append(path)
+        return None
+
+    def open_environment(self, path: str, reference: Traced, dialect: Dialect, *, optional: bool) -> dict[str, Value]:
+        """Return the variables of an environment file. Those that Docker takes from its caller are left out."""
+        text = self.open(path, reference, optional=optional)
+        if text is None:
+            return {}
+        try:
+            found = variables(text, path, dialect, is_needed=lambda key: dialect is Dialect.SYSTEMD and "ETCD" in key)
+        except EnvFileError as error:
+            raise ConfigError(str(error)) from None
+        newline = "\r\n" if text.endswith("\r\n") else "\n"
+        gap = "" if not text or text.endswith("\n") else newline
+        gap += newline if text.rstrip("\r\n").endswith("\\") else ""  # a blank line ends a continued one
+        slot = Slot(Span(path, len(text), len(text)), gap + "{variable}={value}" + newline)
+        self.slots.append(slot)
+        return {key: Value(of_word(path, one), slot) for key, one in found.items() if one.is_known}
+
+    def where(self, text: Traced) -> str:
+        """Return the file and line of a text, for a message."""
+        span = origin(text)
+        return f"{span.path}, line {line_of(span, self.texts)}" if span else "The unit"
+
+    def computed(self, text: Traced, what: str) -> ConfigError:
+        """Return the error for a value that cannot be known without running a script."""
+        return ConfigError(
+            f"{self.where(text)}: {what} is computed when etcd starts, by a command or under a condition. "
+            "Requorum does not run scripts, so it cannot determine the value."
+        )

@@ -1,0 +1,93 @@
+"""Work out the command that `docker run` or `podman run` starts in its container."""
+
+from __future__ import annotations
+
+import posixpath
+
+from requorum.etcd.config import traced
+from requorum.etcd.config.command import Command, Container, Files, Slot, Value
+from requorum.etcd.config.env_file import unquoted
+from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
+from requorum.parsing.env_file import Dialect
+
+SHORT_SWITCHES = "ditqP"
+SWITCHES = (
+    "--detach", "--disable-content-trust", "--env-host", "--http-proxy", "--init", "--interactive", "--no-healthcheck",
+    "--no-hostname", "--no-hosts", "--oom-kill-disable", "--passwd", "--privileged", "--publish-all", "--quiet", "--read-only",
+    "--read-only-tmpfs", "--replace", "--rm", "--rmi", "--rootfs", "--sig-proxy", "--tls-verify", "--tty", "--unsetenv-all",
+    "--use-api-socket",
+)  # fmt: skip
+"""The options of Docker and Podman that take a value only after an equals sign."""
+_LONG_FORMS = {"-e": "--env", "-v": "--volume", "-w": "--workdir"}
+
+
+def command_in_container(command: Command, files: Files) -> Command | None:
+    """Return what a `run` command starts, or None for any other command. Raises ConfigError.
+
+    If the command leaves the program to the image, its first word is empty.
+    """
+    words = list(command.words[1:])
+    words = words[1:] if [plain(word) for word in words[:1]] == ["container"] else words
+    if command.program not in ("docker", "podman") or [plain(word) for word in words[:1]] != ["run"]:
+        return None
+    options, rest = _split_options(words[1:])
+    if not rest:
+        return None
+    env_files = {command.resolve(plain(word)): word for word in options.get("--env-file", ())}
+    environment: dict[str, Value] = {}
+    for path, word in env_files.items():
+        found = files.open_environment(path, word, Dialect.DOCKER, optional=False)
+        environment |= {key: _intended(value) for key, value in found.items()}
+    place = traced.before(rest[0])
+    slot = Slot(place, "-e {variable}={value} ") if place else None
+    for word in options.get("--env", ()):
+        key, equals, _ = plain(word).partition("=")
+        if equals:
+            environment[key] = Value(traced.after(word, len(key) + 1), slot)
+        elif key in command.environment:
+            environment[key] = Value(command.environment[key].text, slot)
+    last = {name: plain(values[-1]) for name, values in options.items()}
+    restarts = last.get("--restart", "no") != "no"
+    container = Container(plain(rest[0]), last.get("--name", ""), _volumes(options), tuple(env_files), restarts, place)
+    inner = (*options.get("--entrypoint", [])[-1:], *rest[1:])
+    if not inner or plain(inner[0]).startswith("-"):
+        inner = (given(""), *inner)
+    return Command(inner, environment, last.get("--workdir", UNKNOWN), container)
+
+
+def _intended(value: Value) -> Value:
+    """Return a value without the quotes that Docker would wrongly keep. The runtime reports them."""
+    written = plain(value.text)
+    start = written.find(unquoted(written))
+    return value._replace(text=value.text[start : start + len(unquoted(written))] or _place(value))
+
+
+def _place(value: Value) -> Traced:
+    return traced.after(value.text, len(plain(value.text)))
+
+
+def _split_options(words: list[Traced]) -> tuple[dict[str, list[Traced]], list[Traced]]:
+    """Return the values of each option, and the words from the image onwards."""
+    options: dict[str, list[Traced]] = {}
+    while words and (text := plain(words[0])).startswith("-"):
+        word, words = words[0], words[1:]
+        name, equals, _ = text.partition("=")
+        takes_value, start = name not in SWITCHES, len(name) + 1 if equals else 0
+        if not text.startswith("--"):  # short options: the first that takes a value consumes the rest
+            letters = text[1:].lstrip(SHORT_SWITCHES)
+            name, takes_value = f"-{letters[:1]}", bool(letters)
+            start = len(text) - len(letters[1:].removeprefix("=")) if letters[1:] else 0
+        value = traced.after(word, start) if start else ()
+        if takes_value and not start and words:
+            value, words = words[0], words[1:]
+        options.setdefault(_LONG_FORMS.get(name, name), []).append(value)
+    return options, words
+
+
+def _volumes(options: dict[str, list[Traced]]) -> tuple[tuple[str, str], ...]:
+    pairs = [plain(word).split(":")[:2] for word in options.get("--volume", ())]
+    for word in options.get("--mount", ()):
+        fields = dict(item.partition("=")[::2] for item in plain(word).split(","))
+        target = fields.get("target") or fields.get("destination") or fields.get("dst", "")
+        pairs.append([fields.get("source") or fields.get("src", ""), target])
+    return tuple((posixpath.normpath(p[0]), posixpath.normpath(p[1])) for p in pairs if len(p) == 2 and all(p))

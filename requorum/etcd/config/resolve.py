@@ -1,0 +1,184 @@
+"""Follow a unit's command to etcd, and apply etcd's own precedence to its flags, variables and YAML file."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from requorum.etcd.config import docker, shell, traced, yaml_file
+from requorum.etcd.config.command import Command, Files, Slot, Value
+from requorum.etcd.config.model import ConfigError, NotEtcdError, setting_of
+from requorum.etcd.config.systemd import Service
+from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
+from requorum.etcd.versions import release_of
+
+_FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")
+_LAUNCHERS = ("env", "nice", "ionice", "chrt", "taskset", "numactl", "nohup", "setsid", "setpriv", "prlimit", "gosu")
+"""Programs that run the rest of their arguments as a command."""
+_NOT_A_MEMBER = ("gateway", "grpc-proxy", "--version", "-version", "--help", "-help", "-h")
+_SEARCH_PATH = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin")
+_MAX_DEPTH = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Resolution:
+    """Everything that is known about how a unit starts etcd."""
+
+    service: Service
+    files: Files
+    command: Command
+    flags: Mapping[str, Value]
+    variables: Mapping[str, Value]
+    """etcd's variables, by setting."""
+    config_file: str
+    """The host path of the YAML file; empty if there is none."""
+    settings: Mapping[str, Value]
+    """The values that count."""
+
+    @property
+    def values(self) -> dict[str, str]:
+        """The settings without their origins."""
+        return {name: plain(value.text) for name, value in self.settings.items()}
+
+    @property
+    def shadowed(self) -> tuple[str, ...]:
+        """The settings that are both a flag and a variable. With a YAML file, etcd looks at neither."""
+        return () if self.config_file else tuple(name for name in self.flags if name in self.variables)
+
+
+def resolve(
+    unit: str, paths: Sequence[str], specifiers: Mapping[str, str], version: str, texts: Mapping[str, str]
+) -> Resolution:
+    """Return how a unit with these files starts etcd. Raises ConfigError."""
+    files = Files(texts, specifiers.get("H", ""))
+    service = Service(paths, specifiers, files)
+    found = [one for command in service.commands() for one in _etcd_commands(command, files, _MAX_DEPTH)]
+    if not found:
+        raise NotEtcdError(f"Requorum cannot follow the ExecStart of {unit} to an etcd member.")
+    if len(found) > 1:
+        places = " and ".join(files.where(one.words[0]) for one in found)
+        raise ConfigError(f"{unit} can start etcd in several ways, and Requorum cannot determine which: {places}.")
+    command = found[0]
+    flags = dict(_flags(command.words[1:], files))
+    variables = {setting_of(k): v._replace(spelling=k) for k, v in command.environment.items() if setting_of(k)}
+    settings = variables | flags
+    ignores_variable = bool(version) and release_of(version) < (3, 4)
+    reference = (flags if ignores_variable else settings).get("config-file")
+    path = ""
+    if reference and plain(reference.text):
+        path = _host_path(command, reference.text, files)
+        settings = yaml_file.read_settings(path, files.open(path, reference.text) or "")
+    return Resolution(service, files, command, flags, variables, path, settings)
+
+
+def _host_path(command: Command, reference: Traced, files: Files) -> str:
+    path = command.resolve(plain(reference))
+    if command.container is None or UNKNOWN in path:
+        return path
+    if on_host := command.container.host_path(path):
+        return on_host
+    raise ConfigError(
+        f"{files.where(reference)}: {path} is inside the container's image, where Requorum cannot edit it."
+    )
+
+
+def _etcd_commands(command: Command, files: Files, depth: int) -> Iterator[Command]:
+    """Yield each start of an etcd member that a command leads to."""
+    if not command.words or depth == 0:
+        return
+    inner = _commands_run_by(command, files)
+    if inner is not None:
+        for one in inner:
+            yield from _etcd_commands(one, files, depth - 1)
+    elif _is_etcd(command) and not any(plain(word) in _NOT_A_MEMBER for word in command.words[1:2]):
+        yield command
+
+
+def _is_etcd(command: Command) -> bool:
+    if command.container is None or command.is_etcd:
+        return command.is_etcd
+    image = posixpath.basename(command.container.image)
+    is_configured = any(map(setting_of, command.environment))
+    return not command.program and ("etcd" in image or is_configured)
+
+
+def _commands_run_by(command: Command, files: Files) -> list[Command] | None:
+    """Return the commands that a script, a shell, a launcher or Docker runs; None for any other program."""
+    words, texts = command.words, [plain(word) for word in command.words]
+    if script := _script_path(command, files):
+        text = files.open(script, words[0]) or ""
+        files.interpreters[script] = interpreter = text[2:].partition("\n")[0].strip()
+        is_shell = any(posixpath.basename(word) in shell.SHELLS for word in interpreter.split())
+        return shell.commands_of(traced.read(script, text), words[1:], command, files) if is_shell else []
+    if command.program in shell.SHELLS:
+        at = next((at for at in range(1, len(words)) if _is_operand(texts, at)), 0)
+        if any(re.fullmatch(r"-[a-z]*c[a-z]*", text) for text in texts[1:at]):
+            return shell.commands_of(words[at], words[at + 2 :], command, files)
+        path = command.resolve(texts[at])
+        text = (files.open(path, words[at], optional=True) or "") if at and UNKNOWN not in path else ""
+        return shell.commands_of(traced.read(path, text), words[at + 1 :], command, files)
+    if command.program in _LAUNCHERS:
+        return _launched(command, files)
+    in_container = docker.command_in_container(command, files)
+    return [in_container] if in_container else None
+
+
+def _is_operand(texts: list[str], at: int) -> bool:
+    return not texts[at].startswith(("-", "+")) and not re.fullmatch(r"[-+][a-z]*o", texts[at - 1])
+
+
+def _script_path(command: Command, files: Files) -> str:
+    program = plain(command.words[0])
+    paths = [command.resolve(program)] if "/" in program else [f"{folder}/{program}" for folder in _SEARCH_PATH]
+    return next((p for p in paths if not command.container and files.texts.get(p, "").startswith("#!")), "")
+
+
+def _launched(command: Command, files: Files) -> list[Command]:
+    environment = dict(command.environment)
+    for at, word in enumerate(command.words[1:], start=1):
+        rest = replace(command, words=command.words[at:], environment=environment)
+        key, equals, _ = plain(word).partition("=")
+        if command.program == "env" and equals and key.isidentifier():
+            place = traced.before(word)
+            slot = Slot(place, "{variable}={value} ") if place else None
+            environment[key] = Value(traced.after(word, len(key) + 1), slot)
+        elif command.program == "env" and key in ("-i", "--ignore-environment"):
+            environment.clear()
+        elif command.program == "gosu" and at == 1:  # the user, which is often called etcd
+            continue
+        elif (
+            rest.is_etcd
+            or rest.program in (*shell.SHELLS, *_LAUNCHERS, "docker", "podman")
+            or _script_path(rest, files)
+        ):
+            return [rest]
+    return []
+
+
+def _flags(words: Sequence[Traced], files: Files) -> Iterator[tuple[str, Value]]:
+    """Yield each flag. etcd refuses any other argument, so a flag that no value follows is a boolean one."""
+    at = 0
+    while at < len(words):
+        word, at = words[at], at + 1
+        flag = _FLAG.match(plain(word))
+        if flag is None:
+            if UNKNOWN in plain(word):
+                raise files.computed(word, "an argument of etcd")
+            continue
+        has_next = not flag[2] and at < len(words) and not _FLAG.match(plain(words[at]))
+        value = traced.after(word, flag.end()) if flag[2] else words[at] if has_next else ()
+        at += has_next
+        value = value if flag[2] or has_next else traced.substitute(word, given("true"))
+        yield flag[1], Value(value, _slot_before(word, files, " " if has_next else "="), f"--{flag[1]}", word)
+
+
+def _slot_before(flag: Traced, files: Files, equals: str) -> Slot | None:
+    """Return the place in front of a flag. If that flag has a line of its own, so does the new one."""
+    place = traced.before(flag[:1])
+    if place is None:
+        return None
+    text = files.texts[place.path][: place.start]
+    gap = re.search(r"[ \t]*\\\r?\n[ \t]*\Z", text)
+    return Slot(place, f"--{{setting}}{equals}{{value}}{gap[0] if gap else ' '}")

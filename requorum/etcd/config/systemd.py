@@ -1,0 +1,124 @@
+"""Work out the commands that systemd runs for a unit, with their environment and working directory."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+from fnmatch import fnmatchcase
+
+from requorum.etcd.config import traced
+from requorum.etcd.config.command import Command, Files, Slot, Value
+from requorum.etcd.config.model import ConfigError
+from requorum.etcd.config.traced import UNKNOWN, Span, Traced, given, of_word, plain
+from requorum.parsing import unit_file
+from requorum.parsing.env_file import Dialect
+from requorum.parsing.unit_file import Directive, UnitFileError
+from requorum.parsing.words import Word
+
+_FIXED_SPECIFIERS = {
+    "%": "%", "t": "/run", "S": "/var/lib", "C": "/var/cache", "L": "/var/log", "E": "/etc", "T": "/tmp", "V": "/var/tmp",
+}  # fmt: skip
+
+
+def specifiers_of(unit: str, of_host: Mapping[str, str]) -> dict[str, str]:
+    """Return the specifiers by letter, given those that depend on the host."""
+    name = unit.rpartition(".")[0]
+    prefix, _, instance = name.partition("@")
+    named = {"n": unit, "N": name, "p": prefix, "i": instance, "j": prefix.rpartition("-")[2]}
+    unescaped = {letter.upper(): _unescape(named[letter]) for letter in "pij"}
+    short = {"l": of_host["H"].partition(".")[0]} if "H" in of_host else {}
+    return {**_FIXED_SPECIFIERS, **named, **unescaped, **short, **of_host}
+
+
+def _unescape(name: str) -> str:
+    return re.sub(r"\\x([0-9a-f]{2})", lambda found: chr(int(found[1], 16)), name.replace("-", "/"))
+
+
+class Service:
+    """The [Service] section of a unit file and its drop-ins."""
+
+    def __init__(self, paths: Sequence[str], specifiers: Mapping[str, str], files: Files) -> None:
+        self._specifiers, self._files = specifiers, files
+        self._directives: list[Directive] = []
+        for index, path in enumerate(paths):
+            text = files.open(path, (), optional=index > 0)
+            try:
+                self._directives += unit_file.directives(text or "", path)
+            except UnitFileError as error:
+                raise ConfigError(str(error)) from None
+
+    def directives(self, name: str) -> tuple[Directive, ...]:
+        """Return the directives of a name that are in effect."""
+        return unit_file.effective(self._directives, name)
+
+    def files_with(self, *names: str) -> set[str]:
+        """Return the files that have a directive of one of these names, even if it is only a reset."""
+        return {one.path for one in self._directives if one.name in names}
+
+    def value(self, name: str) -> str:
+        """Return the value of a directive of which the last one counts; empty if there is none."""
+        return "".join(plain(self._text(one.path, one)) for one in self.directives(name)[-1:])
+
+    def commands(self) -> list[Command]:
+        """Return the commands of ExecStart=. Raises ConfigError."""
+        environment, found = self._environment(), []
+        directory = self.value("WorkingDirectory").removeprefix("-").replace("~", UNKNOWN) or "/"
+        for directive in self.directives("ExecStart"):
+            try:
+                lines = unit_file.commands(directive)
+            except UnitFileError as error:
+                raise ConfigError(str(error)) from None
+            for line in lines:
+                words = [self._text(directive.path, word) for word in line.arguments]
+                if ":" not in line.prefix:
+                    words = [one for word in words for one in _expand_variables(word, environment)]
+                found.append(Command((self._text(directive.path, line.executable), *words), environment, directory))
+        return found
+
+    def _text(self, path: str, word: Word) -> Traced:
+        return traced.expand(
+            of_word(path, word), r"%([%A-Za-z0-9])", lambda found: given(self._specifiers.get(found[1], UNKNOWN))
+        )
+
+    def _environment(self) -> dict[str, Value]:
+        """Return the variables. Every EnvironmentFile= overrides every Environment=, whatever their order."""
+        found = {}
+        if state := self.value("StateDirectory").split():
+            found["STATE_DIRECTORY"] = Value(given(":".join(f"/var/lib/{name}" for name in state)))
+        for directive in self.directives("Environment"):
+            slot = self._line_before(directive)
+            for word in unit_file.environment(directive):
+                key = word.value.partition("=")[0]
+                found[key] = Value(traced.after(self._text(directive.path, word), len(key) + 1), slot)
+        for directive in self.directives("EnvironmentFile"):
+            optional = directive.value.startswith("-")
+            reference = traced.after(self._text(directive.path, directive), optional)
+            for path in self._matches(plain(reference)):
+                found |= self._files.open_environment(path, reference, Dialect.SYSTEMD, optional=optional)
+        unset = {word for one in self.directives("UnsetEnvironment") for word in one.value.replace('"', "").split()}
+        return {key: one for key, one in found.items() if unset.isdisjoint((key, f"{key}={plain(one.text)}"))}
+
+    def _matches(self, pattern: str) -> list[str]:
+        pattern = posixpath.normpath(pattern)
+        matches = (p for p in self._files.texts if p.count("/") == pattern.count("/") and fnmatchcase(p, pattern))
+        return sorted(matches) or [pattern]
+
+    def _line_before(self, directive: Directive) -> Slot:
+        text = self._files.texts[directive.path]
+        start = text.rfind("\n", 0, text.rfind(directive.name, 0, directive.start)) + 1
+        quote, newline = '"' if directive.value.startswith('"') else "", "\r\n" if "\r\n" in text else "\n"
+        return Slot(Span(directive.path, start, start), f"Environment={quote}{{variable}}={{value}}{quote}{newline}")
+
+
+def _expand_variables(word: Traced, environment: Mapping[str, Value]) -> list[Traced]:
+    """Return the arguments that one word becomes. Only a word that is just `$NAME` is split."""
+
+    def value_of(name: str | None) -> Traced:
+        return given("$") if name is None else environment[name].text if name in environment else ()
+
+    text = plain(word)
+    if not text.startswith("$") or text[1:2] in ("{", "$"):
+        return [traced.expand(word, r"\$\$|\$\{([^}:]*)\}", lambda found: value_of(found[1]))]
+    value = tuple(one for one in traced.substitute(word, value_of(text[1:])) if one.char)
+    return [tuple(value[end - 1] for _, end in one.spans) for one in unit_file.split_variable(plain(value))]
