@@ -18,8 +18,10 @@ from typing import TypeVar
 from requorum.diagnosis.addresses import without_foreign_response
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.lineage import drop_finished_markers
+from requorum.diagnosis.unstarted import has_unplaced_member
 from requorum.engine.addresses import locate_member
 from requorum.engine.fetch import read_data, read_database
+from requorum.engine.histories import read_histories
 from requorum.engine.platform import Platform
 from requorum.engine.shared_history import find_unrelated, have_common_record
 from requorum.etcd.config import env_file
@@ -166,9 +168,13 @@ class Surveyor:
             # A running member may have received entries since. Ask the quorum again, so that it does not seem to be behind.
             others = [name for name in reached if name not in unhealthy]
             reached |= each(others, "facts", lambda name: self._with_fresh_status(reached[name]))
-        if len(reached) < len(found):
+        reached |= self._with_histories(reached)
+        if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
             reached |= self._with_listening_peers(reached)
         return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
+
+    def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        return read_histories(self.remotes, reached, self.data)
 
     def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         """Probe the other members' URLs from each reached host: on an unreachable host, only SSH may be broken."""

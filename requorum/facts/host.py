@@ -91,6 +91,15 @@ class HostFacts:
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
     move: Move | None = None
     """Set if the host no longer has its member's address. As surveyed, `conf` then has the new address already."""
+    live_data: DataDir | None = None
+    """The data of a healthy member. It is read only if emptied hosts may have bootstrapped another cluster."""
+    key_count: int | None = None
+    """The number of v3 keys. It is read only on the hosts of such a cluster."""
+
+    @property
+    def on_disk(self) -> DataDir | None:
+        """The member's data as read from disk, whether or not it is healthy; None if it was not read."""
+        return self.data or self.live_data
 
     @property
     def variables(self) -> dict[str, str]:
@@ -154,7 +163,7 @@ class HostFacts:
     def urls_of_members(self) -> set[str]:
         """The members' URLs according to the member list, the data and the marker, which outlasts a forced start."""
         listed = self.api.members.members if self.api.members else ()
-        on_disk = self.data.members if self.data else ()
+        on_disk = (*self.data.members, *self.data.eventual_members) if self.data else ()
         in_marker = self.marker.members if self.marker and self.data else ()
         urls = {url for line in in_marker for url in marker.urls_of(line)}
         urls |= {url for m in listed for url in (*m.peer_urls, *m.client_urls)}

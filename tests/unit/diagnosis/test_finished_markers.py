@@ -50,6 +50,9 @@ class OfflineSurveyor(Scripted):
     def _with_data(self, facts: HostFacts) -> HostFacts:
         return facts
 
+    def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        return {}
+
 
 def surveyed_run(directory: Path, *hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Run:
     run = Run("plan", inventory(lost=lost), directory, "20261219T180000Z", "eve@desk", 1, ())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import gzip
 import hashlib
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
@@ -70,6 +71,13 @@ class Scripted(Surveyor):
 
     def leader_lost(self, facts: HostFacts) -> float | None:
         return self.logged
+
+    def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        foreign_urls(list(reached.values()))
+        return {}
+
+    def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        return {}
 
 
 @pytest.mark.parametrize(

@@ -46,6 +46,8 @@ class Counted(LocalShell):
     data: Path = Path("/nowhere")
     calls: list[object] = field(default_factory=list)
     meanwhile: list[str] = field(default_factory=list)
+    probes: int = 0
+    """How often it was asked to connect to other members, which it does not do."""
 
     def batch(self, commands: Mapping[FactName, str], **_: object) -> dict[FactName, Output]:
         self.calls.append(set(commands))
@@ -62,6 +64,9 @@ class Counted(LocalShell):
         if script == leader_loss.COMMAND:
             self.meanwhile.append("leader loss")
             return super().run(script, seconds=seconds)
+        if "/dev/tcp/" in script:  # the recorded WAL lists members that are on none of these hosts
+            self.probes += 1
+            return Said(0, "", "")
         known = {raft_snapshot.command(f"{self.data}/member/snap"): "snapshots"}
         self.calls.append(known.get(script, "database" if f"{self.data}/member/snap/db" in script else script))
         return super().run(script, seconds=seconds)
@@ -102,6 +107,7 @@ def test_healthy_cluster_takes_one_batch_per_host() -> None:
     hosts = {name(n): healthy() for n in range(3)}
     assert all(facts.api.is_healthy for facts in surveyed(hosts).values())
     assert [remote.calls for remote in hosts.values()] == [[DISCOVERY, EVERY]] * 3
+    assert not any(remote.probes for remote in hosts.values())
 
 
 def test_second_survey_reads_only_what_can_change() -> None:
@@ -120,14 +126,18 @@ def test_master_needs_no_extra_batch() -> None:
 
 
 def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
-    """Database, WAL and time of leader loss are read once each. The other members are queried once more."""
-    hosts = {name(0): deaf(tmp_path, SAMPLE.segments("m0")), name(1): healthy(), name(2): healthy()}
+    """Database, WAL and time of leader loss are read once each. The others are queried once more.
+
+    Its WAL begins with the bootstrap, so their data is read too: they may be another cluster.
+    """
+    hosts = {name(n): deaf(tmp_path / str(n), SAMPLE.segments(f"m{n}")) for n in range(3)}
+    hosts[name(1)].said = hosts[name(2)].said = printed("healthy")
     data = surveyed(hosts)[name(0)].data
     assert data is not None
     assert (data.error, data.log and data.log.last_index) == ("", 185)
     assert hosts[name(0)].calls == [DISCOVERY, EVERY, "database", "log"]
     assert hosts[name(0)].meanwhile == ["leader loss"]
-    assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}]] * 2
+    assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}, "database", "log"]] * 2
 
 
 @pytest.mark.parametrize("folder", ["member.bak", "x's/member"])
