@@ -179,12 +179,19 @@ def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
 
 
 @step(46, "Correct the survivor's peer URLs", on=Role.SURVIVOR, when=ACTS)
-def test_peer_urls(host: Host) -> None:
-    """After a forced start the member list may give the peer URL as http://localhost:2380."""
+def test_peer_urls(host: Host, cluster: Cluster) -> None:
+    """After a forced start the member list may give the peer URL as http://localhost:2380, or with an old address.
+
+    With quorum, the other members that have moved get their new addresses too.
+    """
     with action("update the peer URLs in the member list if they are not the advertised ones") as executor:
-        executor.apply(operations.membership.update_peer_urls(host.etcd.read_facts("api")))
+        facts = host.etcd.read_facts("api")
+        executor.apply(operations.membership.update_peer_urls(facts))
+        executor.apply(operations.membership.update_moved_members(facts, cluster.reached))
     with postcondition("the member list has the advertised peer URLs"):
         assert host.etcd.peer_urls() == set(host.facts.conf.peer_urls)
+        if any(one.move for one in cluster.reached):
+            assert not operations.membership.update_moved_members(host.etcd.read_facts("api"), cluster.reached)
 
 
 @step(47, "Compare the removed member's data", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)

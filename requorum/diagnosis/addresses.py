@@ -191,6 +191,19 @@ def new_settings(facts: HostFacts, cluster: Iterable[HostFacts]) -> dict[str, st
     return own | ({"initial-cluster": ",".join(map("=".join, dict.fromkeys(pairs)))} if pairs != written else {})
 
 
+def readdressed_settings(facts: HostFacts, original: EtcdConfig) -> list[str]:
+    """Return the settings whose only difference from `original` is an address of the host in place of a lost one."""
+    conf, network = facts.move.written if facts.move else facts.conf, _Network(facts.machine.addresses, {})
+    old = [host for host in _configured_hosts(original) if not network.has(host)]
+    return [
+        setting
+        for setting in ADDRESS_SETTINGS
+        if conf.get(setting) != original.get(setting)
+        for lost in [set(old) - set(_hosts(split_urls(conf.get(setting))))]
+        if any(_readdressed(original.get(setting), lost, new) == conf.get(setting) for new in network.addresses)
+    ]
+
+
 # What it means for the verdict
 
 

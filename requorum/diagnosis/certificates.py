@@ -53,7 +53,7 @@ def certificate_orders(
     hosts: Iterable[str],
     called: Mapping[str, Collection[str]],
 ) -> list[CertificateOrder]:
-    """Return an order for each of `hosts` that needs new certificates to join the survivor.
+    """Return an order for each of `hosts` that needs new certificates to join the survivor, or for a new address.
 
     `called` gives the names by which clients connect to each host. A certificate must cover them all.
     """
@@ -95,12 +95,14 @@ def _order(
     *,
     reissue: bool,
 ) -> CertificateOrder | None:
-    kinds = _kinds_to_issue(host, survivor, reissue=reissue)
-    if not kinds or host.name == survivor.name:
+    needed = {*(host.move.certificates if host.move else ())}
+    needed |= {*(_kinds_to_issue(host, survivor, reissue=reissue) if host.name != survivor.name else ())}
+    kinds = tuple(kind for kind in PAIRS if kind in needed)
+    if not kinds:
         return None
     signer, faults = _find_signer(reached, survivor)
     bundles, problems = _ca_bundles(host, survivor, reached[signer].ca if signer else None, kinds, reissue=reissue)
-    names, common_name = _san_entries(host, client_names), _common_name(host)
+    names, common_name = _san_entries(host, {*client_names, *_names_to_keep(host)}), _common_name(host)
     if not signer:
         problems = [_no_signer_problem(host.name, kinds, faults), *problems]
     elif (ahead := reached[signer].machine.clock - host.machine.clock) and abs(ahead) > MAX_CLOCK_SKEW_SECONDS:
@@ -138,14 +140,12 @@ def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> t
     With `reissue`, return every configured kind if the host's certificates have any problem.
     """
     files, conf = host.certificates, host.conf
-    configured = [
-        k for k, pair in PAIRS.items() if pair.urls_in(conf) and all(map(files.file, (pair.cert, pair.key, pair.ca)))
-    ]
+    configured = _configured_kinds(host)
     if reissue and (
         files.problems(conf, host_time(host)) or trust_mismatch(files, host.name, survivor.certificates, survivor.name)
     ):
         return tuple(configured)
-    begun = {kind for kind, _ in host.issuing.requests} if not host.issuing.placed else set()
+    begun = _begun_kinds(host)
     return tuple(
         k for k in configured if k in begun or not (_file(host, PAIRS[k].cert).there or _file(host, PAIRS[k].key).there)
     )
@@ -169,6 +169,14 @@ def kinds_to_renew(moved: HostFacts) -> tuple[str, ...]:
         return bool(chain) and not all(matches_name(name, names_in(chain[0])) for name in hosts)
 
     return tuple(kind for kind in _configured_kinds(moved) if kind in _begun_kinds(moved) or lacks_address(kind))
+
+
+def _names_to_keep(host: HostFacts) -> set[str]:
+    """Return the names in a moved host's certificates, which clients may use, without its old addresses."""
+    if host.move is None:
+        return set()
+    leaves = (leaf for pair in PAIRS.values() for leaf in host.certificates.certificates_in(pair.cert)[:1])
+    return {name for leaf in leaves for name in names_in(leaf)} - set(host.move.old)
 
 
 def _file(host: HostFacts, setting: str) -> CertificateFile:

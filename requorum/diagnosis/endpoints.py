@@ -15,7 +15,11 @@ from requorum.parsing.urls import THIS_MACHINE, host_of
 from requorum.problems import Problem
 
 HostAddresses = Mapping[str, str]
-"""Maps a host name or address, as written in a URL, to the host's name in the inventory."""
+"""Maps a host name or address, as written in a URL, to the host's name in the inventory.
+
+An address that a moved member has left maps to no host (""). It is known, so it is replaced in a client's endpoints without
+a question, but it is never kept.
+"""
 
 
 def host_addresses(inventory: Inventory, survey: Mapping[str, HostFacts | UnreachableHost]) -> HostAddresses:
@@ -28,7 +32,9 @@ def host_addresses(inventory: Inventory, survey: Mapping[str, HostFacts | Unreac
             names |= {facts.machine.hostname, *map(host_of, (*facts.conf.client_urls, *facts.conf.peer_urls))}
         known |= {name.lower(): host.name for name in names if name}
     known = {**_unreachable_addresses(inventory, survey), **known}
-    return {**_hosts_by_member_name(survey, known), **known}
+    moves = (facts.move for facts in survey.values() if isinstance(facts, HostFacts) and facts.move)
+    former = {address: "" for move in moves for address in move.former}
+    return {**_hosts_by_member_name(survey, known), **former, **known}
 
 
 def _peers(facts: HostFacts) -> list[tuple[str, str]]:
@@ -98,7 +104,7 @@ def text_listing(
 
     def added(kept: Collection[str]) -> list[str]:
         listed = {host_of_url(url, on, known) for url in kept}
-        return [urls[name] for name in wanted if name not in listed and name in urls]
+        return [urls[name] for name in dict.fromkeys(wanted) if name not in listed and name in urls]
 
     return config.edited(lambda url: host_of_url(url, on, known) in wanted, added)
 
@@ -107,7 +113,7 @@ def text_as_recovery_wrote(
     on: str, config: EndpointConfig, original: EndpointConfig, urls: Mapping[str, str], known: HostAddresses
 ) -> str:
     """Return the text that a recovery would have produced from `original` to list the hosts that `config` lists."""
-    return text_listing(on, original, {host_of_url(url, on, known) for url in config.urls}, urls, known)
+    return text_listing(on, original, [host_of_url(url, on, known) for url in config.urls], urls, known)
 
 
 def names_used_by_clients(known: HostAddresses, all_hosts: Iterable[AnyFacts]) -> dict[str, frozenset[str]]:
@@ -124,8 +130,8 @@ def names_used_by_clients(known: HostAddresses, all_hosts: Iterable[AnyFacts]) -
 
 
 def unknown_urls(name: str, client: ClientState, known: HostAddresses) -> list[str]:
-    """Return the endpoints of a client on host `name` that refer to no host of the inventory."""
-    return [url for url in client.config.urls if not host_of_url(url, name, known)]
+    """Return the endpoints of a client on host `name` that neither refer nor used to refer to a host of the inventory."""
+    return [url for url in client.config.urls if not host_of_url(url, name, known) and host_of(url) not in known]
 
 
 def check_endpoints_known(name: str, client: ClientState, known: HostAddresses) -> list[Problem]:

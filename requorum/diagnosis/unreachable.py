@@ -97,11 +97,13 @@ def likely_urls(survivor: HostFacts, inventory: Inventory, survey: Survey) -> di
 
     They combine the survivor's ports with the inventory's addresses, which may serve SSH only, and with the members'
     addresses from before the forced start. An address that a reached host also has is left out, because a response
-    there proves nothing. The loopback address of a forwarded SSH port is an example.
+    there proves nothing. The loopback address of a forwarded SSH port is an example. So is an address that a reached
+    host has left.
     """
     reached = reached_hosts(survey)
     taken = {inventory.host(facts.name).address for facts in reached} | {"", *THIS_MACHINE}
     taken |= {urlsplit(url).hostname or "" for f in reached for url in (*f.conf.peer_urls, *f.conf.client_urls)}
+    taken |= {address for facts in reached if facts.move for address in facts.move.former}
     before = [url for line in (survivor.forced_by.members if survivor.forced_by else ()) for url in urls_of(line)]
     hosts = {urlsplit(url).hostname or "": "" for url in before}
     for name in (name for name, facts in survey.items() if isinstance(facts, UnreachableHost)):

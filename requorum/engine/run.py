@@ -127,7 +127,8 @@ class Run:
 
     def _make_model(self) -> None:
         beside = {name: facts for name, facts in self.client_hosts.items() if isinstance(facts, ClientHostFacts)}
-        self.model = Model(self.reached, client_hosts=beside)
+        written = {name: replace(f, conf=f.move.written) if f.move else f for name, f in self.reached.items()}
+        self.model = Model(written, client_hosts=beside)
 
     @property
     def reached(self) -> dict[str, HostFacts]:
@@ -376,11 +377,11 @@ class Run:
         return roles.hosts(role)
 
     def orders(self) -> list[CertificateOrder]:
-        """Return the certificates that must be issued for joining hosts."""
+        """Return the certificates that must be issued for joining hosts, and for a survivor that has moved."""
         names = names_used_by_clients(host_addresses(self.inventory, self.survey), self.all_reached.values())
-        return certificate_orders(
-            self.inventory, self.reached, self.current_diagnosis.survivor, self.current_diagnosis.joiners, names
-        )
+        found = self.current_diagnosis
+        hosts = dict.fromkeys((found.survivor, *found.joiners))
+        return certificate_orders(self.inventory, self.reached, found.survivor, hosts, names)
 
     @property
     def added(self) -> set[str]:

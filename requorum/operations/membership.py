@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.changes import AddMember, Change, PromoteMember, RemoveMember, UpdatePeerUrls
+from requorum.diagnosis.lineage import own_id
 from requorum.etcd.versions import capabilities, numbers_of
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
@@ -86,4 +87,16 @@ def update_peer_urls(facts: HostFacts) -> list[Change]:
         UpdatePeerUrls(facts.name, facts.conf.name, facts.conf.peer_urls, m.id)
         for m in own
         if set(m.peer_urls) != set(facts.conf.peer_urls)
+    ]
+
+
+def update_moved_members(through: HostFacts, hosts: Iterable[HostFacts]) -> list[Change]:
+    """Give the other listed members whose hosts have moved their new peer URLs. Raises MissingFactError as above."""
+    moved = {
+        own_id(facts): facts.conf for facts in hosts if facts.move and facts.move.new and facts.name != through.name
+    }
+    return [
+        UpdatePeerUrls(through.name, m.name, moved[m.id].peer_urls, m.id)
+        for m in through.members
+        if m.id in moved and set(m.peer_urls) != set(moved[m.id].peer_urls)
     ]

@@ -1,0 +1,17 @@
+"""Move a member to the address that its host has now."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from requorum.changes import Change
+from requorum.diagnosis.addresses import new_settings
+from requorum.facts.host import HostFacts
+from requorum.operations.etcd import change_settings
+
+
+def write_new_address(facts: HostFacts, cluster: Iterable[HostFacts]) -> list[Change]:
+    """Replace the old addresses in a moved host's settings. `cluster` has the etcd hosts as surveyed."""
+    written = replace(facts, conf=facts.conf.source.parse(facts.conf.texts))
+    return change_settings(written, new_settings(written, cluster))
