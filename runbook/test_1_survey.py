@@ -118,4 +118,7 @@ def test_same_data(cluster: Cluster) -> None:
         "all healthy members have the same hash",
         otherwise="Do not continue manually. Find out which members contain your data, and stop the others.",
     ):
-        wait_for(cluster.differing_members, [], timeout=15)
+        if cluster.diagnosis.other_cluster:  # Its hosts are healthy too, and are known to differ.
+            wait_for(lambda: cluster.differing(cluster.diagnosis.members), [], timeout=15)
+        else:
+            wait_for(cluster.differing_members, [], timeout=15)

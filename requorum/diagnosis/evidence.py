@@ -7,6 +7,7 @@ from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.members import ClassifiedMember, Hosts, HostState, MemberState, Outage, Quorum
 from requorum.diagnosis.start_failures import describe_unusable_data
 from requorum.diagnosis.unreachable import addresses_of_member, describe_listeners
+from requorum.diagnosis.unstarted import describe_unstarted
 from requorum.diagnosis.wording import as_sentence, member_name, member_names, names_of
 from requorum.facts.host import HostFacts
 
@@ -20,6 +21,7 @@ def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
     found = [f"{count} respond to a linearizable read: {names_of(healthy)}."]
     found += [f"{f.name}: {as_sentence(text)}" for f in healthy for text in f.v2.differences(f.api.members)]
     found += [str(problem) for f in healthy for problem in check_data_directory(f)]
+    found += [describe_unstarted(one.member) for one in quorum.having(MemberState.NEVER_STARTED)]
     if not quorum.is_written:
         found.append("Nothing was ever written to this cluster through the v3 API. Its members may have been emptied.")
     return tuple(found)
@@ -32,7 +34,8 @@ def describe_outage(outage: Outage) -> tuple[str, ...]:
         NO_QUORUM,
         f"The newest WAL, on {outage.newest.name}, lists {len(outage.voters)} voting members: {names}. "
         f"A quorum needs {outage.quorum}.",
-        *(_describe_voter(voter, outage) for voter in outage.voters),
+        *(_describe_voter(voter, outage) for voter in outage.voters if voter.state is not MemberState.NEVER_STARTED),
+        *(describe_unstarted(m) for m in outage.hostless if m not in outage.unverified),
         *outage.stale_copies,
     )
 
@@ -40,6 +43,10 @@ def describe_outage(outage: Outage) -> tuple[str, ...]:
 def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
     name, facts = member_name(voter.member), voter.facts
     subject = name if voter.host in ("", name) else f"{name} on {voter.host}"
+    if voter.member in outage.unstarted:
+        subject += " (added, no start recorded)"
+    if voter.host in outage.hosts.bootstrapped and facts is not None:
+        return f"{subject}: Its data is gone, and it has bootstrapped another cluster. etcd is {facts.unit.state}."
     if voter.state is MemberState.LOST:
         return f"{subject}: The host is unreachable and declared lost."
     if facts is None:

@@ -6,8 +6,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from requorum.diagnosis.data_loss import LostSurvivor, find_lost_survivors
@@ -17,11 +17,13 @@ from requorum.diagnosis.lineage import (
     can_follow,
     find_stale_members,
     host_of,
+    own_id,
     unfinished_join_rollback,
 )
 from requorum.diagnosis.start_failures import hosts_with_alarm
 from requorum.diagnosis.survivor import Candidate, candidates
 from requorum.diagnosis.unreachable import Survey, is_declared_lost, reached_hosts
+from requorum.diagnosis.unstarted import accepts_connections, is_in_every_quorum, is_unannounced, unstarted_on_disk
 from requorum.facts.api import Member, MemberList
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
@@ -46,7 +48,9 @@ class MemberState(Enum):
     HEALTHY = auto()
     """It responds to a linearizable read."""
     JOINING = auto()
-    """It has never started, or a recovery is to start it with the data that it has. Only with quorum."""
+    """Its host is to start it, for the first time or with the data that it has. Only with quorum."""
+    NEVER_STARTED = auto()
+    """It was added and has never started. No host of the inventory advertises its URL, and nothing responds there."""
     INTACT = auto()
     """It does not respond, but it could be started with the data that it has."""
     HALF_FORCED = auto()
@@ -88,6 +92,8 @@ class Hosts:
     """The hosts that are not stale and whose data is readable and was ever written to, best first."""
     join_rollback: JoinRollback | None
     """A rollback of a join that an earlier run began and did not finish."""
+    bootstrapped: frozenset[str] = frozenset()
+    """The hosts that count as emptied, although they have bootstrapped another cluster since."""
 
     def having(self, *states: HostState) -> list[HostFacts]:
         """Return the facts of the reached hosts that are in one of these states."""
@@ -144,7 +150,7 @@ class Quorum:
     @property
     def to_remove(self) -> list[ClassifiedMember]:
         """The members that cannot come back."""
-        return self.having(MemberState.NO_USABLE_DATA, MemberState.LOST)
+        return self.having(MemberState.NO_USABLE_DATA, MemberState.LOST, MemberState.NEVER_STARTED)
 
     @property
     def outsiders(self) -> set[str]:
@@ -175,6 +181,23 @@ class Outage:
     """The hosts that have the data of a voter, and on which it could be started."""
     half_forced: frozenset[str]
     """The hosts that have the data of a voter, and on which it can only be forced."""
+    unstarted: tuple[Member, ...] = ()
+    """The voters and learners whose start no data records."""
+    has_every_commit: bool = False
+    """Every quorum needs one of the voters whose data was read, so nothing was committed without them."""
+
+    @property
+    def hostless(self) -> tuple[Member, ...]:
+        """Those of `unstarted` that have no host in the inventory, and at whose URLs nothing responds."""
+        inventory, survey = self.hosts.inventory, self.survey
+        return tuple(
+            m for m in self.unstarted if not host_of(m, inventory, survey) and not accepts_connections(m, survey)
+        )
+
+    @property
+    def unverified(self) -> tuple[Member, ...]:
+        """Those of `hostless` that could have started later, and have received writes that were not read."""
+        return () if self.has_every_commit else tuple(member for member in self.hostless if not member.is_learner)
 
     def having(self, *states: MemberState) -> list[ClassifiedMember]:
         """Return the voters that are in one of these states."""
@@ -205,8 +228,8 @@ def has_damaged_data(facts: HostFacts, inventory: Inventory) -> bool:
     return facts.data is not None and bool(facts.data.error) and not inventory.host(facts.name).lost
 
 
-def classify(inventory: Inventory, survey: Survey) -> Hosts:
-    """Classify the etcd hosts of the inventory."""
+def classify(inventory: Inventory, survey: Survey, bootstrapped: Iterable[str] = ()) -> Hosts:
+    """Classify the etcd hosts of the inventory. For `bootstrapped`, see `Hosts`."""
     reached = reached_hosts(survey)
     removed_by = find_stale_members(reached)
     current = [facts for facts in reached if facts.name not in removed_by]
@@ -223,6 +246,7 @@ def classify(inventory: Inventory, survey: Survey) -> Hosts:
         lost_survivors=find_lost_survivors(inventory, survey, current),
         candidates=tuple(c for c in ranked if c.name not in unwritten),
         join_rollback=unfinished_join_rollback(current),
+        bootstrapped=frozenset(bootstrapped),
     )
 
 
@@ -236,6 +260,8 @@ def classify_quorum(hosts: Hosts) -> Quorum:
     has_marker = any(f.marker for f in hosts.reached)
 
     def state_of(member: Member, host: str, facts: HostFacts | None) -> MemberState:
+        if is_unannounced(member) and not _is_host_for(member, host, facts) and not accepts_connections(member, survey):
+            return MemberState.NEVER_STARTED
         if facts is None:
             return _unreached_state(member, host, hosts)
         if hosts.states[host] is HostState.HEALTHY:
@@ -250,13 +276,16 @@ def classify_quorum(hosts: Hosts) -> Quorum:
         return MemberState.NO_USABLE_DATA
 
     located = [_locate(member, inventory, survey) for member in listed.members]
+    classified = [ClassifiedMember(*found, state_of(*found)) for found in located]
     clears_alarm = anchor.forced or anchor.needs_verification
     return Quorum(
         hosts=hosts,
         anchor=anchor,
         leader=leader,
         listed=listed,
-        members=tuple(ClassifiedMember(*found, state_of(*found)) for found in located),
+        members=tuple(
+            replace(m, host="", facts=None) if m.state is MemberState.NEVER_STARTED else m for m in classified
+        ),
         is_written=is_written,
         has_marker=has_marker,
         out_of_space=() if clears_alarm else tuple(hosts_with_alarm(healthy, "NOSPACE")),
@@ -273,8 +302,12 @@ def classify_outage(hosts: Hosts) -> Outage:
     with_data = [by_id[member.id] for member in voters if member.id in by_id]
     intact = frozenset(c.name for c in with_data if not c.half_forced)
     half_forced = frozenset(c.name for c in with_data if c.half_forced)
+    data = next(facts.data for facts in hosts.current if facts.name == newest.name and facts.data is not None)
+    unstarted = unstarted_on_disk(data, hosts.reached)
 
     def state_of(member: Member, host: str, facts: HostFacts | None) -> MemberState:
+        if not host and member in unstarted and not accepts_connections(member, survey):
+            return MemberState.NEVER_STARTED
         if facts is None:
             return _unreached_state(member, host, hosts)
         if host in half_forced:
@@ -292,7 +325,16 @@ def classify_outage(hosts: Hosts) -> Outage:
         voters=tuple(ClassifiedMember(*found, state_of(*found)) for found in located),
         intact=intact,
         half_forced=half_forced,
+        unstarted=unstarted,
+        has_every_commit=is_in_every_quorum({c.node_id for c in with_data}, data),
     )
+
+
+def _is_host_for(member: Member, host: str, facts: HostFacts | None) -> bool:
+    """Return whether the host of an unstarted member can start it, or may. etcd refuses to start under another URL."""
+    if facts is None:
+        return bool(host)
+    return own_id(facts) == member.id or set(facts.conf.peer_urls) == set(member.peer_urls)
 
 
 def _locate(member: Member, inventory: Inventory, survey: Survey) -> tuple[Member, str, HostFacts | None]:

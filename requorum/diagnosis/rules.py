@@ -37,7 +37,7 @@ from requorum.diagnosis.unreachable import (
     unreachable_host_problem,
     unreachable_member_problem,
 )
-from requorum.diagnosis.wording import RERUN, as_sentence, lines, member_names, names_of, set_lost
+from requorum.diagnosis.wording import RERUN, as_sentence, command, lines, member_names, names_of, set_lost
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.v2_api import V3_DOWN_ADVICE
@@ -335,8 +335,31 @@ def uncommitted_voter_may_be_running(outage: Outage) -> list[Problem]:
     accepted more writes.
     """
     inventory, survey = outage.hosts.inventory, outage.survey
-    added = _uncommitted_voters(outage).values()
+    hostless = {member.id for member in outage.hostless}
+    added = [member for member in _uncommitted_voters(outage).values() if member.id not in hostless]
     return [unreachable_member_problem(member, host_of(member, inventory, survey), survey) for member in added]
+
+
+def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
+    """Refuse if a voter could have started after the last entry that was read, until the operator accepts that risk."""
+    if outage.hosts.inventory.etcd.accept_loss:
+        return []
+    best = next((c for c in outage.hosts.candidates if not c.refusal), outage.newest)
+    return [
+        Problem(
+            "unstarted-member-unverified",
+            "",
+            f"Member {member.hex_id} was added at {', '.join(member.peer_urls)}, and had not started when the WAL of "
+            f"{outage.newest.name} ended. The lost members could have continued with it, so it may have later writes.",
+            lines(
+                "If a host has that address, add it to etcd.hosts in the inventory.",
+                "If the member never started, set these two lines under `etcd:` in the inventory, then rerun:",
+                command(f"survivor: {best.name}"),
+                command("accept_loss: true"),
+            ),
+        )
+        for member in outage.unverified
+    ]
 
 
 def members_can_be_started(outage: Outage) -> list[Problem]:
@@ -445,5 +468,6 @@ BEFORE_FORCE: Sequence[Rule[Outage]] = (
     voter_may_be_running,
     unlisted_host_unreachable,
     uncommitted_voter_may_be_running,
+    unstarted_voter_may_have_started,
 )
 """All are applied if too few voters have their data. Any objection makes the verdict UNPROVEN."""

@@ -5,9 +5,10 @@ host that might have newer data was either read or declared lost. Whatever canno
 
 The diagnosis does no I/O and runs in one direction:
 
-1. `members` classifies each host and each member once.
-2. `rules` applies ordered lists of rules, each of which may refuse.
-3. `survivor` chooses the member to force, if it comes to that.
+1. `hazards.other_cluster` finds emptied hosts that have bootstrapped again. If that loss is accepted, they count as empty.
+2. `members` classifies each host and each member once.
+3. `rules` applies ordered lists of rules, each of which may refuse.
+4. `survivor` chooses the member to force, if it comes to that.
 """
 
 from __future__ import annotations
@@ -17,10 +18,12 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from requorum.diagnosis import evidence, rules
-from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, loss_with_quorum
+from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
 from requorum.diagnosis.endpoints import pending_client_work
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
+from requorum.diagnosis.hazards.other_cluster import OtherCluster, find_other_cluster
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
+from requorum.diagnosis.lineage import find_stale_members
 from requorum.diagnosis.members import (
     Hosts,
     HostState,
@@ -100,6 +103,16 @@ class Diagnosis:
     """Why the runbook refuses to continue."""
     never_written: bool = False
     """The running cluster was never written to through the v3 API, so its members may have been emptied."""
+    unstarted: tuple[Member, ...] = ()
+    """The members that were added, have never started and have no host. They are dropped, and are not missing."""
+    other_cluster: tuple[str, ...] = ()
+    """Those of `others` that have bootstrapped another cluster, whose loss the inventory accepts."""
+    other_cluster_contents: tuple[str, ...] = ()
+    """What that cluster contains. The numbers change while clients write to it."""
+    is_survivor_exposed: bool = False
+    """The survivor is running, and the leader of that cluster can send it entries."""
+    stopped_after_abort: tuple[str, ...] = ()
+    """Those of `other_cluster` that an abort must not start, because their leader would reach a running original."""
 
     @property
     def acts(self) -> bool:
@@ -128,7 +141,38 @@ class Diagnosis:
 
 def diagnose(inventory: Inventory, survey: Survey) -> Diagnosis:
     """Return the diagnosis of a cluster, given what was read from each etcd host of the inventory."""
-    hosts = classify(inventory, survey)
+    other = find_other_cluster(inventory, survey)
+    if other is not None and other.is_accepted:
+        return _diagnose_without_other_cluster(inventory, survey, other)
+    found = _diagnose(classify(inventory, survey))
+    if other is None or not (other.is_serving or (other.is_written and not found.may_continue)):
+        return found
+    # Any other verdict mistakes the two clusters for one, and its advice would let them meet.
+    return (found if found.verdict is Verdict.UNPROVEN else _unproven((), ())).refused([other.problem()], first=True)
+
+
+def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other: OtherCluster) -> Diagnosis:
+    """Return the diagnosis of the original cluster, in which the hosts of `other` count as emptied."""
+    names = tuple(facts.name for facts in other.hosts)
+    found = _diagnose(classify(inventory, other.disregarded_in(survey), names))
+    # A host that returns after its removal is fenced at once, like any other removed member.
+    removed_by = find_stale_members(reached_hosts(survey))
+    returned = {f.name for f in other.hosts if removed_by.get(f.name, f.name) not in names and not stays_stopped(f)}
+    is_original_running = any(facts.unit.is_running or facts.processes for facts in other.originals)
+    return replace(
+        found,
+        proof=(*other.describe(), *found.proof),
+        loss=lines(other.loss, found.loss if found.loss != NO_LOSS else "") if found.loss else "",
+        stale_members=_in_order(inventory, {*found.stale_members, *returned}),
+        unfenced=_in_order(inventory, {*found.unfenced, *returned}),
+        other_cluster=tuple(name for name in names if name in found.others),
+        other_cluster_contents=other.describe(),
+        is_survivor_exposed=any(facts.name == found.survivor for facts in other.exposed),
+        stopped_after_abort=names if is_original_running else (),
+    )
+
+
+def _diagnose(hosts: Hosts) -> Diagnosis:
     if problems := first_objection(rules.EVERY_CLUSTER, hosts):
         return _unproven((), problems)
     found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)
@@ -151,6 +195,8 @@ def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
     if failed_voters and not is_resuming:
         failures = (f"Member {v.member.name} on {v.host or 'an unknown host'} does not respond." for v in failed_voters)
         return replace(roles, verdict=Verdict.DEGRADED, proof=(*proof, *failures)).refused(problems)
+    if any(not member.is_learner for member in roles.unstarted):
+        return replace(roles, verdict=Verdict.DEGRADED).refused(problems)
     if pending := _pending_work(quorum, is_complete=not roles.missing):
         return replace(roles, verdict=Verdict.UNFINISHED, proof=(*proof, *pending)).refused(problems)
     return roles.refused(problems)
@@ -203,7 +249,12 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
     if choice.survivor is None:
         return _unproven(proof, choice.problems)
     uninspected = describe_uninspected(reached_hosts(outage.survey), hosts.inventory, choice.survivor.revision)
-    return _roles_alone(hosts, Verdict.LOST, choice.survivor.name, lines(choice.loss, uninspected), proof)
+    unverified = (
+        f"If member {member.hex_id} has started after all, writes that only it has are lost, as `accept_loss: true` allows."
+        for member in outage.unverified
+    )
+    loss = lines(choice.loss, uninspected, *unverified)
+    return replace(_roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof), unstarted=outage.hostless)
 
 
 def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
@@ -224,8 +275,11 @@ def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
 def _pending_work(quorum: Quorum, *, is_complete: bool) -> list[str]:
     """Return what is left to do in a cluster with quorum. `is_complete`: every host is a member or about to join."""
     hosts, joiners = quorum.hosts, quorum.joiners
-    pending = pending_on_hosts(hosts.reached, joiners, quorum.member_hosts, quorum.listed)
-    pending += pending_client_work(hosts.inventory, hosts.survey, quorum.listed, whole=is_complete)
+    dropped = [one.member for one in quorum.having(MemberState.NEVER_STARTED)]
+    listed = replace(quorum.listed, members=tuple(m for m in quorum.listed.members if m not in dropped))
+    pending = pending_on_hosts(hosts.reached, joiners, quorum.member_hosts, listed)
+    pending += [f"Learner {member.hex_id} has to be removed." for member in dropped]
+    pending += pending_client_work(hosts.inventory, hosts.survey, listed, whole=is_complete)
     stale = hosts.having(HostState.STALE)
     pending += [f"{f.name}: It has to be fenced." for f in stale if not f.fenced and f.name not in joiners]
     if is_complete:
@@ -250,6 +304,7 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
     inventory, reached = quorum.hosts.inventory, quorum.hosts.reached
     healthy, joiners = {facts.name for facts in quorum.hosts.healthy}, quorum.joiners
     removals = tuple(one.member for one in quorum.to_remove)
+    unstarted = tuple(one.member for one in quorum.having(MemberState.NEVER_STARTED))
     is_recovery = quorum.has_marker or any(f.forced_by for f in reached) or not all(m.is_learner for m in removals)
     loss = loss_with_quorum(
         quorum.anchor,
@@ -267,9 +322,12 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
         others=_in_order(inventory, quorum.outsiders),
         joiners=_in_order(inventory, joiners),
         missing=_in_order(inventory, set(inventory.host_names) - healthy - joiners),
-        unknown_members=tuple(member_name(one.member) for one in quorum.failed if not one.host),
+        unknown_members=tuple(
+            member_name(one.member) for one in quorum.failed if not one.host and one.member not in unstarted
+        ),
         removals=removals,
         never_written=not quorum.is_written,
+        unstarted=unstarted,
     )
 
 

@@ -88,7 +88,8 @@ class Role(str, Enum):
     PROBED_SURVIVOR = "killed"
     """Without quorum: the survivor, if it is a pod whose liveness probe keeps killing it."""
     EMPTIED = "bare"
-    """Without quorum: the hosts without usable data, if the survivor is a pod."""
+    """The hosts that are fenced before the backup: those that have bootstrapped another cluster and, if the survivor is a
+    pod without quorum, those without usable data."""
 
     # Clients of etcd
     MASTERS = "masters"
@@ -163,7 +164,7 @@ class Roles:
             Role.FINAL_PODS: pods & final,
             Role.PROBED_MEMBERS: self._probed_members(),
             Role.PROBED_SURVIVOR: self._probed_survivor(),
-            Role.EMPTIED: self._emptied(),
+            Role.EMPTIED: self._emptied() | set(diagnosis.other_cluster),
             Role.MASTERS: self._with_client(Role.MASTERS),
             Role.FLANNEL: self._with_client(Role.FLANNEL),
             Role.MARKED: marked,

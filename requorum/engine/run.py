@@ -25,6 +25,7 @@ from requorum.changes.executor import Executor, Model
 from requorum.diagnosis.certificates import CertificateOrder, certificate_orders
 from requorum.diagnosis.client_hosts import add_client_hosts, unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
+from requorum.diagnosis.hazards.other_cluster import without_other_cluster
 from requorum.diagnosis.lineage import is_rollback_obsolete
 from requorum.diagnosis.preflight import is_added
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback
@@ -298,7 +299,8 @@ class Run:
             self.diagnosis = one.amend_diagnosis(self, self.diagnosis)
         self.recovery = max((m.recovery for m in self._markers()), default=self.name)
         if self.mode == "abort":
-            self.rollback_plan = plan_rollback(self.inventory, self.survey, self.client_hosts)
+            survey = without_other_cluster(self.inventory, self.survey)
+            self.rollback_plan = plan_rollback(self.inventory, survey, self.client_hosts)
         if self.mode == "plan":
             self._make_model()
 

@@ -11,6 +11,7 @@ import pytest
 from requorum import invocation, operations
 from requorum.audit.records import CONFIRMATION, Confirmed
 from requorum.diagnosis.lineage import is_freshly_bootstrapped
+from requorum.diagnosis.unstarted import describe_unstarted
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine.observed import is_past_no_return
 from requorum.engine.roles import Role
@@ -24,6 +25,9 @@ from requorum.plugin.uncaptured import uncaptured
 
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""
+
+_OTHER_CLUSTER = "Discard"
+"""The label of what another cluster contains. Its clients may keep writing, which does not void a confirmation."""
 
 Item = tuple[str, str]
 """A label and its text. An item without a label is a paragraph of its own."""
@@ -59,6 +63,10 @@ def _consequences(run: Run) -> list[Item]:
     return [("", f"This run will recover cluster {run.inventory.cluster} (verdict: {verdict})."), *_recovery(run)]
 
 
+def _binding_consequences(run: Run) -> list[Item]:
+    return [item for item in _consequences(run) if item[0] != _OTHER_CLUSTER]
+
+
 def _abort(run: Run) -> Iterator[Item]:
     yield "", f"This run will roll back that recovery of cluster {run.inventory.cluster}, as listed above."
     yield from run.planned_client_changes()
@@ -76,6 +84,7 @@ def _recovery(run: Run) -> Iterator[Item]:
     else:
         yield "Survivor", f"{diagnosis.survivor}. Membership changes will go through it."
     yield "Data loss", diagnosis.loss
+    yield from _other_cluster(diagnosis)
     yield from _exclusions(run, diagnosis)
     yield from _stale_members(run, diagnosis)
     yield from _joins(run, diagnosis)
@@ -98,6 +107,21 @@ def _about(hosts: Sequence[str], label: str, text: str) -> list[Item]:
     return [(label, f"{', '.join(hosts)}. {text}")] if hosts else []
 
 
+def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
+    """Yield what the cluster contains that emptied hosts have bootstrapped, and what will happen to it."""
+    yield from ((_OTHER_CLUSTER, text) for text in diagnosis.other_cluster_contents)
+    yield from _about(
+        diagnosis.other_cluster, "Backup", "The other cluster will be stopped first, and its data backed up."
+    )
+    if diagnosis.is_survivor_exposed:
+        yield _OTHER_CLUSTER, f"etcd on {diagnosis.survivor} will be stopped even before that, to protect its data."
+    if diagnosis.stopped_after_abort:
+        yield (
+            _OTHER_CLUSTER,
+            f"{invocation.name('abort')} will not start the other cluster again. It could overwrite the running survivor.",
+        )
+
+
 def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
     """Yield the hosts that will be fenced, are unreachable, or will lose their member."""
     to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
@@ -114,8 +138,9 @@ def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
         "No SSH",
         "A later run will update the etcd endpoints there once the host is back.",
     )
-    removed = [member.name or member.hex_id for member in diagnosis.removals]
+    removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
     yield from _about(removed, "Remove", "These entries will be removed from the member list.")
+    yield from (("Remove", f"{describe_unstarted(member)} It will be dropped.") for member in diagnosis.unstarted)
 
 
 def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
@@ -248,10 +273,10 @@ def resurvey_if_stale(run: Run, breaking: str) -> None:
     is_fresh = time.monotonic() - run.surveyed_at <= FRESH_SECONDS
     if is_fresh and not any(facts.lock.run for facts in run.all_reached.values()):
         return
-    confirmed, recovery = _consequences(run), run.recovery
+    confirmed, recovery = _binding_consequences(run), run.recovery
     run.inspect_hosts(breaking)
     run.record_verdict()
-    current = _consequences(run)
+    current = _binding_consequences(run)
     if current == confirmed and run.acts and run.recovery == recovery:
         return
     news = [f"Recovery {run.recovery} is now in progress."] if run.recovery != recovery else []

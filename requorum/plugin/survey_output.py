@@ -102,8 +102,10 @@ def members_table(run: Run) -> str:
             reachable = "SSH error" if facts.alive and not facts.jump else "no"
             rows.append((name, reachable, "-" if name in run.survey else "client only", "-", "-"))
         elif isinstance(facts, HostFacts):
-            is_stale = name in run.current_diagnosis.stale_members
-            rows.append((name, "yes", _etcd_state(facts), _data_state(facts, is_stale), _last_index(facts)))
+            diagnosis = run.current_diagnosis
+            is_stale = name in diagnosis.stale_members
+            data = "other cluster" if name in diagnosis.other_cluster else _data_state(facts, is_stale)
+            rows.append((name, "yes", _etcd_state(facts), data, _last_index(facts)))
         else:
             rows.append((name, "yes", "client only", "-", "-"))
     return table(rows)

@@ -391,5 +391,4 @@ def test_unreachable_host_is_matched_by_a_fully_qualified_member_name() -> None:
 def test_member_that_never_started_is_shown_by_its_id() -> None:
     """It was added as a voter, as before etcd 3.4, and the run was killed. Its host has left the inventory."""
     found = diagnose(inventory(), survey(leaderless(0, data(0, members(0, 9, unstarted=[9]))), emptied(1), emptied(2)))
-    assert f"{node(9):x}: Its host is not in the inventory. The member may be running." in found.proof
-    assert f"Add the host of {node(9):x} to etcd.hosts" in advice(found)
+    assert f"Member {node(9):x} was added at http://10.0.0.19:2380 and has never started." in found.proof

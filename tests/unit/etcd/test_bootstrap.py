@@ -87,3 +87,18 @@ def test_entries_without_a_request_id_give_no_start() -> None:
 def test_different_write_at_the_same_index_has_a_different_sample() -> None:
     assert detect(b"", PUT).samples[3] != detect(b"", LEASE).samples[3]
     assert detect(b"", PUT).samples == detect(b"", PUT).samples
+
+
+@pytest.mark.parametrize("entry", [PUBLISH_V2, PUBLISH_V3])
+def test_start_of_a_member_is_recognized(entry: bytes) -> None:
+    assert detect(b"", entry).announced == {7}
+
+
+def test_client_key_that_looks_like_attributes_is_no_start() -> None:
+    v2 = field(1, 9) + text(2, b"PUT") + text(3, b"/1/0/members/7/attributes")
+    v3 = text(100, field(1, 9)) + text(4, text(1, b"/0/members/7/attributes") + text(2, PUBLISH_V3))
+    assert detect(b"", v2, v3).announced == set()
+
+
+def test_first_start_is_that_of_the_first_request() -> None:
+    assert detect(b"", field(1, 9) + text(2, b"SYNC"), field(1, 5) + text(2, b"SYNC")).first_start == 9
