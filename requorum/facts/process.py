@@ -6,6 +6,7 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.facts import open_files
 from requorum.facts.open_files import ONLY_OPEN, OpenFile
 from requorum.facts.runtime import FIRST_ARGUMENT, PROXIES
@@ -118,7 +119,15 @@ class Process:
     @property
     def data_dir(self) -> str:
         """The data directory that it was started with, without a trailing slash; empty if none was given."""
-        return (self._flag("data-dir") or self.environ.get("ETCD_DATA_DIR", "")).rstrip("/")
+        return self.setting("data-dir").rstrip("/")
+
+    def setting(self, name: str) -> str:
+        """Return the value of a flag, or else of its variable; empty if neither is given or a YAML file replaces both."""
+        return "" if self.config_file else self._flag(name) or self.environ.get(variable_of(name), "")
+
+    def uses_data_of(self, conf: EtcdConfig) -> bool:
+        """Return whether it was started with the data directory of these settings, or with none that it shows."""
+        return self.data_dir in ("", conf.data_dir, conf.get("data-dir").rstrip("/"))
 
     @property
     def config_file(self) -> str:

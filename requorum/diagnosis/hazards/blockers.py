@@ -103,10 +103,10 @@ def _unreliable_settings(facts: HostFacts) -> Iterator[Problem]:
             lines(
                 f"Set {conf.locate('data-dir')} to the directory that contains `member`, or will contain it.",
                 "That is usually /var/lib/etcd. The unit may specify another:",
-                command("systemctl cat etcd"),
+                command(f"systemctl cat {facts.unit.runtime.short}"),
             ),
         )
-    foreign = [p for p in facts.processes if p.data_dir not in ("", conf.data_dir)]
+    foreign = [p for p in facts.processes if not p.uses_data_of(conf)]
     member_runs_too = len(foreign) < len(facts.processes)
     if foreign and member_runs_too:
         processes = ", ".join(f"{p.pid} (data directory {p.data_dir})" for p in foreign)
@@ -121,20 +121,24 @@ def _unreliable_settings(facts: HostFacts) -> Iterator[Problem]:
             ),
         )
     instead = [] if member_runs_too else foreign
-    overrides = [
-        *facts.unit.overrides,
-        *(f"{flag} in ExecStart" for flag in facts.unit.overriding_flags),
-        *(f"process {p.pid} has data directory {p.data_dir}, the file has {conf.data_dir or 'none'}" for p in instead),
+    # If the source includes etcd's command, flags and further files are among the settings already.
+    unread = () if conf.launch else (*facts.unit.overrides, *(f"{f} in ExecStart" for f in facts.unit.overriding_flags))
+    running = [
+        f"process {p.pid} has data directory {p.data_dir}, the file has {conf.data_dir or 'none'}" for p in instead
     ]
-    if overrides:
+    if unread or running:
         yield Problem(
             "settings-overridden",
             facts.name,
-            f"etcd is started with settings that differ from {conf.path}: {'; '.join(overrides)}.",
+            f"etcd is started with settings that differ from {conf.path}: {'; '.join([*unread, *running])}.",
             lines(
-                f"Move these values into {conf.path}. Do not restart etcd. Run:",
-                command("systemctl daemon-reload"),
-                "If that process is not a member of this cluster, stop it instead." if instead else "",
+                "Requorum cannot read settings that are given in this way. Follow etcd's own disaster recovery guide."
+                if unread
+                else "",
+                f"If that process is the member, correct {conf.locate('data-dir')}, so that its next start finds its "
+                "data. Do not restart etcd.\nIf it is not a member of this cluster, stop it instead."
+                if running
+                else "",
             ),
         )
 

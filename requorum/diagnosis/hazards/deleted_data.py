@@ -40,11 +40,9 @@ def process_with_detached_files(facts: HostFacts) -> Process | None:
 
 
 def has_wal_elsewhere(facts: HostFacts, process: Process) -> bool:
-    """Return whether a process got its WAL directory from a flag, or from settings that were edited since."""
-    differs = process.has_arguments and process.environ.get(facts.conf.spell("wal-dir"), "") != facts.conf.get(
-        "wal-dir"
-    )
-    return process.has("wal-dir") or differs
+    """Return whether a process was started with another WAL directory than the settings have now."""
+    is_shown = process.has_arguments and not process.config_file
+    return is_shown and process.setting("wal-dir") != facts.conf.get("wal-dir")
 
 
 def find_deleted_data(survey: Survey) -> list[Problem]:
@@ -151,7 +149,7 @@ def find_active_writers(reached: Sequence[HostFacts]) -> list[Problem]:
 
 def _member_processes(facts: HostFacts) -> list[Process]:
     """Return the etcd processes that are not known to use another data directory than the member's."""
-    return [process for process in facts.processes if process.data_dir in ("", facts.conf.data_dir)]
+    return [process for process in facts.processes if process.uses_data_of(facts.conf)]
 
 
 def _unread_wals(reached: Sequence[HostFacts]) -> list[Problem]:
@@ -167,7 +165,7 @@ def _unread_wals(reached: Sequence[HostFacts]) -> list[Problem]:
         Problem(
             "wal-dir-differs",
             f.name,
-            f"etcd (process {process.pid}) writes its WAL to {directory}, but {f.conf.path} specifies "
+            f"etcd (process {process.pid}) writes its WAL to {directory}, but the settings specify "
             f"{f.conf.wal_dir}. Its WAL was not read.",
             lines("Do not stop or restart etcd.", f"Set {f.conf.locate('wal-dir')} to {directory}. {RERUN}"),
         )

@@ -131,7 +131,7 @@ def _explain_nearby_data(facts: HostFacts, nearby: tuple[str, ...]) -> tuple[str
     target, clear = data_dir / "member", ""
     if source == target / "wal":
         return (
-            f"There is a WAL in {source}, but none in {conf.wal_dir}, which {conf.path} specifies.",
+            f"There is a WAL in {source}, but none in {conf.wal_dir}, which the settings specify.",
             f"If it is this member's WAL, set {conf.locate('wal-dir')} to {source} before etcd starts. {RERUN}",
         )
     if not facts.machine.data_exists and source.name == "member":

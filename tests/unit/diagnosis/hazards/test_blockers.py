@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.etcd.config.model import Launch
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
@@ -99,7 +100,13 @@ def test_overridden_settings_are_refused(more: dict[str, Any], expected: str) ->
     """The data is not where the settings say, so the member would be taken for lost."""
     found = refused(healthy(0), replace(emptied(1), **more), emptied(2))
     assert expected in found.proof[0]
-    assert "etcd.conf" in found.advice[0]
+    assert ("correct ETCD_DATA_DIR in /etc/etcd/etcd.conf" in found.advice[0]) == ("processes" in more)
+
+
+def test_flags_and_further_files_are_no_overrides_if_the_settings_include_the_command() -> None:
+    flagged = replace(unit(), exec_start="etcd --data-dir /var/lib/etcd", overrides=("ETCD_NAME in /x",))
+    host = replace(healthy(1), unit=flagged, conf=replace(conf(1), launch=Launch("/usr/bin/etcd")))
+    assert diagnose(inventory(), survey(healthy(0), host, healthy(2))).verdict is Verdict.HEALTHY
 
 
 def test_second_etcd_process_is_not_reported_as_a_settings_problem() -> None:
