@@ -56,7 +56,9 @@ def host_of(member: Member | DbMember, inventory: Inventory, survey: Survey) -> 
                 return host.name
         elif by_name == host.name or peers & {host.address, host.name}:
             return host.name
-    return ""
+    # An emptied host that has moved, or whose settings a recovery has moved, no longer advertises the member's URL.
+    emptied = (f for f in reached_hosts(survey) if own_id(f) is None and f.conf.name == member.name)
+    return next((f.name for f in emptied if (peers & set(f.move.old) if f.move else f.marker and f.marker.forces)), "")
 
 
 def check_advertised_address(survivor: HostFacts, inventory: Inventory) -> list[Problem]:

@@ -269,7 +269,7 @@ def classify_quorum(hosts: Hosts) -> Quorum:
         if not member.client_urls:
             return MemberState.JOINING
         if can_follow(facts, member, listed, written=is_written):
-            in_recovery = has_marker or member.is_learner or facts.unit.fenced
+            in_recovery = has_marker or member.is_learner or facts.unit.fenced or facts.move is not None
             return MemberState.JOINING if in_recovery else MemberState.INTACT
         if has_damaged_data(facts, inventory) and not member.is_learner:
             return MemberState.DAMAGED

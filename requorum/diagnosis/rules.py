@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
+from requorum.diagnosis.addresses import cannot_listen, moved_member_still_voting
 from requorum.diagnosis.capacity import nospace_remedy
 from requorum.diagnosis.data_loss import unaccepted_losses
 from requorum.diagnosis.hazards import blockers, cloned_member, deleted_data, foreign_cluster, misplaced_data
@@ -446,6 +447,7 @@ BEFORE_MEMBERSHIP_CHANGE: Sequence[Rule[Quorum]] = (
     member_needs_operator,
     sender_has_lost_its_directory,
     quorum_depends_on_slow_member,
+    moved_member_still_voting,
 )
 """All are applied. An objection leaves the verdict as it is, but stops the run."""
 
@@ -459,7 +461,12 @@ WITHOUT_QUORUM: Sequence[Rule[Hosts]] = (
 )
 """Applied if no member is healthy, before the voters are classified. The first objection makes the verdict UNPROVEN."""
 
-BEFORE_RESTART: Sequence[Rule[Outage]] = (emptied_voter_not_stopped, damaged_data, members_can_be_started)
+BEFORE_RESTART: Sequence[Rule[Outage]] = (
+    emptied_voter_not_stopped,
+    damaged_data,
+    cannot_listen,
+    members_can_be_started,
+)
 """All are applied if enough voters have their data. The operator must follow the remedies in this order."""
 
 BEFORE_FORCE: Sequence[Rule[Outage]] = (

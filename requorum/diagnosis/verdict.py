@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from requorum.diagnosis import evidence, rules
+from requorum.diagnosis import addresses, evidence, rules
 from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
 from requorum.diagnosis.endpoints import pending_client_work
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
@@ -38,7 +38,7 @@ from requorum.diagnosis.members import (
 from requorum.diagnosis.pending import pending_on_hosts
 from requorum.diagnosis.rules import all_objections, first_objection
 from requorum.diagnosis.runtime import pending_probes
-from requorum.diagnosis.survivor import choose_survivor
+from requorum.diagnosis.survivor import UNKNOWN_LOSS, choose_survivor
 from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import lines, member_name
 from requorum.facts.api import Member
@@ -176,7 +176,7 @@ def _diagnose(hosts: Hosts) -> Diagnosis:
     if problems := first_objection(rules.EVERY_CLUSTER, hosts):
         return _unproven((), problems)
     found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)
-    return _add_earlier_recoveries(found, hosts)
+    return _add_earlier_recoveries(_add_moves(found, hosts), hosts)
 
 
 def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
@@ -211,6 +211,9 @@ def _diagnose_without_quorum(hosts: Hosts) -> Diagnosis:
     if rollback is not None:
         return _roles_alone(hosts, Verdict.LOST, rollback.survivor, JOIN_ROLLBACK_LOSS, (evidence.NO_QUORUM, *proof))
     outage = classify_outage(hosts)
+    if addresses.prevents_restart(outage):
+        found = _diagnose_force(outage)
+        return replace(found, loss=addresses.describe_loss(found.loss, outage), settling=addresses.may_elect(outage))
     return _diagnose_restart(outage) if len(outage.intact) >= outage.quorum else _diagnose_force(outage)
 
 
@@ -222,7 +225,7 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
         proof += (f"{intact[0].name} was forced by recovery {recovery} and has to be started again.",)
         return _roles_alone(outage.hosts, Verdict.UNFINISHED, intact[0].name, SINCE_FORCED, proof)
     settling = len([facts for facts in intact if facts.processes and not facts.forced]) >= outage.quorum
-    problems = all_objections(rules.BEFORE_RESTART, outage)
+    problems = all_objections(rules.BEFORE_RESTART, addresses.without_moved(outage))
     return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 
 
@@ -231,7 +234,7 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
     hosts, proof, intact = outage.hosts, evidence.describe_outage(outage), len(outage.intact)
     if problems := all_objections(rules.BEFORE_FORCE, outage):
         unknown = len(outage.having(MemberState.UNKNOWN))
-        if intact + unknown >= outage.quorum:
+        if intact < outage.quorum <= intact + unknown:
             reason = f"{intact} intact and {unknown} possibly running members could still form a quorum."
         else:
             reason = (
@@ -242,6 +245,8 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
         return _unproven((*proof, f"Refusing to force a new cluster. {reason}"), problems)
     if outage.half_forced and len(outage.voters) == 1:  # the forced start had already removed the others
         proof += (f"The forced start of {outage.newest.name} elected no leader, so it has to be repeated.",)
+    elif intact >= outage.quorum:
+        proof += (addresses.describe_need_to_force(outage),)
     else:
         proof += (f"At most {intact} of the {outage.quorum} members needed for a quorum can come back.",)
     choice = choose_survivor(hosts.inventory, hosts.candidates, outage.intact | outage.half_forced)
@@ -254,7 +259,16 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
         for member in outage.unverified
     )
     loss = lines(choice.loss, uninspected, *unverified)
+    has_read_all = all(v.state is MemberState.INTACT or v.member in outage.unstarted for v in outage.voters)
+    if outage.unstarted and outage.has_every_commit and has_read_all:
+        loss = loss.replace(UNKNOWN_LOSS, "No write is unaccounted for: the voters without data have never started.")
     return replace(_roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof), unstarted=outage.hostless)
+
+
+def _add_moves(found: Diagnosis, hosts: Hosts) -> Diagnosis:
+    """Add the members whose addresses have changed, and refuse if one cannot run on its new address."""
+    found = replace(found, proof=(*found.proof, *addresses.describe_moves(hosts)))
+    return found.refused(addresses.obstacles(hosts, found.survivor, (found.survivor, *found.joiners)))
 
 
 def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
@@ -279,6 +293,7 @@ def _pending_work(quorum: Quorum, *, is_complete: bool) -> list[str]:
     listed = replace(quorum.listed, members=tuple(m for m in quorum.listed.members if m not in dropped))
     pending = pending_on_hosts(hosts.reached, joiners, quorum.member_hosts, listed)
     pending += [f"Learner {member.hex_id} has to be removed." for member in dropped]
+    pending += addresses.pending_updates(quorum)
     pending += pending_client_work(hosts.inventory, hosts.survey, listed, whole=is_complete)
     stale = hosts.having(HostState.STALE)
     pending += [f"{f.name}: It has to be fenced." for f in stale if not f.fenced and f.name not in joiners]

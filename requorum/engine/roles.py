@@ -70,9 +70,12 @@ class Role(str, Enum):
     FINAL_MEMBERS = "whole"
     """The hosts that are members when the run has finished."""
 
+    MOVED = "moved"
+    """The final members whose settings or certificates still have an address that the host has lost."""
+
     # Certificates
     NEEDS_CERTIFICATES = "uncertified"
-    """The joiners for which certificates are issued."""
+    """The joiners and moved members for which certificates are issued."""
     HAS_CERTIFICATE_REQUESTS = "issued"
     """The hosts on which this run or an earlier one creates certificate requests."""
     CA_HOSTS = "authority"
@@ -157,6 +160,7 @@ class Roles:
             Role.JOINERS: set(diagnosis.joiners),
             Role.NEW_MEMBERS: set(diagnosis.joiners) & set(diagnosis.others),
             Role.FINAL_MEMBERS: final,
+            Role.MOVED: final & {n for n, f in reached.items() if f.move and (f.move.settings or f.move.certificates)},
             Role.NEEDS_CERTIFICATES: ordered,
             Role.HAS_CERTIFICATE_REQUESTS: ordered | {name for name, facts in reached.items() if facts.issuing.there},
             Role.CA_HOSTS: {name for name, facts in reached.items() if facts.ca.has_key} - affected,

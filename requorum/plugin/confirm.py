@@ -87,6 +87,7 @@ def _recovery(run: Run) -> Iterator[Item]:
     yield from _other_cluster(diagnosis)
     yield from _exclusions(run, diagnosis)
     yield from _stale_members(run, diagnosis)
+    yield from _moves(run)
     yield from _joins(run, diagnosis)
     yield from _runtime_changes(run)
     yield from run.planned_client_changes()
@@ -156,6 +157,14 @@ def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
         yield from _about(hosts, label, text + first)
 
 
+def _moves(run: Run) -> Iterator[Item]:
+    """Yield the members that will get a new address."""
+    for name in run.hosts(Role.FINAL_MEMBERS):
+        if name in run.reached and (move := run.reached[name].move):
+            edit = " Its settings will be edited." if move.settings else ""
+            yield "Address", f"{name}. Its member will move from {', '.join(move.old)} to {move.new}.{edit}"
+
+
 def _is_fenced(run: Run, name: str) -> bool:
     return name in run.reached and run.reached[name].fenced
 
@@ -204,6 +213,12 @@ def _point_of_no_return(run: Run, diagnosis: Diagnosis) -> str:
         what = "removing the first member"
     elif survivor and survivor.api.is_healthy and operations.membership.update_peer_urls(survivor):
         what = f"correcting the peer URL of {diagnosis.survivor} in the member list"
+    elif (
+        survivor
+        and survivor.api.is_healthy
+        and operations.membership.update_moved_members(survivor, run.reached.values())
+    ):
+        what = "writing the first new address into the member list"
     elif diagnosis.joiners:
         what = "adding the first member"
     else:
