@@ -6,6 +6,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from lab import requirements, state
@@ -14,7 +15,7 @@ from lab.shell import run
 from lab.spec import ALL_PROGRAMS, FETCHED_VERSIONS
 
 _CERTIFICATE_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR", "CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE")
-_DEBIAN = "deb [signed-by={keyring}] http://deb.debian.org/debian forky main\n"
+_DEBIAN = "deb [signed-by={keyring}] http://deb.debian.org/debian {suite} main\n"
 
 
 def directory(etcd: str) -> str:
@@ -30,7 +31,7 @@ def directory(etcd: str) -> str:
         if not target.is_dir():
             with tempfile.TemporaryDirectory(prefix=".etcd-", dir=state.base()) as name:
                 work = Path(name)
-                _keep(etcd, _FETCHERS[etcd](etcd, work), work / "programs").rename(target)
+                _keep(etcd, _FETCHERS[etcd](work), work / "programs").rename(target)
     return str(target)
 
 
@@ -66,20 +67,23 @@ def _from_conda_forge(version: str, work: Path) -> Path:
     return work / "environment/bin"
 
 
-def _from_debian(version: str, work: Path) -> Path:
-    """Download and unpack the packages with an apt state of their own. This machine's packages are untouched."""
+def unpack_debian(suite: str, work: Path) -> Path:
+    """Unpack etcd's packages of a Debian suite below `work`, and return the directory of their programs.
+
+    apt gets a state of its own, so this machine's packages are untouched. Raises LabError if it fails.
+    """
     for name in ("lists/partial", "cache/archives/partial"):
         (work / name).mkdir(parents=True)
-    (work / "sources.list").write_text(_DEBIAN.format(keyring=requirements.KEYRING), encoding="utf-8")
+    (work / "sources.list").write_text(_DEBIAN.format(keyring=requirements.KEYRING, suite=suite), encoding="utf-8")
     options = {
         "Dir::Etc::SourceList": work / "sources.list",
         "Dir::Etc::SourceParts": os.devnull,
         "Dir::State::Lists": work / "lists",
         "Dir::State::Status": os.devnull,
         "Dir::Cache": work / "cache",
+        "APT::Sandbox::User": "root",  # apt's own user cannot write to `work`
     }
     apt = ["env", f"--chdir={work}", "apt-get", "-q", *(f"-o{name}={value}" for name, value in options.items())]
-    work.chmod(0o755)  # apt downloads as an unprivileged user
     run([*apt, "update", "--error-on=any"], timeout=600)
     run([*apt, "download", "etcd-server", "etcd-client"], timeout=600)
     for package in work.glob("*.deb"):
@@ -87,4 +91,7 @@ def _from_debian(version: str, work: Path) -> Path:
     return work / "unpacked/usr/bin"
 
 
-_FETCHERS: dict[str, Callable[[str, Path], Path]] = {"3.2": _from_conda_forge, "3.5.30": _from_debian}
+_FETCHERS: dict[str, Callable[[Path], Path]] = {
+    "3.2": partial(_from_conda_forge, "3.2"),
+    "3.5.30": partial(unpack_debian, "forky"),
+}

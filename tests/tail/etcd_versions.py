@@ -8,11 +8,10 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from lab import LabError, binaries
 from tests.tail.tail_cluster import Etcd
 
 SUITES = ("bullseye", "bookworm", "trixie")
-MIRROR = "http://deb.debian.org/debian"
-KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 
 
 class EtcdUnavailableError(Exception):
@@ -39,36 +38,15 @@ def get(suite: str) -> Etcd:
 def _fetch(suite: str, folder: Path) -> None:
     folder.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as tmp:
-        root = Path(tmp)
-        for name in ("lists/partial", "cache/archives/partial", "debs", "made"):
-            (root / name).mkdir(parents=True)
-        (root / "status").touch()
-        (root / "sources.list").write_text(f"deb [signed-by={KEYRING}] {MIRROR} {suite} main\n")
-        options = {
-            "Dir::State": tmp, "Dir::State::lists": f"{tmp}/lists", "Dir::State::status": f"{tmp}/status",
-            "Dir::Cache": f"{tmp}/cache", "Dir::Etc::sourcelist": f"{tmp}/sources.list",
-            "Dir::Etc::sourceparts": "/dev/null", "APT::Sandbox::User": "root", "Acquire::Languages": "none",
-        }  # fmt: skip
-        apt = ["apt-get", "-q", *(word for name, value in options.items() for word in ("-o", f"{name}={value}"))]
-        _run([*apt, "update"], root)
-        _run([*apt, "download", "etcd-server", "etcd-client"], root / "debs")
-        for deb in sorted((root / "debs").glob("*.deb")):
-            _run(["dpkg-deb", "-x", str(deb), str(root / "unpacked")], root)
+        made = Path(tmp) / "made"
+        made.mkdir()
+        try:
+            unpacked = binaries.unpack_debian(suite, Path(tmp))
+        except LabError as error:
+            raise EtcdUnavailableError(str(error)) from None
         for name in ("etcd", "etcdctl"):
-            path = root / "unpacked/usr/bin" / name
-            if not path.is_file():
+            if not (unpacked / name).is_file():
                 raise EtcdUnavailableError(f"Debian's packages of {suite} have no /usr/bin/{name}")
-            shutil.copy(path, root / "made" / name)
+            shutil.copy(unpacked / name, made / name)
         shutil.rmtree(folder, ignore_errors=True)
-        os.rename(root / "made", folder)
-
-
-def _run(words: list[str], folder: Path) -> None:
-    try:
-        subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=300, check=True)
-    except subprocess.CalledProcessError as error:
-        raise EtcdUnavailableError(
-            f"`{' '.join(words[:2])} … {words[-1]}`: {(error.stderr or error.stdout).strip()[-300:]}"
-        ) from None
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise EtcdUnavailableError(f"`{words[0]} … {words[-1]}`: {error}") from None
+        os.rename(made, folder)
