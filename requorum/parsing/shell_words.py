@@ -78,6 +78,7 @@ def read_word(text: str, start: int, variables: Mapping[str, str]) -> ShellWord:
         elif _NESTED.match(text, at) or (char == "$" and not quote and after in ("'", '"')):
             raise ShellSyntaxError(line_at(text, at), "an expansion that only a shell can evaluate")
         else:
+            is_known &= bool(after) or char != "\\"  # bash sometimes drops a backslash that ends the text
             is_known &= not (char == "~" and not quote and word.value[-1:] in ("", "=", ":"))
             word.add(char, at, end)
         at = end

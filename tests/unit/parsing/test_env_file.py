@@ -145,6 +145,7 @@ def test_ordinary_file(dialect: Dialect, text: str, expected: dict[str, str]) ->
         (DOCKER, "A", "from outside this file"),
         (SHELL, "A=$(hostname)", "from outside this file"),
         (SHELL, "A=~/a", "from outside this file"),
+        (SHELL, "A=$((1 + 1))", "only a shell can evaluate"),
         (SHELL, "A=a b", "a shell sources this file"),
         (SHELL, ". /etc/other", "a shell sources this file"),
         (SHELL, "B=1 && A=2", "a shell sources this file"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from requorum.parsing.diff import unified_hunks
@@ -89,3 +91,21 @@ def test_yaml_shows_certificate_paths() -> None:
 @pytest.mark.parametrize("path", [UNIT, "/etc/etcd.yml", "/etc/etcd.env"])
 def test_damaged_file_is_hidden(path: str) -> None:
     assert leaks(redact_file(path, f"[Service\n'{SECRET}: [\nExecStart=a {SECRET}"), [SECRET]) == []
+
+
+def test_any_text_is_redacted_line_for_line() -> None:
+    chance = random.Random(0)
+    pieces = [
+        *"\\\n\n\r'\" =#;:$({[-\0\udcff",
+        "ETCD_NAME=",
+        "\nExecStart=",
+        "\nEnvironment=",
+        "sh -c ",
+        "--name",
+        "name: ",
+        "a",
+    ]
+    for _ in range(1500):
+        path, start = chance.choice([(UNIT, "[Service]\n"), ("/run", "#!/bin/sh\n"), ("/a.yml", ""), ("/a.env", "")])
+        text = start + "".join(chance.choices(pieces, k=12))
+        assert redact_file(path, text).count("\n") == text.count("\n"), repr(text)

@@ -105,7 +105,9 @@ def test_random_edit_changes_that_word_only(units: list[str], tmp_path: Path) ->
         variables, lines = words_of(text)
         if words := [*variables, *(word for line in lines for word in line[1:])]:
             word = chance.choice(words)
-            value = (word.value[:2] if word in variables else "-") + random_value(chance, [*PIECES, "\\", "%n"])
+            value = (word.value.partition("=")[0] + "=" if word in variables else "-") + random_value(
+                chance, [*PIECES, "\\", "%n"]
+            )
             new = replace_word(text, "u", word, unit_file.escape(value, is_command=False))
             assert new.startswith(text[: word.start])
             assert new.endswith(text[word.end :])
