@@ -7,11 +7,11 @@ from pathlib import PurePosixPath
 
 from requorum.changes.base import Change, quote
 from requorum.changes.config import force_only_once
+from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
 from requorum.facts.api import Api, Member, MemberList, Status
 from requorum.facts.host import HostFacts
 from requorum.facts.process import IS_RUNNING, Process
 from requorum.facts.runtime import SERVICE, RuntimeFacts
-from requorum.facts.service import FORCE, FORCE_ENVIRONMENT
 
 _KILL_SECONDS = 40
 """How long a killed process may take to exit; its disk may be slow."""
@@ -159,7 +159,7 @@ class StartEtcd(Change):
     patience: float = 60
     unit: str = SERVICE
     poll: bool = False
-    """Poll etcd for readiness, because it runs in a container and cannot notify systemd."""
+    """Poll etcd for readiness, because it runs in a container or its unit is not of Type=notify."""
 
     def describe(self) -> str:
         return f"systemctl start {self.unit}"
@@ -186,7 +186,8 @@ until holds; do
   fi
   sleep 0.1
 done{force_only_once(self.host) if self.poll else ""}
-left=$(ls -d {FORCE_ENVIRONMENT} {FORCE} {runtime.guard} {runtime.fence} 2>/dev/null)
+rm -rf {last_drop_in(self.unit)} {COPIES} || return 1
+left=$(ls -d {ENVIRONMENT} {runtime.force} {runtime.guard} {runtime.fence} 2>/dev/null)
 [ -z "$left" ] || {{  # sync, so that a power loss cannot bring the fence back
   rm -f $left && sync $(dirname $left)
   rmdir $(dirname $left) 2>/dev/null  # only if it is now empty
@@ -271,7 +272,8 @@ def started(facts: HostFacts) -> HostFacts:
         return facts
     environ = {"ETCD_FORCE_NEW_CLUSTER": "true"} if facts.unit.forced else {}
     process = Process(pid=1, started=0, argv=("etcd",), environ=environ)
-    ours = (FORCE, facts.unit.runtime.guard, facts.unit.runtime.fence)
+    runtime = facts.unit.runtime
+    ours = (runtime.force, last_drop_in(runtime.unit), runtime.guard, runtime.fence)
     running = replace(
         facts.unit,
         active="active",

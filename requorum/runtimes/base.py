@@ -7,10 +7,10 @@ from typing import Protocol
 
 from requorum.changes import Change
 from requorum.etcd.config.env_file import UNFORCE
-from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.facts.advisor import ManualStep, RuntimeAdvisor
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import CONTAINER, MANIFEST
+from requorum.facts.runtime import MANIFEST
 from requorum.problems import Problem
 
 FENCED = "A recovery has fenced etcd."
@@ -76,21 +76,37 @@ def check_unit_loaded(facts: HostFacts) -> list[Problem]:
             "unit-not-loaded",
             facts.name,
             f"{unit.runtime.unit} is {unit.load}.",
-            "Restore whatever runs etcd on this host. Requorum looks for a systemd service, a container run by "
-            f"{CONTAINER}, and a static pod ({MANIFEST}).",
+            "Restore whatever runs etcd on this host. Requorum looks for a systemd unit that runs etcd or its "
+            f"container, and for a static pod ({MANIFEST}).",
         )
     ]
 
 
-def config_not_read(facts: HostFacts, mechanism: str) -> Problem:
-    """Return the problem that etcd is started without its configuration file, which `mechanism` should load."""
+def config_not_read(facts: HostFacts) -> Problem:
+    """Return the problem that etcd is started without the only configuration file that was found."""
     runtime = facts.unit.runtime
     return Problem(
         "config-not-read",
         facts.name,
         f"{runtime.manifest or runtime.unit} does not read {facts.conf.path}.",
-        f"Make it read that file with {mechanism}.",
+        "Requorum found no other settings for it. If an edit has removed that reference, restore it.",
     )
+
+
+def check_no_conflicts(facts: HostFacts) -> list[Problem]:
+    """Return a problem if this version of etcd would refuse to start, because a setting is a flag and a variable."""
+    conflicts = facts.conf.launch.conflicts if facts.conf.launch else ()
+    if not conflicts:
+        return []
+    pairs = ", ".join(f"--{name} and {variable_of(name)}" for name in conflicts)
+    return [
+        Problem(
+            "flag-and-variable",
+            facts.name,
+            f"{facts.unit.runtime.unit} sets both {pairs}. From 3.4 on, etcd refuses to start with both.",
+            f"Remove one of each pair. This shows the unit's files:\n  systemctl cat {facts.unit.runtime.short}",
+        )
+    ]
 
 
 def check_force_not_set(facts: HostFacts) -> list[Problem]:

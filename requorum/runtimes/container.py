@@ -1,4 +1,4 @@
-"""etcd in a container that a systemd unit starts with `docker run --env-file=/etc/etcd/etcd.conf`."""
+"""etcd in a container that a systemd unit starts with `docker run`."""
 
 # The methods are documented in `Runtime` and `RuntimeAdvisor`.
 # ruff: noqa: D102
@@ -11,11 +11,20 @@ from dataclasses import dataclass
 from requorum.changes import Change, ReloadUnits, RemoveFile, SetForce, StartEtcd, WriteFile
 from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.unit import UnitSource
+from requorum.etcd.config.unit_force import FORCE
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
 from requorum.parsing.secrets import redact_assignment
 from requorum.problems import Problem
-from requorum.runtimes.base import check_force_not_set, check_unit_loaded, config_not_read, unforce_steps
+from requorum.runtimes import transient_force
+from requorum.runtimes.base import (
+    check_force_not_set,
+    check_no_conflicts,
+    check_unit_loaded,
+    config_not_read,
+    unforce_steps,
+)
 from requorum.runtimes.units import UnitRuntime
 
 ARMED = "/run/requorum-force"
@@ -34,10 +43,12 @@ class Container(UnitRuntime):
         return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, poll=True)]
 
     def force(self, facts: HostFacts) -> list[Change]:
-        """Set the variable in the configuration file, as the unit's flags and environment would only reach Docker.
+        """Set the variable in etcd.conf if Docker passes it on from there; otherwise extend the command under /run.
 
-        That file survives a reboot, so a drop-in lets the unit start only while `ARMED` exists.
+        etcd.conf survives a reboot, so a drop-in lets the unit start only while `ARMED` exists.
         """
+        if not _is_forced_by_conf(facts):
+            return transient_force.force(facts)
         path = facts.unit.runtime.guard
         return [
             WriteFile(
@@ -49,8 +60,11 @@ class Container(UnitRuntime):
         ]
 
     def unforce(self, facts: HostFacts) -> list[Change]:
-        path = facts.unit.runtime.guard
+        path, transient = facts.unit.runtime.guard, [] if _is_forced_by_conf(facts) else transient_force.unforce(facts)
+        if transient and not facts.conf.forced and path not in facts.unit.drop_ins:
+            return transient
         return [
+            *transient,
             SetForce(facts.name, present=False),
             RemoveFile(facts.name, path),
             ReloadUnits(facts.name, path, present=False),
@@ -61,22 +75,25 @@ class Container(UnitRuntime):
         return env_file.parse(text, by_systemd=False)
 
     def force_files(self, facts: HostFacts) -> list[str]:
-        return [path for path in facts.unit.drop_ins if path == facts.unit.runtime.guard]
+        guard = [path for path in facts.unit.drop_ins if path == facts.unit.runtime.guard]
+        return guard if _is_forced_by_conf(facts) else [*guard, *transient_force.files(facts)]
 
     def force_path(self, facts: HostFacts) -> str:
-        return facts.conf.path
+        return env_file.PATH if _is_forced_by_conf(facts) or facts.conf.forced else facts.unit.runtime.force
 
     def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
         return super().start_advice(facts, [*first, *unforce_steps(facts)])
 
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         problems = check_unit_loaded(facts)
+        if facts.conf.launch is not None:
+            return [*problems, *transient_force.check_forceable(facts), *self.config_problems(facts)]
         if facts.conf.path not in facts.unit.exec_start and not facts.unit.masked:
-            problems.append(config_not_read(facts, "--env-file"))
+            problems.append(config_not_read(facts))
         return [*problems, *check_force_not_set(facts), *self.config_problems(facts)]
 
     def config_problems(self, facts: HostFacts) -> list[Problem]:
-        return [
+        return check_no_conflicts(facts) + [
             Problem(
                 "config-quoted-value",
                 facts.name,
@@ -85,3 +102,15 @@ class Container(UnitRuntime):
             )
             for path, line, assignment in env_file.quoted_assignments(facts.conf)
         ]
+
+
+def _is_forced_by_conf(facts: HostFacts) -> bool:
+    """Return whether Requorum's lines in etcd.conf force etcd, in a container that only systemd restarts."""
+    source, texts, path = facts.conf.source, facts.conf.texts, env_file.PATH
+    if not isinstance(source, UnitSource):
+        return True
+    if path not in texts or facts.conf.launch is None or path not in facts.conf.launch.env_files:
+        return False
+    forced = source.resolve({**texts, path: env_file.FORCE_LINES + texts[path]})
+    container = forced.command.container
+    return forced.values.get(FORCE) == "true" and container is not None and not container.restarts

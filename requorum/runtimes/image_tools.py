@@ -9,6 +9,8 @@ from requorum.facts.host import HostFacts
 from requorum.facts.runtime import BIN_DIRECTORIES, MANIFEST, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
 
 _NAMES = ("etcd", "etcdctl")
+_OPTIONAL = "etcdutl"
+"""Images have it from 3.5 on, and 3.6 needs it to read a snapshot."""
 _CONTAINER = "requorum-tools"
 CRASH_LOOP_SECONDS = 60
 """How long to wait for a crash-looping container to appear. It is restarted after 10 s, then after 20 s."""
@@ -46,14 +48,20 @@ for name in {names}; do
     docker cp -L {_CONTAINER}:/$folder/$name {TOOLS}/$name.part > /dev/null 2>&1 && continue 2
   done
   exit 1
-done"""
+done
+for folder in {BIN_DIRECTORIES}; do
+  docker cp -L {_CONTAINER}:/$folder/{_OPTIONAL} {TOOLS}/{_OPTIONAL}.part > /dev/null 2>&1 && break
+done
+exit 0"""
         return f"""{TOOL}
-mkdir -p -m 0755 {TOOLS} && rm -f {TOOLS_IMAGE} {NO_TOOLS} || return 1
+mkdir -p -m 0755 {TOOLS} && rm -f {TOOLS_IMAGE} {NO_TOOLS} {TOOLS}/{_OPTIONAL}{{,.part}} || return 1
 copy_from_running() {{  # copies from the running etcd's root
   local name from
   for name in {names}; do
     from=$(beside_etcd $name apart) && [ -s "$from" ] && cp -L "$from" {TOOLS}/$name.part || return 1
   done
+  from=$(beside_etcd {_OPTIONAL} apart) || return 0
+  cp -L "$from" {TOOLS}/{_OPTIONAL}.part
 }}
 copy_from_crashing() {{  # the same for a crash-looping container; under CRI-O, Docker does not have its image
   local end=$((SECONDS + {CRASH_LOOP_SECONDS}))
@@ -69,7 +77,7 @@ use_host_binaries() {{  # $1: the error to print if the host has none
 copy_from_running || timeout -k 5 240 bash -c {quote(via_docker)} || copy_from_crashing || {{
   use_host_binaries "etcd and etcdctl are not in a running container, the image "{quote(self.image)}", or the host."
   return; }}
-for name in {names}; do
+for name in {names} $([ ! -s {TOOLS}/{_OPTIONAL}.part ] || echo {_OPTIONAL}); do
   chmod 0755 {TOOLS}/$name.part && sync {TOOLS}/$name.part && mv -fT {TOOLS}/$name.part {TOOLS}/$name || return 1
 done
 output=$({TOOLS}/etcd --version 2>&1 && ETCDCTL_API=3 {TOOLS}/etcdctl version 2>&1) || {{

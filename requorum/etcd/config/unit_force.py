@@ -48,6 +48,15 @@ def last_drop_in(unit: str) -> str:
     return f"/run/systemd/system/{unit}.d/zzz-requorum-force.conf"
 
 
+def plain_overlay(*, fast: bool) -> Overlay:
+    """Return the overlay for an etcd that sees the variables of its unit."""
+    return Overlay(_environment({FORCE: "true", **(FAST_ELECTION if fast else {})}), {}, [])
+
+
+def _environment(settings: Mapping[str, str]) -> str:
+    return "".join(f"{variable_of(name)}={value}\n" for name, value in settings.items())
+
+
 def overlay_for(source: UnitSource, texts: Mapping[str, str], *, fast: bool = True) -> Overlay:
     """Return the files that force etcd and change nothing else but, with `fast`, the timers. Raises ConfigError."""
     old = source.resolve(texts)
@@ -116,8 +125,8 @@ def _overlay(source: UnitSource, old: Resolution, wanted: Mapping[str, str], spl
             drop_in += [f"{name}=\n", *(part for parts in edited for part in (f"{name}=", *parts, "\n"))]
     if drop_in or _follows(source, old, "requorum-force.conf", "EnvironmentFile"):
         drop_in = [_HEADER, *drop_in, f"EnvironmentFile=-{ENVIRONMENT}\n"]
-    variables = {FORCE: "true"} if old.config_file else wanted
-    return Overlay("".join(f"{variable_of(name)}={value}\n" for name, value in variables.items()), copies, drop_in)
+    # etcd ignores the variable if it has a YAML file, but a survey recognises the forced process by it.
+    return Overlay(_environment({FORCE: "true"} if old.config_file else wanted), copies, drop_in)
 
 
 def _has_effect(source: UnitSource, old: Resolution, wanted: Mapping[str, str], overlay: Overlay) -> bool:

@@ -81,7 +81,7 @@ class StaticPod:
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         problems = [*check_unit_loaded(facts), *check_node_service(facts), *check_probe_removable(facts)]
         if facts.conf.path not in facts.unit.exec_start:
-            problems.append(config_not_read(facts, "`source`"))
+            problems.append(config_not_read(facts))
         return problems + check_force_not_set(facts)
 
     def config_problems(self, facts: HostFacts) -> list[Problem]:

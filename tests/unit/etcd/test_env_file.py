@@ -1,4 +1,4 @@
-"""The environment file: parsing, editing, and agreement with the shell parser used on the hosts."""
+"""The environment file: parsing and editing."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ import pytest
 from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES, PATH, parse, parse_sourced
 from requorum.etcd.config.model import ConfigError
-from requorum.facts.shell import CONF
 from requorum.runtimes.container import Container
 
 INSTALLED = """\
@@ -177,23 +176,6 @@ def test_a_value_that_would_need_quotes_is_refused(value: str) -> None:
         parse("ETCD_A=1\n").edited({"a": value})
 
 
-@pytest.mark.parametrize("which", FILES)
-def test_shell_parser_reads_the_same_values(which: str, tmp_path: Path) -> None:
-    path = tmp_path / "etcd.conf"
-    path.write_bytes(FILES[which].encode())
-    conf = parse(FILES[which])
-    keys = [*conf.environment, "ETCD_NOT_THERE", "ETCD_WAL_DIR"]
-    script = CONF.replace(PATH, str(path)) + "".join(f"conf {key}; printf '\\0'\n" for key in keys)
-    done = subprocess.run(["bash", "-c", script], capture_output=True, check=True)
-    assert done.stdout.decode().split("\0")[:-1] == [conf.environment.get(key, "") for key in keys]
-    assert done.stderr == b""
-
-
-def test_shell_parser_reads_nothing_from_a_missing_file(tmp_path: Path) -> None:
-    script = CONF.replace(PATH, str(tmp_path / "gone")) + "conf ETCD_NAME"
-    assert subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout == b""
-
-
 def test_bash_and_the_parser_agree_on_edited_values(tmp_path: Path) -> None:
     """The static pod sources the file in a shell."""
     path = tmp_path / "etcd.conf"
@@ -248,14 +230,6 @@ def test_sourced_file_is_read_as_the_shell_does_or_refused(text: str, refused: s
     script = f". {path} 2>/dev/null\n" + "".join(f'printf "%s\\0" "${key}"\n' for key in conf.environment)
     output = subprocess.run(["bash", "-c", script], capture_output=True, check=False).stdout.decode().split("\0")[:-1]
     assert output == list(conf.environment.values())
-
-
-@pytest.mark.parametrize(("written", "value"), [(" /a", "/a"), ('\t "/a" ', "/a"), ('" /a"', " /a")])
-def test_both_parsers_drop_blanks_before_a_value(tmp_path: Path, written: str, value: str) -> None:
-    path = tmp_path / "etcd.conf"
-    path.write_text(f"ETCD_X={written}\n")
-    done = subprocess.run(["bash", "-c", f"{CONF}conf ETCD_X {path}"], capture_output=True, check=True, text=True)
-    assert done.stdout == parse(path.read_text()).environment["ETCD_X"] == value
 
 
 @pytest.mark.parametrize("comment", ["# c \\\n", "; c \\\n", "# c \\\\\\\n"])
