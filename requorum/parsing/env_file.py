@@ -159,7 +159,7 @@ def _readings(text: str, path: str, dialect: Dialect, version: int | None) -> li
 
 
 def _version_error(text: str, path: str, one: Assignment) -> EnvFileError:
-    if one.line > 1 and is_continued_comment(text.split("\n")[one.line - 2]):
+    if one.line > 1 and _is_continued_comment(text.split("\n")[one.line - 2]):
         return EnvFileError(
             f"{path}, line {one.line - 1}: the comment ends in a backslash, so systemd before version {_COMMENTS_CHANGED} "
             f"ignores {one.key} in the next line, and later versions do not. Remove the backslash, and also that "
@@ -171,7 +171,7 @@ def _version_error(text: str, path: str, one: Assignment) -> EnvFileError:
     )
 
 
-def is_continued_comment(line: str) -> bool:
+def _is_continued_comment(line: str) -> bool:
     """Return whether a line is a comment whose line feed is escaped by a backslash."""
     content = line.removesuffix("\n")
     return content.lstrip()[:1] in ("#", ";") and (len(content) - len(content.rstrip("\\"))) % 2 == 1
@@ -262,16 +262,3 @@ def _line_error(text: str, path: str, at: int, expected: str) -> EnvFileError:
     number = line_at(text, at)
     shown = redact_assignment(text.split("\n")[number - 1].strip(" \t"))
     return EnvFileError(f"{path}, line {number}: expected {expected}, found {shown!r}")
-
-
-def require_certain_comments(text: str, path: str) -> None:
-    """Raise EnvFileError if a value depends on the version of systemd."""
-    variables(text, path)
-
-
-def require_shell_compatible(text: str, path: str) -> None:
-    """Raise EnvFileError if a shell would read the text differently from systemd."""
-    expected = {one.key: one.value for one in assignments(text, path)}
-    for one in variables(text, path, Dialect.SHELL).values():
-        if expected.get(one.key) != one.value:
-            raise _line_error(text, path, one.start, "a value that a shell and systemd read identically")
