@@ -301,7 +301,8 @@ def _single_member_api(facts: HostFacts) -> Api:
     if data is None or data.log is None:
         return facts.api
     cluster, own = data.log.cluster_id, data.log.node_id
-    me = Member(own, facts.conf.name, facts.conf.peer_urls, facts.conf.client_urls, False)
+    listed = next((m.peer_urls for m in data.members if m.id == own and facts.move), ())  # it keeps its old address
+    me = Member(own, facts.conf.name, listed or facts.conf.peer_urls, facts.conf.client_urls, False)
     revision = data.db.revision if data.db else 1
     status = Status(cluster, own, facts.machine.etcd_version, own, revision, data.log.term, data.log.commit, 0, False)
     return Api(MemberList(cluster, (me,)), status, linear=True, error="")

@@ -60,7 +60,7 @@ copy_from_running() {{  # copies from the running etcd's root
   for name in {names}; do
     from=$(beside_etcd $name apart) && [ -s "$from" ] && cp -L "$from" {TOOLS}/$name.part || return 1
   done
-  from=$(beside_etcd {_OPTIONAL} apart) || return 0
+  from=$(beside_etcd {_OPTIONAL} apart) && [ -s "$from" ] || return 0
   cp -L "$from" {TOOLS}/{_OPTIONAL}.part
 }}
 copy_from_crashing() {{  # the same for a crash-looping container; under CRI-O, Docker does not have its image

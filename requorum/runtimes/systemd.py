@@ -74,6 +74,6 @@ def _check_not_containerized(facts: HostFacts) -> list[Problem]:
             facts.name,
             f"{unit} runs etcd in a container{scope}, but not with `docker run` or `podman run`. "
             "Requorum cannot pass --force-new-cluster to it.",
-            "Requorum does not support this runtime. Recover this cluster by hand.",
+            "Requorum does not support this runtime. Follow etcd's own disaster recovery guide.",
         )
     ]

@@ -69,7 +69,7 @@ def check_forceable(facts: HostFacts) -> list[Problem]:
     try:
         _overlay(facts)
     except ConfigError as error:
-        remedy = "Report how this unit starts etcd to Requorum's maintainers. Until then, recover this cluster by hand."
+        remedy = "Follow etcd's own disaster recovery guide."
         return [Problem("runtime-unsupported", facts.name, str(error), remedy)]
     return []
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -27,8 +28,24 @@ FORCE_MARK = "# Requorum forces a new cluster by the next line, and takes both a
 """Parsed on hosts, also in files that an earlier release wrote: do not reword it."""
 FORCE_LINES = f"{FORCE_MARK}\nETCD_FORCE_NEW_CLUSTER=true\n"
 """The lines put at the top of the file to force etcd in a container. Unquoted, as `docker --env-file` keeps quotes."""
-UNFORCE = f"sed -i --follow-symlinks '/^# Requorum forces /,+1d' {PATH}"
-"""The command that removes those lines by hand. It is idempotent."""
+SUSPENDED = "#requorum-force# "
+"""Put in front of the operator's own assignment of that variable meanwhile, because it would override those lines."""
+OWN_FORCE_LINE = "^[ \t]*(export[ \t]+)?ETCD_FORCE_NEW_CLUSTER="
+"""Matches such an assignment, both in Python and in `sed -E`."""
+UNFORCE = f"sed -i --follow-symlinks '/^# Requorum forces /,+1d; s/^{SUSPENDED}//' {PATH}"
+"""The command that undoes both by hand. It is idempotent."""
+
+
+def with_force(text: str) -> str:
+    """Return the content of the file while Requorum forces etcd through it."""
+    return FORCE_LINES + re.sub(OWN_FORCE_LINE, rf"{SUSPENDED}\g<0>", text, flags=re.MULTILINE)
+
+
+def without_force(text: str) -> str:
+    """Undo `with_force`, if it was applied."""
+    if not text.startswith(FORCE_LINES):
+        return text
+    return re.sub(f"^{SUSPENDED}", "", text.removeprefix(FORCE_LINES), flags=re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +71,7 @@ class EnvFile:
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the settings. Raises ConfigError for an uncertain value, and for a URL that etcd would refuse."""
-        text = texts[self.path].removeprefix(FORCE_LINES)
+        text = without_force(texts[self.path])
         try:
             found = env_file.variables(text, self.path, self.dialect, is_needed=lambda key: bool(setting_of(key)))
         except EnvFileError as error:
@@ -98,12 +115,12 @@ def unquoted(value: str) -> str:
 
 
 def quoted_assignments(config: EtcdConfig) -> tuple[tuple[str, int, str], ...]:
-    """Return the file, line and text of each of etcd's variables that Docker would pass on with quotes or blanks."""
+    """Return the file, line and text of each variable that Docker would pass on with quotes or blanks."""
     return tuple(
         (path, one.line, printable(f"{key}={one.value}"))
         for path in (config.launch.env_files if config.launch else (config.path,))
         for key, one in env_file.variables(config.texts[path], path, Dialect.DOCKER, is_needed=lambda _: False).items()
-        if setting_of(key) and one.value != unquoted(one.value)
+        if one.value != unquoted(one.value)
     )
 
 

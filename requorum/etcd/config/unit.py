@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from requorum.etcd.config import traced, yaml_file
-from requorum.etcd.config.env_file import FORCE_LINES, PATH
+from requorum.etcd.config.env_file import PATH, without_force
 from requorum.etcd.config.model import (
     CLIENT_PORT,
     PEER_PORT,
@@ -80,7 +80,7 @@ class UnitSource:
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the effective settings. Raises ConfigError, or its kinds MissingFileError and NotEtcdError."""
-        unforced = {path: text.removeprefix(FORCE_LINES) if path == PATH else text for path, text in texts.items()}
+        unforced = {path: without_force(text) if path == PATH else text for path, text in texts.items()}
         found = self.resolve(unforced)
         settings, files = _settings(found), found.files
         used = tuple(dict.fromkeys((_main_file(found, settings), *files.used)))

@@ -133,12 +133,15 @@ def test_successful_start_removes_the_force_and_the_fence(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str
 ) -> None:
     """A crash must not force again, even if the run dies. After a failed start, a reboot must leave etcd stopped."""
-    left = [tmp_path / name for name in ("force.env", "etcd.service.d/force.conf")]
+    left = [tmp_path / name for name in ("force.env", "etcd.service.d/force.conf", "etcd.service.d/z", "copies/1")]
     left[1].parent.mkdir()
+    left[3].parent.mkdir()
     for path in left:
         path.touch()
-    monkeypatch.setattr(service, "FORCE_ENVIRONMENT", str(left[0]))
-    monkeypatch.setattr(service, "FORCE", str(left[1]))
+    monkeypatch.setattr(service, "ENVIRONMENT", str(left[0]))
+    monkeypatch.setattr(service.RuntimeFacts, "force", str(left[1]))  # type: ignore[attr-defined]
+    monkeypatch.setattr(service, "last_drop_in", lambda _: left[2])
+    monkeypatch.setattr(service, "COPIES", str(left[3].parent))
     (tmp_path / "state").write_text("inactive")
     shell = systemctl(tmp_path, STARTS.replace("{end}", end))
     stand_in(tmp_path / "bin", "sync", f'echo "sync $*" >> {tmp_path}/asked')
@@ -147,7 +150,7 @@ def test_successful_start_removes_the_force_and_the_fence(
     else:
         with pytest.raises(ChangeFailedError):
             StartEtcd(HOST).do(shell)
-    assert [path.exists() for path in left] == [end == "failed"] * 2
+    assert [path.exists() for path in left] == [end == "failed"] * 4
     on_disk = [f"sync {left[1].parent} {tmp_path}", "daemon-reload"]
     assert asked(tmp_path) == START + on_disk * (end == "active"), "a power loss would bring the fence back"
     assert left[1].parent.exists() == (end == "failed")

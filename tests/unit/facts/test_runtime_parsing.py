@@ -224,7 +224,8 @@ def test_other_force_lines_are_not_requorums(text: str) -> None:
 
 def test_quotes_and_spaces_that_docker_keeps_are_reported() -> None:
     text = 'A="x"\nB=y\nC=\'z\'\nA=x\n#D="w"\nE=v \nF= u\r\n'
-    assert env_file.quoted_assignments(env_file.parse(text)) == ((3, "C='z'"), (6, "E=v "), (7, "F= u"))
+    found = env_file.quoted_assignments(env_file.parse(text, by_systemd=False))
+    assert [one[1:] for one in found] == [(3, "C='z'"), (6, "E=v "), (7, "F= u")]
 
 
 @pytest.mark.parametrize(

@@ -25,8 +25,9 @@ def test_tools_are_extracted_through_docker(host: Rooted) -> None:
     result = host.run(extract_script(), seconds=20)
     assert (result.exit, result.stdout.splitlines()[-1]) == (0, "requorum: done"), result.stderr
     ran = [line.split()[0] for line in (host.root / "ran").read_text().splitlines()]
-    assert ran == ["rm", "create", "cp", "cp", "cp", "cp", "rm"]
-    assert sorted(path.name for path in (host.root / TOOLS.lstrip("/")).iterdir()) == ["etcd", "etcdctl", "image"]
+    assert ran == ["rm", "create", *["cp"] * 6, "rm"]
+    extracted = sorted(path.name for path in (host.root / TOOLS.lstrip("/")).iterdir())
+    assert extracted == ["etcd", "etcdctl", "etcdutl", "image"]
     assert host.run(extract_script(), seconds=20).stdout == "requorum: already applied\n"
     assert host.run(extract_script("ANOTHER"), seconds=20).stdout == "requorum: done\n", "the image has been changed"
     assert RemoveTools(HOST).do(host)

@@ -265,9 +265,9 @@ def test_each_runtime_passes_the_preflight_check(host: HostFacts) -> None:
     [
         (facts(0, unit=pod_unit(node="inactive")), f"{NODE} is inactive. Only this service starts"),
         (facts(0, unit=replace(pod_unit(), exec_start="exec etcd")),
-         f"{MANIFEST} does not read /etc/etcd/etcd.conf.\nMake it read that file with `source`"),
+         f"{MANIFEST} does not read /etc/etcd/etcd.conf.\nRequorum found no other settings"),
         (facts(0, unit=replace(container_unit(), exec_start="docker run I")),
-         "etcd.conf.\nMake it read that file with --env-file"),
+         "etcd.conf.\nRequorum found no other settings"),
         (facts(0, unit=container_unit(), conf=conf(0, ETCD_DEBUG='"x"')), "line 8, has quotes"),
         (facts(0, unit=pod_unit(), conf=conf(0, ETCD_FORCE_NEW_CLUSTER="false")), "sets ETCD_FORCE_NEW_CLUSTER."),
     ],
