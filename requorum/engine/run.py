@@ -31,6 +31,7 @@ from requorum.diagnosis.preflight import is_added
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.describe import describe_host
+from requorum.engine.discovery import Hints
 from requorum.engine.earlier_runs import outline_earlier_runs
 from requorum.engine.lock import Lock, LockedError
 from requorum.engine.observed import is_past_no_return, leader_lost_at, member_state
@@ -108,7 +109,9 @@ class Run:
             self.remotes[name].variables = facts.variables
         members = {name: self.remotes[name] for name in self.inventory.host_names}
         lost = frozenset(host.name for host in self.inventory.etcd.hosts if host.lost)
-        self.surveyor = Surveyor(members, str(self.inventory.backup.directory), self.platforms, lost)
+        backup = str(self.inventory.backup.directory)
+        hints = {host.name: Hints(host.unit, host.bin_dir) for host in self.inventory.etcd.hosts}
+        self.surveyor = Surveyor(members, backup, self.platforms, lost, hints=hints)
         client_hosts = {name: self.remotes[name] for name in self.inventory.client_host_names}
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
         self.model: Model | None = None

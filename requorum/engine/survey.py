@@ -1,6 +1,7 @@
 """Survey the hosts, without changing them.
 
-All hosts are read at once, each with one batch of commands. The data directories of unhealthy members are read afterwards.
+All hosts are read at once, each with one command for discovery and one batch for the rest.
+The data directories of unhealthy members are read afterwards.
 """
 
 from __future__ import annotations
@@ -9,7 +10,6 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from shlex import quote
@@ -20,12 +20,13 @@ from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.lineage import drop_finished_markers
 from requorum.diagnosis.unstarted import has_unplaced_member
 from requorum.engine.addresses import locate_member
+from requorum.engine.discovery import Hints, discover
 from requorum.engine.fetch import read_data, read_database
 from requorum.engine.histories import read_histories
 from requorum.engine.platform import Platform
 from requorum.engine.shared_history import find_unrelated, have_common_record
-from requorum.etcd.config import env_file
-from requorum.etcd.config.model import is_url
+from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
+from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
@@ -35,6 +36,7 @@ from requorum.facts import (
     certificate_requests,
     certificates,
     client_host,
+    config_files,
     leader_loss,
     machine,
     marker,
@@ -45,10 +47,11 @@ from requorum.facts import (
 )
 from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.clients import ClientState
+from requorum.facts.deployment import DiscoveryError, unreadable_file
 from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, UnreachableHost, commands
 from requorum.facts.mounts import remapped_directories
 from requorum.facts.nearby_data import NearbyData
-from requorum.facts.runtime import SERVICE
+from requorum.facts.service import Unit
 from requorum.parsing.secrets import redact_value
 from requorum.parsing.urls import host_of
 from requorum.remote import (
@@ -58,7 +61,6 @@ from requorum.remote import (
     Remote,
     RemoteError,
     UnreachableError,
-    as_file,
     harmless,
 )
 from requorum.remote import lock as hostlock
@@ -66,20 +68,18 @@ from requorum.runtimes.registry import parse_unit, runtime_for
 
 Found = TypeVar("Found")
 
-NEEDS_ROOT = "Log in as root, or set `sudo: true` under ssh in the inventory."
 TIMEOUT_EXITS = (124, 137)
 """The exit codes of a command that ran out of time."""
 
-_REPROVISIONED = (
-    "Check that this is an etcd host.\n"
-    "If it was reprovisioned, give it a configuration like the other members', with its own name and addresses. "
-    "It will then join.\n"
-    "Or set `lost: true` for it under etcd.hosts to go on without it. Any data left on its disks is then ignored and lost."
-)
+_RERUN = "Correct this on the host, then rerun this command."
 
 
 class UnexpectedOutputError(RemoteError):
     """A host returned output that Requorum cannot interpret."""
+
+
+class ConfigMovedError(UnexpectedOutputError):
+    """A file of etcd's settings is gone, or they now refer to one that was not read."""
 
 
 class ReprovisionedError(UnexpectedOutputError):
@@ -134,6 +134,8 @@ class Surveyor:
     """The hosts that are declared lost. If one was reprovisioned, it counts as unreachable."""
     leaders_lost: dict[tuple[str, tuple[int, int] | None], float] = field(default_factory=dict)
     """When each member lost its leader, by host and last WAL entry. The log of a pod's next container no longer shows it."""
+    hints: Mapping[str, Hints] = field(default_factory=dict)
+    """What the inventory says about each host's deployment."""
     _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
 
     def pending(self) -> dict[str, PendingRead]:
@@ -188,31 +190,56 @@ class Surveyor:
 
     def one(self, name: str) -> HostFacts:
         """Return the facts of one host, without its data. Raises RemoteError."""
-        remote, batch = self.remotes[name], self._commands(name, again=False)
-        with suppress(ValueError):  # the batch reads the file again, and reports what is wrong with it
-            conf = env_file.parse(as_file(remote.batch({"discovery": batch["conf"]})["discovery"]), by_systemd=False)
-            remote.variables = preamble.variables(conf, SERVICE)
-        facts = _parse_host(name, remote.batch(batch, together=_quick_facts(self.platforms)), self.platforms)
-        remote.variables = facts.variables
-        return self._with_remapped_data(facts)
+        remote, hints = self.remotes[name], self.hints.get(name, Hints())
+        try:
+            found = discover(name, remote, hints.unit)
+        except DiscoveryError as error:
+            raise _as_remote_error(error) from None
+        bound = preamble.variables(found.conf, found.unit, hints.bin_dir, found.neighbours)
+        batch = self._commands(name, found.source, again=False)
+
+        def parse(outputs: Mapping[str, Output]) -> HostFacts:
+            facts = _parse_host(name, outputs, self.platforms, found.source)
+            return replace(facts, bin_dir=hints.bin_dir, neighbours=found.neighbours)
+
+        remote.variables = bound
+        return self._read(name, batch, bound, parse)
 
     def again(self, facts: HostFacts, *names: str) -> HostFacts:
         """Return a host's facts with the named ones read again; by default, all that can change. Raises RemoteError."""
-        available = self._commands(facts.name, again=True)
+        source = facts.conf.source
+        available = self._commands(facts.name, source, again=True)
         wanted = _expand(names, facts.clients) if names else [one for one in available if one not in STATIC_FACTS]
         if not wanted:
             return facts
         available.update(PARTIAL_FACTS.items())
         batch = {one: available[one] for one in wanted}
-        outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
-        found = _parse_host(facts.name, outputs, self.platforms, facts)
+        parse = partial(_parse_host, facts.name, platforms=self.platforms, source=source, known=facts)
+        try:
+            return self._read(facts.name, batch, facts.variables, parse)
+        except ConfigMovedError:
+            return self.one(facts.name)
+
+    def _read(
+        self,
+        name: str,
+        batch: Mapping[str, str],
+        bound: Mapping[str, str],
+        parse: Callable[[Mapping[str, Output]], HostFacts],
+    ) -> HostFacts:
+        """Run a batch. If it shows that the variables in `bound` were out of date, run it again with the current ones."""
+        remote, quick = self.remotes[name], _quick_facts(self.platforms)
+        found = parse(remote.batch(batch, together=quick))
         if "conf" in batch:
-            self.remotes[facts.name].variables = found.variables
+            remote.variables = found.variables
+            if len(batch) > 1 and found.variables != bound:
+                found = parse(remote.batch(batch, together=quick))
         return self._with_remapped_data(found) if "machine" in batch else found
 
-    def _commands(self, host: str, *, again: bool) -> dict[str, str]:
+    def _commands(self, host: str, source: ConfigSource, *, again: bool) -> dict[str, str]:
         own = commands(self.backup_directory, again=again)
-        return dict([*own.items(), *_client_commands(self.platforms, host, again=again).items()])
+        clients = _client_commands(self.platforms, host, again=again)
+        return dict([("conf", config_files.command(config_files.paths_of(source))), *own.items(), *clients.items()])
 
     def _with_remapped_data(self, facts: HostFacts) -> HostFacts:
         """Record a volume that shows etcd other data than the host has at that path. A link or mount may make them equal."""
@@ -422,7 +449,11 @@ def _own_urls(facts: HostFacts) -> set[str]:
 
 
 def _parse_host(
-    name: str, outputs: Mapping[str, Output], platforms: Sequence[Platform], known: HostFacts | None = None
+    name: str,
+    outputs: Mapping[str, Output],
+    platforms: Sequence[Platform],
+    source: ConfigSource,
+    known: HostFacts | None = None,
 ) -> HostFacts:
     """Parse the outputs of a batch. Facts that the batch did not include are taken from `known`."""
 
@@ -431,7 +462,6 @@ def _parse_host(
             return before(known)
         return _parse(name, fact, outputs, parse)
 
-    _require_config(name, outputs)
     clients = _parse_clients(name, outputs, platforms, known.clients if known else {})
     api = read("api", lambda text: members.parse_api(text, outputs["api"].stderr), lambda facts: facts.api)
     if "members" in outputs:
@@ -444,7 +474,9 @@ def _parse_host(
     return HostFacts(
         name=name,
         machine=host,
-        conf=read("conf", runtime_for(unit).parse_config, lambda facts: facts.conf),
+        conf=read(
+            "conf", lambda text: _parse_config(name, text, source, unit, host.etcd_version), lambda facts: facts.conf
+        ),
         unit=unit,
         processes=read("process", process.parse, lambda facts: facts.processes),
         api=api,
@@ -456,22 +488,31 @@ def _parse_host(
         issuing=read("issuing", certificate_requests.parse, lambda facts: facts.issuing),
         clients=clients,
         move=known.move if known else None,
+        bin_dir=known.bin_dir if known else "",
+        neighbours=known.neighbours if known else (),
         v2=read("v2", v2_api.parse, lambda facts: facts.v2),
     )
 
 
-def _require_config(name: str, outputs: Mapping[str, Output]) -> None:
-    """Raise UnexpectedOutputError if etcd's configuration could not be read, or ReprovisionedError if etcd is gone."""
-    if "conf" not in outputs or outputs["conf"].exit == 0:
-        return
-    found, expected = outputs["conf"].stderr.strip(), f"etcd's configuration in {env_file.PATH}"
-    is_running = "process" in outputs and _parse(name, "process", outputs, process.parse)
-    if env_file.is_gone(outputs["conf"].stderr) and not is_running:
-        raise ReprovisionedError(name, expected=expected, found=found, advice=_REPROVISIONED)
-    advice = "Check that this is an etcd host. Every host under etcd.hosts needs that file."
-    raise UnexpectedOutputError(
-        name, expected=expected, found=found, advice=NEEDS_ROOT if "Permission denied" in found else advice
-    )
+def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, version: str) -> EtcdConfig:
+    """Return the settings in the output of the `conf` command. Raises ValueError or UnexpectedOutputError."""
+    files = config_files.parse(output)
+    for path, reason in files.unreadable.items():
+        raise _as_remote_error(unreadable_file(name, path, reason))
+    try:
+        if isinstance(source, UnitSource):
+            return replace(source, version=version).parse(files.texts)
+        if source.paths[0] not in files.texts:
+            raise MissingFileError(source.paths[0], unit.runtime.unit)
+        return runtime_for(unit).parse_config(files.texts[source.paths[0]])
+    except MissingFileError as error:
+        raise ConfigMovedError(name, expected="etcd's settings", found=str(error), advice=_RERUN) from None
+
+
+def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
+    problem, kind = error.problem, ReprovisionedError if error.is_blank else UnexpectedOutputError
+    found = f"{problem.summary.removesuffix('.')} ({problem.code})"
+    return kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
 
 
 def _parse_clients(
@@ -499,10 +540,10 @@ def _parse(
         if (quick or fact in QUICK_FACTS) and _is_incomplete(output):
             # Empty output would parse as a valid fact: no process, no marker, no lock.
             raise ValueError("no complete output in time")
-        return parse(as_file(output) if fact == "conf" else output.stdout)
+        return parse(output.stdout)
     except ValueError as error:
         found = f"{error}" + (f"; {output.stderr.strip()}" if output.stderr.strip() else "")
-        advice = "Correct this on the host, then rerun this command."
+        advice = _RERUN
         if isinstance(error, marker.DamagedMarkerError):
             advice = error.advice
         raise UnexpectedOutputError(

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, final
 
-from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.versions import capabilities
 from requorum.facts import api as members
 from requorum.facts import ca, certificate_requests, certificates, machine, marker, preamble, process, service, v2_api
 from requorum.facts.addresses import Move
@@ -18,13 +18,12 @@ from requorum.facts.ca import NO_CA, Ca
 from requorum.facts.certificate_requests import NO_REQUESTS, CertificateRequests
 from requorum.facts.certificates import Certificates
 from requorum.facts.clients import ClientState
-from requorum.facts.machine import Machine, release_of
+from requorum.facts.machine import Machine
 from requorum.facts.marker import Marker
 from requorum.facts.nearby_data import NearbyData
 from requorum.facts.process import Process
 from requorum.facts.service import Unit
 from requorum.facts.v2_api import NOT_QUERIED, V2
-from requorum.parsing.secrets import redact_env_file
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
 from requorum.remote.recording import filtered, harmless
@@ -91,6 +90,10 @@ class HostFacts:
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
     move: Move | None = None
     """Set if the host no longer has its member's address. As surveyed, `conf` then has the new address already."""
+    bin_dir: str = ""
+    """The directory of etcd's programs, if the inventory gives it."""
+    neighbours: tuple[str, ...] = ()
+    """The units that run another etcd on this host. Their processes are not in `processes`."""
     live_data: DataDir | None = None
     """The data of a healthy member. It is read only if emptied hosts may have bootstrapped another cluster."""
     key_count: int | None = None
@@ -104,7 +107,8 @@ class HostFacts:
     @property
     def variables(self) -> dict[str, str]:
         """The shell variables that commands on this host need. See `facts.preamble`."""
-        return preamble.variables(self.move.applied_to(self.conf) if self.move else self.conf, self.unit.runtime.unit)
+        conf = self.move.applied_to(self.conf) if self.move else self.conf
+        return preamble.variables(conf, self.unit.runtime.unit, self.bin_dir, self.neighbours)
 
     @property
     def own_marker(self) -> Marker | None:
@@ -135,14 +139,16 @@ class HostFacts:
     def supports_hash(self) -> bool:
         """Both etcd and etcdctl can hash the keyspace (3.3 and later). True if no version is known."""
         running = self.api.status.version if self.api.status else ""
-        known = [release_of(v) for v in (running, self.machine.etcd_version, self.machine.etcdctl_version) if v]
-        return min(known, default=(3, 3)) >= (3, 3)
+        versions = (running, self.machine.etcd_version, self.machine.etcdctl_version)
+        return all(capabilities(version).has_hashkv for version in versions if version)
 
     def has_flag(self, flag: str) -> bool:
         """Return whether a flag, given without dashes, is on the command line of the unit or of a running etcd.
 
         From 3.4 on, etcd refuses to start if the flag's environment variable is also set. In earlier releases the flag wins.
         """
+        if self.conf.launch is not None and flag in self.conf.launch.flags:
+            return True
         written = re.search(rf"(?<![\w-])--?{flag}(?![\w-])", self.unit.exec_start)
         return bool(written) or any(one.has(flag) for one in self.processes)
 
@@ -298,12 +304,11 @@ PARTIAL_FACTS: dict[FactName, str] = {
 
 
 def commands(backup_directory: str, *, again: bool = False) -> dict[FactName, str]:
-    """Return the commands that survey an etcd host, by fact name. The platforms add their own.
+    """Return the commands that survey an etcd host, by fact name. The survey adds `conf`, and the platforms their own.
 
     With `again`, leave out the slow parts that do not change, such as versions.
     """
     return {
-        "conf": filtered(env_file.COMMAND, redact_env_file),
         "unit": service.COMMAND,
         "process": process.COMMAND,
         "machine": harmless(machine.command(backup_directory, versions=not again)),

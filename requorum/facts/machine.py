@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from dataclasses import dataclass, replace
 
@@ -66,17 +65,6 @@ VERSIONS_COMMAND = (
     + _VERSIONS
 )
 """The command whose output `parse_versions` reads."""
-
-
-def numbers_of(version: str) -> tuple[int, ...]:
-    """Return the numbers of a version, such as (3, 4, 23); empty if it is unknown."""
-    found = re.match(r"\d+(\.\d+){1,2}", version)
-    return tuple(map(int, found[0].split("."))) if found else ()
-
-
-def release_of(version: str) -> tuple[int, ...]:
-    """Return the major and minor number of a version; empty if it is unknown."""
-    return numbers_of(version)[:2]
 
 
 def command(backup_directory: str, *, versions: bool = True) -> str:

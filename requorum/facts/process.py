@@ -9,16 +9,25 @@ from dataclasses import dataclass, field
 from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.facts import open_files
 from requorum.facts.open_files import ONLY_OPEN, OpenFile
+from requorum.facts.preamble import TRUE as TRUE
 from requorum.facts.runtime import FIRST_ARGUMENT, PROXIES
 from requorum.parsing.secrets import redact_arguments, redact_assignment
 from requorum.remote.recording import filtered, omitted
 
+_IS_OWN = """
+is_own_etcd() {  # succeeds if process $1 (/proc/PID) is an etcd, and not that of another cluster's unit
+  local name groups unit
+  { read -r name < "$1/comm"; } 2>/dev/null && [[ $name == etcd || $name == "${etcd_comm:-etcd}" ]] || return 1
+  [ -z "$etcd_neighbours" ] || { read -rd '' groups < "$1/cgroup"; } 2>/dev/null
+  for unit in $etcd_neighbours; do [[ $groups$'\\n' != */"$unit"[/$'\\n']* ]] || return 1; done
+}
+"""
+
 _LIST = (
-    f"""#: list the running etcd processes{ONLY_OPEN}"""
+    f"""#: list the running etcd processes{ONLY_OPEN}{_IS_OWN}"""
     + """
 for folder in /proc/[0-9]*; do
-  read -r name 2>/dev/null < "$folder/comm" || continue
-  [ "$name" = etcd ] || continue
+  is_own_etcd "$folder" || continue
   read -r stat < "$folder/stat" || continue
   set -- ${stat##*) }
   [ "$1" = Z ] && continue
@@ -35,17 +44,16 @@ done
 _INFO_FLAGS = frozenset({"--version", "-version", "--help", "-help", "-h"})
 FORCE_FLAG = "force-new-cluster"
 _FORCE_VARIABLE = "ETCD_FORCE_NEW_CLUSTER"
-TRUE = ("1", "t", "T", "TRUE", "true", "True")
-"""The values that etcd reads as true, following Go's strconv.ParseBool."""
 
 
 IS_RUNNING = (
     FIRST_ARGUMENT
+    + _IS_OWN
     + f"""
 etcd_lives() {{  # with $1: for at least that many seconds
-  local comm name asked stat up
+  local comm asked stat up
   for comm in /proc/[0-9]*/comm; do
-    {{ read -r name < "$comm"; }} 2>/dev/null && [ "$name" = etcd ] || continue
+    is_own_etcd "${{comm%/comm}}" || continue
     # Ignore proxies, and the `etcd --version` of a concurrent survey.
     asked_for "$comm"
     case $asked in --version|{PROXIES}) continue;; esac

@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from requorum.etcd.config.docker import SHORT_SWITCHES, SWITCHES
 from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
 
 Kind = Literal["service", "container", "static-pod"]
@@ -41,9 +42,10 @@ SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 """The default PATH of a service; see systemd.exec(5)."""
 
 FIND = f"""
-find_runtime() {{  # sets kind and unit from files alone, without starting a process
+find_runtime() {{  # sets kind and unit, without starting a process
   local folder
-  kind=service unit=${{etcd_unit:-{SERVICE}}}
+  kind=service unit=$etcd_unit
+  case $unit in ''|{CONTAINER}|{"|".join(NODE_UNITS)}) unit={SERVICE};; esac
   if [ -f {MANIFEST} ] || [ -f {PARKED} ] || [ -f {ASIDE} ]; then
     kind=static-pod unit={NODE_UNITS[1]}
     for folder in {_UNIT_ROOTS}; do [ ! -f $folder/systemd/system/{NODE_UNITS[0]} ] || unit={NODE_UNITS[0]}; done
@@ -84,6 +86,10 @@ tool() {{  # prints the path of etcd, etcdctl or etcdutl: the host's, else the e
   local discovered=$1_path
   [ ! -x "${{!discovered}}" ] || {{ echo "${{!discovered}}"; return; }}
   type -P "$1" && return
+  if [ -L "$etcd_path" ]; then  # only etcd itself may have been linked into PATH
+    discovered=$(readlink -f "$etcd_path"); discovered=${{discovered%/*}}/$1
+    [ ! -x "$discovered" ] || {{ echo "$discovered"; return; }}
+  fi
   [ ! -x {TOOLS}/"$1" ] || {{ echo {TOOLS}/"$1"; return; }}
   beside_etcd "$1"
 }}
@@ -95,9 +101,11 @@ the etcd that the member runs.
 """
 
 ETCD = f"""
-of_image() {{ [ $kind != service ] || [[ $1 =~ (docker|podman)' 'run' ' ]]; }}  # after find_runtime; $1: ExecStart
+of_image() {{  # after find_runtime; $1: ExecStart
+  [ $kind != service ] || [[ -n $etcd_image || $1 =~ (docker|podman)' 'run' ' ]]
+}}
 extracted_is_current() {{  # succeeds if the extracted etcd is from the currently configured image; $1: ExecStart
-  local of at text=$1 separators=$'["\\',{{}}[:space:]]'
+  local of at text="$1 $etcd_image" separators=$'["\\',{{}}[:space:]]'
   [ -x {TOOLS}/etcd ] && {{ read -r of < {TOOLS_IMAGE}; }} 2>/dev/null || return 1
   [ -n "$of" ] || return 0  # the image was unknown at extraction, so there is nothing to compare
   for at in {MANIFEST} {PARKED} {ASIDE}; do
@@ -237,25 +245,15 @@ def docker_options(exec_start: str) -> tuple[list[tuple[str, str]], list[str]]:
     rest = next((words[i + 2 :] for i, word in enumerate(words[:-1]) if _is_run_command(word, words[i + 1])), [])
     while rest and rest[0].startswith("-"):
         option, equals, value = rest.pop(0).partition("=")
-        takes_value = option not in _SWITCHES
+        takes_value = option not in SWITCHES
         if not option.startswith("--"):  # short options: the first that takes a value consumes the rest
-            letters = f"{option}{equals}{value}"[1:].lstrip(_SHORT_SWITCHES)
+            letters = f"{option}{equals}{value}"[1:].lstrip(SHORT_SWITCHES)
             option, value = f"-{letters[:1]}", letters[1:].removeprefix("=")
             takes_value, equals = bool(letters), value
         if takes_value and not equals:
             value = rest.pop(0) if rest else ""
         options.append((option, value))
     return options, rest
-
-
-_SHORT_SWITCHES = "ditqP"
-_SWITCHES = (
-    "--detach", "--disable-content-trust", "--env-host", "--http-proxy", "--init", "--interactive", "--no-healthcheck",
-    "--no-hostname", "--no-hosts", "--oom-kill-disable", "--passwd", "--privileged", "--publish-all", "--quiet", "--read-only",
-    "--read-only-tmpfs", "--replace", "--rm", "--rmi", "--rootfs", "--sig-proxy", "--tls-verify", "--tty", "--unsetenv-all",
-    "--use-api-socket",
-)  # fmt: skip
-"""The options of Docker and Podman that take a value only after an equals sign."""
 
 
 def _is_run_command(word: str, following: str) -> bool:

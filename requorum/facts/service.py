@@ -59,12 +59,15 @@ in_conf=  # set if Requorum forces through etcd.conf, as it does for containers 
 [ $kind = service ] || ! forced_by_us || in_conf=yes
 text() {{ if [ -n "$in_conf" ] && [ "$1" = {PATH} ]; then tail -c +{len(FORCE_LINES) + 1} "$1"; else cat "$1"; fi; }}
 echo "Runtime=$kind $unit"
+[ -z "$etcd_image" ] || printf '%s\\n' "Image=$etcd_image" "Container=$etcd_container"
+[ -z "$etcd_forced_in" ] || echo "Forces=$etcd_forced_in"
 """
     + r"""
 inspect_files() {  # prints which files force a new cluster or select a YAML configuration
   local file words
   for file in $(grep -lsiE 'force[-_]new[-_]cluster|config[-_]file' "$@" < /dev/null); do  # skip the rest cheaply
-    [[ -f $file && " $ours " != *" $file "* ]] || continue
+    [[ -f $file && " $ours " != *" $file "* && $file != /run/requorum-force.d/* ]] || continue
+    ! [ "$file" -ef "$etcd_forced_in" ] || continue
     words=$(text "$file" | grep -vE '^[[:space:]]*([#;]|$)' | sed -E "s/force[-_]new[-_]cluster=[\"']?(0|f|false)\b//Ig")
     grep -qiE "force[-_]new[-_]cluster[\"']?(=[\"']?[^\"']|[^=]|\$)" <<< "$words" && echo "Forces=$file"
     grep -qE -- "--?config-file|ETCD_CONFIG_FILE=[\"']?[^\"' ]" <<< "$words" && echo "ConfigFile=$file"
@@ -134,7 +137,7 @@ later environment files override the member's name, directories, URLs or certifi
 _RECORDED = frozenset({
     "LoadState", "ActiveState", "SubState", "UnitFileState", "MainPID", "Result", "FragmentPath", "DropInPaths", "User",
     "EnvironmentFile", "EnvironmentFiles", "BindPaths", "Runtime", "Forces", "ConfigFile", "Overrides", "Beside", "Astray",
-    "OurForce", "OurFence", "Manifest", "Node", "NodeBoot", "Further", "Probing",
+    "OurForce", "OurFence", "Manifest", "Node", "NodeBoot", "Further", "Probing", "Image", "Container",
 })  # fmt: skip
 """The lines that contain only states and paths. The others contain a command line or a manifest."""
 
@@ -298,6 +301,8 @@ def parse(output: str, advisors: Mapping[Kind, RuntimeAdvisor]) -> Unit:
 def _runtime(output: str) -> RuntimeFacts:
     kind, _, unit = (_values_of(output, "Runtime") or (f"service {SERVICE}",))[0].partition(" ")
     container, image, _ = docker_run(_argv((_values_of(output, "ExecStart") or ("",))[0]))
+    if discovered := _values_of(output, "Image"):  # also through variables and wrapper scripts
+        container, image = "".join(_values_of(output, "Container")), discovered[0]
     return RuntimeFacts(
         kind="static-pod" if kind == "static-pod" else "container" if kind == "container" or image else "service",
         unit=unit,

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from requorum import bundle
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.versions import capabilities
 from requorum.facts.api import MemberList
-from requorum.facts.machine import release_of
 from requorum.facts.process import IS_RUNNING, TRUE, Process
 from requorum.facts.runtime import FIND
 from requorum.facts.service import Unit
@@ -141,21 +141,23 @@ def is_enabled(conf: EtcdConfig, unit: Unit, processes: tuple[Process, ...], ver
 
     A running process takes precedence over the configuration files.
     """
-    release = release_of(version)
-    if not release or release >= (3, 6):
+    can = capabilities(version)
+    if not can.has_v2:
         return False
     for process in processes:
-        if process.has_arguments:
-            return _enabled(" ".join(process.argv), process.environ, release)
-    return _enabled(unit.exec_start, conf.environment, release)
+        if process.has_arguments and not process.config_file:
+            return _enabled(" ".join(process.argv), process.environ, by_default=can.v2_by_default)
+    if conf.launch is not None:
+        return conf.get("enable-v2") in TRUE if conf.get("enable-v2") else can.v2_by_default
+    return _enabled(unit.exec_start, conf.environment, by_default=can.v2_by_default)
 
 
-def _enabled(command_line: str, variables: Mapping[str, str], release: tuple[int, ...]) -> bool:
+def _enabled(command_line: str, variables: Mapping[str, str], *, by_default: bool) -> bool:
     flags = _FLAG.findall(command_line)
     if flags:
         return not flags[-1] or flags[-1] in TRUE
     variable = variables.get("ETCD_ENABLE_V2", "")
-    return variable in TRUE if variable else release < (3, 4)
+    return variable in TRUE if variable else by_default
 
 
 def parse(output: str) -> V2:

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm", "steps")
-ETCD_FIELDS = ("hosts", "runtime", "survivor", "accept_loss", "rejoin", "keep_tail")
-HOST_FIELDS = ("address", "lost", "certificates", "ssh")
+ETCD_FIELDS = ("hosts", "runtime", "unit", "bin_dir", "survivor", "accept_loss", "rejoin", "keep_tail")
+HOST_FIELDS = ("address", "lost", "certificates", "ssh", "unit", "bin_dir")
 CLIENT_FIELDS = ("address", "ssh")
 SSH_FIELDS = ("user", "port", "identity_file", "known_hosts", "sudo")
 BACKUP_FIELDS = ("directory", "fetch")
@@ -37,6 +37,8 @@ _SYNONYMS = {
     "cluster": "name clustername",
     "directory": "dir path",
     "certificates": "certs",
+    "unit": "service servicename unitname systemdunit",
+    "bin_dir": "bin binary binaries etcdctl etcdutl",
     "steps": "checks runbook",
 }
 """What other tools call a field, as `fold` spells it."""

@@ -36,6 +36,10 @@ class EtcdHost:
     """The host's line in the inventory file."""
     certificates: CertificatePolicy = "keep"
     """"make" allows unusable certificates to be replaced. Missing ones are issued either way."""
+    unit: str = ""
+    """The full name of the systemd unit that runs the member; empty to discover it."""
+    bin_dir: str = ""
+    """The directory of etcdctl and etcdutl; empty to look next to etcd and in PATH."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from typing import TypeVar, get_args
 import yaml
 
 from requorum.inventory.address import address_fault, canonical_address, name_fault
+from requorum.inventory.deployment import read_bin_dir, read_unit
 from requorum.inventory.hints import BACKUP_FIELDS, CLIENT_FIELDS, ETCD_FIELDS, HOST_FIELDS, TOP_FIELDS
 from requorum.inventory.host_list import (
     HOSTS_FIX,
@@ -66,6 +67,8 @@ class _Declared:
     certificates: CertificatePolicy
     given: frozenset[str]
     """The fields that are written at the host itself, without those merged from shared defaults."""
+    unit: str = ""
+    bin_dir: str = ""
 
     @property
     def line(self) -> int:
@@ -152,7 +155,11 @@ def _etcd(value: Value | None, login: Login, base_dir: Path) -> Etcd | None:
             "name the survivor, or remove this field: with `survivor: auto` the member with the newest data is chosen",
             "no named survivor",
         )
-    hosts = tuple(EtcdHost(d.name, d.address, d.lost, d.ssh, d.value.line, d.certificates) for d in declared)
+    unit, bin_dir = read_unit(fields.get("unit")), read_bin_dir(fields.get("bin_dir"))
+    hosts = tuple(
+        EtcdHost(d.name, d.address, d.lost, d.ssh, d.value.line, d.certificates, d.unit or unit, d.bin_dir or bin_dir)
+        for d in declared
+    )
     return Etcd(runtime, hosts, survivor, rejoin, accept_loss, _boolean(fields, "keep_tail", default=True))
 
 
@@ -185,7 +192,10 @@ def _host(entry: HostEntry, login: Login, base_dir: Path) -> _Declared:
     fix = "write make to replace unusable certificates, or leave the field out"
     policy = _keyword(fields, "certificates", _CERTIFICATE_POLICIES, fix)
     given = frozenset(key for key, value in fields.items() if not value.is_empty and not value.is_merged)
-    return _Declared(name, address or name, _boolean(fields, "lost", default=False), ssh, entry.value, policy, given)
+    lost, unit, bin_dir = _boolean(fields, "lost", default=False), fields.get("unit"), fields.get("bin_dir")
+    return _Declared(
+        name, address or name, lost, ssh, entry.value, policy, given, read_unit(unit), read_bin_dir(bin_dir)
+    )
 
 
 def _check_distinct(hosts: tuple[_Declared, ...], known: tuple[_Known, ...] = ()) -> None:

@@ -15,9 +15,9 @@ from requorum.diagnosis.unreachable import (
     reached_hosts,
 )
 from requorum.diagnosis.wording import RERUN, command, etcdctl, lines, names_of, set_lost
+from requorum.etcd.versions import release_of
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.machine import release_of
 from requorum.facts.marker import PATH as MARKER_PATH
 from requorum.facts.v2_api import MANUAL_V2_ADVICE
 from requorum.inventory import Inventory, match_host_name

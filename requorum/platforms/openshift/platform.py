@@ -12,9 +12,10 @@ from requorum.diagnosis.verdict import Verdict
 from requorum.engine.client_host import ClientHost
 from requorum.engine.platform import Platform
 from requorum.engine.run import Run
-from requorum.engine.survey import NEEDS_ROOT, TIMEOUT_EXITS, UnexpectedOutputError
+from requorum.engine.survey import TIMEOUT_EXITS, UnexpectedOutputError
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
+from requorum.facts.deployment import NEEDS_ROOT
 from requorum.platforms.openshift import operations
 from requorum.platforms.openshift.facts import AGAIN, COMMAND, Master, master_of, parse
 from requorum.platforms.openshift.fixture import NO_OC, Masters, uses_oc

@@ -1,0 +1,48 @@
+"""The first part of a host's survey: find out how it runs etcd. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from requorum.facts import config_files, discovery
+from requorum.facts.deployment import Deployment, UnreadFileError, interpret
+from requorum.remote import Remote, RemoteError
+
+Found = TypeVar("Found")
+
+
+@dataclass(frozen=True, slots=True)
+class Hints:
+    """What the inventory says about a host's deployment. An empty value is discovered."""
+
+    unit: str = ""
+    bin_dir: str = ""
+
+
+def discover(name: str, remote: Remote, unit: str = "") -> Deployment:
+    """Return how a host runs its member. Raises DiscoveryError or RemoteError.
+
+    It takes one round trip. Only a file whose path is assembled from variables takes another.
+    """
+    found = _read(name, remote, discovery.command(unit), discovery.parse)
+    while True:
+        try:
+            return interpret(name, found, unit)
+        except UnreadFileError as error:
+            files = _read(name, remote, config_files.command([error.path]), config_files.parse)
+            if error.path not in files:
+                files = config_files.Files(missing=(error.path,))
+            found = replace(found, files=found.files | files)
+
+
+def _read(name: str, remote: Remote, command: str, parse: Callable[[str], Found]) -> Found:
+    output = remote.batch({"discovery": command})["discovery"]
+    try:
+        if output.exit != 0 or output.truncated:
+            raise ValueError(output.stderr.strip() or f"exit code {output.exit}")
+        return parse(output.stdout)
+    except ValueError as error:
+        advice = "Check that systemd runs on the host and responds:\n  systemctl is-system-running"
+        raise RemoteError(name, expected="the units that run etcd", found=str(error), advice=advice) from None
