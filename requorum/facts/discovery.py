@@ -49,6 +49,14 @@ for folder in $folders; do
 done
 mapfile -t matches < <(grep -lsiE '^[[:space:]]*(ExecStart|EnvironmentFile)[[:space:]]*=.*etcd|/etcd([[:space:]]|$)' \
   "${unit_files[@]}" < /dev/null)
+for file in /etc/systemd/system/*.service; do  # an operator's unit may name only the script that starts etcd
+  [[ -f $file && ! -L $file ]] && IFS= read -rd '' text < "$file"
+  [[ $text =~ $'\n'ExecStart=-?(/bin/(ba)?sh\ )?(/[^[:space:]]+) ]] || continue
+  script=${BASH_REMATCH[3]} text=
+  { read -rn 2 magic < "$script" && [ "$magic" = '#!' ] && IFS= read -rd '' text < "$script"; } 2>/dev/null
+  [[ $text != *etcd* ]] || matches+=("$file")
+  text=
+done
 for file in "${unit_files[@]}"; do  # a recovery's fence identifies the unit, whatever it runs
   [[ ${file##*/} != *etcd*.service && $file != */requorum-fence.conf ]] || matches+=("$file")
 done

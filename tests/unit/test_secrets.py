@@ -17,8 +17,7 @@ from requorum.changes import EditFile, EditLocalFile, WriteFile
 from requorum.changes.base import ChangeFailedError
 from requorum.changes.command import RunCommand
 from requorum.etcd.config import env_file
-from requorum.facts import manifest, process, service
-from requorum.facts.host import commands
+from requorum.facts import config_files, manifest, process, service
 from requorum.parsing.env_file import Dialect, variables
 from requorum.parsing.file_secrets import redact_env_file
 from requorum.parsing.unit_file import directives
@@ -31,6 +30,7 @@ from requorum.remote import CommandEnded, LocalRunner, harmless, redact
 from requorum.remote.recording import recorded_errors, recorded_output
 from requorum.remote.testinfra import TestinfraHost
 from tests.planted import leaks
+from tests.unit.facts.fake_systemd_host import printed_files
 
 ONE, TWO = "a=https://192.0.2.1:2380", "b=https://192.0.2.2:2380"
 Plant = Callable[[str], str]
@@ -74,7 +74,10 @@ def encode(text: str) -> str:
 @pytest.mark.parametrize("line", ENV_LINES)
 def test_environment_file(plant: Plant, line: str) -> None:
     old, new = (f"{plant(line)}\nETCD_INITIAL_CLUSTER={members}\n{plant(line)}\n" for members in (f"{ONE},{TWO}", ONE))
-    assert_clean(recorded_output(commands("/backup")["conf"], old), f"ETCD_INITIAL_CLUSTER={ONE},{TWO}")
+    assert_clean(
+        recorded_output(config_files.command([env_file.PATH]), printed_files({env_file.PATH: old})),
+        f"ETCD_INITIAL_CLUSTER={ONE},{TWO}",
+    )
     diff = WriteFile("h", env_file.PATH, new, old).describe()
     assert_clean(diff, f"\n-ETCD_INITIAL_CLUSTER={ONE},{TWO}\n+ETCD_INITIAL_CLUSTER={ONE}\n")
     output = f"ActiveState=active\n{flannel._CONF}\n{old}\n{flannel._ORIGINAL}\n{old}\n{flannel._KEYS}\n{SECRET}"

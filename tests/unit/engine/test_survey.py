@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import gzip
 import hashlib
 from collections.abc import Mapping
@@ -37,6 +36,8 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.etcd.units import RHEL, VENDOR, unit
+from tests.unit.facts.fake_systemd_host import printed_files
 from tests.unit.local_shell import LocalShell
 from tests.unit.pods import pod_unit
 
@@ -128,14 +129,14 @@ class TimingOut:
 
 @dataclass
 class Reprovisioned:
-    """A reprovisioned host, on which the survey's own `etcd --version` is running. `more` is added to stderr."""
+    """A host that has etcd's unit, but not its configuration file. `more` is added to the output of discovery."""
 
     more: str = ""
 
     def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
-        outputs = {fact: Output(1, "", f"cat: {CONF}: No such file or directory\n{self.more}") for fact in commands}
-        argv, environ = (base64.b64encode(words).decode() for words in (b"etcd\0--version\0", b"PATH=/bin\0"))
-        return {**outputs, "process": Output(0, f"4242 99999 {argv} {environ} /system.slice/sshd.service\n", "")}
+        files = printed_files({VENDOR: unit(f"EnvironmentFile=-{CONF}", RHEL)}) + f"missing={CONF}\n"
+        found = f"runtime=service etcd.service\n{self.more}unit=etcd.service\nfragment={VENDOR}\n{files}end=yes\n"
+        return dict.fromkeys(commands, Output(0, found, ""))
 
 
 def test_reprovisioned_host_counts_as_unreachable_if_declared_lost() -> None:
@@ -144,11 +145,11 @@ def test_reprovisioned_host_counts_as_unreachable_if_declared_lost() -> None:
     found = Surveyor(remotes, "/backup", lost=lost).all()[name(2)]  # type: ignore[arg-type]
     assert isinstance(found, UnreachableHost)
     assert not found.alive
-    assert "No such file" in found.reason
+    assert f"{CONF}, which does not exist" in found.reason
     with pytest.raises(UnexpectedOutputError, match=r"(?s)reprovisioned, .*Or set `lost: true`"):
         Surveyor(remotes, "/backup").all()  # type: ignore[arg-type]
-    data_there = {name(2): Reprovisioned("/var/lib/etcd/member is there\n")}
-    with pytest.raises(UnexpectedOutputError, match="/var/lib/etcd/member is there"):
+    data_there = {name(2): Reprovisioned("data=/var/lib/etcd/member\n")}
+    with pytest.raises(UnexpectedOutputError, match="etcd data in /var/lib/etcd/member"):
         Surveyor(data_there, "/backup", lost=lost).all()  # type: ignore[arg-type]
 
 
@@ -169,7 +170,7 @@ class WithConfig(TimingOut):
         return Output(0, as_text(self.text), "", stdout_bytes=self.text)
 
     def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
-        return dict.fromkeys(commands, self.run(""))
+        return dict.fromkeys(commands, Output(0, printed_files({CONF: self.text}), ""))
 
 
 def test_pod_config_that_a_shell_reads_differently_is_refused() -> None:

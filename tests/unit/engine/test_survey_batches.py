@@ -21,11 +21,13 @@ from requorum.platforms.flannel.platform import FlannelPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
 from requorum.remote import Output
 from tests.unit.builders import name
+from tests.unit.etcd.units import CONF, VENDOR, unit
 from tests.unit.etcd.wal_writer import Writer
+from tests.unit.facts.fake_systemd_host import printed_files
 from tests.unit.facts.samples import RECORDED, Sample
 from tests.unit.local_shell import LocalShell, Said
 
-EVERY = set(commands("/backup"))
+EVERY = {"conf", *commands("/backup")}
 DISCOVERY = {"discovery"}
 SAMPLE = Sample("3.4.23")
 
@@ -53,8 +55,14 @@ class Counted(LocalShell):
         self.calls.append(set(commands))
         return {fact: self._output(fact) for fact in commands}
 
-    def _output(self, fact: FactName) -> Output:
+    def _output(self, fact: str) -> Output:
         """Return the recorded output with the local data path; empty if the fact was not recorded."""
+        if fact in ("discovery", "conf"):
+            conf = str(printed("healthy")["conf"]["stdout"]).replace("/var/lib/etcd", str(self.data))
+            files = printed_files({CONF: conf, VENDOR: unit(f"EnvironmentFile=-{CONF}", "ExecStart=/usr/bin/etcd")})
+            return Output(
+                0, f"runtime=service etcd.service\nunit=etcd.service\nfragment={VENDOR}\n{files}end=yes\n", ""
+            )
         said = self.said.get(fact, {"exit": 0, "stdout": "", "stderr": ""})
         text = str(said["stdout"]).replace("/var/lib/etcd", str(self.data))
         return Output(int(said["exit"]), text, str(said["stderr"]), stdout_bytes=text.encode())
