@@ -38,6 +38,7 @@ def add_parser(subparsers: Subparsers) -> None:
     add("-o", "--output", metavar="FILE", type=_path, default="requorum.yaml", help="default: %(default)s")
     add("--cluster", metavar="NAME", help="the cluster's name (default: from the file names)")
     add("--group", metavar="NAME", help="the Ansible group of the etcd hosts (default: etcd)")
+    add("--unit", metavar="NAME", help="etcd's systemd service, if a host has several")
     add("-u", "--user", metavar="USER", help="the SSH user for all hosts")
     add("--identity-file", metavar="FILE", type=_path, help="the SSH private key for all hosts")
     add("--known-hosts", metavar="FILE", type=_path, help="the file with the hosts' keys")

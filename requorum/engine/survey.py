@@ -82,7 +82,11 @@ class ConfigMovedError(UnexpectedOutputError):
     """A file of etcd's settings is gone, or they now refer to one that was not read."""
 
 
-class ReprovisionedError(UnexpectedOutputError):
+class UndiscoveredError(UnexpectedOutputError):
+    """It could not be determined how a host runs etcd."""
+
+
+class ReprovisionedError(UndiscoveredError):
     """A host has neither an etcd configuration nor etcd data."""
 
 
@@ -510,7 +514,7 @@ def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, vers
 
 
 def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
-    problem, kind = error.problem, ReprovisionedError if error.is_blank else UnexpectedOutputError
+    problem, kind = error.problem, ReprovisionedError if error.is_blank else UndiscoveredError
     found = f"{problem.summary.removesuffix('.')} ({problem.code})"
     return kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
 

@@ -19,6 +19,7 @@ from requorum.init.render import render
 from requorum.init.target import parse_target
 from requorum.inventory import InventoryProblem, Ssh
 from requorum.inventory.address import name_fault
+from requorum.inventory.deployment import service_name
 from requorum.inventory.ssh_config import current_user
 from requorum.platforms.ansible.inventory import GROUP
 from requorum.remote import SudoRefusedError, credentials
@@ -37,6 +38,7 @@ class Request:
     from_host: str | None = None
     cluster: str | None = None
     group: str | None = None
+    unit: str | None = None
     user: str | None = None
     identity_file: Path | None = None
     known_hosts: Path | None = None
@@ -50,6 +52,9 @@ def init(request: Request, say: Callable[[str], None]) -> None:
     cluster = default_cluster(request) if request.cluster is None else request.cluster
     key, known_hosts = (path and path.absolute() for path in (request.identity_file, request.known_hosts))
     ssh = Ssh(request.user, None, key, known_hosts, is_unprivileged(request.user))
+    unit = service_name(request.unit or "")
+    if request.unit is not None and not unit:
+        raise InitError("--unit: expected the name of a systemd service, such as etcd or etcd@main.service.")
     output.require_creatable(request.output)
     probes: dict[str, Probe] = {}
     passwords: Collection[str] = ()
@@ -59,7 +64,7 @@ def init(request: Request, say: Callable[[str], None]) -> None:
             _require_valid_options(given.ssh, cluster)
             credentials.collect(ask_pass=request.ask_pass, ask_become_pass=request.ask_become_pass)
             say(f"Reading the member list on {given.address} ...")
-            draft, probes = draft_from_host(given)
+            draft, probes = draft_from_host(given, unit)
         elif request.from_ansible is not None:
             _require_valid_options(ssh, cluster)
             draft, passwords = draft_from_ansible(request.from_ansible, request.group or GROUP, ssh, _key_fault)
@@ -77,7 +82,7 @@ def init(request: Request, say: Callable[[str], None]) -> None:
     except credentials.CredentialsError as error:
         otherwise = ["To write the inventory without logging in, add --no-connect."] if request.from_ansible else []
         raise InitError(str(error), *otherwise) from None
-    draft = apply_probes(draft, probes)
+    draft = replace(apply_probes(draft, probes), unit=unit)
     words = ["-i", _as_argument(request.output), *_password_options(request, passwords, probes)]
     check, plan, recover = (invocation.subcommand(shlex.join([verb, *words])) for verb in ("check", "plan", "recover"))
     commands = (f"{check}      # changes nothing", f"{plan}       # changes nothing", recover)

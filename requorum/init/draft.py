@@ -40,6 +40,8 @@ class Draft:
     """The file to suggest for `ansible_inventory`, which is written as a comment."""
     notes: tuple[str, ...] = ()
     """What the operator should review. Notes are printed, and written at the top of the file."""
+    unit: str = ""
+    """The value of `etcd.unit`; empty to leave it to discovery."""
 
     @property
     def hosts(self) -> tuple[DraftHost, ...]:

@@ -21,13 +21,13 @@ from requorum.remote.prepare import prepare_logins
 _AddressOf = Callable[[Peer], str]
 
 
-def draft_from_host(given: DraftHost) -> tuple[Draft, dict[str, Probe]]:
+def draft_from_host(given: DraftHost, unit: str = "") -> tuple[Draft, dict[str, Probe]]:
     """Read the members from the given host, and probe their hosts. Raises MemberListError or CredentialsError."""
     prepare_logins([given])
     first = probe(given, seconds=2 * PROBE_SECONDS)
     if first.error is not None:
         raise unreadable_error(first.error)
-    draft = draft_from_members(find_members(read_facts(first.host)), first.host)
+    draft = draft_from_members(find_members(read_facts(first.host, unit)), first.host)
     probes = probe_all(draft.etcd)
     source = next(host for host in draft.etcd if host.address == given.address)
     if probes[source.name].error is not None:

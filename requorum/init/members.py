@@ -6,7 +6,8 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 
 from requorum.diagnosis.lineage import own_id
-from requorum.engine.survey import ReprovisionedError, Surveyor
+from requorum.engine.discovery import Hints
+from requorum.engine.survey import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import urls_of
 from requorum.init.draft import DraftHost
@@ -16,6 +17,9 @@ from requorum.parsing.urls import host_of
 from requorum.remote import Remote, RemoteError
 
 _TRY_ANOTHER = "Run the command with another member's host."
+_NAME_UNIT = (
+    "If you know the unit that runs the member, add --unit NAME. Or run the command with another member's host."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,17 +44,19 @@ class Membership:
     notes: tuple[str, ...] = ()
 
 
-def read_facts(host: DraftHost) -> HostFacts:
+def read_facts(host: DraftHost, unit: str = "") -> HostFacts:
     """Return a host's facts, with its data if etcd does not report the members. Raises MemberListError."""
     try:
         with closing(Remote(host)) as remote:
-            surveyor = Surveyor({host.name: remote}, str(Backup().directory))
+            surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: Hints(unit)})
             facts = surveyor.one(host.name)
             if facts.api.members is None and facts.has_data:
                 return replace(facts, data=surveyor.data(facts))
             return facts
     except ReprovisionedError:
         raise MemberListError(f"{host.name} has neither etcd's configuration nor its data.", _TRY_ANOTHER) from None
+    except UndiscoveredError as error:  # its own advice is about an inventory, which does not exist yet
+        raise MemberListError(f"{host.name}: {error.found}.", _NAME_UNIT) from None
     except RemoteError as error:
         raise unreadable_error(error) from None
 

@@ -32,6 +32,8 @@ etcd:
 _SURVIVOR = """
   # survivor: auto    # whose data is kept: a host's name, or auto for the most up-to-date member"""
 
+_UNIT = "  # unit: etcd        # etcd's systemd service; needed only if a host has several"
+
 _BACKUP = """
 # Where configuration and data are backed up before any change. Each etcd host needs room for three times its data.
 # backup:
@@ -49,6 +51,7 @@ def render(draft: Draft, cluster: str, commands: Sequence[str]) -> str:
     lines += ["", "# You type this name to confirm a recovery. It also names the directory under reports/."]
     lines += [f"cluster: {_flow(cluster)}", "", *_ssh_section(shared), "", _HOSTS]
     lines += [*_host_lines(draft.etcd, shared), _SURVIVOR]
+    lines += [f"  unit: {_flow(draft.unit)}" if draft.unit else _UNIT]
     if draft.masters:
         lines += ["", "# OpenShift masters. A recovery edits their lists of etcd endpoints and restarts them."]
         lines += [

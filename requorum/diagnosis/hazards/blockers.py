@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from requorum.diagnosis.endpoints import host_addresses
+from requorum.diagnosis.hazards.stale_process import check_process_is_current
 from requorum.diagnosis.unreachable import (
     Survey,
     addresses_of_host,
@@ -29,7 +30,7 @@ def find_blockers(reached: Sequence[HostFacts], inventory: Inventory) -> list[Pr
     """Return what makes the facts of these hosts unreliable, or their etcd impossible to operate."""
     problems = duplicate_machines(reached, (), inventory.all_names)
     for facts in reached:
-        problems += [*_unsupported(facts, inventory), *_unreliable_settings(facts)]
+        problems += [*_unsupported(facts, inventory), *_unreliable_settings(facts), *check_process_is_current(facts)]
     return problems
 
 

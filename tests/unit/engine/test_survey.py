@@ -173,12 +173,11 @@ class WithConfig(TimingOut):
         return dict.fromkeys(commands, Output(0, printed_files({CONF: self.text}), ""))
 
 
-def test_pod_config_that_a_shell_reads_differently_is_refused() -> None:
+def test_pod_config_is_read_as_a_shell_reads_it() -> None:
     """Otherwise the data would be looked for in the wrong directory, and the member would count as empty."""
     surveyor = Surveyor({name(0): WithConfig(b"ETCD_DATA_DIR=/var/lib/etcd/   # ssd\n")}, "/backup")  # type: ignore[dict-item]
     assert surveyor.again(facts(0), "conf").conf.data_dir.endswith("# ssd"), "systemd has no trailing comments"
-    with pytest.raises(UnexpectedOutputError, match=r"etcd\.conf, line 1: .* a shell and systemd read"):
-        surveyor.again(facts(0, unit=pod_unit()), "conf")
+    assert surveyor.again(facts(0, unit=pod_unit()), "conf").conf.data_dir == "/var/lib/etcd"
 
 
 def test_latin_1_comment_does_not_prevent_editing_the_config(tmp_path: Path) -> None:

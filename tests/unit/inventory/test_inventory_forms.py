@@ -267,3 +267,18 @@ def test_more_than_a_thousand_hosts_are_refused(text: str) -> None:
 
 def test_a_thousand_hosts_are_accepted() -> None:
     assert len(read(BASE + "masters: [e0, 'm[1:500]']\nnodes: ['n[1:498]']").all_names) == 1000
+
+
+def test_unit_and_bin_dir_of_a_host_override_the_general_ones() -> None:
+    found = read(HOSTS + "    e0:\n    e1: {unit: kv@a.service, bin_dir: /srv/bin}\n  unit: kv\n  bin_dir: /opt/kv/\n")
+    assert [(h.unit, h.bin_dir) for h in found.etcd.hosts] == [("kv.service", "/opt/kv"), ("kv@a.service", "/srv/bin")]
+    assert read(BASE + "  unit: auto\n") == read(BASE)
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["unit: a b", "unit: /etc/kv.service", "unit: kv.timer", "unit: kv@", "unit: --all", "unit: true", "unit: [a]",
+     "bin_dir: bin", "bin_dir: /opt/etcdctl"],
+)  # fmt: skip
+def test_unusable_unit_or_bin_dir_is_refused(line: str) -> None:
+    assert [one.field for one in problems(f"{BASE}  {line}\n")] == [f"etcd.{line.partition(':')[0]}"]

@@ -1,0 +1,51 @@
+"""A member that runs with older settings must not be taken for one that is down."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.diagnosis.verdict import diagnose
+from requorum.etcd.config.model import Launch
+from requorum.facts.host import HostFacts
+from tests.unit.builders import emptied, healthy, inventory, leaderless, process, survey
+
+
+def started_with(host: HostFacts, *flags: str, **changed: str) -> HostFacts:
+    running = replace(process(), argv=("etcd", *flags), environ={**host.conf.environment, **changed})
+    conf, unit = replace(host.conf, launch=Launch("/usr/bin/etcd")), replace(host.unit, active="active")
+    return replace(host, conf=conf, unit=unit, processes=(running,))
+
+
+def silent() -> HostFacts:
+    host = leaderless(0)
+    return replace(host, api=replace(host.api, status=None, members=None))
+
+
+@pytest.mark.parametrize(
+    "host",
+    [
+        started_with(silent(), ETCD_ADVERTISE_CLIENT_URLS="http://192.0.2.77:4001"),
+        started_with(silent(), "--advertise-client-urls", "http://192.0.2.77:4001"),
+    ],
+)
+def test_member_that_may_serve_at_other_urls_is_not_forced(host: HostFacts) -> None:
+    found = diagnose(inventory(), survey(host, emptied(1), emptied(2)))
+    [problem] = [one for one in found.problems if one.code == "settings-not-applied"]
+    assert "has http://192.0.2.77:4001" in problem.summary
+    assert not found.acts
+
+
+@pytest.mark.parametrize(
+    "host",
+    [
+        started_with(silent()),
+        started_with(silent(), ETCD_INITIAL_CLUSTER="older"),
+        started_with(healthy(0), ETCD_CERT_FILE="/older.crt"),
+    ],
+    ids=["same settings", "a setting that does not affect access", "responds"],
+)
+def test_other_differences_do_not_stop_the_run(host: HostFacts) -> None:
+    found = diagnose(inventory(), survey(host, emptied(1), emptied(2)))
+    assert "settings-not-applied" not in [one.code for one in found.problems]
