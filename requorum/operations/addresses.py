@@ -14,4 +14,7 @@ from requorum.operations.etcd import change_settings
 def write_new_address(facts: HostFacts, cluster: Iterable[HostFacts]) -> list[Change]:
     """Replace the old addresses in a moved host's settings. `cluster` has the etcd hosts as surveyed."""
     written = replace(facts, conf=facts.conf.source.parse(facts.conf.texts))
-    return change_settings(written, new_settings(written, cluster))
+    changes = change_settings(written, new_settings(written, cluster))
+    # With only its listen URLs edited, the host would look like one behind NAT to a resumed run.
+    advertised = written.conf.settings.get("initial-advertise-peer-urls")
+    return sorted(changes, key=lambda change: advertised is None or change.writes != advertised.path)
