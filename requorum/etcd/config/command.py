@@ -123,7 +123,9 @@ class Files:
         newline = "\r\n" if text.endswith("\r\n") else "\n"
         gap = "" if not text or text.endswith("\n") else newline
         gap += newline if text.rstrip("\r\n").endswith("\\") else ""  # a blank line ends a continued one
-        slot = Slot(Span(path, len(text), len(text)), gap + "{variable}={value}" + newline)
+        is_quoted = dialect is Dialect.SYSTEMD and any(text.startswith('"', one.start) for one in found.values())
+        line = '{variable}="{value}"' if is_quoted else "{variable}={value}"
+        slot = Slot(Span(path, len(text), len(text)), gap + line + newline)
         self.slots.append(slot)
         return {key: Value(of_word(path, one), slot) for key, one in found.items() if one.is_known}
 

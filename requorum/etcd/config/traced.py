@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from os.path import commonprefix
 from typing import NamedTuple
 
 from requorum.parsing.words import Word
@@ -107,7 +108,18 @@ def replacements(traced: Traced, value: str) -> Iterator[list[Splice]]:
     """Yield the ways to replace a value: in the innermost place that contains all of it, then in the references to it."""
     for depth in _depths(traced):
         first, *rest = dict.fromkeys(one.trail[depth] for one in traced)
+        if all(len(one.trail) == depth + 1 and one.char for one in traced) and len(rest) == len(traced) - 1:
+            yield [_difference(plain(traced), [first, *rest], value)]
         yield [Splice(first, value), *(Splice(span, "") for span in rest)]
+
+
+def _difference(old: str, spans: list[Span], new: str) -> Splice:
+    """Return the splice of only the part that differs, so that the line breaks in the rest stay."""
+    head = len(commonprefix([old, new]))
+    tail = len(commonprefix([old[head:][::-1], new[head:][::-1]]))
+    removed = spans[head : len(old) - tail]
+    start = removed[0].start if removed else spans[head - 1].end if head else spans[0].start
+    return Splice(Span(spans[0].path, start, removed[-1].end if removed else start), new[head : len(new) - tail])
 
 
 def _depths(traced: Traced) -> list[int]:

@@ -28,7 +28,7 @@ def key_of(setting: str) -> str:
 
 def read_settings(path: str, text: str) -> dict[str, Value]:
     """Return the settings by name. Raises ConfigError."""
-    found = {}
+    found: dict[str, Value] = {}
     root = _root(path, text)
     for key, node in _items(root):
         if key in _SECTIONS:

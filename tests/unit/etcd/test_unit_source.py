@@ -78,6 +78,16 @@ def test_a_new_flag_gets_its_own_line_among_continued_ones() -> None:
     assert " \\\n  --initial-cluster-state existing \\\n  --initial-cluster m1=" in added
 
 
+@pytest.mark.parametrize(
+    ("value", "written"), [("a=1,b=3", "a=1,\\\nb=3"), ("a=1", "a=1"), ("a=1,b=2,c", "a=1,\\\nb=2,c")]
+)
+def test_a_continued_value_keeps_its_remaining_line_breaks(value: str, written: str) -> None:
+    conf = parsed({VENDOR: DEBIAN, DEFAULT: 'ETCD_INITIAL_CLUSTER="a=1,\\\nb=2"\n'})
+    assert conf.edits({"initial-cluster": value, "initial-cluster-state": "new"}) == {
+        DEFAULT: f'ETCD_INITIAL_CLUSTER="{written}"\nETCD_INITIAL_CLUSTER_STATE="new"\n'
+    }
+
+
 def test_a_packaged_unit_is_overridden_and_not_edited() -> None:
     assert parsed({VENDOR: DEBIAN, DEFAULT: "# none\n"}).edits({"data-dir": "/srv"}) == {
         DEFAULT: "# none\nETCD_DATA_DIR=/srv\n"
