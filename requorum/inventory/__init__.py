@@ -16,6 +16,7 @@ from requorum.inventory.host_list import MAX_HOSTS
 from requorum.inventory.model import (
     Backup,
     Etcd,
+    EtcdAuth,
     EtcdHost,
     Inventory,
     MasterHost,
@@ -34,6 +35,7 @@ __all__ = [
     "MAX_HOSTS",
     "Backup",
     "Etcd",
+    "EtcdAuth",
     "EtcdHost",
     "Inventory",
     "InventoryError",

@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm", "steps")
-ETCD_FIELDS = ("hosts", "runtime", "unit", "bin_dir", "survivor", "accept_loss", "rejoin", "keep_tail")
+ETCD_FIELDS = ("hosts", "runtime", "unit", "bin_dir", "survivor", "accept_loss", "rejoin", "keep_tail", "auth")
+AUTH_FIELDS = ("user", "password_env", "password_file", "cert", "key")
 HOST_FIELDS = ("address", "lost", "certificates", "ssh", "unit", "bin_dir")
 CLIENT_FIELDS = ("address", "ssh")
 SSH_FIELDS = ("user", "port", "identity_file", "known_hosts", "sudo")
@@ -18,6 +19,7 @@ PASSWORD_FIX = (
     "remove it; for the SSH password use --ask-pass or REQUORUM_SSH_PASSWORD, "
     "and for the sudo password --ask-become-pass or REQUORUM_BECOME_PASSWORD"
 )
+ETCD_PASSWORD_FIX = "remove it; write `password_env: NAME` or `password_file: PATH`, which say where to find it"
 
 _PLACES = (
     (TOP_FIELDS, "at the top level, without indentation"),
@@ -25,6 +27,7 @@ _PLACES = (
     (HOST_FIELDS, "below the name of a host in etcd.hosts"),
     (SSH_FIELDS, "below `ssh:`"),
     (BACKUP_FIELDS, "below `backup:`"),
+    (("password_env", "password_file"), "below `auth:` in `etcd:`"),
 )
 _SYNONYMS = {
     "address": "ip ipaddress addr host hostname fqdn",
@@ -40,6 +43,7 @@ _SYNONYMS = {
     "unit": "service servicename unitname systemdunit",
     "bin_dir": "bin binary binaries etcdctl etcdutl",
     "steps": "checks runbook",
+    "auth": "authentication credentials",
 }
 """What other tools call a field, as `fold` spells it."""
 _IN_SSH_CONFIG = re.compile(

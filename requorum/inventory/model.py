@@ -63,6 +63,28 @@ class NodeHost:
 
 
 @dataclass(frozen=True, slots=True)
+class EtcdAuth:
+    """The `etcd.auth:` section: where to find a password, a client certificate, or both."""
+
+    user: str = "root"
+    """The user that the password belongs to."""
+    password_env: str = ""
+    """The environment variable of the control node that contains the password."""
+    password_file: Path | None = None
+    """The file on the control node that contains the password."""
+    cert: str = ""
+    """The client certificate on every etcd host. Empty means the member's own."""
+    key: str = ""
+
+    @property
+    def password_source(self) -> str:
+        """Where the password is, for messages; empty if there is none."""
+        if self.password_file is not None:
+            return f"the file {self.password_file}"
+        return f"the environment variable {self.password_env}" if self.password_env else ""
+
+
+@dataclass(frozen=True, slots=True)
 class Etcd:
     """The `etcd:` section."""
 
@@ -77,6 +99,8 @@ class Etcd:
     """Use the named survivor even if another member has newer data."""
     keep_tail: bool = True
     """Keep the survivor's WAL entries above its recorded commit index instead of discarding them."""
+    auth: EtcdAuth | None = None
+    """How to log in if etcd has authentication enabled."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ import unicodedata
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.inventory.hints import PASSWORD_FIX
+from requorum.inventory.hints import ETCD_PASSWORD_FIX, PASSWORD_FIX
 
 _MAX_LENGTH = 80
 _MAX_LISTED = 3
@@ -74,7 +74,8 @@ class InventoryProblem:
 def password_problem(path: Path, line: int, field: str) -> InventoryProblem:
     """Return the problem of a password in the inventory. It does not contain the password."""
     field = re.split(r"[\s:=]", field)[0] or "inventory"
-    return InventoryProblem(path, line, field, "no password in an inventory", "one", PASSWORD_FIX)
+    fix = ETCD_PASSWORD_FIX if field.startswith("etcd.auth") else PASSWORD_FIX
+    return InventoryProblem(path, line, field, "no password in an inventory", "one", fix)
 
 
 class InventoryError(Exception):

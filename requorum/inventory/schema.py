@@ -10,6 +10,7 @@ from typing import TypeVar, get_args
 import yaml
 
 from requorum.inventory.address import address_fault, canonical_address, name_fault
+from requorum.inventory.auth import read_auth
 from requorum.inventory.deployment import read_bin_dir, read_unit
 from requorum.inventory.hints import BACKUP_FIELDS, CLIENT_FIELDS, ETCD_FIELDS, HOST_FIELDS, TOP_FIELDS
 from requorum.inventory.host_list import (
@@ -160,7 +161,8 @@ def _etcd(value: Value | None, login: Login, base_dir: Path) -> Etcd | None:
         EtcdHost(d.name, d.address, d.lost, d.ssh, d.value.line, d.certificates, d.unit or unit, d.bin_dir or bin_dir)
         for d in declared
     )
-    return Etcd(runtime, hosts, survivor, rejoin, accept_loss, _boolean(fields, "keep_tail", default=True))
+    auth = read_auth(fields.get("auth"), base_dir)
+    return Etcd(runtime, hosts, survivor, rejoin, accept_loss, _boolean(fields, "keep_tail", default=True), auth=auth)
 
 
 def _section(value: Value, known: tuple[str, ...]) -> dict[str, Value] | None:
