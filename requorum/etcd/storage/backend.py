@@ -11,6 +11,7 @@ import json
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
 
+from requorum.etcd.storage.auth_store import AuthStore, read_auth_store
 from requorum.etcd.storage.bolt_pages import BUCKET, HEAD, Bucket, Item, bucket, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, Range, Reader, scan
 from requorum.etcd.storage.errors import DataError
@@ -18,6 +19,7 @@ from requorum.etcd.storage.protobuf import parse, varint
 
 SMALL = (b"meta", b"members", b"members_removed", b"cluster", b"alarm", b"auth")
 """The buckets that are read completely. Each has only a few items."""
+_AUTH = (b"authUsers", b"authRoles")
 
 KeyDigest = tuple[int, bytes]
 """A key's mod_revision and the SHA-256 of its value."""
@@ -67,6 +69,8 @@ class Db:
     alarms: tuple[Alarm, ...]
     size: int = 0
     """The size in bytes, including free pages. etcd compares this with its quota."""
+    auth: AuthStore | None = None
+    """The users and roles; None unless authentication is enabled."""
 
 
 def read_db() -> Generator[list[Range], list[bytes], Db]:
@@ -87,6 +91,11 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
     meta = items[b"meta"]
     compacted = _compacted(meta)
     newest = [key for _, key, _ in found.get(b"key", [])]
+    auth = None
+    if items[b"auth"].get(b"authEnabled") == b"\x01":
+        found = yield from reader.items({name: buckets[name] for name in _AUTH if name in buckets})
+        users, roles = ([value for _, _, value in found.get(name, [])] for name in _AUTH)
+        auth = read_auth_store(_number(items[b"auth"], b"authRevision") or 0, users, roles)
     return Db(
         page_size=reader.meta.page_size,
         txid=reader.meta.txid,
@@ -97,9 +106,10 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
         members=tuple(_member(key, value) for key, value in items[b"members"].items()),
         removed=tuple(_member_id(key) for key in items[b"members_removed"]),
         learners=_learners(meta.get(b"confState")),
-        auth_enabled=items[b"auth"].get(b"authEnabled") == b"\x01",
+        auth_enabled=auth is not None,
         alarms=tuple(_alarm(key) for key in items[b"alarm"]),
         size=reader.meta.pages * reader.meta.page_size,
+        auth=auth,
     )
 
 

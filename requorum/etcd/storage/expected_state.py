@@ -16,9 +16,11 @@ from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.mvcc import NOSPACE, Key, Keyspace, compared_ranges
+from requorum.etcd.storage.permissions import Gate
 from requorum.etcd.storage.protobuf import parse, signed
-from requorum.etcd.storage.requests import read_request
+from requorum.etcd.storage.requests import Sender, read_request, read_sender
 from requorum.etcd.storage.wal.log import Entry
+from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
 
 ALARMS = {"NOSPACE": NOSPACE, "CORRUPT": 2}
 SHOWN = 5
@@ -30,6 +32,8 @@ class Prediction:
 
     revision: int
     keys: Mapping[bytes, Key] = field(repr=False, compare=False)
+    needs_login: bool = field(default=False, compare=False)
+    """Authentication is enabled at that revision."""
 
     @cached_property
     def sha256(self) -> str:
@@ -76,18 +80,18 @@ class ExpectedState:
     prediction: Prediction
 
 
-def predict(image: Image, entries: Iterable[Entry], commit: int) -> Prediction:
+def predict(image: Image, entries: Iterable[Entry], commit: int, version: str = "") -> Prediction:
     """Return what the store contains once the WAL is applied up to the index `commit`.
 
-    `image` is the database. `entries` are those not yet applied to it, in order; they are iterated twice. Raises
-    DataError for damaged data, and for entries whose effect cannot be predicted.
+    `image` is the database. `entries` are those not yet applied to it, in order; they are iterated twice. `version`
+    is that of the etcd which will apply them, since permission checks differ. Raises DataError for damaged data, and for
+    entries whose effect cannot be predicted.
     """
     db = read_image(image)
-    if db.auth_enabled:
-        raise DataError("authentication is enabled, so the effect of writes cannot be predicted")
     applied = db.consistent_index or 0
     ranges = tuple(compared_ranges(read_request(e.data) for e in entries if applied < e.index <= commit and not e.type))
     store = read_keyspace(image, lambda key: any(key in one for one in ranges))
+    gate = Gate(store, db.auth, capabilities(version or NEWEST_REHEARSED))
     last = applied
     for entry in entries:
         if not applied < entry.index <= commit:
@@ -97,12 +101,12 @@ def predict(image: Image, entries: Iterable[Entry], commit: int) -> Prediction:
         last = entry.index
         if not entry.type:
             try:
-                store.apply(read_request(entry.data))
+                gate.apply(read_request(entry.data), read_sender(entry.data) if gate.auth else Sender())
             except DataError as error:
                 raise DataError(f"WAL entry {entry.index}: {error}") from None
     if last < commit:
         raise DataError(f"expected the WAL to reach entry {commit}, found {last} as the last one")
-    return Prediction(store.revision, store.keys)
+    return Prediction(store.revision, store.keys, needs_login=gate.auth is not None)
 
 
 def read_keyspace(image: Image, wanted: Callable[[bytes], bool]) -> Keyspace:

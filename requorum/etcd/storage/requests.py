@@ -1,13 +1,14 @@
-"""Decode the request in a WAL entry: etcd's InternalRaftRequest, as written by 3.2 to 3.5.
+"""Decode the request in a WAL entry: etcd's InternalRaftRequest, as written by 3.2 to 3.6.
 
 Source: etcdserverpb/raft_internal.proto and rpc.proto. A v2 entry is a plain etcdserverpb.Request.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from requorum.etcd.storage.auth_store import name_in
 from requorum.etcd.storage.bootstrap import V2_METHODS
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import Message, parse, signed
@@ -18,6 +19,8 @@ class Range:
     """A read at a revision (0 for the newest). It matters only inside a transaction."""
 
     revision: int
+    key: bytes = b""
+    end: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +32,8 @@ class Put:
     lease: int
     keeps_value: bool
     keeps_lease: bool
+    returns_old: bool = False
+    """etcd's prev_kv, which needs the permission to read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +42,7 @@ class Delete:
 
     key: bytes
     end: bytes
+    returns_old: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +105,16 @@ class Auth:
 
     what: str
     enables: bool
+    body: bytes = field(default=b"", repr=False, compare=False)
+    """The encoded request. It may contain a password."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sender:
+    """Who sent a request, and at which revision of the users and roles. Both are empty without a login."""
+
+    user: str = ""
+    auth_revision: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +141,14 @@ _AUTH = {
     1105: "user revoke role", 1106: "user list", 1107: "role list", 1200: "role add", 1201: "role delete",
     1202: "role get", 1203: "role grant permission", 1204: "role revoke permission",
 }  # fmt: skip
-_OTHER = {3: "read", 11: "lease checkpoint", 1300: "cluster version", 1301: "member's attributes", 1302: "downgrade"}
+_OTHER = {
+    3: "read",
+    11: "lease checkpoint",
+    1300: "cluster version",
+    1301: "member's attributes",
+    1302: "downgrade",
+    9900: "downgrade test",
+}
 
 
 def read_request(data: bytes) -> Request:
@@ -159,10 +182,16 @@ def read_request(data: bytes) -> Request:
         return _v2(message.bytes(2)) or Other("v2")
     for number in fields:
         if number in _AUTH:
-            return Auth(_AUTH[number], number == 1000)
+            return Auth(_AUTH[number], number == 1000, message.bytes(number))
         if number in _OTHER:
             return Other(_OTHER[number])
-    raise DataError(f"expected a request that etcd 3.2 to 3.5 writes, found the fields {sorted(fields)}")
+    raise DataError(f"expected a request that etcd 3.2 to 3.6 writes, found the fields {sorted(fields)}")
+
+
+def read_sender(data: bytes) -> Sender:
+    """Decode the header of a normal entry. Raises DataError if it is malformed."""
+    header = parse(parse(data).bytes(100))
+    return Sender(name_in(header, 2), header.number(3))
 
 
 def _v2(data: bytes) -> V2 | None:
@@ -181,12 +210,13 @@ def _v2_of(message: Message) -> V2 | None:
 
 def _put(data: bytes) -> Put:
     put = parse(data)
-    return Put(put.bytes(1), put.bytes(2), signed(put.number(3)), bool(put.number(5)), bool(put.number(6)))
+    returns_old, keeps_value, keeps_lease = (bool(put.number(tag)) for tag in (4, 5, 6))
+    return Put(put.bytes(1), put.bytes(2), signed(put.number(3)), keeps_value, keeps_lease, returns_old)
 
 
 def _delete(data: bytes) -> Delete:
     found = parse(data)
-    return Delete(found.bytes(1), found.bytes(2))
+    return Delete(found.bytes(1), found.bytes(2), bool(found.number(3)))
 
 
 def _txn(data: bytes) -> Txn:
@@ -217,5 +247,6 @@ def _operation(one: Message) -> Operation:
     if 4 in fields:
         return _txn(one.bytes(4))
     if 1 in fields:
-        return Range(signed(parse(one.bytes(1)).number(4)))
+        read = parse(one.bytes(1))
+        return Range(signed(read.number(4)), read.bytes(1), read.bytes(2))
     raise DataError(f"expected a read, a write or a deletion in a transaction, found the fields {sorted(fields)}")
