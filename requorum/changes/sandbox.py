@@ -68,6 +68,7 @@ same_etcd() {  # print the path of the member's etcd binary, which must have the
 INSIDE = f"""
 inside() {{  # in the network namespace
   local etcd query
+  export -n etcd_login
   ip link set lo up || {{ echo "the sandbox's loopback interface did not come up" >&2; return 1; }}
   # unshare of util-linux 2.23 (RHEL 7) leaves mounts shared, so the bind mount below would appear on the host.
   mount --make-rprivate / || {{ echo "the sandbox's mounts cannot be made private: is / a mount point?" >&2; return 1; }}
@@ -77,7 +78,7 @@ inside() {{  # in the network namespace
   (exec setpriv --reuid "$uid" --regid "$gid" --clear-groups env -i PATH="$PATH" \
     ${{ETCD_UNSUPPORTED_ARCH:+ETCD_UNSUPPORTED_ARCH="$ETCD_UNSUPPORTED_ARCH"}} timeout -k 1 "$limit" ./{NAME} \
     --name scratch --data-dir /mnt/data --force-new-cluster --heartbeat-interval 10 --election-timeout 50 \
-    --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
+    --listen-client-urls "$endpoint" --advertise-client-urls "$endpoint" \
     --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 \
     --initial-cluster scratch=http://127.0.0.1:2380 $flags) > log 2>&1 &
   etcd=$!
@@ -101,10 +102,21 @@ inside() {{  # in the network namespace
 """Defines the shell function `inside`.
 
 It starts etcd on `$scratch/data` as `$uid:$gid`, with the extra `$flags`, for at most `$limit` seconds. The output of the
-function `ask` goes to `$scratch/answer`.
+function `ask`, which connects to `$endpoint`, goes to `$scratch/answer`.
 """
 
-ENDPOINT = "http://127.0.0.1:2379"
+CERTIFICATE, KEY = "root.crt", "root.key"
+"""The files in the sandbox directory with which `ask` connects if `$endpoint` is HTTPS. The certificate is its own CA."""
+
+_USE_TLS = f"""openssl req -x509 -newkey rsa:2048 -sha256 -nodes -days 1 -subj /CN=root -extensions own \
+  -keyout "$scratch/{KEY}" -out "$scratch/{CERTIFICATE}" -config <(printf '%s\\n' '[req]' distinguished_name=name '[name]' \
+  '[own]' basicConstraints=CA:TRUE subjectAltName=IP:127.0.0.1) 2> "$scratch/errors" || {{
+  echo "openssl could not create the sandbox's certificate: $(tail -n 1 "$scratch/errors")" >&2; return 1; }}
+endpoint=https://127.0.0.1:2379
+flags+=" --client-cert-auth --cert-file /mnt/{CERTIFICATE} --key-file /mnt/{KEY} --trusted-ca-file /mnt/{CERTIFICATE}\""""
+"""The copy has the cluster's users, and etcd sees no common name without TLS. So the sandbox gets a certificate for root,
+which nothing else trusts and which is removed with it.
+"""
 
 
 def prepare(scratch: str, owner: str, version: str, loading: int) -> str:
@@ -140,12 +152,18 @@ cd {wal} && find . -maxdepth 1 -type f -name '*.wal' -print0 |
 cd / || return 1"""
 
 
-def answer(flags: str = "") -> str:
-    """Return shell code that starts etcd on the copy, and saves the output of the function `ask` in `$scratch/answer`."""
-    return f"""export flags={flags!r}
+def answer(flags: str = "", tls_if: str = "false") -> str:
+    """Return shell code that starts etcd on the copy, and saves the output of the function `ask` in `$scratch/answer`.
+
+    If the shell condition `tls_if` succeeds, `ask` must connect with CERTIFICATE, and is then the user root.
+    """
+    return f"""export flags={flags!r} endpoint=http://127.0.0.1:2379
+if {tls_if}; then
+{_USE_TLS}
+fi
 case $etcd in  # copy from /proc: the data's owner cannot enter another process's root, and that process may exit
   /proc/*) cp -L "$etcd" "$scratch/{NAME}" || return 1;;
   *) ln -s "$etcd" "$scratch/{NAME}" || return 1;;
 esac
 chown -R "$uid:$gid" "$scratch" && chmod -R u+rwX,go= "$scratch/data" || return 1
-unshare --net --mount -- bash -c "$(declare -f stop inside ask); inside" >&2 || return 1"""
+etcd_login=$etcd_login unshare --net --mount -- bash -c "$(declare -f stop inside ask); inside" >&2 || return 1"""

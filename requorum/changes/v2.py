@@ -9,7 +9,7 @@ from requorum.changes.backup import SUMS
 from requorum.changes.base import Change, quote
 from requorum.etcd.storage.v2_keys import READ2
 from requorum.facts.host import HostFacts
-from requorum.facts.v2_api import CTL2
+from requorum.facts.v2_api import CTL2, DENIED
 
 COPY = "copy.keys"
 """The keys in the copy of the data directory that was made while there was no quorum."""
@@ -27,19 +27,25 @@ UNREAD = "unread"
 
 _ASK = f"""
 ask() {{
+  local tls=() login=$etcd_login
+  [[ $endpoint != https:* ]] ||
+    login= tls=(--ca-file={sandbox.CERTIFICATE} --cert-file={sandbox.CERTIFICATE} --key-file={sandbox.KEY})
   ctl2() {{
-    env -i PATH="$PATH" ETCDCTL_API=2 "$etcdctl" --no-sync --endpoints={sandbox.ENDPOINT} \
+    ETCDCTL_API=2 ETCDCTL_USERNAME=$login "$etcdctl" --no-sync --endpoints="$endpoint" "${{tls[@]}}" \
       --timeout="${{limit}}s" --total-timeout="${{limit}}s" "$@"  # the default of 5 s is too short for a large store
   }}
 {READ2}
   local got
   until got=$(read2 2>&1); do  # ends with the sandbox at the latest
-    [[ $got != *"Insufficient credentials"* ]] || {{ echo "$got" >&2; return 1; }}
+    [[ $got != *"{DENIED}"* ]] || {{ echo "$got" >&2; return 1; }}
     sleep 0.05
   done
   printf '%s\\n' "$got"
 }}
 """
+
+_HAS_CREDENTIALS = '[ -n "$etcd_login$etcd_client_cert" ] && type -P openssl > /dev/null'
+"""When the sandbox uses a certificate. That is preferred to the password, because the v2 API has its own users."""
 
 OPTIONAL = """
 optional() {  # REASONS WHAT COMMAND...: run a command; if it fails, add the reason to a file. A full disk ends the script.
@@ -175,7 +181,7 @@ drop""")
         return f"""{function}() {{
 {sandbox.prepare(quote(self.scratch), quote(self.owner), self.version, self.loading)}
 {sandbox.copy(snap, wal, quote(database) if database else "")}
-{sandbox.answer("--enable-v2")}
+{sandbox.answer("--enable-v2", tls_if=_HAS_CREDENTIALS)}
 cp "$scratch/answer" "$part/{keys}"
 }}"""
 

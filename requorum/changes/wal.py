@@ -16,7 +16,9 @@ from requorum.remote.recording import recorded_errors
 
 _ASK = f"""
 ask() {{
-  env -i PATH="$PATH" ETCDCTL_API=3 "$etcdctl" --endpoints={sandbox.ENDPOINT} --dial-timeout="${{limit}}s" \
+  local tls=()
+  [[ $endpoint != https:* ]] || tls=(--cacert={sandbox.CERTIFICATE} --cert={sandbox.CERTIFICATE} --key={sandbox.KEY})
+  ETCDCTL_API=3 ETCDCTL_USER=$etcd_login "$etcdctl" --endpoints="$endpoint" "${{tls[@]}}" --dial-timeout="${{limit}}s" \
     --command-timeout="${{limit}}s" get "" --prefix --keys-only -w json
 }}
 """
@@ -158,6 +160,7 @@ class VerifyOnCopy(Change):
 
     def act(self) -> str:
         data, wal = quote(self.data_dir), quote(self.wal_dir)
+        needs_login = self.prediction is not None and self.prediction.needs_login
         return f"""set -o pipefail
 {self.append.guard(self.wal_dir)}
 {sandbox.SAME}
@@ -167,7 +170,7 @@ class VerifyOnCopy(Change):
 {sandbox.prepare(quote(self.scratch), data, self.version, self.loading)}
 {sandbox.copy(f"{data}/member/snap", wal)}
 {self.append.to(f'"$scratch/data/member/wal/{self.append.segment}"')} || return 1
-{sandbox.answer()}
+{sandbox.answer(tls_if='[ -z "$etcd_login" ]' if needs_login else "false")}
 cat "$scratch/answer" | {PACKED}"""
 
     @property

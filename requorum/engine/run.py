@@ -30,6 +30,7 @@ from requorum.diagnosis.lineage import is_rollback_obsolete
 from requorum.diagnosis.preflight import is_added
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.engine.authentication import LoginCheck
 from requorum.engine.describe import describe_host
 from requorum.engine.discovery import Hints
 from requorum.engine.earlier_runs import outline_earlier_runs
@@ -47,6 +48,7 @@ from requorum.inventory.ssh_config import current_user
 from requorum.problems import Problem
 from requorum.remote import CommandEnded, LocalRunner, Remote
 from requorum.remote import lock as hostlock
+from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.lock import Owner
 
 LOCKED_SECONDS = 10.0
@@ -97,6 +99,8 @@ class Run:
     """The SHA-256 of the file given with `--plan-file`."""
     approved_survivor: str = ""
     """That plan's survivor."""
+    auth_enabled: bool = False
+    """The survivor was found to have v3 authentication enabled."""
 
     def __post_init__(self) -> None:
         self._connect()
@@ -108,6 +112,8 @@ class Run:
         for name, facts in self.reached.items():
             self.remotes[name].variables = facts.variables
         members = {name: self.remotes[name] for name in self.inventory.host_names}
+        for remote in members.values():
+            remote.etcd_login = EtcdLogin(self.inventory.etcd.auth)
         lost = frozenset(host.name for host in self.inventory.etcd.hosts if host.lost)
         backup = str(self.inventory.backup.directory)
         hints = {host.name: Hints(host.unit, host.bin_dir) for host in self.inventory.etcd.hosts}
@@ -296,6 +302,9 @@ class Run:
             if self.surveyed_at - began >= timeout:
                 break
             time.sleep(0.5)
+        login = LoginCheck(self.inventory.etcd.auth, self.remotes, self.reached, self.diagnosis)
+        self.auth_enabled, problems = login.run()
+        self.diagnosis = self.diagnosis.refused(problems, first=True)
         for one in self.platforms:
             if (state := one.read_local(self)) is not None:
                 self.local_state[one.name] = state

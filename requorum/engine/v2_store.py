@@ -24,7 +24,7 @@ from requorum.engine.verify_survivor import (
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.v2_keys import READ2, V2Keys, diff_members, diff_values, diff_with_running, first_differences
 from requorum.facts.shell import CTL
-from requorum.facts.v2_api import CTL2
+from requorum.facts.v2_api import CTL2, DENIED
 from requorum.problems import Problem
 from requorum.remote import RemoteError, temp_directory
 
@@ -49,6 +49,8 @@ class V2Store:
 
     def __init__(self, run: Run) -> None:
         self._run, self._cluster = run, Cluster(run)
+        self.comparison_note = ""
+        """Why `differing` compared nothing; otherwise empty."""
 
     def __repr__(self) -> str:
         return f"the v2 store of {self._cluster}"
@@ -191,13 +193,26 @@ class V2Store:
             healthy = [
                 m for m, is_healthy in zip(members, pool.map(EtcdMember.is_healthy, members), strict=True) if is_healthy
             ]
-            read = dict(zip([m.name for m in healthy], pool.map(self._read, healthy), strict=True))
+            try:
+                read = dict(zip([m.name for m in healthy], pool.map(self._read, healthy), strict=True))
+            except RemoteError as error:
+                # If only some members refuse, their v2 users differ.
+                if DENIED not in error.found or not all(pool.map(self._is_denied, healthy)):
+                    raise
+                self.comparison_note = (
+                    "The members' v2 keys were not compared: v2 authentication is enabled, "
+                    "and etcd.auth has no credentials that the v2 API accepts."
+                )
+                return []
         if self._cluster.diagnosis.survivor not in read:
             return [f"{self._cluster.diagnosis.survivor} is not healthy"]
         expected = read[self._cluster.diagnosis.survivor]
         return [
             f"{name}: {line}" for name, keys in read.items() for line in first_differences(diff_members(expected, keys))
         ]
+
+    def _is_denied(self, etcd: EtcdMember) -> bool:
+        return DENIED in self._run.remotes[etcd.name].run(f"{CTL}{CTL2}ctl2 ls -r / > /dev/null", seconds=90).stderr
 
     def lists_that_differ(self) -> list[str]:
         """Describe how the member lists of the v2 and v3 APIs differed on each host in the survey."""

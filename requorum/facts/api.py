@@ -75,6 +75,9 @@ _PAGE = 1000
 _AUTH_ERRORS = ("permission denied", "user name not found", "user name is empty", "authentication failed")
 """etcd's errors (api/v3rpc/rpctypes) when authentication is enabled."""
 
+LEARNER_REFUSAL = "not supported for learner"
+"""In the error for a login with a password on a learner, which accepts none."""
+
 
 @dataclass(frozen=True, slots=True)
 class Member:
@@ -155,19 +158,24 @@ class Api:
     linear: bool
     """A linearizable read succeeded."""
     error: str
-    """The last line of the error output."""
+    """The last line of the error output, or the last one that denies access."""
     health: tuple[str, ...] = ()
     """The output of `endpoint health`."""
 
     @property
     def denied(self) -> bool:
         """Whether a request was denied because authentication is enabled."""
-        return any(text in self.error for text in _AUTH_ERRORS)
+        return bool(denial_in(self.error))
 
     @property
     def is_healthy(self) -> bool:
         """Whether the member is part of a quorum and reports its member list."""
         return self.linear and self.members is not None
+
+
+def denial_in(errors: str) -> str:
+    """Return the last line of etcdctl's error output in which etcd denies access; empty if there is none."""
+    return next((line for line in reversed(errors.splitlines()) if any(text in line for text in _AUTH_ERRORS)), "")
 
 
 def hash_command(revision: int, *, of_keys: bool) -> str:
@@ -246,7 +254,7 @@ def parse_api(output: str, error: str) -> Api:
         members=parse_list(values["list"]) if "list" in values else None,
         status=status,
         linear=values.get("linear") == "yes",
-        error=error.strip().rpartition("\n")[2],
+        error=denial_in(error) or error.strip().rpartition("\n")[2],
         # etcdctl logs the attempt in JSON before it prints the result.
         health=tuple(text for key, text in lines if key == "health" and text and not text.startswith("{")),
     )

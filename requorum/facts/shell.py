@@ -23,16 +23,22 @@ own_access() {  # sets url, ca, cert and key for connecting to this host's own m
   # Without a CA for clients, trust the member's own certificate.
   ca=${etcd_trusted_ca_file:-$etcd_cert_file} cert=$etcd_peer_cert_file key=$etcd_peer_key_file
   [ -n "$cert" ] || cert=$etcd_cert_file key=$etcd_key_file
+  [ -z "$etcd_client_cert" ] || cert=$etcd_client_cert key=$etcd_client_key
 }
-ctl() {  # etcdctl against this host's own member, with the member's own certificates
-  local url ca cert key words etcdctl=${etcdctl_path:-etcdctl}
+ctl() {  # etcdctl against this host's own member, with etcd.auth or else the member's own certificates
+  local url ca cert key words output etcdctl=${etcdctl_path:-etcdctl}
   own_access
   words=(--endpoints="$url" --command-timeout="${PATIENCE:-5s}")
   [ -n "$ca" ] && words+=(--cacert="$ca")
   [ -n "$cert" ] && words+=(--cert="$cert" --key="$key")
   type -P "$etcdctl" > /dev/null || etcdctl=$(tool etcdctl) || {
     echo "etcdctl was found neither on the host nor in the image of a running etcd." >&2; return 127; }
-  ETCDCTL_API=3 "$etcdctl" "${words[@]}" "$@"
+  [ -n "$etcd_login" ] || { ETCDCTL_API=3 "$etcdctl" "${words[@]}" "$@"; return; }
+  # A login needs quorum, and a learner refuses it. Most releases answer these two requests without one.
+  case "$1 $2" in "endpoint status" | "member list")
+    output=$(ETCDCTL_API=3 "$etcdctl" "${words[@]}" "$@" 2>/dev/null) && { printf '%s\n' "$output"; return; };;
+  esac
+  ETCDCTL_API=3 ETCDCTL_USER=$etcd_login "$etcdctl" --dial-timeout=5s "${words[@]}" "$@"
 }
 """
 )

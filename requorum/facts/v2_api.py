@@ -20,17 +20,18 @@ from requorum.facts.service import Unit
 from requorum.facts.shell import CTL
 
 CTL2 = r"""
-ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the member's certificates
+ctl2() {  # runs etcdctl (v2 API) against this host's member only, with the credentials of `ctl`
   local url ca cert key etcdctl words
   own_access
   words=(--no-sync --endpoints="$url" --timeout 30s --total-timeout 60s)  # the defaults, 2 s and 5 s, are too short under load
   [ -n "$ca" ] && words+=(--ca-file="$ca")
   [ -n "$cert" ] && words+=(--cert-file="$cert" --key-file="$key")
   etcdctl=$(tool etcdctl) || { echo "no etcdctl was found" >&2; return 127; }
-  ETCDCTL_API=2 "$etcdctl" "${words[@]}" "$@"
+  ETCDCTL_API=2 ETCDCTL_USERNAME=$etcd_login "$etcdctl" "${words[@]}" "$@"
 }
 ctl2_within() {  # the same with a time limit of $1 seconds, because some v2 commands have no timeout
-  timeout "$1" bash -c "$(declare -f own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
+  etcd_login=$etcd_login timeout "$1" \
+    bash -c "$(declare -f own_access beside_etcd asked_for tool ctl2); ctl2 \"\${@:2}\"" ctl2 "$@"
 }
 """
 """Defines the shell functions `ctl2 ARGUMENTS…` and `ctl2_within SECONDS ARGUMENTS…`; needs `CTL`."""
@@ -69,6 +70,9 @@ true
 """
 )
 
+DENIED = "Insufficient credentials"
+"""In the error for a request that v2 authentication refuses."""
+
 _MEMBER = re.compile(r"([0-9a-f]+)(?:\[unstarted\])?: (?:name=(\S*) )?peerURLs=(\S*)(?: clientURLs=(\S*))?.*")
 _FLAG = re.compile(r"--?enable-v2(?:=(\w+))?(?![\w-])")
 
@@ -101,6 +105,11 @@ class V2:
     """The output of `cluster-health`."""
     error: str = ""
     """etcdctl's error if the member did not respond."""
+
+    @property
+    def denied(self) -> bool:
+        """Whether the member refused to list its keys because v2 authentication is enabled."""
+        return DENIED in self.error
 
     @property
     def has_quorum(self) -> bool:

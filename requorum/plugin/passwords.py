@@ -15,6 +15,7 @@ import pytest
 from requorum.inventory import Inventory, ssh_config
 from requorum.plugin import options
 from requorum.remote import credentials
+from requorum.remote.etcd_login import collect_passwords
 from requorum.remote.prepare import prepare_logins
 
 if TYPE_CHECKING:
@@ -49,11 +50,12 @@ def receive(config: pytest.Config) -> None:
 
 
 def prepare(config: pytest.Config, inventories: Sequence[Inventory]) -> None:
-    """Ask for what the logins to these hosts need, unless the parent process has. Raises UsageError."""
+    """Ask for what the logins to these hosts and to etcd need, unless the parent process has. Raises UsageError."""
     config.pluginmanager.register(_Workers())
     if config.stash.get(_INHERITED, False):
         return
     try:
+        collect_passwords(one.etcd.auth for one in inventories)
         credentials.collect(
             ask_pass=config.getoption("ask_pass", False), ask_become_pass=config.getoption("ask_become_pass", False)
         )

@@ -27,6 +27,7 @@ from requorum.remote.channel import (
 from requorum.remote.connection import Connection, connect
 from requorum.remote.endpoint import Host, resolve
 from requorum.remote.errors import ConnectionLostError, DeadlineError, RemoteError, UnreachableError
+from requorum.remote.etcd_login import VARIABLE, EtcdLogin
 from requorum.remote.lock_holder import Holder, start_holder
 from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
@@ -83,6 +84,8 @@ class Remote:
         self.name = host.name
         self.variables: Mapping[str, str] = {}
         """Exported to every script. They are visible in the host's process list, so they must contain no secret."""
+        self.etcd_login = EtcdLogin()
+        """The credentials for etcd, which scripts get without showing the password."""
         self._connect_seconds = connect_seconds
         self._on_command = on_command
         self._lock = threading.Lock()
@@ -215,7 +218,8 @@ class Remote:
         jobs: dict[str, str] = {key: text for key, text in commands.items() if key not in sequential}
         if sequential:
             jobs[""] = wire.together([commands[key] for key in sequential], mark=mark)
-        script = wire.batch(tuple(jobs.values()), mark=mark, seconds=seconds)
+        private = VARIABLE if self.etcd_login.password else ""
+        script = wire.batch(tuple(jobs.values()), mark=mark, seconds=seconds, private=private)
         # The batch outlives each of its commands, which may take two seconds to be killed.
         call = _Call(tuple(commands.values()), script, mark, seconds + 4)
         stdout = CappedBuffer(2 * OUTPUT_BYTES)
@@ -366,13 +370,14 @@ class Remote:
     def _attempt(self, call: _Call, stdout: Sink, stderr: Sink) -> _Exit:
         out, err = Marked(call.mark, stdout), Marked(call.mark, stderr)
         sudo = Sudo(self.host)
+        script, data = self.etcd_login.attach(call.script, call.stdin)
         command, stdin = wire.wrap(
-            wire.exports(self.variables) + call.script,
+            wire.exports({**self.variables, **self.etcd_login.variables}) + script,
             mark=call.mark,
             seconds=call.seconds,
             sudo=sudo.is_used,
             ask=sudo.may_ask,
-            stdin=call.stdin,
+            stdin=data,
             locked=call.change,
             owner=self._owner,
         )

@@ -33,6 +33,8 @@ class Credentials:
     become_password: Secret | None = None
     passphrases: dict[Path, Secret] = field(default_factory=dict)
     """By key file."""
+    etcd_passwords: dict[str, Secret] = field(default_factory=dict)
+    """By `EtcdAuth.password_source`."""
     accepted: dict[str, bool] = field(default_factory=dict)
     """Whether the password worked, by account. A refused password is not sent there again."""
 

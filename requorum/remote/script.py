@@ -152,15 +152,22 @@ def _seconds(seconds: float) -> str:
     return f"{seconds:.3f}".rstrip("0").rstrip(".")
 
 
-def batch(scripts: Sequence[str], *, mark: str, seconds: float) -> str:
+def batch(scripts: Sequence[str], *, mark: str, seconds: float, private: str = "") -> str:
     """Return one script that runs all `scripts` concurrently, each for at most `seconds`. It creates no files.
 
+    `private` is a shell variable that is passed to the scripts that mention it, but not to their children.
     Raises ValueError if a script is too long for one command-line argument.
     """
     for script in scripts:
         if len(script.encode()) > ARGUMENT_BYTES:
             raise ValueError(f"a command in a batch may have at most {ARGUMENT_BYTES} bytes: {script[:60]!r}…")
-    jobs = (f"rq_job {number} {shlex.quote(script)} &" for number, script in enumerate(scripts))
+
+    def job(number: int, script: str) -> str:
+        if private and private in script:
+            return f"{private}=${private} " + shlex.join(["rq_job", str(number), f"export -n {private}\n{script}"])
+        return f"rq_job {number} {shlex.quote(script)}"
+
+    jobs = (f"{job(number, script)} &" for number, script in enumerate(scripts))
     head = _BATCH % {"seconds": _seconds(seconds), "cap": STREAM_BYTES + 1, "mark": mark}
     return "\n".join((head.strip(), *jobs, "wait"))
 
