@@ -44,16 +44,19 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
     facts = host.facts
     removed = host.name in cluster.diagnosis.stale_members  # Step 11 fenced it, and an abort must leave it fenced.
     lost = cluster.run.has_lost_marker(host.name)
+    foreign = host.name in cluster.diagnosis.stopped_after_abort
     check_version = needs_version_check(host, cluster)
     with action("write the recovery marker and make etcd's tools available") as executor:
-        executor.apply(operations.marker.write_marker(facts, cluster.marker, removed=removed, lost=lost))
+        executor.apply(
+            operations.marker.write_marker(facts, cluster.marker, removed=removed, lost=lost, foreign=foreign)
+        )
         extract_tools = operations.image_tools.extract_tools(facts)
         if facts.has_data or (facts.version_unconfirmed and check_version):
             executor.apply(extract_tools)
         elif error := executor.attempt(extract_tools):
             note(f"etcd and etcdctl could not be extracted from the image, but are not needed now: {error}")
     with postcondition("the host has the recovery marker"):
-        marker = operations.marker.marker_for(facts, cluster.marker, removed=removed, lost=lost)
+        marker = operations.marker.marker_for(facts, cluster.marker, removed=removed, lost=lost, foreign=foreign)
         assert host.file(paths.RECOVERY_MARKER).content_string == marker.text()
     if check_version:
         with postcondition("the etcd version in the image is suitable"):
@@ -75,10 +78,16 @@ def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
         record_backup(backup, cluster.backup.fetched_copy(host.name, "config"), "the configuration as surveyed")
 
 
-@step(22, "Fence the host that lost its data", on=Role.EMPTIED, when=LOST, parallel=True)
-def test_fence_emptied(host: Host) -> None:
-    """Whenever a liveness probe kills the survivor, hosts without data could bootstrap an empty cluster."""
+@step(22, "Fence the host that lost its data", on=Role.EMPTIED, when=ACTS, parallel=True)
+def test_fence_emptied(host: Host, cluster: Cluster) -> None:
+    """Whenever a liveness probe kills the survivor, hosts without data could bootstrap an empty cluster.
+
+    If they have done so, that cluster is stopped here, before its data is copied. A running survivor is stopped first,
+    because a leader that stops starts an election, in which the survivor would take part.
+    """
     with action("fence the host and stop etcd") as executor:
+        if cluster.diagnosis.is_survivor_exposed:
+            executor.apply(operations.etcd.stop(cluster.survivor.surveyed))
         executor.apply(operations.fence.fence_host(host.facts))
     with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
         wait_until(host.etcd.is_fenced, timeout=30)
@@ -108,7 +117,8 @@ def test_back_up_data(host: Host, cluster: Cluster) -> None:
     """Copy the database and WAL of every member that has them, and fetch the copy to the control node."""
     if host.facts.has_data:
         note_each([host.client.snapshot_note()])
-    back_up_data(host, cluster, may_be_newer=False)
+    # Another cluster has taken writes until step 22. A survivor that served together with it has received them.
+    back_up_data(host, cluster, may_be_newer=host.facts.api.is_healthy or host.name in cluster.diagnosis.other_cluster)
 
 
 @step(25, "Save a snapshot", on=Role.HEALTHY_SURVIVOR, when=QUORUM)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import Change
 from requorum.changes.files import atomic_write
-from requorum.etcd.config.env_file import FORCE_LINES, PATH
+from requorum.etcd.config.env_file import FORCE_LINES, OWN_FORCE_LINE, PATH, SUSPENDED
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import FORCE_SHELL
 
@@ -26,7 +26,9 @@ fi"""
 
 @dataclass(frozen=True)
 class SetForce(Change):
-    """Add Requorum's `--force-new-cluster` lines at the top of etcd.conf, or remove them. Nothing else changes.
+    """Add Requorum's `--force-new-cluster` lines at the top of etcd.conf, or remove them.
+
+    The operator's own assignment of the variable is a comment meanwhile. Nothing else changes.
 
     The file is replaced atomically. Unlike a service's drop-in, the lines survive a reboot, so every survey reports them as
     Requorum's and treats their removal as pending.
@@ -42,7 +44,9 @@ class SetForce(Change):
         return f"{FORCE_SHELL}\n{'' if self.present else '! '}forced_by_us"
 
     def act(self) -> str:
-        text = 'force_lines && cat "$path"' if self.present else f'tail -c +{len(FORCE_LINES) + 1} "$path"'
+        add = f"force_lines && sed -E 's/{OWN_FORCE_LINE}/{SUSPENDED}&/' \"$path\""
+        remove = f"tail -c +{len(FORCE_LINES) + 1} \"$path\" | sed 's/^{SUSPENDED}//'"
+        text = add if self.present else remove
         return f"path={PATH}\n{atomic_write(f'{{ {text}; }}')}"
 
     def after(self, facts: HostFacts) -> HostFacts:

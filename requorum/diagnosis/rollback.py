@@ -17,6 +17,7 @@ from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.diagnosis.lineage import own_id, removed_by
 from requorum.diagnosis.runtime import duplicate_manifests, needs_restart_on_abort
 from requorum.diagnosis.unreachable import Survey, login_advice
+from requorum.diagnosis.unstarted import unstarted_members
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import ASIDE_PREFIX
@@ -375,10 +376,11 @@ def _check_members_in_inventory(marker: Marker, inventory: Inventory, survey: Su
     """
     known = host_addresses(inventory, survey)
     reached_ids = {own_id(facts) for facts in survey.values() if isinstance(facts, HostFacts)}
+    unstarted = {member.id for member in unstarted_members(survey, marker.survivor)}  # These never had a host.
     problems = []
     for line in marker.members:
         member_id, urls = id_of(line), urls_of(line)
-        if member_id in reached_ids or any(host_of(url) in known for url in urls):
+        if member_id in reached_ids or member_id in unstarted or any(host_of(url) in known for url in urls):
             continue
         problems.append(
             Problem(

@@ -179,7 +179,9 @@ def _check_ownership(facts: HostFacts) -> list[Problem]:
 
 def _check_certificates(facts: HostFacts) -> list[Problem]:
     now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
-    return facts.certificates.problems(facts.conf, now, host=facts.name)
+    return facts.certificates.problems(
+        facts.conf, now, but=facts.move.certificates if facts.move else (), host=facts.name
+    )
 
 
 def down_reasons(facts: HostFacts) -> list[Problem]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import shlex
 
 from requorum import invocation, operations
+from requorum.diagnosis.addresses import readdressed_settings
 from requorum.diagnosis.client_hosts import client_differences
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import EtcdMember
@@ -89,7 +90,7 @@ class HostBaseline:
             return [self._unusable_backup(path, detail)]
         return [
             self._edited_externally(path, str(copy_of(path, backup)) if path in original.texts else "/dev/null")
-            for path in foreign_edits(conf, original, changed)
+            for path in foreign_edits(conf, original, changed, readdressed_settings(self._facts, original))
         ]
 
     def _check_manifest(self) -> list[Problem]:
@@ -185,7 +186,7 @@ def check_unmarked_survivor(run: Run) -> list[Problem]:
     if has_backup:  # without one, the recovery did not get as far as editing anything
         original = member.conf_in(backup)
         changed = [path for path, text in facts.conf.texts.items() if text != original.texts.get(path)]
-        foreign = foreign_edits(facts.conf, original, changed)
+        foreign = foreign_edits(facts.conf, original, changed, readdressed_settings(facts, original))
         for path in (path for path in changed if path not in foreign):
             was = f"The original is {copy_of(path, backup)}." if path in original.texts else "It did not exist before."
             findings.append(f"{path} still has the recovery's edits. {was}")

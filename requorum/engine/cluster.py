@@ -325,7 +325,7 @@ ctl del "$key" >&2
         A refused connection normally counts as reachable, because an etcd without data keeps exiting and restarting. If the
         same etcd process listens before and after the attempt, the refusal came from a firewall.
         """
-        before = other.listeners()
+        before = () if other.surveyed.move else other.listeners()  # a moved member may listen on its old address
         results = self._dial([url.rpartition("//")[2] for url in other.surveyed.conf.peer_urls])
         refused = [address for address, result in results.items() if result == "refused"]
         unanswered = [address for address, result in results.items() if result == "unanswered"]
@@ -483,7 +483,7 @@ class Cluster:
 
     def surveyed_revision(self, member: EtcdMember) -> int:
         """Return the revision of a member's database as surveyed; 0 if it has no readable data."""
-        data = member.surveyed.data
+        data = member.surveyed.on_disk
         return data.db.revision if data is not None and data.db is not None and not data.error else 0
 
     def snapshot_revision(self, member: EtcdMember, when: str) -> int:

@@ -17,7 +17,9 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import Baseline, Marker, id_of, line_of
 
 
-def marker_for(facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False) -> Marker:
+def marker_for(
+    facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False, foreign: bool = False
+) -> Marker:
     """Return the recovery's marker with this host's baseline, which is the state that `--abort` restores.
 
     A host that has a marker keeps its baseline, because its current state is the recovery's own work.
@@ -28,12 +30,15 @@ def marker_for(facts: HostFacts, template: Marker, *, removed: bool = False, los
         removed: The host's member was removed, and the host has been fenced since the survey. Its baseline says fenced,
             so that an abort does not restart the old cluster.
         lost: The host had a marker, and it is gone. The baseline is then unknown, and nothing can be rolled back.
+        foreign: The host's data is that of a cluster that emptied hosts have bootstrapped. An abort must not start it.
     """
     if facts.marker or lost:
         return replace(template, found=facts.marker.found if facts.marker else None)
     unit, conf = facts.unit, facts.conf
-    written = facts.has_data and not (facts.data and facts.data.unwritten)
+    written = facts.has_data and not foreign and not (facts.data and facts.data.unwritten)
     etcd, fenced = ("inactive", True) if removed else (unit.active, unit.fenced)
+    if facts.move and facts.move.cannot_bind:  # an abort cannot start it on the address that the host has lost
+        etcd = "failed"
     baseline = Baseline(etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256, _files(conf))
     return replace(template, found=baseline)
 
@@ -45,9 +50,11 @@ def _files(conf: EtcdConfig) -> tuple[tuple[str, str], ...]:
     return tuple(sorted({**dict.fromkeys(editable_paths(conf), ""), **checksums(conf)}.items()))
 
 
-def write_marker(facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False) -> list[Change]:
+def write_marker(
+    facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False, foreign: bool = False
+) -> list[Change]:
     """Record on the host which recovery is in progress, and the host's baseline. The arguments are those of `marker_for`."""
-    return [_write(facts, marker.PATH, marker_for(facts, template, removed=removed, lost=lost))]
+    return [_write(facts, marker.PATH, marker_for(facts, template, removed=removed, lost=lost, foreign=foreign))]
 
 
 def write_force_marker(facts: HostFacts, template: Marker) -> list[Change]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import combinations
 
@@ -34,20 +34,25 @@ def checksums(conf: EtcdConfig) -> dict[str, str]:
     }
 
 
-def foreign_edits(current: EtcdConfig, original: EtcdConfig, paths: Iterable[str]) -> list[str]:
-    """Return those of `paths` that differ from the original in a way that no change of `EDITED_SETTINGS` explains."""
+def foreign_edits(
+    current: EtcdConfig, original: EtcdConfig, paths: Iterable[str], moved: Sequence[str] = ()
+) -> list[str]:
+    """Return those of `paths` that differ from the original in a way that no change of `EDITED_SETTINGS` explains.
+
+    `moved` are further settings that the recovery may have changed, to give them the host's new address.
+    """
     foreign = [path for path in paths if current.texts.get(path) != original.texts.get(path)]
-    for texts in _own_results(current, original):
+    for texts in _own_results(current, original, moved):
         foreign = [path for path in foreign if texts.get(path) != current.texts.get(path)]
     return foreign
 
 
-def _own_results(current: EtcdConfig, original: EtcdConfig) -> Iterator[Mapping[str, str]]:
+def _own_results(current: EtcdConfig, original: EtcdConfig, moved: Sequence[str]) -> Iterator[Mapping[str, str]]:
     """Yield the files as Requorum would have left them, had it set some of `EDITED_SETTINGS` to their current values."""
     edit = original.source.edit
-    for count in range(1, len(EDITED_SETTINGS) + 1):
+    for count in range(len(EDITED_SETTINGS) + 1):
         for settings in combinations(EDITED_SETTINGS, count):
-            values = {setting: current.get(setting) for setting in settings}
+            values = {setting: current.get(setting) for setting in (*moved, *settings)}
             with suppress(ConfigError):  # Requorum never writes such a value
                 yield edit(original.texts, values)
                 # A value that was changed and changed back may have lost its line breaks.
