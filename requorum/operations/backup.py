@@ -21,7 +21,7 @@ from requorum.changes.backup import OTHER_FILES
 from requorum.changes.snapshot import snapshot_change
 from requorum.diagnosis.capacity import seconds_to_load
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
-from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
 from requorum.facts.host import HostFacts
 
 CONFIGURATION = PurePosixPath("/etc/etcd")
@@ -139,7 +139,8 @@ def restore_configuration(facts: HostFacts, paths: BackupPaths, saved: EtcdConfi
         elif original[path] != current[path]:
             copy = str(copy_of(path, paths.configuration))
             changes.append(RestoreFile(facts.name, path, copy, original[path], current[path]))
-    if any(map(conf.source.needs_reload, editable_paths(saved))):
+    addresses = (saved.settings[name].path for name in URL_SETTINGS if name in saved.settings)  # edited on a moved host
+    if any(map(conf.source.needs_reload, (*editable_paths(saved), *addresses))):
         changes.append(ReloadSettings(facts.name, facts.unit.runtime.unit))
     return changes
 

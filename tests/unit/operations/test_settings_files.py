@@ -211,6 +211,15 @@ def test_an_abort_restores_every_file_after_a_kill_at_any_point(host: Machine, a
     assert baseline.original.changed_files(host.facts().conf) == []
 
 
+def test_an_abort_reloads_a_unit_that_has_only_an_address() -> None:
+    unit = f"[Service]\nEnvironmentFile=/e\nExecStart=/usr/bin/etcd --listen-peer-urls {peer(0)}\n"
+    conf = parsed({"/etcd.service": unit, "/e": f"ETCD_INITIAL_CLUSTER={ALL}\nETCD_INITIAL_CLUSTER_STATE=new\n"})
+    changes = operations.backup.restore_configuration(
+        replace(stopped(0), conf=conf), BackupPaths(BACKUP, "r1", None), conf
+    )
+    assert changes == [ReloadSettings(name(0), "etcd.service")]
+
+
 def test_an_abort_refuses_to_overwrite_another_edit(host: Machine) -> None:
     host.begin()
     host.apply(operations.etcd.list_only_itself(host.facts()))
