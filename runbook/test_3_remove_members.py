@@ -68,6 +68,19 @@ def test_list_only_survivor(host: Host) -> None:
         )  # A member may have several peer URLs, in any order.
 
 
+@step(36, "Write the host's new address", on=Role.MOVED, when=ACTS, parallel=True)
+def test_write_new_address(host: Host, cluster: Cluster) -> None:
+    """etcd is stopped first: on its new address it would call the old addresses of its peers."""
+    with precondition("every host that leaves the cluster is fenced", after=30):
+        assert cluster.unfenced() == []
+    with action("stop etcd and replace the old addresses in its settings") as executor:
+        executor.apply(operations.etcd.stop(host.facts))
+        executor.apply(operations.addresses.write_new_address(host.etcd.read_facts("conf"), cluster.reached))
+    with postcondition("the settings have the new address"):
+        config, wanted = host.etcd.conf, host.facts.move.settings if host.facts.move else {}
+        assert {setting: config.get(setting) for setting in wanted} == wanted
+
+
 @step(37, "Remove the member's liveness probe", on=Role.PROBED_MEMBERS, when=QUORUM)
 def test_remove_member_probe(host: Host) -> None:
     """With etcdctl 3.3 or later the probe needs every member, so it kills the voters while a joiner is not serving.
