@@ -68,7 +68,7 @@ def test_list_all_members(host: Host, cluster: Cluster) -> None:
 
 
 @step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True)
-def test_verify_member(host: Host) -> None:
+def test_verify_member(host: Host, cluster: Cluster) -> None:
     """The member must accept writes, start at boot, and have neither a fence nor --force-new-cluster."""
     with action("remove any leftover fence or --force-new-cluster, and enable etcd at boot") as executor:
         facts = host.etcd.read_facts("unit")
@@ -84,6 +84,9 @@ def test_verify_member(host: Host) -> None:
         note_each([boot_state_note(facts)])
     with postcondition("the member accepts writes and serves reads"):
         wait_until_writable(host.etcd)
+    if cluster.run.auth_enabled:
+        with postcondition("authentication is still enabled", otherwise="Enable it again:\netcdctl auth enable"):
+            wait_until(host.etcd.is_auth_enabled, timeout=15)
 
 
 @step(62, "Compare the data of all members", on=Role.CONTROL_NODE, when=ACTS)
@@ -93,6 +96,7 @@ def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
         wait_for(cluster.differing_members, [], timeout=15)
     with postcondition("all members with the v2 API have the same v2 keys"):
         wait_for(v2.differing, [], timeout=15)
+        note_each([v2.comparison_note])
 
 
 @step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=ACTS)

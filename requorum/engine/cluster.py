@@ -19,6 +19,7 @@ from requorum.changes.backup import SUMS, snapshot_status
 from requorum.changes.rollback import wal_written_since
 from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.verdict import Diagnosis, diagnose
+from requorum.engine.authentication import is_auth_enabled
 from requorum.engine.fetch import compute_expected_state
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -268,6 +269,10 @@ class EtcdMember:
     def is_healthy(self) -> bool:
         """Return whether the member responds to a linearizable read."""
         return self._read(harmless(members.API_COMMAND), lambda output: members.parse_api(output, "")).is_healthy
+
+    def is_auth_enabled(self) -> bool:
+        """Return whether the member requires a login on the v3 API. This needs quorum."""
+        return is_auth_enabled(self._remote)
 
     def write_test_key(self) -> str:
         """Write the host's name to a test key, read it back, delete the key, and return the value that was read.

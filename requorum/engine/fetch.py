@@ -137,7 +137,8 @@ def compute_expected_state(remote: Remote, facts: HostFacts, data: DataDir, comm
                     newest *= 2
                     continue
                 content = dict(segments)[log.end.segment]
-                return ExpectedState(_sha256(content, log.end.offset), predict(database, entries, commit))
+                prediction = predict(database, entries, commit, facts.machine.etcd_version)
+                return ExpectedState(_sha256(content, log.end.offset), prediction)
 
 
 def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int, commit: int) -> None:

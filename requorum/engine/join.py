@@ -7,7 +7,9 @@ import json
 from requorum.diagnosis.preflight import LEAVE_OUT
 from requorum.engine.cluster import Cluster, EtcdMember
 from requorum.engine.roles import Role
+from requorum.engine.shared_history import have_common_record
 from requorum.engine.survey import UnexpectedOutputError
+from requorum.facts.api import LEARNER_REFUSAL
 from requorum.facts.shell import CTL
 from requorum.problems import Problem
 
@@ -20,6 +22,7 @@ class Learner:
     writes that are in the survivor's database but missing from a truncated WAL (etcd issue 14009).
 
     The learner is queried on its own host, because its advertised client URL may be firewalled or point to localhost.
+    It accepts no login with a password. If a query needs one, its database is compared with the survivor's instead.
     """
 
     def __init__(self, cluster: Cluster, etcd: EtcdMember) -> None:
@@ -45,9 +48,25 @@ class Learner:
         if not self._revision:
             survivor.write_test_key()
             self._revision = survivor.revision()
-        status = self._etcd.status
-        if status.member_id != listed.id:
-            return f"Member {status.member_id:x} responds on this host, instead of the learner {listed.id:x}."
+        try:
+            return self._obstacle_in_responses(listed.id)
+        except UnexpectedOutputError as error:
+            if LEARNER_REFUSAL not in error.found:
+                raise
+        remotes = self._cluster.run.remotes
+        own, other = (
+            (remotes[self._etcd.name], conf.snap_dir),
+            (remotes[survivor.name], survivor.surveyed.conf.snap_dir),
+        )
+        # Under constant writes a database cannot be read. The members' hashes are still compared after the promotion.
+        if have_common_record(own, self._revision, other) is False:
+            return f"The learner's database lacks the survivor's newest record up to revision {self._revision}."
+        return ""
+
+    def _obstacle_in_responses(self, learner_id: int) -> str:
+        survivor, status = self._cluster.survivor, self._etcd.status
+        if status.member_id != learner_id:
+            return f"Member {status.member_id:x} responds on this host, instead of the learner {learner_id:x}."
         if status.errors:
             return f"The learner has an alarm: {', '.join(status.errors)}."
         if status.revision < self._revision:
@@ -64,7 +83,8 @@ class Learner:
         try:
             return int(json.loads(result.stdout).get("count", 0))  # not limited by --limit; omitted if it is 0
         except (ValueError, AttributeError):
-            self._revision = 0  # it may have been compacted, so the next check writes again and uses a new revision
+            if LEARNER_REFUSAL not in result.stderr:
+                self._revision = 0  # it may have been compacted, so the next check writes again and uses a new revision
             found = result.stderr.strip() or result.stdout[:200]
             raise UnexpectedOutputError(
                 etcd.name, expected="a count of keys", found=found, advice=etcd.log_advice
