@@ -41,7 +41,8 @@ close_stalled() {  # closes each etcd connection with a retransmission that is s
 
 SERVES = """
 serves() {  # succeeds if this host's member responds and knows a leader
-  case $(PATIENCE=3s ctl endpoint status -w json 2>/dev/null) in *'"leader":'[1-9]*) return 0;; esac
+  # A learner refuses the login that the newest releases need for the status. It does so only once it has joined.
+  case $(PATIENCE=3s ctl endpoint status -w json 2>&1) in *'"leader":'[1-9]* | *'not supported for learner'*) return 0;; esac
   return 1
 }
 """

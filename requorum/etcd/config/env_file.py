@@ -21,8 +21,6 @@ from requorum.parsing.env_file import Dialect, EnvFileError
 
 PATH = "/etc/etcd/etcd.conf"
 """Where RHEL's package and OpenShift keep the file."""
-_USUAL_DATA = "/var/lib/etcd/member"
-COMMAND = f"cat {PATH} || {{ code=$?; [ ! -e {_USUAL_DATA} ] || echo '{_USUAL_DATA} is there' >&2; exit $code; }}"
 
 FORCE_MARK = "# Requorum forces a new cluster by the next line, and takes both away again."
 """Parsed on hosts, also in files that an earlier release wrote: do not reword it."""
@@ -122,8 +120,3 @@ def quoted_assignments(config: EtcdConfig) -> tuple[tuple[str, int, str], ...]:
         for key, one in env_file.variables(config.texts[path], path, Dialect.DOCKER, is_needed=lambda _: False).items()
         if one.value != unquoted(one.value)
     )
-
-
-def is_gone(stderr: str) -> bool:
-    """Return whether the errors of COMMAND show a reprovisioned host: no file, and no data in the usual place."""
-    return "No such file" in stderr and f"{_USUAL_DATA} is there" not in stderr
