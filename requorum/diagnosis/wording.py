@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import shlex
 from collections.abc import Iterable
 
@@ -14,6 +15,7 @@ RERUN = "Then rerun."
 RESTORE_COMMAND = "ETCDCTL_API=3 etcdctl snapshot restore --skip-hash-check"
 """Restores a cluster from a database file that was copied from a member; the file's path follows."""
 
+_SEARCHED = ("/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin")
 _PROGRAMS = ("etcd", "etcdctl", "systemd", "ssh", "sudo")
 
 
@@ -37,7 +39,13 @@ def etcdctl(conf: EtcdConfig, arguments: str) -> str:
         "key": conf.file(f"{prefix}key-file"),
     }
     flags = [f"--{name}={shlex.quote(value)}" for name, value in options.items() if value]
-    return command(" ".join(["ETCDCTL_API=3 etcdctl", arguments, *flags]))
+    return command(" ".join(["ETCDCTL_API=3", _etcdctl_path(conf), arguments, *flags]))
+
+
+def _etcdctl_path(conf: EtcdConfig) -> str:
+    """Return how to call etcdctl: next to etcd, if that is in a directory that a shell does not search."""
+    directory = posixpath.dirname(conf.launch.executable) if conf.launch and not conf.launch.image else ""
+    return "etcdctl" if directory in ("", *_SEARCHED) else shlex.quote(f"{directory}/etcdctl")
 
 
 def as_sentence(text: str) -> str:

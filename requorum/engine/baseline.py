@@ -188,8 +188,7 @@ def check_unmarked_survivor(run: Run) -> list[Problem]:
         changed = [path for path, text in facts.conf.texts.items() if text != original.texts.get(path)]
         foreign = foreign_edits(facts.conf, original, changed, readdressed_settings(facts, original))
         for path in (path for path in changed if path not in foreign):
-            was = f"The original is {copy_of(path, backup)}." if path in original.texts else "It did not exist before."
-            findings.append(f"{path} still has the recovery's edits. {was}")
+            findings.append(f"{path} still has the recovery's edits. The original is {copy_of(path, backup)}.")
     if facts.machine.saved_segment or plan.recovery in facts.machine.ran_after_commit:
         findings.append("Its WAL still has the commit record that the recovery appended.")
     if plan.restores_hosts and not member.listeners():

@@ -24,7 +24,6 @@ from requorum.engine.fetch import compute_expected_state
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
@@ -207,29 +206,29 @@ class EtcdMember:
         return self._read(harmless(wal_written_since(self.surveyed.conf.wal_dir, aside)), str.splitlines, seconds=120)
 
     def conf_in(self, copy: PurePosixPath) -> EtcdConfig:
-        """Return the settings in a configuration backup. A file that the backup lacks did not exist when it was made.
+        """Return the settings in a configuration backup.
 
-        If all settings were in /etc/etcd/etcd.conf, the backup does not have the unit, and the current one is used.
+        The current content stands in for a file that the backup need not have: one that the operator has added since, or
+        the unit if all settings are in /etc/etcd/etcd.conf.
         """
         conf, baseline = self.surveyed.conf, self.surveyed.marker.found if self.surveyed.marker else None
         recorded = baseline.checksums if baseline else {}
-        is_single = (not baseline.files) if baseline else is_single_file(conf)
-        paths = list(recorded or [conf.path]) if is_single else list({**recorded, **conf.texts})
-        sources = [shlex.quote(str(copy_of(path, copy))) for path in paths]
-        read = (
-            "base64 -w0 {0} || exit" if is_single else "if [ -e {0} ]; then base64 -w0 {0} || exit; else printf -; fi"
-        )
-        script = "\n".join(f"{read.format(source)}; echo" for source in sources)
+        required = [path for path, checksum in recorded.items() if checksum] or [conf.path]
+        paths = list(dict.fromkeys([*required, *conf.texts]))
+        commands = []
+        for path in paths:
+            source = shlex.quote(str(copy_of(path, copy)))
+            read = f"base64 -w0 {source} || exit; echo"
+            commands.append(read if path in required else f"if [ -e {source} ]; then {read}; else echo -; fi")
 
         def parse(output: str) -> EtcdConfig:
-            texts = {
-                path: base64.b64decode(line).decode("utf-8", "surrogateescape")
-                for path, line in zip(paths, output.splitlines(), strict=True)
-                if line != "-"
-            }
-            return conf.source.parse({**conf.texts, **texts} if is_single else texts)
+            texts = {path: text for path, text in conf.texts.items() if path not in recorded}
+            for path, line in zip(paths, output.splitlines(), strict=True):
+                if line != "-":
+                    texts[path] = base64.b64decode(line).decode("utf-8", "surrogateescape")
+            return conf.source.parse(texts)
 
-        return self._read(script, parse)  # the output is not recorded
+        return self._read("\n".join(commands), parse)  # the output is not recorded
 
     def damaged_files_in(self, copy: PurePosixPath) -> list[str]:
         """Return the output of `sha256sum` for the files of a backup that fail their checksum; empty if all are intact."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -24,6 +24,7 @@ from requorum.changes import (
 from requorum.diagnosis.capacity import check_quota
 from requorum.diagnosis.preflight import check_host, check_joinable
 from requorum.diagnosis.rollback import rollback_actions
+from requorum.diagnosis.wording import etcdctl
 from requorum.engine.baseline import HostBaseline
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import foreign_edits
@@ -43,8 +44,10 @@ BACKUP = PurePosixPath("/backup")
 
 
 def parsed(texts: Mapping[str, str]) -> EtcdConfig:
-    """Return the settings of a unit, which is the first of these files."""
-    return UnitSource("etcd.service", (next(iter(texts)),), version="3.5.16").parse(texts)
+    """Return the settings of the unit among these files."""
+    return UnitSource("etcd.service", tuple(path for path in texts if "/etcd.service" in path), version="3.5.16").parse(
+        texts
+    )
 
 
 def flagged(flags: str) -> EtcdConfig:
@@ -59,6 +62,7 @@ class Machine:
     shell: LocalShell
     paths: BackupPaths
     marked: marker.Marker | None = None
+    drop_ins: dict[str, str] = field(default_factory=dict)
 
     @property
     def unit(self) -> Path:
@@ -73,7 +77,7 @@ class Machine:
         return (self.root / "systemctl.log").read_text().count("daemon-reload")
 
     def facts(self) -> HostFacts:
-        conf = parsed({str(path): path.read_text() for path in (self.unit, self.variables)})
+        conf = parsed({str(path): path.read_text() for path in (self.unit, self.variables)} | self.drop_ins)
         return replace(stopped(0), conf=conf, marker=self.marked)
 
     def apply(self, changes: Iterable[Change]) -> None:
@@ -211,6 +215,15 @@ def test_an_abort_restores_every_file_after_a_kill_at_any_point(host: Machine, a
     assert baseline.original.changed_files(host.facts().conf) == []
 
 
+def test_a_drop_in_that_the_operator_adds_later_blocks_no_abort(host: Machine) -> None:
+    host.begin()
+    host.apply(operations.etcd.list_only_itself(host.facts()))
+    host.drop_ins = {f"{host.unit}.d/quota.conf": "[Service]\nEnvironment=ETCD_QUOTA_BACKEND_BYTES=9\n"}
+    assert host.baseline().problems() == []
+    original = host.baseline().conf
+    assert (original.get("initial-cluster"), original.get("quota-backend-bytes")) == (ALL, "9")
+
+
 def test_an_abort_reloads_a_unit_that_has_only_an_address() -> None:
     unit = f"[Service]\nEnvironmentFile=/e\nExecStart=/usr/bin/etcd --listen-peer-urls {peer(0)}\n"
     conf = parsed({"/etcd.service": unit, "/e": f"ETCD_INITIAL_CLUSTER={ALL}\nETCD_INITIAL_CLUSTER_STATE=new\n"})
@@ -304,3 +317,9 @@ def test_the_quota_is_raised_where_it_is_written() -> None:
     [problem] = check_quota(survivor, survivor)
     assert f"Set --quota-backend-bytes to {8 * GIB} in /etc/systemd/system/etcd.service, line 2." in problem.remedy
     assert problem.remedy.endswith("systemctl daemon-reload")
+
+
+def test_advice_calls_etcdctl_where_it_is() -> None:
+    conf = parsed({"/etcd.service": "[Service]\nExecStart=/opt/kv/etcd\n"})
+    assert etcdctl(conf, "defrag") == "  ETCDCTL_API=3 /opt/kv/etcdctl defrag --endpoints=http://localhost:2379"
+    assert etcdctl(flagged(""), "defrag").startswith("  ETCDCTL_API=3 etcdctl defrag")
