@@ -34,6 +34,8 @@ class Capabilities:
     """The v2 API is served without `enable-v2`."""
     refuses_flag_with_variable: bool
     """etcd does not start if a setting is both a flag and a variable. Otherwise the flag wins."""
+    reads_config_file_variable: bool
+    """`ETCD_CONFIG_FILE` has the effect of `--config-file`."""
     has_learners: bool
     """A member can be added as a learner. An older etcd silently adds a voter instead."""
     forces_with_learner: bool
@@ -50,6 +52,14 @@ class Capabilities:
     """`snapshot restore` has `--wal-dir`."""
     bumps_revision: bool
     """`snapshot restore` has `--bump-revision` and `--mark-compacted`."""
+    prefers_password: bool
+    """A password decides who the user is, even if a client certificate has a common name."""
+    checks_lease_keys: bool
+    """Using or revoking a lease needs the permission to write all of its keys."""
+    checks_nested_txn: bool
+    """Permissions are also checked in nested transactions."""
+    checks_txn_put_options: bool
+    """Permissions are also checked for the lease and the prev_kv of a put in a transaction."""
 
 
 class _Range(NamedTuple):
@@ -65,6 +75,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "has_v2": (_Range((2,), (3, 6)),),
     "v2_by_default": (_Range((2,), (3, 4)),),
     "refuses_flag_with_variable": (_Range((3, 4)),),
+    "reads_config_file_variable": (_Range((3, 4)),),
     "has_learners": (_Range((3, 4)),),
     "forces_with_learner": (_Range((3, 4, 14)),),
     "saves_index_early": (_Range((3, 5), (3, 5, 3)),),
@@ -73,6 +84,10 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "needs_etcdutl": (_Range((3, 6)),),
     "restores_wal_dir": (_Range((3, 3)),),
     "bumps_revision": (_Range((3, 4, 27), (3, 5)), _Range((3, 5, 10))),
+    "prefers_password": (_Range((3, 3)),),
+    "checks_lease_keys": (_Range((3, 3)),),
+    "checks_nested_txn": (_Range((3, 4, 42), (3, 5)), _Range((3, 5, 28), (3, 6)), _Range((3, 6, 9))),
+    "checks_txn_put_options": (_Range((3, 4, 44), (3, 5)), _Range((3, 5, 30), (3, 6)), _Range((3, 6, 11))),
 }
 """For each field of `Capabilities`, the versions for which it is true."""
 
