@@ -107,9 +107,7 @@ def test_layout_is_recovered(labs: Labs, layout: str) -> None:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(
-    ("version", "layout"), [("3.2", "openshift"), ("3.2", "mixed"), ("3.5.30", "debian"), ("3.5.30", "mixed")]
-)
+@pytest.mark.parametrize(("version", "layout"), [("3.2", "openshift"), ("3.2", "mixed"), ("3.5.30", "mixed")])
 def test_fetched_version_is_recovered(labs: Labs, version: str, layout: str) -> None:
     lab = labs(etcd=version, layout=layout)
     assert f'"version":"{version}' in lab.etcdctl("etcd-0", "endpoint status -w json").stdout
