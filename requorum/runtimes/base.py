@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from requorum.changes import Change
-from requorum.etcd.config.env_file import UNFORCE
-from requorum.etcd.config.model import EtcdConfig, variable_of
+from requorum.etcd.config.env_file import FORCE_LINES, UNFORCE, with_force
+from requorum.etcd.config.model import ConfigError, EtcdConfig, variable_of
 from requorum.facts.advisor import ManualStep, RuntimeAdvisor
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import MANIFEST
@@ -110,15 +110,24 @@ def check_no_conflicts(facts: HostFacts) -> list[Problem]:
 
 
 def check_force_not_set(facts: HostFacts) -> list[Problem]:
-    """Return a problem if the configuration file sets `force-new-cluster`, which would override Requorum's line."""
+    """Return a problem if the configuration file sets `force-new-cluster` in a way that would override Requorum's line."""
     conf = facts.conf
-    if not conf.get("force-new-cluster"):
+    if "force-new-cluster" not in conf.settings or _is_overridable(conf):
         return []
     return [
         Problem(
             "config-sets-force",
             facts.name,
             f"{conf.path} sets {conf.spell('force-new-cluster')}.",
-            "Remove that line, whatever its value. Requorum uses the same setting to force a new cluster.",
+            "Requorum must override it for one start, and can do so only if the assignment has a line of its own.",
         )
     ]
+
+
+def _is_overridable(conf: EtcdConfig) -> bool:
+    """Return whether no assignment of the operator's is left while Requorum forces etcd."""
+    rest = with_force(conf.text).removeprefix(FORCE_LINES)
+    try:
+        return "force-new-cluster" not in conf.source.parse({**conf.texts, conf.path: rest}).settings
+    except ConfigError:
+        return False

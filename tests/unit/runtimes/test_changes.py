@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import hashlib
 import subprocess
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
 
 from requorum.changes import Change, ChangeFailedError, SaveSnapshot, SetForce, StartEtcd, StopEtcd
+from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES
 from requorum.etcd.config.env_file import PATH as CONF
 from requorum.facts.client_host import with_clients
@@ -388,3 +389,16 @@ def test_simulated_edit_removes_the_probe() -> None:
     assert (found.unit.probed, found.unit.probe_removed) == (False, True)
     assert EditManifest(HOST, MANIFEST, "a", "b").after(facts(0, unit=unit())) == facts(0, unit=unit())
     assert AwaitPod(HOST, 7, 9).after(found) == found
+
+
+@pytest.mark.parametrize("line", ["ETCD_FORCE_NEW_CLUSTER=false\n", "\texport ETCD_FORCE_NEW_CLUSTER='false' # never"])
+def test_an_explicit_false_is_suspended_while_etcd_is_forced(host: Rooted, line: str) -> None:
+    text = f"{TEXT}\n{line}"
+    path, pod = host.put(CONF, text), facts(0, unit=pod_unit(), conf=env_file.parse_sourced(text))
+    assert pod.unit.advisor.obstacles(pod) == []
+    assert SetForce(HOST, present=True).do(host)
+    assert path.read_text() == env_file.with_force(text)
+    assert host.run(f". {CONF}; echo $ETCD_FORCE_NEW_CLUSTER", seconds=5).stdout == "true\n"
+    assert env_file.parse_sourced(path.read_text()) == replace(pod.conf, forced=True)
+    assert SetForce(HOST, present=False).do(host)
+    assert path.read_text() == text

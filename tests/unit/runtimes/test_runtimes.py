@@ -269,7 +269,7 @@ def test_each_runtime_passes_the_preflight_check(host: HostFacts) -> None:
         (facts(0, unit=replace(container_unit(), exec_start="docker run I")),
          "etcd.conf.\nRequorum found no other settings"),
         (facts(0, unit=container_unit(), conf=conf(0, ETCD_DEBUG='"x"')), "line 8, has quotes"),
-        (facts(0, unit=pod_unit(), conf=conf(0, ETCD_FORCE_NEW_CLUSTER="false")), "sets ETCD_FORCE_NEW_CLUSTER."),
+        (facts(0, unit=pod_unit(), conf=env_file.parse_sourced("A=1 ETCD_FORCE_NEW_CLUSTER=0")), "sets ETCD_FORCE_NEW_CLUSTER."),
     ],
 )  # fmt: skip
 def test_runtime_obstacle_is_reported(host: HostFacts, expected: str) -> None:
