@@ -52,13 +52,6 @@ class Container:
     """Docker restarts it by itself, even after a reboot."""
     end_of_options: Span | None
 
-    def host_path(self, path: str) -> str:
-        """Return where a path of the container is on the host; empty if no volume contains it."""
-        for source, target in sorted(self.volumes, key=lambda pair: -len(pair[1])):
-            if source.startswith("/") and f"{path}/".startswith(f"{target.rstrip('/')}/"):
-                return posixpath.normpath(f"{source}/{path.removeprefix(target)}")
-        return ""
-
 
 @dataclass(frozen=True, slots=True)
 class Command:

@@ -18,6 +18,8 @@ SWITCHES = (
     "--use-api-socket",
 )  # fmt: skip
 """The options of Docker and Podman that take a value only after an equals sign."""
+VOLUME_ROOTS = {"docker": "/var/lib/docker/volumes", "podman": "/var/lib/containers/storage/volumes"}
+"""Where each container engine stores named volumes by default."""
 _LONG_FORMS = {"-e": "--env", "-v": "--volume", "-w": "--workdir"}
 
 
@@ -48,7 +50,8 @@ def command_in_container(command: Command, files: Files) -> Command | None:
             environment[key] = Value(command.environment[key].text, slot)
     last = {name: plain(values[-1]) for name, values in options.items()}
     restarts = last.get("--restart", "no") != "no"
-    container = Container(plain(rest[0]), last.get("--name", ""), _volumes(options), tuple(env_files), restarts, place)
+    volumes = _volumes(options, VOLUME_ROOTS[command.program])
+    container = Container(plain(rest[0]), last.get("--name", ""), volumes, tuple(env_files), restarts, place)
     inner = (*options.get("--entrypoint", [])[-1:], *rest[1:])
     if not inner or plain(inner[0]).startswith("-"):
         inner = (given(""), *inner)
@@ -84,10 +87,16 @@ def _split_options(words: list[Traced]) -> tuple[dict[str, list[Traced]], list[T
     return options, words
 
 
-def _volumes(options: dict[str, list[Traced]]) -> tuple[tuple[str, str], ...]:
+def _volumes(options: dict[str, list[Traced]], root: str) -> tuple[tuple[str, str], ...]:
     pairs = [plain(word).split(":")[:2] for word in options.get("--volume", ())]
     for word in options.get("--mount", ()):
         fields = dict(item.partition("=")[::2] for item in plain(word).split(","))
         target = fields.get("target") or fields.get("destination") or fields.get("dst", "")
         pairs.append([fields.get("source") or fields.get("src", ""), target])
-    return tuple((posixpath.normpath(p[0]), posixpath.normpath(p[1])) for p in pairs if len(p) == 2 and all(p))
+    return tuple(
+        (
+            posixpath.normpath(source) if source.startswith(("/", UNKNOWN)) else f"{root}/{source}/_data",
+            posixpath.normpath(target),
+        )
+        for source, target in (pair for pair in pairs if len(pair) == 2 and all(pair))
+    )

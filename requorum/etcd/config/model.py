@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 from urllib.parse import urlsplit
@@ -121,7 +121,17 @@ class EtcdConfig:
         return self.get(setting) or self.defaults.get(setting, "")
 
     def file(self, setting: str) -> str:
-        """Return the path in a setting such as `cert-file`, resolved against the working directory; empty if not set."""
+        """Return where the path in a setting such as `cert-file` is on the host; empty if it is not set."""
+        return self._on_host(self.file_for_etcd(setting))
+
+    def _on_host(self, path: str) -> str:
+        """Follow a container's volumes, unless one is inside the path: no one directory of the host is equal to it then."""
+        volumes = self.launch.volumes if self.launch and path else ()
+        is_split = any(target.startswith(f"{path.rstrip('/')}/") for _, target in volumes)
+        return path if is_split else host_path(path, volumes) or path
+
+    def file_for_etcd(self, setting: str) -> str:
+        """Return the path in a setting as etcd sees it, resolved against its working directory; empty if it is not set."""
         value = self.effective(setting)
         if not value or value.startswith("/") or not self.working_directory:
             return value
@@ -172,7 +182,7 @@ class EtcdConfig:
         """The certificates, keys and revocation lists that the settings refer to."""
         paths = [self.file(name) for name in self.settings if name.endswith("-file") and name != "config-file"]
         options = (option.partition("=") for option in self.get("auth-token").split(","))
-        keys = [posixpath.join(self.working_directory, path) for name, _, path in options if name.endswith("-key")]
+        keys = [self._on_host(posixpath.join(self.working_directory, v)) for k, _, v in options if k.endswith("-key")]
         return tuple(dict.fromkeys(path for path in (*paths, *keys) if path.startswith("/")))
 
     @property
@@ -236,6 +246,14 @@ class EtcdConfig:
     def single_member_cluster(self) -> frozenset[tuple[str, str]]:
         """The pairs of `initial_cluster` for a cluster of this member alone."""
         return frozenset((self.name, url) for url in self.peer_urls)
+
+
+def host_path(path: str, volumes: Sequence[tuple[str, str]]) -> str:
+    """Return where a container's path is on the host; empty if no volume contains it."""
+    for source, target in sorted(volumes, key=lambda pair: -len(pair[1])):
+        if f"{path}/".startswith(f"{target.rstrip('/')}/"):
+            return posixpath.normpath(f"{source}/{path.removeprefix(target)}")
+    return ""
 
 
 def variable_of(setting: str) -> str:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from requorum.etcd.config import docker, shell, traced, yaml_file
 from requorum.etcd.config.command import Command, Files, Slot, Value
-from requorum.etcd.config.model import ConfigError, NotEtcdError, setting_of
+from requorum.etcd.config.model import ConfigError, NotEtcdError, host_path, setting_of
 from requorum.etcd.config.systemd import Service
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 from requorum.etcd.versions import release_of
@@ -68,16 +68,16 @@ def resolve(
     reference = (flags if ignores_variable else settings).get("config-file")
     path = ""
     if reference and plain(reference.text):
-        path = _host_path(command, reference.text, files)
+        path = _config_path(command, reference.text, files)
         settings = yaml_file.read_settings(path, files.open(path, reference.text) or "")
     return Resolution(service, files, command, flags, variables, path, settings)
 
 
-def _host_path(command: Command, reference: Traced, files: Files) -> str:
+def _config_path(command: Command, reference: Traced, files: Files) -> str:
     path = command.resolve(plain(reference))
     if command.container is None or UNKNOWN in path:
         return path
-    if on_host := command.container.host_path(path):
+    if on_host := host_path(path, command.container.volumes):
         return on_host
     raise ConfigError(
         f"{files.where(reference)}: {path} is inside the container's image, where Requorum cannot edit it."

@@ -103,7 +103,10 @@ class UnitSource:
             launch=self._launch(found),
         )
         require_valid_urls(config)
-        return replace(config, defaults=_defaults(config))
+        config = replace(config, defaults=_defaults(config))
+        if UNKNOWN in "".join((config.data_dir, config.wal_dir, *config.referenced_files)):
+            raise files.computed(found.command.words[0], "the host path of a volume")
+        return config
 
     def edit(self, texts: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
         """Change each setting where it is written, and add one that is not set next to the others. Raises ConfigError."""

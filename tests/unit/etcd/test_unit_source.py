@@ -162,6 +162,22 @@ def test_a_flag_with_its_variable_is_a_conflict_from_3_4(version: str, conflicts
     assert conf.locate("name") == f"ETCD_NAME in {CONF}"
 
 
+@pytest.mark.parametrize(
+    ("volumes", "data_dir"),
+    [
+        ("--volume=/srv/etcd/:/data:z", "/srv/etcd/m1"),
+        ("-v /srv:/data -v /ssd:/data/m1", "/ssd"),
+        ("--mount type=volume,src=store,dst=/data", "/var/lib/docker/volumes/store/_data/m1"),
+        ("-v /srv:/data -v /ssd:/data/m1/member", "/data/m1"),  # the survey reports this one
+    ],
+)
+def test_a_containers_paths_are_those_of_the_host(volumes: str, data_dir: str) -> None:
+    start = f"ExecStart=docker run {volumes} -v /etc/pki:/tls etcd etcd --data-dir /data/m1 --key-file /tls/a.key"
+    conf = parsed({OWN: unit(start)})
+    assert (conf.data_dir, conf.file_for_etcd("data-dir")) == (data_dir, "/data/m1")
+    assert conf.referenced_files == ("/etc/pki/a.key",)
+
+
 def test_the_config_file_variable_is_ignored_before_3_4() -> None:
     assert parsed(LAYOUTS["yaml by variable"][1], "3.3.15").data_dir == "/var/lib/etcd/default"
 

@@ -23,7 +23,7 @@ from requorum.platforms.openshift.snapshot import FALLBACK, RemoveSnapshotByOc, 
 from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 from requorum.runtimes.static_pod.changes import AwaitPod, EditManifest, ParkManifest, SaveManifest, StartPod
 from tests.unit.builders import conf, data, facts, machine, members, name, unit
-from tests.unit.local_shell import LocalShell, Said, stand_in
+from tests.unit.local_shell import LocalShell, Said, stand_in, variables_of
 from tests.unit.pods import POD, pod_unit
 
 HOST = name(0)
@@ -340,7 +340,7 @@ echo "$*" > "${@: -1}"
 @pytest.mark.parametrize("by_oc", [True, False])
 def test_snapshot_uses_the_first_of_two_client_urls(host: Rooted, by_oc: bool) -> None:
     """etcdctl refuses to save a snapshot from two endpoints."""
-    host.put(CONF, "ETCD_ADVERTISE_CLIENT_URLS=https://10.0.0.1:2379, https://127.0.0.1:2379\n")
+    host.shell.variables = variables_of("ETCD_ADVERTISE_CLIENT_URLS=https://10.0.0.1:2379, https://127.0.0.1:2379\n")
     (host.root / "data").mkdir()
     stand_in(host.root / "bin", "etcdctl", SAVES)
     stand_in(host.root / "bin", "oc", 'exec bash -c "${@: -1}"')
