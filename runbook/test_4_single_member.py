@@ -54,11 +54,11 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     with action(
         "stop etcd, so that it saves its commit index, and remove a pod's liveness probe",
         otherwise=f"Check etcd's log and the free disk space on the host:\n{host.etcd.log_command}\ndf -h\n"
-        f"{unexpected_start_advice()}",
+        f"{unexpected_start_advice(host)}",
     ) as executor:
         executor.apply(operations.etcd.stop(host.facts))
         executor.apply(liveness_probe.remove_probe(host.facts))
-    with postcondition("etcd is stopped", otherwise=unexpected_start_advice()):
+    with postcondition("etcd is stopped", otherwise=unexpected_start_advice(host)):
         wait_for(host.etcd.leftover_processes, [], timeout=30)
         runtime = host.facts.unit.runtime
         if runtime.kind == "static-pod":
@@ -70,7 +70,7 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
 @step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
 def test_commit_wal(host: Host, cluster: Cluster) -> None:
     """A forced start discards WAL entries above the saved commit index. That index lags behind acknowledged writes."""
-    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice()):
+    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice(host)):
         assert host.etcd.processes == ()
     expected, keep_tail = None, cluster.keeps_tail
     with precondition("no leader has extended the survivor's WAL since the survey"):
@@ -87,7 +87,7 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
         )
     with action(
         "commit the WAL, after testing the result on a copy in a sandbox etcd",
-        otherwise=f"{commit_wal_advice()}\n{unexpected_start_advice()}",
+        otherwise=f"{commit_wal_advice()}\n{unexpected_start_advice(host)}",
     ) as executor:
         executor.apply(operations.etcd.commit_wal(host.facts, data, cluster.backup, whole=keep_tail, proof=expected))
     with postcondition("the WAL is intact, and every entry that must be kept is committed"):
@@ -103,7 +103,7 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
 @step(42, "Force a new cluster on the survivor", on=Role.SURVIVOR, when=LOST, destructive=True)
 def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
     """With --force-new-cluster etcd keeps its data and drops the other members. This is the point of no return."""
-    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice()):
+    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice(host)):
         assert host.etcd.processes == ()
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
@@ -119,7 +119,7 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
     with postcondition(
         "etcd is running with --force-new-cluster",
         otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
-        "systemctl cat etcd",
+        f"systemctl cat {host.facts.unit.runtime.short}",
     ):
         assert host.etcd.is_forced(), "etcd is running without the flag."
     with postcondition("the survivor is the only voting member"):
@@ -201,11 +201,11 @@ def test_compare_stale_member(host: Host, cluster: Cluster) -> None:
         note(compare_stale_member(cluster, host.etcd))
 
 
-def unexpected_start_advice() -> str:
+def unexpected_start_advice(host: Host) -> str:
     """Return what to do if etcd is running on the survivor although it was stopped."""
     return (
         "If etcd is running again, something else starts it. Check cron and the output of:\n"
-        "systemctl list-dependencies --reverse etcd\n"
+        f"systemctl list-dependencies --reverse {host.facts.unit.runtime.short}\n"
         "systemctl list-timers\n"
         "Disable whatever starts etcd, then rerun. The new run stops etcd."
     )
