@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 from requorum.diagnosis.certificates import certificate_orders, kinds_to_renew
 from requorum.diagnosis.lineage import own_id
 from requorum.diagnosis.members import Hosts, MemberState, Outage, Quorum
+from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.diagnosis.survivor import UNKNOWN_LOSS
 from requorum.diagnosis.wording import RERUN, lines, names_of
 from requorum.etcd.config.model import ConfigError, EtcdConfig, split_urls
@@ -93,16 +94,16 @@ def names_to_resolve(facts: HostFacts, address: str) -> set[str]:
     return {name for name in (*listed, *advertised, address.lower()) if not is_address(name)}
 
 
-def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[str]], *, quorum: bool) -> HostFacts:
+def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[str]], *, stalled: bool) -> HostFacts:
     """Return a host's facts with `move` set and the new address in `conf`, if its member has moved.
 
     Args:
         facts: The host, with its settings as they are written.
         address: The host's address in the inventory.
         resolved: What `names_to_resolve` resolve to on that host.
-        quorum: Some member is healthy.
+        stalled: The result of `is_stalled`.
     """
-    move = _find_move(facts, address.lower(), _Network(facts.machine.addresses, resolved), quorum=quorum)
+    move = _find_move(facts, address.lower(), _Network(facts.machine.addresses, resolved), stalled=stalled)
     if move is None:
         return replace(facts, move=None)
     moved = replace(facts, conf=move.applied_to(facts.conf))
@@ -110,7 +111,7 @@ def with_move(facts: HostFacts, address: str, resolved: Mapping[str, Collection[
     return replace(moved, move=replace(move, certificates=kinds))
 
 
-def _find_move(facts: HostFacts, address: str, network: _Network, *, quorum: bool) -> Move | None:
+def _find_move(facts: HostFacts, address: str, network: _Network, *, stalled: bool) -> Move | None:
     conf, own = facts.conf, _own_entry(facts)
     if not network.addresses or (own is not None and own.name not in ("", conf.name)):  # another member's data
         return None
@@ -131,7 +132,7 @@ def _find_move(facts: HostFacts, address: str, network: _Network, *, quorum: boo
         if facts.api.is_healthy or not all(map(is_address, listed)):
             return None
         is_inferred = not set(listed) & set(unbound)
-        if is_inferred and (quorum or not _has_run(facts)):
+        if is_inferred and not (stalled and _has_run(facts)):
             return None
     old = tuple(dict.fromkeys((*listed, *unbound)))
     for_clients = _hosts(own.client_urls if own else ())
@@ -150,10 +151,20 @@ def _find_move(facts: HostFacts, address: str, network: _Network, *, quorum: boo
     return replace(move, new=new, settings={name: value for name, value in values.items() if value != conf.get(name)})
 
 
+def is_stalled(reached: Collection[HostFacts]) -> bool:
+    """Return whether enough members run with their data for a quorum, and yet there is none.
+
+    Only then does a missing leader suggest that they cannot find each other.
+    """
+    running = [f.data for f in reached if f.data and not lacks_usable_data(f) and _has_run(f)]
+    voters = max((len([m for m in data.members if not m.is_learner]) for data in running), default=0)
+    return len(running) > voters // 2 > 0 and not any(facts.api.is_healthy for facts in reached)
+
+
 def _has_run(facts: HostFacts) -> bool:
     """Return whether etcd is running, or was until a recovery stopped it."""
     baseline = facts.marker.found if facts.marker else None
-    return bool(facts.processes) or (baseline is not None and baseline.runs)
+    return bool(facts.processes) or (baseline is not None and baseline.starts)
 
 
 def _configured_hosts(conf: EtcdConfig) -> list[str]:

@@ -163,7 +163,9 @@ class Surveyor:
         reached |= each(readers, "data", lambda name: readers[name](reached[name]))
         quorum = any(facts.api.is_healthy for facts in reached.values())
         located = [name for name, facts in reached.items() if facts.machine.addresses]
-        reached |= each(located, "facts", lambda name: locate_member(self.remotes[name], reached[name], quorum=quorum))
+        reached |= each(
+            located, "facts", lambda name: locate_member(self.remotes[name], reached[name], reached.values())
+        )
         found |= reached
         if not quorum:  # with quorum, old copies do not matter
             nearby = [name for name, facts in reached.items() if facts.machine.nearby_data and is_empty_host(facts)]

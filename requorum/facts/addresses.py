@@ -34,7 +34,7 @@ class Move:
     cannot_bind: bool = False
     """etcd is to listen on an old address, so it exits at every start."""
     is_inferred: bool = False
-    """The settings would also fit a host behind NAT. The evidence is that the running member finds no leader."""
+    """The settings would also fit a host behind NAT. The evidence is that a majority runs and finds no leader."""
     certificates: tuple[str, ...] = ()
     """The kinds of certificate (`server`, `peer`) that must be issued again for the new address."""
 

@@ -99,6 +99,7 @@ for variable in $variables; do
   [[ $reads$variable != yes*KEY_FILE || $(stat -L -c %a "$path") == *0 ]] || reads=open
   printf '%s %s %s %s\n' "$variable" "$reads" "$path" "$public"
 done
+[ -z "$etcd_client_cert" ] || echo etcd.auth
 """
 )
 
@@ -124,6 +125,8 @@ class Certificates:
     """The certificate files of one member. The `host` arguments only label the problems that are returned."""
 
     files: tuple[CertificateFile, ...]
+    has_client_certificate: bool = False
+    """Requorum queries the member with the certificate in `etcd.auth` instead of one of these."""
 
     def file(self, setting: str) -> CertificateFile | None:
         """Return the file of a setting; None if the setting is not set."""
@@ -164,7 +167,7 @@ class Certificates:
                 problems.append(_unset_problem(host, conf, pair, unset))
             elif kind not in but:
                 problems += self._check_pair(host, pair, urls, now)
-        return problems if problems or but else self._check_local_access(host, conf)
+        return problems if problems or but or self.has_client_certificate else self._check_local_access(host, conf)
 
     def _check_local_access(self, host: str, conf: EtcdConfig) -> list[Problem]:
         """Check that the member accepts the certificate with which Requorum queries it (see `requorum.facts.shell`)."""
@@ -371,8 +374,8 @@ def is_address(host: str) -> bool:
 
 def parse(output: str) -> Certificates:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
-    files = []
-    for line in output.splitlines():
+    files, lines = [], output.splitlines()
+    for line in (line for line in lines if line != "etcd.auth"):
         fields = line.split(" ")
         if len(fields) != 4 or fields[0] not in _VARIABLES or fields[1] not in ("yes", "no", "missing", "open"):
             raise ValueError(
@@ -385,7 +388,7 @@ def parse(output: str) -> Certificates:
             raise ValueError(f"expected a certificate file in base64, found {line[:200]!r} ({error})") from None
         readable = access in ("yes", "open")
         files.append(CertificateFile(_VARIABLES[variable], path, readable, pem, access != "missing", access == "open"))
-    return Certificates(tuple(files))
+    return Certificates(tuple(files), "etcd.auth" in lines)
 
 
 def recorded(output: str) -> str:

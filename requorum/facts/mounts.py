@@ -6,14 +6,12 @@ from collections.abc import Iterator
 from posixpath import normpath
 from string import Template
 
+from requorum.etcd.config.docker import VOLUME_ROOTS
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.runtime import docker_options
 
 Volumes = tuple[tuple[str, str], ...]
 """Pairs of a host directory and the path at which etcd sees it."""
-
-_VOLUME_ROOTS = {"docker": "/var/lib/docker/volumes", "podman": "/var/lib/containers/storage/volumes"}
-"""Where each container engine stores named volumes."""
 
 
 def of_unit(bind_paths: str) -> Volumes:
@@ -23,7 +21,7 @@ def of_unit(bind_paths: str) -> Volumes:
 
 def of_container(exec_start: str) -> Volumes:
     """Return the volumes in a `docker run` or `podman run` line."""
-    volume_root = _VOLUME_ROOTS["podman" if "podman" in exec_start else "docker"]
+    volume_root = VOLUME_ROOTS["podman" if "podman" in exec_start else "docker"]
     # Any quotes belong to a shell in ExecStart; systemd does not print its own.
     unquoted = exec_start.replace('"', "").replace("'", "")
     found = [
@@ -52,6 +50,8 @@ def _mount_option(value: str) -> tuple[str, str]:
 
 def remapped_directories(conf: EtcdConfig, volumes: Volumes) -> Iterator[tuple[str, str]]:
     """Yield (host path, etcd's path) for each data or WAL directory whose two paths differ."""
+    if conf.launch is not None and conf.launch.image:  # its paths are the host's already, unless a volume splits them
+        volumes = conf.launch.volumes if conf.file("data-dir") == conf.file_for_etcd("data-dir") else ()
     # systemd expands the variables of etcd.conf at start, but `systemctl show` does not.
     known = [[Template(one).safe_substitute(conf.environment).rstrip("/") for one in pair] for pair in volumes]
     # A volume inside the data directory may contain all of `member`, the WAL or the database.

@@ -140,6 +140,8 @@ def test_a_member_that_would_refuse_its_own_host() -> None:
     (problem,) = member_files.problems(plain, NOW)
     assert "queries this member with /etc/etcd/server.crt (ETCD_CERT_FILE)" in problem.summary
     assert "lacks clientAuth" in problem.summary
+    assert replace(member_files, has_client_certificate=True).problems(plain, NOW) == []
+    assert certificates.parse("etcd.auth\n").has_client_certificate
     assert of_member(["10.0.0.10"], "https://10.0.0.10:2379", *PEERS, peer="http://10.0.0.10:2380") == []
 
     two = [replace(f, pem=OTHER) if f.setting == "peer-trusted-ca-file" else f for f in files(serving).files]
