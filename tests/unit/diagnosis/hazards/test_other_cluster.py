@@ -1,0 +1,174 @@
+"""A cluster that emptied hosts have bootstrapped, next to the original data."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import pytest
+
+from requorum.diagnosis.hazards.other_cluster import find_other_cluster, without_other_cluster
+from requorum.diagnosis.rollback import member_lines, plan_rollback
+from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.facts.host import HostFacts
+from requorum.operations.marker import marker_for
+from tests.unit.builders import (
+    CLUSTER,
+    THREE,
+    data,
+    emptied,
+    healthy,
+    inventory,
+    leaderless,
+    members,
+    name,
+    names,
+    node,
+    peer,
+    recovery_marker,
+    stopped,
+    survey,
+    unreachable,
+)
+from tests.unit.diagnosis.messages import advice, codes, proof
+
+ACCEPTING = inventory(survivor=0, accept_loss=True)
+REFUSAL = ("other-cluster-bootstrapped", "")
+
+
+def bootstrap(among: Sequence[int]) -> tuple[ConfChange, ...]:
+    return tuple(ConfChange(at, "add", node(n), f"m{n}", (peer(n),)) for at, n in enumerate(among, start=1))
+
+
+def old(n: int) -> DataDir:
+    return replace(data(n, changes=bootstrap(THREE), samples={5: (2, 111)}), first_start=1000)
+
+
+def new(n: int, among: Sequence[int] = THREE, *, revision: int = 3, cluster: int = CLUSTER) -> DataDir:
+    end = revision + 8
+    found = data(
+        n, members(*among), last=(2, end), commit=end, consistent=end, revision=revision, cluster=cluster,
+        changes=bootstrap(among), samples={5: (2, 222)}, unwritten=revision == 1,
+    )  # fmt: skip
+    return replace(found, first_start=2000)
+
+
+def serving(n: int, on_disk: DataDir) -> HostFacts:
+    assert on_disk.cluster_id is not None
+    assert on_disk.revision is not None
+    assert on_disk.commit is not None
+    facts = healthy(n, members(*(m.id - node(0) for m in on_disk.members)), leader=n, cluster=on_disk.cluster_id)
+    assert facts.api.status is not None
+    status = replace(facts.api.status, revision=on_disk.revision, raft_index=on_disk.commit)
+    return replace(facts, api=replace(facts.api, status=status), live_data=on_disk, key_count=2)
+
+
+def others(revision: int = 3) -> list[HostFacts]:
+    return [serving(n, new(n, revision=revision)) for n in (1, 2)]
+
+
+@pytest.mark.parametrize("revision", [1, 3, 500])
+def test_refusal_prints_the_two_lines_however_far_the_other_cluster_is(revision: int) -> None:
+    found = diagnose(inventory(), survey(stopped(0, old(0)), *others(revision)))
+    assert (found.verdict, found.may_continue, codes(found)[0]) == (Verdict.UNPROVEN, False, REFUSAL)
+    assert f"  survivor: {name(0)}\n  accept_loss: true" in advice(found)
+    assert f"Members: m0, m1, m2. Revision: {revision}. Keys: 2." in proof(found)
+    assert "systemctl start" not in advice(found)
+
+
+def test_naming_the_survivor_is_not_enough() -> None:
+    assert REFUSAL in codes(diagnose(inventory(survivor=0), survey(stopped(0, old(0)), *others())))
+
+
+@pytest.mark.parametrize("is_serving", [True, False])
+def test_with_the_two_lines_the_survivor_is_forced(is_serving: bool) -> None:
+    hosts = others() if is_serving else [stopped(n, new(n)) for n in (1, 2)]
+    found = diagnose(ACCEPTING, survey(stopped(0, old(0)), *hosts))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(0))
+    assert found.other_cluster == found.others == found.joiners == names(1, 2)
+    assert "Whatever was written to the other cluster" in found.loss
+    assert "Revision: 3." in found.other_cluster_contents[0]
+    assert (found.is_survivor_exposed, found.stopped_after_abort) == (False, ())
+
+
+def test_running_survivor_is_protected() -> None:
+    hosts = survey(leaderless(0, old(0)), *others())
+    assert f"Stop etcd on {name(0)} now" in advice(diagnose(inventory(), hosts))
+    found = diagnose(ACCEPTING, hosts)
+    assert (found.verdict, found.is_survivor_exposed, found.stopped_after_abort) == (Verdict.LOST, True, names(1, 2))
+    baseline = marker_for(others()[0], recovery_marker(), foreign=True).found
+    assert baseline is not None
+    assert not baseline.starts
+
+
+def test_survivor_that_has_quorum_only_with_the_other_cluster_is_forced() -> None:
+    hosts = survey(serving(0, old(0)), *others(500))
+    assert codes(diagnose(inventory(), hosts)) == [REFUSAL]
+    found = diagnose(ACCEPTING, hosts)
+    assert (found.verdict, found.acts, found.is_survivor_exposed) == (Verdict.LOST, True, True)
+
+
+@pytest.mark.parametrize("cluster", [CLUSTER, 0xC2])
+@pytest.mark.parametrize("revision", [3, 500])
+def test_cluster_of_one_does_not_make_the_survivor_stale(cluster: int, revision: int) -> None:
+    hosts = survey(leaderless(0, old(0)), emptied(1), serving(2, new(2, [2], revision=revision, cluster=cluster)))
+    assert codes(diagnose(inventory(), hosts))[0] == REFUSAL
+    found = diagnose(ACCEPTING, hosts)
+    assert (found.verdict, found.acts, found.other_cluster, found.stale_members) == (Verdict.LOST, True, names(2), ())
+
+
+def test_cluster_of_one_next_to_the_original_quorum_is_replaced_without_forcing() -> None:
+    found = diagnose(ACCEPTING, survey(serving(0, old(0)), serving(1, old(1)), serving(2, new(2, [2]))))
+    assert (found.verdict, found.acts, found.removals) == (Verdict.DEGRADED, True, members(2))
+    assert (found.members, found.other_cluster, found.is_survivor_exposed) == (names(0, 1), names(2), False)
+
+
+def test_the_other_rules_still_apply() -> None:
+    found = diagnose(ACCEPTING, survey(stopped(0, old(0)), unreachable(1), serving(2, new(2, [2]))))
+    assert ("host-not-declared-lost", name(1)) in codes(found)
+    hiding = others()[0]
+    hiding = replace(hiding, machine=replace(hiding.machine, nearby_data=("/var/lib/etcd/member.bak",)))
+    assert ("misplaced-data", name(1)) in codes(diagnose(ACCEPTING, survey(stopped(0, old(0)), hiding, others()[1])))
+
+
+def test_lines_left_in_the_inventory_never_discard_the_original() -> None:
+    """This time the named host is the one that was emptied, and its new cluster has even overtaken the original."""
+    found = diagnose(ACCEPTING, survey(serving(0, new(0, [0], revision=500)), stopped(1, old(1)), stopped(2, old(2))))
+    assert (found.may_continue, codes(found)[0]) == (False, REFUSAL)
+    assert f"survivor: {name(1)}" in advice(found)
+
+
+@pytest.mark.parametrize(
+    "on_disk",
+    [
+        pytest.param(replace(old(1), first_start=2000), id="same history"),
+        pytest.param(replace(new(1), first_start=1000), id="same origin, as after a forced start"),
+        pytest.param(replace(data(1, samples={5: (2, 222)}), first_start=2000), id="no bootstrap in the WAL"),
+        pytest.param(replace(new(1), db=new(1, revision=900).db), id="restored snapshot"),
+        pytest.param(replace(new(1), error="unreadable"), id="damaged"),
+    ],
+)
+def test_other_data_is_not_taken_for_such_a_cluster(on_disk: DataDir) -> None:
+    assert find_other_cluster(ACCEPTING, survey(stopped(0, old(0)), stopped(1, on_disk))) is None
+
+
+def test_unrelated_cluster_in_the_inventory_is_not_discarded() -> None:
+    hosts = survey(stopped(0, old(0)), emptied(1), emptied(2), serving(3, new(3, [3], cluster=0xC2)))
+    assert not diagnose(inventory(4, survivor=0, accept_loss=True), hosts).may_continue
+
+
+def test_long_wal_needs_a_differing_record() -> None:
+    long = stopped(0, replace(old(0), samples={64: (2, 1)}))
+    assert find_other_cluster(ACCEPTING, survey(long, *others())) is None
+    unrelated = [replace(facts, unrelated_to=frozenset(names(0))) for facts in others()]
+    assert diagnose(ACCEPTING, survey(long, *unrelated)).other_cluster == names(1, 2)
+    assert diagnose(ACCEPTING, survey(long, *others(revision=1))).other_cluster == names(1, 2)
+
+
+def test_abort_does_not_take_a_cluster_of_one_for_a_forced_start() -> None:
+    survivor = stopped(0, old(0))
+    marker = marker_for(survivor, replace(recovery_marker(), members=member_lines(survivor)))
+    hosts = survey(replace(survivor, marker=marker), emptied(1), serving(2, new(2, [2])))
+    assert plan_rollback(ACCEPTING, without_other_cluster(ACCEPTING, hosts)).problems == ()
