@@ -15,7 +15,7 @@ from requorum.facts import marker
 from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.host import HostFacts
 from requorum.parsing.diff import unified_hunks
-from requorum.parsing.secrets import redact_env_file
+from requorum.parsing.file_secrets import redact_env_file
 from requorum.parsing.yaml_secrets import redact_yaml
 from requorum.remote import redact
 

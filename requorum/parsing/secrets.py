@@ -86,20 +86,6 @@ def redact_assignment(line: str) -> str:
     return f"{start}{name}{equals}{HIDDEN}" if value.strip("= \t\r") else HIDDEN
 
 
-def redact_env_file(text: str) -> str:
-    """Return an environment file, line for line. Of a file in another format, next to nothing is left."""
-    lines, quote, is_continued = [], "", False
-    for line in text.split("\n"):
-        lines.append(HIDDEN if line and (quote or is_continued) else redact_assignment(line))
-        if quote:
-            quote = "" if line.count(quote) % 2 else quote
-        elif found := _ASSIGNMENT.fullmatch(line):
-            first = found[4].lstrip()[:1]
-            quote = first if first in ("'", '"') and found[4].count(first) % 2 else ""
-        is_continued = line.rstrip("\r").endswith("\\") and line.lstrip()[0] not in "#;"
-    return "\n".join(lines)
-
-
 def redact_arguments(words: list[str]) -> str:
     """Return arguments as one line. Only the names of long flags and the values of harmless ones are left."""
     shown: list[str] = []
