@@ -5,37 +5,210 @@ See "Environment" in docs/design/hazards.md.
 
 from __future__ import annotations
 
+import re
+import secrets
+import shlex
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
 import pytest
 
-from lab import Lab
-from lab.writer import Write
-from tests.rehearsal.hazards import LOST, refused
-from tests.rehearsal.runbook_runs import state, written
+from lab import Lab, pki
+from lab.parallel import in_parallel
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.hazards import LOST, edited, put, refused
+from tests.rehearsal.runbook_runs import Done, _in_base64, assert_outcome, left_behind, run, written
+
+SURVIVOR = "etcd-0"
+PASSWORD = f"it's: $a \\ {secrets.token_hex(8)}"
+ROOT = f"root:{PASSWORD}"
+BY_PASSWORD = "{user: root, password_env: ETCD_ROOT_PASSWORD}"
+BY_CERTIFICATE = "{cert: /etc/etcd/admin.crt, key: /etc/etcd/admin.key}"
+EXPORTED = {"ETCD_ROOT_PASSWORD": PASSWORD}
 
 
-def _enable_auth(lab: Lab) -> list[Write]:
-    """Write 200 keys, then enable authentication. Return the writes."""
-    writes = written(lab)
-    for arguments in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
-        lab.etcdctl("etcd-0", arguments)
-    return writes
+def enable_auth(lab: Lab) -> None:
+    """Write 20 keys and enable authentication. The survivor's own certificate may write only below `alone/`."""
+    written(lab, 20)
+    own = lab.host(SURVIVOR).name
+    users = [f"user add {shlex.quote(ROOT)}", "user add app:app-password", f"user add {own}:unused"]
+    roles = ["role add root", "role add app", "role grant-permission app --prefix readwrite alone/"]
+    grants = ["user grant-role root root", "user grant-role app app", f"user grant-role {own} app"]
+    for arguments in (*users, *roles, *grants, "auth enable"):
+        lab.etcdctl(SURVIVOR, arguments)
 
 
-def test_authentication_is_refused_without_quorum(lab3: Lab) -> None:
-    """Requorum could neither read nor write the forced cluster, and a rollback would no longer be possible."""
+def etcdctl_v2(lab: Lab, host: str, arguments: str, *, check: bool = True) -> str:
+    tls = "--ca-file /etc/etcd/ca.crt --cert-file /etc/etcd/peer.crt --key-file /etc/etcd/peer.key"
+    line = f"ETCDCTL_API=2 etcdctl --endpoints {lab.host(host).client_url} --timeout 20s --total-timeout 20s {tls}"
+    done = lab.run(host, f"{line} {arguments}", check=check)
+    return done.stdout + done.stderr
 
-    def make() -> list[Write]:
-        writes = _enable_auth(lab3)
-        lab3.break_hosts(LOST, "destroyed")
-        return writes
 
-    state(lab3, "users-lost", make)
-    says = ["etcd-0.example.com: etcd authentication is enabled", "recover it by hand"]
+def enable_v2_auth(lab: Lab) -> None:
+    revoke = f"--username {shlex.quote(ROOT)} role revoke guest --path '/*' --readwrite"
+    for arguments in ("set /old/key kept", f"user add {shlex.quote(ROOT)}", "auth enable", revoke):
+        etcdctl_v2(lab, SURVIVOR, arguments)
+
+
+def lose_quorum_with_tail(lab: Lab) -> None:
+    """Leave the survivor with four uncommitted writes, two of which etcd will refuse, and empty the other hosts."""
+    lab.etcdctl(SURVIVOR, "put alone/committed x")
+    status = lab.etcdctl(SURVIVOR, "endpoint status").stdout.split(", ")
+    if status[4] != "true":
+        for host in LOST:
+            lab.etcdctl(host, "--user", ROOT, "move-leader", status[1], check=False)
+    in_parallel(lambda host: lab.run(host, "kill -STOP $(pidof etcd)"), LOST)
+    keys = ("alone/1", "alone/2", "denied/1", "denied/2")
+    in_parallel(lambda key: lab.etcdctl(SURVIVOR, "--command-timeout=2s", "put", key, "x", check=False), keys)
+    lab.break_hosts(LOST, "destroyed")
+
+
+def with_auth(lab: Lab, directory: Path, auth: str) -> Path:
+    return edited(lab, directory / "auth.yaml", ("\netcd:\n", f"\netcd:\n  auth: {auth}\n"))
+
+
+def assert_recovered(lab: Lab, done: Done, verdict: str, *, alone: tuple[str, ...] = ()) -> None:
+    """Assert that every member has the 20 keys and those in `alone`, and still refuses its own certificate."""
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
+    assert done.journal.read_text(encoding="utf-8").count("authentication is still enabled") >= 3
+    for host in lab.hosts:
+        keys = lab.etcdctl(host, "--user", ROOT, "get", "", "--prefix", "--keys-only").stdout.split()
+        assert (len(keys), [key for key in keys if not key.startswith("/")]) == (20 + len(alone), list(alone))
+        assert "permission denied" in lab.etcdctl(host, "get /rehearsal/000001", check=False).stderr
+    assert left_behind(lab) == []
+
+
+@contextmanager
+def command_lines() -> Iterator[set[bytes]]:
+    """Sample the command lines of all processes, which include those of the lab's hosts."""
+    seen, stop = set[bytes](), threading.Event()
+
+    def sample() -> None:
+        while not stop.wait(0.03):
+            for path in Path("/proc").glob("[0-9]*/cmdline"):
+                with suppress(OSError):
+                    seen.add(path.read_bytes())
+
+    thread = threading.Thread(target=sample)
+    thread.start()
+    try:
+        yield seen
+    finally:
+        stop.set()
+        thread.join()
+
+
+def assert_no_secret(runs: list[Done], *more: bytes) -> None:
+    """Assert that the password and bcrypt hashes are in no output and no record. Only a backup may contain hashes."""
+    files = [path for done in runs for path in done.journal.parent.rglob("*") if path.is_file()]
+    records = [path.read_bytes() for path in files if "backup" not in path.parts]
+    token = PASSWORD.split()[-1].encode()
+    for text in (*records, *(done.output.encode() for done in runs), *more):
+        assert not any(form in text for form in (token, *_in_base64(token)))
+        assert not re.search(rb"\$2[aby]\$\d\d\$", text)
+
+
+def test_authentication_is_refused_without_credentials(lab3: Lab) -> None:
+    enable_auth(lab3)
+    says = ["etcd authentication is enabled", f"auth: {BY_PASSWORD}"]
     refused(lab3, "unproven", says)
+    lab3.break_hosts(LOST, "destroyed")
+    refused(lab3, "lost", [*says, "is not a user with the role root"])
 
 
 @pytest.mark.full
-def test_authentication_is_refused_with_quorum(lab3: Lab) -> None:
-    _enable_auth(lab3)
-    says = ["authentication is enabled (Error: etcdserver: permission denied", "auth disable"]
-    refused(lab3, "unproven", says)
+def test_lost_quorum_with_a_password(labs: Labs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With uncommitted writes, v2 authentication, sudo and workers. Wrong credentials are tried first."""
+    lab = labs(user="ops", v2=True)
+    enable_v2_auth(lab)
+    enable_auth(lab)
+    lose_quorum_with_tail(lab)
+    monkeypatch.setenv("APP_PASSWORD", "app-password")
+    monkeypatch.setenv("ETCD_ROOT_PASSWORD", f"{PASSWORD}x")
+    app = with_auth(lab, tmp_path, "{user: app, password_env: APP_PASSWORD}")
+    runs = [refused(lab, "lost", ["The user app does not have the role root"], inventory=app)]
+    inventory = with_auth(lab, tmp_path, BY_PASSWORD)
+    with command_lines() as seen:
+        runs.append(refused(lab, "lost", ["The password of the user root does not match"], inventory=inventory))
+        runs.append(done := run(lab, "-n", "3", f"--alluredir={tmp_path}/allure", inventory=inventory, beside=EXPORTED))
+    logs = [lab.run(host, "journalctl -o cat --all").stdout.encode() for host in lab.hosts]
+    assert_recovered(lab, done, "lost", alone=("alone/1", "alone/2", "alone/committed"))
+    assert "denied/1" in done.output
+    assert "not compared" not in done.flat
+    assert etcdctl_v2(lab, "etcd-2", f"--username {shlex.quote(ROOT)} get /old/key") == "kept\n"
+    assert "Insufficient credentials" in etcdctl_v2(lab, "etcd-2", "get /old/key", check=False)
+    assert any(b"--dial-timeout=5s" in line for line in seen)
+    assert all(b"etcd_login" in log for log in logs)
+    allure = [path.read_bytes() for path in (tmp_path / "allure").iterdir()]
+    assert allure
+    assert_no_secret(runs, *seen, *logs, *allure)
+
+
+@pytest.mark.full
+def test_lost_quorum_with_a_client_certificate(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(user="ops", v2=True)
+    enable_v2_auth(lab)
+    enable_auth(lab)
+    pki.make_certificate(lab.secrets / "ca", tmp_path / "admin", 9001, "root", "", "clientAuth")
+
+    def install(host: str) -> None:
+        for name in ("admin.crt", "admin.key"):
+            put(lab, host, f"/etc/etcd/{name}", (tmp_path / name).read_text(encoding="ascii"), mode="0600")
+
+    lose_quorum_with_tail(lab)
+    in_parallel(install, (SURVIVOR, "etcd-1"))
+    inventory = with_auth(lab, tmp_path, BY_CERTIFICATE)
+    refused(lab, "lost", ["etcd-2.example.com: /etc/etcd/admin.crt is missing"], inventory=inventory)
+    install("etcd-2")
+    done = run(lab, inventory=inventory)
+    assert_recovered(lab, done, "lost", alone=("alone/1", "alone/2", "alone/committed"))
+    assert "not compared" not in done.flat
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("shape", [{"release": "bullseye"}, {"etcd": "3.5.30"}], ids=["3.3", "3.5.30"])
+def test_degraded_with_a_password_file(labs: Labs, tmp_path: Path, shape: dict[str, str]) -> None:
+    """etcd 3.5.30 needs a login even for its status, and a learner accepts none."""
+    lab = labs(**shape)
+    enable_auth(lab)
+    lab.break_hosts(["etcd-2"], "destroyed")
+    inventory, file = with_auth(lab, tmp_path, "{password_file: password}"), tmp_path / "password"
+    file.write_text(f"{PASSWORD}x\n", encoding="utf-8")
+    runs = [refused(lab, "unproven", ["etcd refuses the user root or its password"], inventory=inventory)]
+    file.write_text(f"{PASSWORD}\n", encoding="utf-8")
+    runs.append(run(lab, inventory=inventory))
+    assert_recovered(lab, runs[-1], "degraded")
+    runs.append(run(lab, "checks/", inventory=inventory))
+    assert_outcome(runs[-1], exit=0, outcome="checks", verdict="healthy")
+    runs.append(run(lab, "--preconditions", inventory=inventory))
+    assert_outcome(runs[-1], exit=0, outcome="preconditions", verdict="healthy")
+    assert_no_secret(runs)
+
+
+@pytest.mark.full
+def test_credentials_for_a_cluster_without_authentication(lab3: Lab, tmp_path: Path) -> None:
+    written(lab3, 20)
+    lab3.break_hosts(LOST, "destroyed")
+    done = run(lab3, inventory=with_auth(lab3, tmp_path, BY_PASSWORD), beside=EXPORTED)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_no_secret([done])
+
+
+@pytest.mark.full
+def test_members_whose_own_certificates_are_root(lab3: Lab) -> None:
+    """Each host has its own common name, so the one that is to join is checked too."""
+    enable_auth(lab3)
+    names = [host.name for host in lab3.hosts]
+    for name in names[1:]:
+        lab3.etcdctl(SURVIVOR, "--user", ROOT, "user", "add", f"{name}:unused")
+    for name in names[:2]:
+        lab3.etcdctl(SURVIVOR, "--user", ROOT, "user", "grant-role", name, "root")
+    lab3.break_hosts(["etcd-2"], "destroyed")
+    refused(lab3, "degraded", [f"{names[2]}, the common name of /etc/etcd/peer.crt, is not a user with the role root"])
+    lab3.etcdctl(SURVIVOR, "user", "grant-role", names[2], "root")
+    done = run(lab3)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
+    assert "authentication is still enabled" in done.journal.read_text(encoding="utf-8")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
+from requorum.diagnosis.authentication import denial
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.stale_process import check_process_is_current
 from requorum.diagnosis.unreachable import (
@@ -15,7 +16,7 @@ from requorum.diagnosis.unreachable import (
     login_advice,
     reached_hosts,
 )
-from requorum.diagnosis.wording import RERUN, command, etcdctl, lines, names_of, set_lost
+from requorum.diagnosis.wording import RERUN, command, lines, names_of, set_lost
 from requorum.etcd.versions import release_of
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -79,18 +80,8 @@ def _unsupported(facts: HostFacts, inventory: Inventory) -> Iterator[Problem]:
     if () < release_of(facts.machine.etcd_version) < (3, 0):
         summary = f"etcd is version {facts.machine.etcd_version}, which has only the v2 API."
         yield Problem("etcd-v2-only", facts.name, summary, MANUAL_V2_ADVICE)
-    if facts.api.denied or (facts.data is not None and facts.data.db is not None and facts.data.db.auth_enabled):
-        yield Problem(
-            "auth-enabled",
-            facts.name,
-            f"etcd authentication is enabled ({facts.api.error or 'according to its database'}). "
-            "Requorum cannot log in to etcd, so it could not verify its changes.",
-            lines(
-                "If the cluster has quorum, disable authentication until the recovery has ended:",
-                etcdctl(facts.conf, "--user root auth disable"),
-                "If it has no quorum, recover it by hand.",
-            ),
-        )
+    if facts.api.denied:
+        yield denial(facts, inventory.etcd.auth, facts.api.error)
 
 
 def _unreliable_settings(facts: HostFacts) -> Iterator[Problem]:

@@ -124,14 +124,6 @@ def test_unmounted_disk_is_not_lost_data() -> None:
     assert any("not mounted at /srv" in line for line in found.proof)
 
 
-def test_authentication_is_detected_from_the_database() -> None:
-    stored = data(0)
-    assert stored.db is not None
-    with_auth = replace(stored, db=replace(stored.db, auth_enabled=True))
-    found = refused(leaderless(0, with_auth), emptied(1), emptied(2))
-    assert codes(found) == [("auth-enabled", name(0))]
-
-
 def test_unreachable_survivor_of_an_unfinished_recovery_is_refused() -> None:
     """It may have been forced and be running. Without the marker, the verdict would be lost."""
     hosts = (
