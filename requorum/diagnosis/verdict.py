@@ -155,6 +155,8 @@ def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other:
     """Return the diagnosis of the original cluster, in which the hosts of `other` count as emptied."""
     names = tuple(facts.name for facts in other.hosts)
     found = _diagnose(classify(inventory, other.disregarded_in(survey), names))
+    if found.members and not {facts.name for facts in other.originals} & set(found.members):
+        return _unproven(other.describe(), [other.incomplete(found.members)])
     # A host that returns after its removal is fenced at once, like any other removed member.
     removed_by = find_stale_members(reached_hosts(survey))
     returned = {f.name for f in other.hosts if removed_by.get(f.name, f.name) not in names and not stays_stopped(f)}

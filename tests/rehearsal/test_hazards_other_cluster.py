@@ -131,13 +131,13 @@ def test_survivor_that_serves_together_with_the_other_cluster(lab3: Lab, tmp_pat
 
 
 def test_crash_looping_survivor(lab3: Lab, tmp_path: Path) -> None:
-    """It is killed every second here, so that it keeps meeting the other leader anew."""
+    """It is killed every two seconds here, so that it keeps meeting the other leader anew."""
     writes, inventory = _other_cluster(lab3), _accepting(lab3, tmp_path)
     _start_survivor(lab3)
     drop_in = "/run/systemd/system/etcd.service.d/loop.conf"
     text = "[Unit]\\nStartLimitIntervalSec=0\\n[Service]\\nRestart=always\\nRestartSec=1\\n"
     lab3.run("etcd-0", f"mkdir -p $(dirname {drop_in}) && printf '{text}' > {drop_in} && systemctl daemon-reload")
-    loop = "until [ $(systemctl show etcd -p ActiveState --value) = inactive ]; do systemctl kill -s KILL etcd; sleep 2; done"
+    loop = "while [ $(systemctl show etcd -p ActiveState --value) = activating ]; do systemctl kill -s KILL etcd; sleep 2; done"
     lab3.run("etcd-0", f"systemd-run --unit=crash sh -c '{loop.replace('$', '$$')}'")
     restarts = "systemctl show etcd -p NRestarts --value"
     wait.until(lambda: int(lab3.run("etcd-0", restarts).stdout) > 0, "etcd was restarted", 30)

@@ -117,6 +117,17 @@ class OtherCluster:
         )
         return Problem("other-cluster-bootstrapped", "", lines(*self.describe()), remedy)
 
+    def incomplete(self, serving: Sequence[str]) -> Problem:
+        """Return the refusal for a quorum on hosts that are neither known to belong to it, nor include the survivor."""
+        names = ", ".join(serving)
+        summary = f"The quorum on {names} does not include {self.survivor.name}, and may be part of the other cluster."
+        remedy = lines(
+            "Rerun. The data of a busy member cannot always be read.",
+            f"If this repeats, find out which cluster {names} belongs to. If it is the other one, stop etcd there.",
+            f"If it is the original one, name one of these hosts as `survivor`. {RERUN}",
+        )
+        return Problem("other-cluster-bootstrapped", "", summary, remedy)
+
     def disregarded_in(self, survey: Survey) -> Survey:
         """Return the survey as it would be if these hosts had stayed empty."""
         emptied = {

@@ -133,6 +133,14 @@ def test_the_other_rules_still_apply() -> None:
     assert ("misplaced-data", name(1)) in codes(diagnose(ACCEPTING, survey(stopped(0, old(0)), hiding, others()[1])))
 
 
+def test_survivor_is_never_started_next_to_a_member_whose_data_could_not_be_read() -> None:
+    """A resumed recovery would otherwise take that member for the original quorum."""
+    read, unread = others(500)
+    survivor = stopped(0, old(0), marker=recovery_marker())
+    found = diagnose(ACCEPTING, survey(survivor, read, replace(unread, live_data=None)))
+    assert (found.verdict, codes(found)) == (Verdict.UNPROVEN, [REFUSAL])
+
+
 def test_lines_left_in_the_inventory_never_discard_the_original() -> None:
     """This time the named host is the one that was emptied, and its new cluster has even overtaken the original."""
     found = diagnose(ACCEPTING, survey(serving(0, new(0, [0], revision=500)), stopped(1, old(1)), stopped(2, old(2))))
