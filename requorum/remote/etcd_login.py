@@ -72,6 +72,6 @@ def _read_password(auth: EtcdAuth) -> Secret:
     password = Secret(content.rstrip(b"\r\n"))
     if not password:
         raise CredentialsError(f"{subject} is empty. It must contain the password.")
-    if len(content) > _MAX_BYTES or b"\n" in password or b"\0" in password:
+    if len(content) > _MAX_BYTES or password.count(b"\n") or password.count(b"\0"):
         raise CredentialsError(f"{subject} is not one short line of text. It must contain the password alone.")
     return password
