@@ -34,6 +34,7 @@ RENAME_CA_SETTINGS = (
 RENEWAL = f"{bundle.shown('docs/certificates.md')}, *Renewing expired certificates*"
 """The page and heading that describe how to renew certificates."""
 _RENEW = f"Renew it. The commands are in {RENEWAL}."
+_OR_CLIENT_CERTIFICATE = "Or name a client certificate in the inventory, as `cert` and `key` under etcd.auth."
 _CHECK_CLOCK = "Check the host's clock."
 _USAGES = {ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth", ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth"}
 
@@ -55,6 +56,10 @@ class Pair:
     def deprecated_ca(self) -> str:
         """The former name of the `ca` setting. etcd accepts it up to 3.3, and OpenShift wrote it up to 3.5."""
         return self.ca.replace("trusted-", "")
+
+    def is_automatic(self, conf: EtcdConfig) -> bool:
+        """Return whether etcd generates this certificate itself, in its data directory, and nobody verifies it."""
+        return not conf.get(self.cert) and conf.get(self.cert.replace("cert-file", "auto-tls")) in TRUE
 
     def urls_in(self, conf: EtcdConfig) -> tuple[str, ...]:
         """Return the HTTPS URLs whose hosts the certificate must cover."""
@@ -160,7 +165,7 @@ class Certificates:
         ]
         for kind, pair in PAIRS.items():
             urls = pair.urls_in(conf)
-            if not urls:
+            if not urls or pair.is_automatic(conf):
                 continue
             unset = [setting for setting in pair.required_settings(conf) if self.file(setting) is None]
             if unset:
@@ -179,10 +184,12 @@ class Certificates:
         use = f"Requorum queries this member with {client.path} ({conf.spell(client.setting)})."
         if not trusted_by(chain, self.certificates_in(ca.setting)):
             summary = f"{use} No CA in {ca.path} ({conf.spell(ca.setting)}) has signed that certificate."
-            return [Problem("certificate-untrusted", host, summary, f"Add its CA to {ca.path}.")]
+            remedy = f"Add its CA to {ca.path}. {_OR_CLIENT_CERTIFICATE}"
+            return [Problem("certificate-untrusted", host, summary, remedy)]
         if _missing_usages(chain[0], (ExtendedKeyUsageOID.CLIENT_AUTH,)):
             summary = f"{use} Its extendedKeyUsage lacks clientAuth."
-            return [Problem("certificate-usage", host, summary, "Reissue it with serverAuth and clientAuth.")]
+            remedy = f"Reissue it with serverAuth and clientAuth. {_OR_CLIENT_CERTIFICATE}"
+            return [Problem("certificate-usage", host, summary, remedy)]
         return []
 
     def _check_pair(self, host: str, pair: Pair, urls: tuple[str, ...], now: datetime) -> list[Problem]:
@@ -274,6 +281,9 @@ def _unset_problem(host: str, conf: EtcdConfig, pair: Pair, unset: Sequence[str]
     if pair.ca in unset and pair.deprecated_ca in conf.settings:
         summary += f" It sets the deprecated {conf.spell(pair.deprecated_ca)}."
         remedy = f"Replace the deprecated setting:\n{RENAME_CA_SETTINGS}"
+        if conf.settings[pair.deprecated_ca].path != PATH:
+            requires = conf.spell(pair.cert.replace("cert-file", "client-cert-auth"))
+            remedy = f"Rename {conf.locate(pair.deprecated_ca)} to {conf.spell(pair.ca)}, and set {requires} to true."
     return Problem("certificate-setting-missing", host, summary, remedy)
 
 

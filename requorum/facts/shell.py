@@ -31,6 +31,8 @@ ctl() {  # etcdctl against this host's own member, with etcd.auth or else the me
   words=(--endpoints="$url" --command-timeout="${PATIENCE:-5s}")
   [ -n "$ca" ] && words+=(--cacert="$ca")
   [ -n "$cert" ] && words+=(--cert="$cert" --key="$key")
+  # With auto-tls, the member signs its own certificate, and makes a new one whenever its data directory is emptied.
+  [[ -z $etcd_auto_tls || $url != https:* ]] || words+=(--insecure-transport=false --insecure-skip-tls-verify)
   type -P "$etcdctl" > /dev/null || etcdctl=$(tool etcdctl) || {
     echo "etcdctl was found neither on the host nor in the image of a running etcd." >&2; return 127; }
   [ -n "$etcd_login" ] || { ETCDCTL_API=3 "$etcdctl" "${words[@]}" "$@"; return; }

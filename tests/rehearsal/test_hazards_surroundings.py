@@ -252,13 +252,11 @@ def test_rejecting_firewall_on_a_joiner_is_found_by_the_checks(lost: Lab) -> Non
 )
 @pytest.mark.parametrize("host", ["etcd-0", "etcd-2"])
 @pytest.mark.full
-def test_yaml_configuration_is_refused(lost: Lab, host: str, text: str) -> None:
-    """etcd would ignore ETCD_FORCE_NEW_CLUSTER and every variable in etcd.conf."""
+def test_missing_yaml_configuration_is_refused(lost: Lab, host: str, text: str) -> None:
+    """etcd would not start again, and would ignore etcd.conf if it did."""
     put(lost, host, DROP_IN, text)
     lost.run(host, "systemctl daemon-reload")
-    why = "It would ignore the variable with which Requorum forces a new cluster"
-    says = [lost.host(host).name, f"etcd is started with a YAML configuration file (set in {DROP_IN}). {why}"]
-    refused(lost, "lost", says)
+    refused(lost, "", [lost.host(host).name, "etcd.service needs /etc/etcd/etcd.yaml, which does not exist"])
 
 
 # Disks

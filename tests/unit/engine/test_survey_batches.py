@@ -193,3 +193,14 @@ def test_data_that_looks_damaged_is_read_once_more(tmp_path: Path) -> None:
     assert data is not None
     assert data.error
     assert remote.calls == [DISCOVERY, EVERY, *["database", "log"] * 2]
+
+
+def test_facts_are_read_again_if_the_settings_have_changed_meanwhile() -> None:
+    """The first batch inspected the directory that the old settings named."""
+    remote = healthy()
+    surveyor = Surveyor({name(0): remote}, "/backup")  # type: ignore[dict-item]
+    facts = surveyor.one(name(0))
+    assert remote.variables["etcd_data_dir"] == "/nowhere"
+    remote.data = Path("/elsewhere")
+    assert surveyor.again(facts, "conf", "machine").conf.data_dir == remote.variables["etcd_data_dir"] == "/elsewhere"
+    assert remote.calls[2:] == [{"conf", "machine"}] * 2

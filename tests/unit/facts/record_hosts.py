@@ -17,10 +17,13 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from lab import Lab
+from requorum.etcd.config.env_file import PATH
 from requorum.facts import leader_loss, service
 from requorum.facts.api import API_COMMAND
 from requorum.facts.host import commands
+from requorum.remote.script import exports
 from tests.unit.facts.record_samples import Member, until
+from tests.unit.local_shell import variables_of
 
 RECORDED = Path(__file__).parent / "recorded" / "hosts"
 ETCDCTL = Path(__file__).parent / "recorded" / "etcdctl"
@@ -28,12 +31,13 @@ ETCDCTL = Path(__file__).parent / "recorded" / "etcdctl"
 
 def save(lab: Lab, state: str, host: str, *facts: str) -> None:
     """Save the output of these facts' commands on a host; all facts if none is given."""
-    wanted = {fact: command for fact, command in commands("/backup").items() if not facts or fact in facts}
+    every = {"conf": f"cat {PATH}", **commands("/backup")}
+    wanted = {fact: command for fact, command in every.items() if not facts or fact in facts}
     save_output(state, {fact: output_of(lab, host, command) for fact, command in wanted.items()})
 
 
 def output_of(lab: Lab, host: str, command: str) -> dict[str, int | str]:
-    done = lab.run(host, command, check=False)
+    done = lab.run(host, exports(variables_of(lab.run(host, f"cat {PATH}").stdout)) + command, check=False)
     return {"exit": done.returncode, "stdout": done.stdout, "stderr": done.stderr}
 
 

@@ -148,7 +148,8 @@ def test_a_member_that_would_refuse_its_own_host() -> None:
     own = certificate("leaf", "other", ["10.0.0.10"])
     two = [replace(f, pem=own) if f.setting == "peer-cert-file" else f for f in two]
     (problem,) = certificates.Certificates(tuple(two)).problems(HTTPS, NOW)
-    assert (problem.code, problem.remedy) == ("certificate-untrusted", "Add its CA to /etc/etcd/ca.crt.")
+    assert problem.code == "certificate-untrusted"
+    assert problem.remedy.startswith("Add its CA to /etc/etcd/ca.crt. Or name a client certificate")
 
 
 EXPIRED_CA = certificate("ca", begins=NOW - timedelta(days=3), days=1)
@@ -179,3 +180,12 @@ def test_replaced_and_expired_ca_is_not_reported() -> None:
     assert files(leaf, EXPIRED_CA + CA).expiring(NOW, soon) == []
     (ending,) = {one.summary.partition(" ")[0] for one in files(leaf, certificate("ca", days=9)).expiring(NOW, soon)}
     assert ending == "/etc/etcd/ca.crt"
+
+
+def test_auto_tls_needs_no_certificate_files() -> None:
+    def codes(text: str) -> list[str]:
+        urls = "ETCD_ADVERTISE_CLIENT_URLS=https://a:2379\nETCD_INITIAL_ADVERTISE_PEER_URLS=https://a:2380\n"
+        return [problem.code for problem in certificates.Certificates(()).problems(env_file.parse(urls + text), NOW)]
+
+    assert codes("ETCD_AUTO_TLS=true\nETCD_PEER_AUTO_TLS=true\n") == []
+    assert codes("ETCD_PEER_AUTO_TLS=true\n") == ["certificate-setting-missing"]

@@ -157,3 +157,12 @@ def test_members_behind_one_load_balancer_are_not_reported_as_clones(among: tupl
     if among == THREE:
         for own in (f"https://10.0.0.1{{}}:2379,{common}", "http://localhost:2379"):
             assert found(own).verdict is Verdict.HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("text", "skips"),
+    [("ETCD_AUTO_TLS=true\n", True), (f"ETCD_AUTO_TLS=true\n{SERVER}", False), ("ETCD_PEER_AUTO_TLS=true\n", False)],
+)
+def test_only_a_certificate_that_etcd_generated_is_not_verified(tmp_path: Path, text: str, skips: bool) -> None:
+    arguments = etcdctl_arguments(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS=https://a:2379\n{text}")
+    assert ("--insecure-skip-tls-verify" in arguments) == skips

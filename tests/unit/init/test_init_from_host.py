@@ -21,6 +21,7 @@ from requorum.init.target import Target, parse_target
 from requorum.inventory import Inventory, Ssh, load
 from requorum.remote import UnreachableError
 from tests.unit import builders as b
+from tests.unit.init.conftest import Init
 
 PEERS = ["10.0.0.10", "10.0.0.11", "10.0.0.12"]
 
@@ -135,3 +136,8 @@ def test_masters(inspected: tuple[bool, bool], masters: tuple[str, ...]) -> None
     probes = {host.name: Probe(host, True, is_master=found) for host, found in zip(draft.etcd, inspected, strict=False)}
     probes["m2"] = Probe(draft.etcd[2], False, UnreachableError("m2", expected="", found="", advice=""))
     assert loaded(with_masters(draft, probes)).master_names == masters
+
+
+def test_unit_option_is_written_to_the_inventory(init: Init) -> None:
+    assert init("--unit", "a b").exit == 4
+    assert {host.unit for host in init("--unit", "kv").inventory.etcd.hosts} == {"kv.service"}
