@@ -115,7 +115,8 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         require(cluster.check_survivor_data())
     with action("start etcd with --force-new-cluster") as executor:
         executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
-        executor.apply(operations.etcd.force_new_cluster(host.etcd.read_facts("unit"), seconds_to_load(host.facts)))
+        facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that steps 32 and 36 have edited.
+        executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts)))
     with postcondition(
         "etcd is running with --force-new-cluster",
         otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
