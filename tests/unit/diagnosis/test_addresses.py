@@ -1,0 +1,340 @@
+"""Members that are known by addresses that their hosts no longer have: 10.0.0.1N has become 10.0.1.1N."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Mapping
+from dataclasses import replace
+
+import pytest
+
+from requorum import operations
+from requorum.diagnosis.addresses import (
+    ALL_READ,
+    is_stalled,
+    names_to_resolve,
+    new_settings,
+    readdressed_settings,
+    with_move,
+    without_foreign_response,
+)
+from requorum.diagnosis.certificates import certificate_orders
+from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
+from requorum.diagnosis.survivor import UNKNOWN_LOSS
+from requorum.diagnosis.unreachable import likely_urls
+from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.engine.survey import foreign_urls
+from requorum.etcd.config.editable import foreign_edits
+from requorum.etcd.config.model import EtcdConfig
+from requorum.facts.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import Baseline
+from requorum.inventory import Inventory
+from requorum.platforms.endpoint_list import text_with_endpoints
+from requorum.platforms.openshift import config as master_config
+from requorum.platforms.openshift.facts import Master
+from tests.unit import builders
+from tests.unit.builders import (
+    STARTING,
+    THREE,
+    conf,
+    data,
+    emptied,
+    healthy,
+    leaderless,
+    member,
+    name,
+    names,
+    recovery_marker,
+    stopped,
+    survey,
+    unreachable,
+)
+from tests.unit.diagnosis.test_certificates import SIGNS
+from tests.unit.made_certificates import CONF, certificate, files
+
+Resolved = Mapping[str, tuple[str, ...]]
+
+
+def old(n: int) -> str:
+    return f"10.0.0.{10 + n}"
+
+
+def new(n: int) -> str:
+    return f"10.0.1.{10 + n}"
+
+
+def settings(n: int, at: str, listen: str = "", scheme: str = "http", **more: str) -> EtcdConfig:
+    urls = {
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": f"{scheme}://{at}:2380",
+        "ETCD_ADVERTISE_CLIENT_URLS": f"{scheme}://{at}:2379",
+        "ETCD_LISTEN_PEER_URLS": f"{scheme}://{listen or at}:2380",
+        "ETCD_LISTEN_CLIENT_URLS": f"{scheme}://{listen or at}:2379,{scheme}://127.0.0.1:2379",
+    }
+    return conf(n, **(urls | more))
+
+
+def located(
+    facts: HostFacts,
+    config: EtcdConfig,
+    has: str,
+    ssh: str = "",
+    resolved: Resolved | None = None,
+    *,
+    stalled: bool = False,
+) -> HostFacts:
+    """Return the facts as a survey gives them, for a host that has the addresses `has`."""
+    facts = replace(facts, conf=config, machine=replace(facts.machine, addresses=("127.0.0.1", *has.split())))
+    address = ssh or has.split()[0]
+    answers = {one: (resolved or {}).get(one, ()) for one in names_to_resolve(facts, address)}
+    return with_move(without_foreign_response(facts), address, answers, stalled=stalled)
+
+
+def moved(n: int, facts: HostFacts | None = None, *, edited: bool = False) -> HostFacts:
+    return located(facts or stopped(n), settings(n, new(n) if edited else old(n)), new(n))
+
+
+def stayed(n: int, facts: HostFacts | None = None) -> HostFacts:
+    return located(facts or stopped(n), settings(n, old(n)), old(n))
+
+
+def inventory(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Inventory:
+    base = builders.inventory(len(hosts), lost=lost)
+    listed = tuple(
+        replace(one, address=facts.machine.addresses[1]) if isinstance(facts, HostFacts) else one
+        for one, facts in zip(base.etcd.hosts, hosts, strict=True)
+    )
+    return replace(base, etcd=replace(base.etcd, hosts=listed))
+
+
+def verdict(*hosts: HostFacts | UnreachableHost, lost: tuple[int, ...] = ()) -> Diagnosis:
+    return diagnose(inventory(*hosts, lost=lost), survey(*hosts))
+
+
+def codes(found: Diagnosis) -> list[str]:
+    return [problem.code for problem in found.problems]
+
+
+def by_name(n: int, host: str) -> HostFacts:
+    listed = tuple(replace(member(k), peer_urls=(f"http://{host if k == n else name(k)}:2380",)) for k in THREE)
+    return stopped(n, data(n, listed))
+
+
+@pytest.mark.parametrize("edited", [False, True])
+def test_moved_cluster_is_forced_from_the_newest_data(edited: bool) -> None:
+    newest = stopped(2, data(2, last=(2, 105)))
+    found = verdict(moved(0, edited=edited), moved(1, edited=edited), moved(2, newest, edited=edited))
+    assert (found.verdict, found.acts, found.survivor, found.joiners) == (Verdict.LOST, True, name(2), names(0, 1))
+    for n in THREE:
+        assert f"{name(n)}: Its address has changed from {old(n)} to {new(n)}." in "\n".join(found.proof)
+    assert ALL_READ in found.loss
+    assert UNKNOWN_LOSS not in found.loss
+
+
+def test_two_moved_members_leave_no_quorum_but_may_still_follow_the_third() -> None:
+    assert verdict(stayed(0), moved(1), moved(2)).verdict is Verdict.LOST
+    running = [moved(n, leaderless(n), edited=True) for n in THREE]
+    assert verdict(stayed(0, leaderless(0)), *running[1:]).settling
+    assert not verdict(*running).settling
+
+
+def test_stopped_cluster_stays_restartable() -> None:
+    found = verdict(*map(stayed, THREE))
+    assert (found.verdict, codes(found)) == (Verdict.RESTARTABLE, ["members-stopped"])
+
+
+def test_one_moved_member_is_not_to_be_started_by_hand() -> None:
+    found = verdict(stayed(0), stayed(1), moved(2))
+    assert (found.verdict, codes(found)) == (Verdict.RESTARTABLE, ["members-stopped"])
+    assert name(1) in found.advice[0]
+    assert name(2) not in found.advice[0]
+
+
+def test_unreachable_voter_must_be_declared_lost() -> None:
+    hosts = (moved(0), moved(1), unreachable(2))
+    assert (verdict(*hosts).verdict, codes(verdict(*hosts))) == (Verdict.UNPROVEN, ["host-not-declared-lost"])
+    assert UNKNOWN_LOSS in verdict(*hosts, lost=(2,)).loss
+
+
+def test_emptied_hosts_move_too() -> None:
+    hosts = (moved(0), moved(1, emptied(1)), moved(2, emptied(2)))
+    assert verdict(*hosts).acts
+    assert hosts[1].conf.peer_urls == (f"http://{new(1)}:2380",)
+
+
+def test_only_the_old_address_is_replaced() -> None:
+    config = settings(0, old(0), ETCD_ADVERTISE_CLIENT_URLS=f"http://{old(0)}:2379,http://lb.example.com:443")
+    facts = located(stopped(0), config, new(0))
+    assert new_settings(replace(facts, conf=config), [facts, stayed(1), moved(2)]) == {
+        "listen-peer-urls": f"http://{new(0)}:2380",
+        "listen-client-urls": f"http://{new(0)}:2379,http://127.0.0.1:2379",
+        "initial-advertise-peer-urls": f"http://{new(0)}:2380",
+        "advertise-client-urls": f"http://{new(0)}:2379,http://lb.example.com:443",
+        "initial-cluster": f"m0=http://{new(0)}:2380,m1=http://{old(1)}:2380,m2=http://{new(2)}:2380",
+    }
+    assert facts.conf.texts == config.texts
+    assert old(0) not in replace(facts, conf=config).variables["etcd_client_urls"]
+
+
+def test_new_address_may_be_ipv6_or_come_from_a_name_in_the_inventory() -> None:
+    facts = located(stopped(0), settings(0, old(0)), "fd00::5 172.17.0.1", name(0), {name(0): ("fd00::5",)})
+    assert facts.conf.peer_urls == ("http://[fd00::5]:2380",)
+
+
+def test_swapped_addresses_are_two_moves() -> None:
+    first, second = (located(stopped(n), settings(n, old(n)), old(1 - n)) for n in (0, 1))
+    assert verdict(first, second, stayed(2)).acts
+    assert host_addresses(inventory(first, second, stayed(2)), survey(first, second, stayed(2)))[old(0)] == name(1)
+
+
+@pytest.mark.parametrize(
+    ("config", "has", "ssh"),
+    [
+        pytest.param(settings(0, old(0)), new(0), "203.0.113.9", id="SSH through NAT"),
+        pytest.param(settings(0, old(0)), new(0), "127.0.0.1", id="forwarded port"),
+        pytest.param(
+            settings(0, old(0), ETCD_LISTEN_CLIENT_URLS="http://10.9.0.1:2379"), new(0), "", id="two networks"
+        ),
+    ],
+)
+def test_unknown_new_address_is_refused(config: EtcdConfig, has: str, ssh: str) -> None:
+    found = verdict(located(stopped(0), config, has, ssh), moved(1), moved(2))
+    assert (found.acts, codes(found)) == (False, ["new-address-unknown"])
+    assert f"Set `address:` for {name(0)}" in found.advice[0]
+
+
+def test_host_behind_nat_has_not_moved() -> None:
+    config = settings(0, old(0), listen="0.0.0.0")
+    assert located(leaderless(0), config, new(0), ssh=old(0), stalled=True).move is None
+    assert located(stopped(0), config, new(0), stalled=True).move is None
+    assert located(healthy(0), config, new(0)).move is None
+    assert located(leaderless(0), config, new(0)).move is None
+
+
+def test_wildcard_listener_has_moved_if_it_runs_without_a_leader() -> None:
+    config = settings(0, old(0), listen="0.0.0.0")
+    marker = replace(recovery_marker(), found=Baseline("activating", "enabled", False, True, True, ""))
+    for facts in (leaderless(0), stopped(0, fenced=True, marker=marker)):
+        assert located(facts, config, new(0), stalled=True).conf.peer_urls == (f"http://{new(0)}:2380",)
+
+
+def test_missing_leader_is_evidence_only_if_a_majority_runs_with_its_data() -> None:
+    assert is_stalled([leaderless(0), leaderless(1), stopped(2)])
+    assert not is_stalled([leaderless(0), emptied(1, STARTING), leaderless(2, data(2, unwritten=True))])
+    assert not is_stalled([leaderless(0), stopped(1), stopped(2)])
+    assert not is_stalled([leaderless(0), leaderless(1), healthy(2)])
+
+
+def test_names_that_resolve_to_the_new_address_are_no_change() -> None:
+    def hosts(listen: str) -> list[HostFacts]:
+        return [
+            located(by_name(n, name(n)), settings(n, name(n), listen or old(n)), new(n), resolved={name(n): (new(n),)})
+            for n in THREE
+        ]
+
+    assert codes(verdict(*hosts("0.0.0.0"))) == ["members-stopped"]
+    assert codes(verdict(*hosts(""))) == [*["listen-address-missing"] * 3, "members-stopped"]
+
+
+def test_name_has_moved_only_if_the_settings_have_another() -> None:
+    facts, resolved = by_name(0, "ip-10-0-0-10"), {"ip-10-0-1-10": (new(0),)}
+    assert located(facts, settings(0, "ip-10-0-0-10", "0.0.0.0"), new(0), resolved=resolved).move is None
+    move = located(facts, settings(0, "ip-10-0-1-10", "0.0.0.0"), new(0), resolved=resolved).move
+    assert move is not None
+    assert (move.old, move.new, move.settings) == (("ip-10-0-0-10",), "ip-10-0-1-10", {})
+
+
+def test_data_of_another_member_is_no_move() -> None:
+    assert located(stopped(0, data(1)), settings(0, old(0)), old(0)).move is None
+
+
+def test_nothing_has_moved_if_the_hosts_addresses_are_unknown() -> None:
+    assert with_move(replace(stopped(0), conf=settings(0, new(0))), new(0), {}, stalled=False).move is None
+
+
+def test_old_addresses_are_neither_trusted_nor_probed() -> None:
+    assert not moved(0, healthy(0)).api.is_healthy  # another machine has responded at the old address
+    hosts = (moved(0), moved(1, edited=True), unreachable(2))
+    assert {url.split(":")[1] for url in foreign_urls(hosts[:2])} == {f"//{old(2)}"}
+    forced = replace(hosts[0], forced_by=replace(recovery_marker(), members=(f"a1 http://{old(1)}:2380",)))
+    assert set(likely_urls(forced, inventory(*hosts), survey(*hosts)).values()) == {name(2)}
+
+
+def test_with_quorum_the_member_list_is_updated() -> None:
+    first, second = stayed(0, healthy(0)), stayed(1, healthy(1))
+    down = verdict(first, second, moved(2))
+    assert (down.verdict, down.acts, down.joiners, down.removals) == (Verdict.DEGRADED, True, names(2), ())
+    following = moved(2, healthy(2), edited=True)
+    assert verdict(first, second, following).verdict is Verdict.UNFINISHED
+    (change,) = operations.membership.update_moved_members(first, [first, second, following])
+    assert change.describe() == f"etcdctl member update a2 --peer-urls=http://{new(2)}:2380"
+
+
+def test_member_that_the_quorum_may_need_is_not_stopped() -> None:
+    found = verdict(stayed(0, healthy(0)), *(moved(n, leaderless(n)) for n in (1, 2)))
+    assert codes(found) == ["moved-member-still-voting"]
+
+
+def with_tls(n: int, *san: str) -> HostFacts:
+    facts = replace(stopped(n), certificates=files(certificate("leaf", names=san)))
+    return located(facts, settings(n, old(n), scheme="https", **CONF), new(n))
+
+
+def test_certificates_without_the_new_address_are_refused() -> None:
+    found = verdict(with_tls(0, old(0)), with_tls(1, old(1), new(1)), with_tls(2, old(2)))
+    assert [(one.code, one.host) for one in found.problems] == [
+        ("certificate-lacks-new-address", name(n)) for n in (0, 2)
+    ]
+    assert f"with {new(0)} in the SAN" in found.advice[0]
+
+
+def test_ca_issues_certificates_for_the_survivor_too() -> None:
+    hosts = (replace(with_tls(0, old(0), "lb.example.com"), ca=SIGNS), with_tls(1, new(1)), with_tls(2, new(2)))
+    assert verdict(*hosts).acts
+    (order,) = certificate_orders(inventory(*hosts), {one.name: one for one in hosts}, name(0), names(*THREE), {})
+    assert (order.host, order.kinds) == (name(0), ("server", "peer"))
+    assert order.names == (f"IP:{new(0)}", f"DNS:{name(0)}", "DNS:lb.example.com")
+
+
+def test_clients_follow_the_new_addresses() -> None:
+    hosts = (moved(0), moved(1, edited=True), moved(2))
+    known, urls = host_addresses(inventory(*hosts), survey(*hosts)), advertised_urls(hosts)
+    original = master_config.parse("etcdClientInfo:\n  urls:\n" + "".join(f"  - http://{old(n)}:2379\n" for n in THREE))
+    assert unknown_urls(name(0), Master(original), known) == []
+    config = master_config.parse(text_with_endpoints(name(0), Master(original), names(*THREE), urls, known))
+    assert config.urls == tuple(f"http://{new(n)}:2379" for n in THREE)
+    assert text_as_recovery_wrote(name(0), config, original, urls, known) == config.text
+
+
+def test_abort_accepts_the_new_address_but_no_other_edit_of_the_urls() -> None:
+    original = settings(0, old(0))
+
+    def foreign(config: EtcdConfig) -> list[str]:
+        facts = located(stopped(0), config, new(0))
+        return foreign_edits(facts.conf, original, config.texts, readdressed_settings(facts, original))
+
+    assert foreign(settings(0, new(0))) == []
+    assert foreign(settings(0, old(0), ETCD_INITIAL_CLUSTER_STATE="existing")) == []
+    assert foreign(settings(0, new(0), scheme="https")) == [original.path]
+    assert foreign(settings(0, "10.9.9.9")) == [original.path]
+
+
+def test_abort_does_not_start_an_etcd_that_cannot_bind() -> None:
+    for edited in (False, True):
+        baseline = operations.marker.marker_for(moved(0, leaderless(0), edited=edited), recovery_marker()).found
+        assert baseline is not None
+        assert baseline.starts is edited
+
+
+def test_commands_read_addresses() -> None:
+    def output(script: str) -> str:
+        return subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True).stdout
+
+    fake_ip = "ip() { printf '%s\\n' '2: eth0    inet 10.0.1.10/24 brd 10.0.1.255' '2: eth0    inet6 fd00:0::5/64'; }"
+    assert parse_addresses(output(f"{fake_ip}\n{OWN_ADDRESSES}")) == (new(0), "fd00::5")
+    assert parse_addresses(output(f"ip() {{ false; }}; hostname() {{ echo {new(1)}; }}\n{OWN_ADDRESSES}")) == (new(1),)
+    fake_getent = f'timeout() {{ [ "$4" = known ] && printf "%s\\n" "{new(0)}  STREAM known" "{new(0)}  DGRAM"; }}'
+    assert parse_resolved(output(f"{fake_getent}\n{resolve_command(['known', 'gone'])}")) == {
+        "known": (new(0),),
+        "gone": (),
+    }
