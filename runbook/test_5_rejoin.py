@@ -155,7 +155,7 @@ def force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
     expected = cluster.expected_state(data)
     executor.apply(operations.etcd.commit_wal(facts, data, backup, whole=cluster.keeps_tail, proof=expected))
     require(cluster.check_survivor_data())
-    executor.apply(operations.etcd.force_new_cluster(survivor.read_facts("unit"), seconds_to_load(facts)))
+    executor.apply(operations.etcd.force_new_cluster(survivor.read_facts("unit", "conf"), seconds_to_load(facts)))
     wait_for(survivor.voter_names, [facts.conf.name], timeout=60)
     executor.apply(operations.membership.remove_all_but_itself(survivor.read_facts("api")))
     executor.apply(operations.etcd.restart_without_force(survivor.read_facts("process"), seconds_to_load(facts)))
