@@ -12,7 +12,7 @@ from requorum.etcd.config.command import Command, Files, Slot, Value
 from requorum.etcd.config.model import ConfigError, NotEtcdError, host_path, setting_of
 from requorum.etcd.config.systemd import Service
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
-from requorum.etcd.versions import release_of
+from requorum.etcd.versions import capabilities
 
 _FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")
 _LAUNCHERS = ("env", "nice", "ionice", "chrt", "taskset", "numactl", "nohup", "setsid", "setpriv", "prlimit", "gosu")
@@ -64,7 +64,7 @@ def resolve(
     flags = dict(_flags(command.words[1:], files))
     variables = {setting_of(k): v._replace(spelling=k) for k, v in command.environment.items() if setting_of(k)}
     settings = variables | flags
-    ignores_variable = bool(version) and release_of(version) < (3, 4)
+    ignores_variable = bool(version) and not capabilities(version).reads_config_file_variable
     reference = (flags if ignores_variable else settings).get("config-file")
     path = ""
     if reference and plain(reference.text):
