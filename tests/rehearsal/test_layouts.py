@@ -70,6 +70,18 @@ def assert_only_settings_changed(lab: Lab, before: State) -> None:
         assert new == old
 
 
+def left_by_abort(lab: Lab, before: State) -> list[str]:
+    """Return what an abort did not restore.
+
+    An emptied member that was restarting forever stays stopped, so the `member` directory that its attempts created is
+    now fingerprinted. It must not contain a WAL.
+    """
+    data = lab.record.spec.data_dir.rstrip("/")
+    failing = tuple(f"{host.name}: {data}/member" for host in map(lab.host, LOST) if host.layout.restarts_forever)
+    lines = not_undone(before, lab.checksums(), ran_on=True)
+    return [line for line in lines if not (line.startswith(failing) and ": absent → " in line and ".wal" not in line)]
+
+
 def rehearse(lab: Lab) -> None:
     """Empty two of three members. Then plan, abort a killed recovery, resume another, run the checks and reboot."""
     writes = written(lab, 50)
@@ -84,7 +96,7 @@ def rehearse(lab: Lab) -> None:
     aborted = run(lab, "--abort")
     verdict = str(aborted.summary["verdict"])
     assert_outcome(aborted, exit=0, outcome="aborted", verdict=verdict, says=["back in its original state"])
-    assert not_undone(before, lab.checksums(), ran_on=True) == []
+    assert left_by_abort(lab, before) == []
 
     kill_at(lab, FORCED)
     kill_at(lab, JOINER_EDITED)
