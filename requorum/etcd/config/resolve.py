@@ -107,6 +107,8 @@ def _is_etcd(command: Command) -> bool:
 def _commands_run_by(command: Command, files: Files) -> list[Command] | None:
     """Return the commands that a script, a shell, a launcher or Docker runs; None for any other program."""
     words, texts = command.words, [plain(word) for word in command.words]
+    if in_container := docker.command_in_container(command, files):
+        return [in_container]
     if script := _script_path(command, files):
         text = files.open(script, words[0]) or ""
         files.interpreters[script] = interpreter = text[2:].partition("\n")[0].strip()
@@ -119,10 +121,7 @@ def _commands_run_by(command: Command, files: Files) -> list[Command] | None:
         path = command.resolve(texts[at])
         text = (files.open(path, words[at], optional=True) or "") if at and UNKNOWN not in path else ""
         return shell.commands_of(traced.read(path, text), words[at + 1 :], command, files)
-    if command.program in _LAUNCHERS:
-        return _launched(command, files)
-    in_container = docker.command_in_container(command, files)
-    return [in_container] if in_container else None
+    return _launched(command, files) if command.program in _LAUNCHERS else None
 
 
 def _is_operand(texts: list[str], at: int) -> bool:
@@ -130,9 +129,12 @@ def _is_operand(texts: list[str], at: int) -> bool:
 
 
 def _script_path(command: Command, files: Files) -> str:
+    """Return the path of the program if it is a script on the host. `docker` may be one, and is not followed."""
+    if command.container or command.program in ("docker", "podman"):
+        return ""
     program = plain(command.words[0])
     paths = [command.resolve(program)] if "/" in program else [f"{folder}/{program}" for folder in _SEARCH_PATH]
-    return next((p for p in paths if not command.container and files.texts.get(p, "").startswith("#!")), "")
+    return next((p for p in paths if files.texts.get(p, "").startswith("#!")), "")
 
 
 def _launched(command: Command, files: Files) -> list[Command]:

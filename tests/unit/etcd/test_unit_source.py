@@ -178,6 +178,11 @@ def test_a_containers_paths_are_those_of_the_host(volumes: str, data_dir: str) -
     assert conf.referenced_files == ("/etc/pki/a.key",)
 
 
+def test_docker_itself_may_be_a_script() -> None:
+    texts = LAYOUTS["docker with flags"][1]
+    assert parsed({**texts, "/usr/bin/docker": "#!/usr/bin/python3\n"}) == parsed(texts)
+
+
 def test_the_config_file_variable_is_ignored_before_3_4() -> None:
     assert parsed(LAYOUTS["yaml by variable"][1], "3.3.15").data_dir == "/var/lib/etcd/default"
 
