@@ -173,12 +173,13 @@ def test_first_host_bootstraps_alone_next_to_the_only_survivor(lab3: Lab, tmp_pa
 
 
 def test_first_host_bootstraps_alone_next_to_a_quorum(lab3: Lab, tmp_path: Path) -> None:
-    """The other two still have quorum, so nothing is forced."""
+    """The other two still have quorum, so nothing is forced. Their leader may append to the new WAL and crash it."""
     writes, inventory = _cluster_of_one(lab3), _accepting(lab3, tmp_path)
     start(lab3, ["etcd-0", "etcd-1"])
     lab3.wait_healthy(["etcd-0", "etcd-1"])
     done = run(lab3, inventory=inventory)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["Keys: 2.", "3 of 3 members"])
+    says = ["etcd-2.example.com bootstrapped another cluster", "3 of 3 members"]
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=says)
     assert_never_forced(done)
     assert_cluster_complete(lab3, writes)
     _assert_backed_up_and_discarded(lab3, done, "etcd-2")
