@@ -146,7 +146,9 @@ class Process:
         for index, word in enumerate(self.argv):
             name, equals, value = word.lstrip("-").partition("=")
             if word.startswith("-") and name == flag:
-                return value if equals else "".join(self.argv[index + 1 : index + 2])
+                following = self.argv[index + 1] if index + 1 < len(self.argv) else "--"
+                is_boolean = following.startswith("-") and not following[1:].isdigit()
+                return value if equals else "true" if is_boolean else following
         return ""
 
 

@@ -366,3 +366,9 @@ def test_malformed_certificate_line_is_an_error(text: str) -> None:
 def test_invalid_base64_is_an_error() -> None:
     with pytest.raises(ValueError, match="expected a certificate file in base64"):
         certificates.parse("ETCD_CERT_FILE yes /x !!!\n")
+
+
+def test_a_flag_without_a_value_is_true() -> None:
+    argv = ("etcd", "--client-cert-auth", "--quota-backend-bytes", "-1", "--name", "m0", "--peer-client-cert-auth")
+    found = process.Process(1, 0, argv, {})
+    assert [found.setting(word[2:]) for word in argv if word.startswith("--")] == ["true", "-1", "m0", "true"]
