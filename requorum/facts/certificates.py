@@ -34,7 +34,7 @@ RENAME_CA_SETTINGS = (
 RENEWAL = f"{bundle.shown('docs/certificates.md')}, *Renewing expired certificates*"
 """The page and heading that describe how to renew certificates."""
 _RENEW = f"Renew it. The commands are in {RENEWAL}."
-_OR_CLIENT_CERTIFICATE = "Or name a client certificate in the inventory, as `cert` and `key` under etcd.auth."
+_NAME_CLIENT_CERTIFICATE = "Name a client certificate in the inventory, as `cert` and `key` under etcd.auth."
 _CHECK_CLOCK = "Check the host's clock."
 _USAGES = {ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth", ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth"}
 
@@ -177,19 +177,20 @@ class Certificates:
     def _check_local_access(self, host: str, conf: EtcdConfig) -> list[Problem]:
         """Check that the member accepts the certificate with which Requorum queries it (see `requorum.facts.shell`)."""
         server = PAIRS["server"]
-        client, ca = self.file(PAIRS["peer"].cert) or self.file(server.cert), self.file(server.ca)
+        own = [file for file in (self.file(PAIRS["peer"].cert), self.file(server.cert)) if file]
+        ca, bundle = self.file(server.ca), self.certificates_in(server.ca)
+        signed = [file for file in own if (chain := self.certificates_in(file.setting)) and trusted_by(chain, bundle)]
+        client = next(iter(signed or own), None)
         chain = self.certificates_in(client.setting) if client else []
         if client is None or ca is None or not chain or not server.urls_in(conf):
             return []
         use = f"Requorum queries this member with {client.path} ({conf.spell(client.setting)})."
         if not trusted_by(chain, self.certificates_in(ca.setting)):
             summary = f"{use} No CA in {ca.path} ({conf.spell(ca.setting)}) has signed that certificate."
-            remedy = f"Add its CA to {ca.path}. {_OR_CLIENT_CERTIFICATE}"
-            return [Problem("certificate-untrusted", host, summary, remedy)]
+            return [Problem("certificate-untrusted", host, summary, _NAME_CLIENT_CERTIFICATE)]
         if _missing_usages(chain[0], (ExtendedKeyUsageOID.CLIENT_AUTH,)):
             summary = f"{use} Its extendedKeyUsage lacks clientAuth."
-            remedy = f"Reissue it with serverAuth and clientAuth. {_OR_CLIENT_CERTIFICATE}"
-            return [Problem("certificate-usage", host, summary, remedy)]
+            return [Problem("certificate-usage", host, summary, _NAME_CLIENT_CERTIFICATE)]
         return []
 
     def _check_pair(self, host: str, pair: Pair, urls: tuple[str, ...], now: datetime) -> list[Problem]:

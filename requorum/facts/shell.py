@@ -10,6 +10,7 @@ PROBE = "requorum/probe"
 CTL = (
     TOOL
     + r"""
+is_signed() { [[ $(openssl verify -partial_chain -CAfile "$etcd_trusted_ca_file" -untrusted "$1" "$1" 2>&1) == "$1: OK" ]]; }
 own_access() {  # sets url, ca, cert and key for connecting to this host's own member
   local value at port
   value=$etcd_client_urls; url=${value%%,*}
@@ -23,6 +24,9 @@ own_access() {  # sets url, ca, cert and key for connecting to this host's own m
   # Without a CA for clients, trust the member's own certificate.
   ca=${etcd_trusted_ca_file:-$etcd_cert_file} cert=$etcd_peer_cert_file key=$etcd_peer_key_file
   [ -n "$cert" ] || cert=$etcd_cert_file key=$etcd_key_file
+  # If clients have their own CA, it may accept only the server's certificate.
+  if [[ -n $etcd_trusted_ca_file && $etcd_trusted_ca_file != "$etcd_peer_trusted_ca_file" ]] &&
+    ! is_signed "$cert" && is_signed "$etcd_cert_file"; then cert=$etcd_cert_file key=$etcd_key_file; fi
   [ -z "$etcd_client_cert" ] || cert=$etcd_client_cert key=$etcd_client_key
 }
 ctl() {  # etcdctl against this host's own member, with etcd.auth or else the member's own certificates

@@ -19,6 +19,7 @@ from requorum.changes import (
     VerifyOnCopy,
 )
 from requorum.diagnosis.capacity import NOSPACE, has_alarm, seconds_to_load
+from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.expected_state import ExpectedState
@@ -159,7 +160,7 @@ def _set_initial_cluster(facts: HostFacts, members: Iterable[Member], state: str
     values = {"initial-cluster": ",".join(f"{wanted[url]}={url}" for url in order)}
     if state is not None:
         values["initial-cluster-state"] = state
-    return change_settings(facts, values)
+    return change_settings(facts, without_discovery(facts.conf) | values)
 
 
 def change_settings(facts: HostFacts, values: Mapping[str, str]) -> list[Change]:

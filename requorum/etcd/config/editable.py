@@ -13,13 +13,21 @@ from requorum.etcd.config.model import ConfigError, EtcdConfig
 EDITED_SETTINGS = ("initial-cluster", "initial-cluster-state")
 """The settings that a recovery may change, in the order in which it adds them to a file."""
 
+DISCOVERY_SETTINGS = ("discovery", "discovery-srv", "discovery-endpoints", "discovery-token")
+"""etcd refuses to start with one of these next to `initial-cluster`, so a recovery empties them."""
+
 _TRIAL = "requorum=http://requorum.invalid:1"
 """A value that no member has, so that setting it changes a file."""
 
 
-def editable_paths(conf: EtcdConfig, settings: Iterable[str] = EDITED_SETTINGS) -> tuple[str, ...]:
-    """Return the files that a change of these settings would write or create. Raises ConfigError if it is impossible."""
-    return tuple(conf.edits(dict.fromkeys(settings, _TRIAL)))
+def without_discovery(conf: EtcdConfig) -> dict[str, str]:
+    """Return the values that turn discovery off. They belong to every change of `initial-cluster`."""
+    return {setting: "" for setting in DISCOVERY_SETTINGS if setting in conf.settings}
+
+
+def editable_paths(conf: EtcdConfig) -> tuple[str, ...]:
+    """Return the files that a change of the member list would write or create. Raises ConfigError if it is impossible."""
+    return tuple(conf.edits(without_discovery(conf) | dict.fromkeys(EDITED_SETTINGS, _TRIAL)))
 
 
 def is_single_file(conf: EtcdConfig) -> bool:
@@ -53,6 +61,8 @@ def _own_results(current: EtcdConfig, original: EtcdConfig, moved: Sequence[str]
     for count in range(len(EDITED_SETTINGS) + 1):
         for settings in combinations(EDITED_SETTINGS, count):
             values = {setting: current.get(setting) for setting in (*moved, *settings)}
+            if settings:
+                values = without_discovery(original) | values
             with suppress(ConfigError):  # Requorum never writes such a value
                 yield edit(original.texts, values)
                 # A value that was changed and changed back may have lost its line breaks.

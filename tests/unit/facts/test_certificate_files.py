@@ -148,8 +148,11 @@ def test_a_member_that_would_refuse_its_own_host() -> None:
     own = certificate("leaf", "other", ["10.0.0.10"])
     two = [replace(f, pem=own) if f.setting == "peer-cert-file" else f for f in two]
     (problem,) = certificates.Certificates(tuple(two)).problems(HTTPS, NOW)
-    assert problem.code == "certificate-untrusted"
-    assert problem.remedy.startswith("Add its CA to /etc/etcd/ca.crt. Or name a client certificate")
+    assert (problem.code, "/etc/etcd/server.crt" in problem.summary) == ("certificate-usage", True)
+    assert problem.remedy.startswith("Name a client certificate in the inventory")
+    both = certificate("leaf", "ca", ["10.0.0.10"])
+    two = [replace(f, pem=both) if f.setting == "cert-file" else f for f in two]
+    assert certificates.Certificates(tuple(two)).problems(HTTPS, NOW) == []
 
 
 EXPIRED_CA = certificate("ca", begins=NOW - timedelta(days=3), days=1)

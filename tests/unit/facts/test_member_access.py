@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -39,6 +40,17 @@ def etcdctl_arguments(tmp_path: Path, text: str) -> list[str]:
 def test_client_certificate_is_chosen(tmp_path: Path, text: str, shown: list[str]) -> None:
     found = etcdctl_arguments(tmp_path, f"ETCD_ADVERTISE_CLIENT_URLS=https://127.0.0.1:2379\n{text}")
     assert found == ["--endpoints=https://127.0.0.1:2379", "--command-timeout=5s", *shown, "member", "list"]
+
+
+@pytest.mark.parametrize(("peer_issuer", "chosen"), [("other", "s"), ("ca", "p")])
+def test_the_certificate_that_the_client_ca_accepts_is_chosen(tmp_path: Path, peer_issuer: str, chosen: str) -> None:
+    new = ["openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"]
+    for file, issuer in (("ca", ""), ("other", ""), ("s", "ca"), ("p", peer_issuer)):
+        signer = ["-CA", f"{issuer}.crt", "-CAkey", f"{issuer}.key"] if issuer else []
+        output = ["-subj", f"/CN={file}", "-out", f"{file}.crt", "-keyout", f"{file}.key"]
+        subprocess.run([*new, *signer, *output], cwd=tmp_path, check=True, capture_output=True)
+    found = etcdctl_arguments(tmp_path, (SERVER + PEER + CA).replace("=/", f"={tmp_path}/"))
+    assert found[3:5] == [f"--cert={tmp_path}/{chosen}.crt", f"--key={tmp_path}/{chosen}.key"]
 
 
 @pytest.mark.parametrize("quoted", ["{}", '"{}"'])

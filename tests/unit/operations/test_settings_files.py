@@ -323,3 +323,22 @@ def test_advice_calls_etcdctl_where_it_is() -> None:
     conf = parsed({"/etcd.service": "[Service]\nExecStart=/opt/kv/etcd\n"})
     assert etcdctl(conf, "defrag") == "  ETCDCTL_API=3 /opt/kv/etcdctl defrag --endpoints=http://localhost:2379"
     assert etcdctl(flagged(""), "defrag").startswith("  ETCDCTL_API=3 etcdctl defrag")
+
+
+@pytest.mark.parametrize(
+    ("service", "other"),
+    [
+        ("ExecStart=/usr/bin/etcd --discovery-srv=example.com", ""),
+        ("EnvironmentFile=/other\nExecStart=/usr/bin/etcd", 'ETCD_DISCOVERY="https://example.com/1"\n'),
+        ("ExecStart=/usr/bin/etcd --config-file /other", "discovery-srv: example.com\n"),
+    ],
+)
+def test_discovery_is_turned_off_with_the_first_member_list(service: str, other: str) -> None:
+    """etcd exits with "multiple discovery or bootstrap flags are set" if it has both."""
+    original = parsed({"/etcd.service": f"[Service]\n{service}\n", "/other": other})
+    facts = replace(stopped(0), conf=original)
+    for change in operations.etcd.list_only_itself(facts):
+        facts = change.after(facts)
+    assert facts.conf.get("initial-cluster")
+    assert facts.conf.get("discovery") == facts.conf.get("discovery-srv") == ""
+    assert foreign_edits(facts.conf, original, original.texts) == []
