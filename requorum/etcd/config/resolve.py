@@ -9,12 +9,21 @@ from dataclasses import dataclass, replace
 
 from requorum.etcd.config import docker, shell, traced, yaml_file
 from requorum.etcd.config.command import Command, Files, Slot, Value
-from requorum.etcd.config.model import ConfigError, NotEtcdError, host_path, setting_of
+from requorum.etcd.config.model import URL_SETTINGS, ConfigError, NotEtcdError, host_path, setting_of
 from requorum.etcd.config.systemd import Service
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 from requorum.etcd.versions import capabilities
+from requorum.parsing.secrets import HARMLESS_SETTINGS
 
 _FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")
+_OTHER_SETTINGS = re.compile(
+    r"(peer-)?(client-)?(cert|key|crl)-file|(initial-cluster|auth)-token(-ttl)?|listen-client-http-urls|cors|max-learners"
+    r"|(discovery|experimental|proxy|backend|grpc-keepalive)(-[a-z0-9-]+)?|tls-m(in|ax)-version|feature-gates"
+    r"|(peer|client)-cert-allowed-(cn|hostname)|enable-grpc-gateway|host-whitelist|v2-deprecation|unsafe-no-fsync"
+)
+"""Settings whose values are not on the allow-list. A variable of any other setting is passed over, and never edited."""
+_MEMBER_SETTINGS = ("data-dir", "config-file", "initial-cluster", *URL_SETTINGS)
+"""Only a member has these. A client's container has variables such as `ETCD_ENDPOINTS`."""
 _LAUNCHERS = ("env", "nice", "ionice", "chrt", "taskset", "numactl", "nohup", "setsid", "setpriv", "prlimit", "gosu")
 """Programs that run the rest of their arguments as a command."""
 _NOT_A_MEMBER = ("gateway", "grpc-proxy", "--version", "-version", "--help", "-help", "-h")
@@ -62,7 +71,8 @@ def resolve(
         raise ConfigError(f"{unit} can start etcd in several ways, and Requorum cannot determine which: {places}.")
     command = found[0]
     flags = dict(_flags(command.words[1:], files))
-    variables = {setting_of(k): v._replace(spelling=k) for k, v in command.environment.items() if setting_of(k)}
+    named = {setting_of(key): value._replace(spelling=key) for key, value in command.environment.items()}
+    variables = {name: value for name, value in named.items() if name in flags or _is_setting(name)}
     settings = variables | flags
     ignores_variable = bool(version) and not capabilities(version).reads_config_file_variable
     reference = (flags if ignores_variable else settings).get("config-file")
@@ -71,6 +81,11 @@ def resolve(
         path = _config_path(command, reference.text, files)
         settings = yaml_file.read_settings(path, files.open(path, reference.text) or "")
     return Resolution(service, files, command, flags, variables, path, settings)
+
+
+def _is_setting(name: str) -> bool:
+    """Return whether etcd has such a setting. Operators also name their own variables `ETCD_*`, such as `ETCD_OPTS`."""
+    return name in HARMLESS_SETTINGS or bool(_OTHER_SETTINGS.fullmatch(name))
 
 
 def _config_path(command: Command, reference: Traced, files: Files) -> str:
@@ -100,7 +115,7 @@ def _is_etcd(command: Command) -> bool:
     if command.container is None or command.is_etcd:
         return command.is_etcd
     image = posixpath.basename(command.container.image)
-    is_configured = any(map(setting_of, command.environment))
+    is_configured = any(setting_of(key) in _MEMBER_SETTINGS for key in command.environment)
     return not command.program and ("etcd" in image or is_configured)
 
 

@@ -33,7 +33,7 @@ def splices_for(old: Resolution, setting: str, value: str, resolve: Resolver) ->
         if new.values == old.values | {setting: value} and set(new.shadowed) <= set(old.shadowed):
             return attempt
     place = old.files.where(old.settings[setting].text) if setting in old.settings else next(iter(old.files.used))
-    raise ConfigError(f"{place}: {spelling} cannot be set to {value} without changing another setting.")
+    raise ConfigError(f"{place}: {spelling} cannot be edited without changing another setting.")
 
 
 def _attempts(old: Resolution, setting: str, value: str) -> Iterator[list[Splice]]:

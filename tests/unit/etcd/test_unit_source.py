@@ -102,6 +102,22 @@ def test_a_variable_that_feeds_other_settings_is_left_alone() -> None:
     }
 
 
+def test_an_operators_own_variable_is_edited_even_if_it_is_named_like_etcds() -> None:
+    start = f"{ETCD} --initial-cluster=${{ETCD_NODES}}"
+    conf = parsed({OWN: unit(f"EnvironmentFile={ENV}", start), ENV: f"ETCD_NODES={CLUSTER}\n"})
+    assert conf.edits({"initial-cluster": ALONE}) == {ENV: f"ETCD_NODES={ALONE}\n"}
+
+
+def test_a_clients_container_is_not_a_member() -> None:
+    with pytest.raises(NotEtcdError):
+        parsed({OWN: unit("ExecStart=/usr/bin/docker run -e ETCD_ENDPOINTS=a -e ETCD_CERT_FILE=/c calico/node")})
+
+
+def test_a_refused_edit_does_not_show_the_value_which_may_be_a_trial() -> None:
+    with pytest.raises(ConfigError, match=r"line 1: name cannot be edited without changing another setting\.$"):
+        with_yaml("name: &n a\ndata-dir: *n\n").edits({"name": "trial"})
+
+
 def test_a_percent_sign_is_not_taken_for_a_specifier() -> None:
     assert "--name=a%%Hb" in parsed({OWN: unit(f"{ETCD} --name=a")}).edits({"name": "a%Hb"})[OWN]
 

@@ -72,6 +72,11 @@ LAYOUTS: dict[str, tuple[str, dict[str, str]]] = {
         {VENDOR: unit("EnvironmentFile=-/etc/default/%p", "ExecStart=/usr/bin/etcd $DAEMON_ARGS"),
          DEFAULT: f'DAEMON_ARGS="{flags(" --{} {}")}"\n'},
     ),
+    "options in a variable": (
+        ENV,
+        {OWN: unit(f"EnvironmentFile={ENV}", "ExecStart=/opt/bin/etcd $ETCD_OPTS"),
+         ENV: f'ETCD_OPTS="--force-new-cluster=false{flags(" --{} {}")}"\n'},
+    ),
     "rhel": (CONF, {VENDOR: unit(f"EnvironmentFile=-{CONF}", RHEL), CONF: variables('{}="{}"\n')}),
     "kubespray": (ENV, {OWN: unit(f"EnvironmentFile={ENV}", "ExecStart=/usr/local/bin/etcd"), ENV: variables()}),
     "continued flags": (OWN, {OWN: unit("ExecStart=/usr/local/bin/etcd" + flags(CONTINUED), "Restart=always")}),
