@@ -23,7 +23,7 @@ def splices_for(old: Resolution, setting: str, value: str, resolve: Resolver) ->
         return []
     spelling = old.settings[setting].spelling if setting in old.settings else setting
     require_plain(spelling, value)
-    forms = dict.fromkeys((value, value.replace("%", "%%")))
+    forms = dict.fromkeys((value, value.replace("%", "%%"), value or "''"))  # an empty word needs quotes
     attempts = [attempt for form in forms for attempt in _attempts(old, setting, form)]
     for attempt in sorted(attempts, key=lambda one: any(s.span.path.startswith(_PACKAGE_DIRECTORIES) for s in one)):
         try:

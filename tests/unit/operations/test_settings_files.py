@@ -329,7 +329,9 @@ def test_advice_calls_etcdctl_where_it_is() -> None:
     ("service", "other"),
     [
         ("ExecStart=/usr/bin/etcd --discovery-srv=example.com", ""),
+        ("ExecStart=/usr/bin/etcd --discovery-srv example.com --name m0", ""),
         ("EnvironmentFile=/other\nExecStart=/usr/bin/etcd", 'ETCD_DISCOVERY="https://example.com/1"\n'),
+        ("EnvironmentFile=/other\nExecStart=/usr/bin/etcd $ARGS", 'ARGS="--discovery-srv example.com --name m0"\n'),
         ("ExecStart=/usr/bin/etcd --config-file /other", "discovery-srv: example.com\n"),
     ],
 )
