@@ -16,7 +16,7 @@ from pathlib import PurePath
 COMMAND = ("requorum",)
 MODULE = ("python", "-m", "requorum")
 
-_TYPED, _CLUSTER = "_REQUORUM_TYPED", "_REQUORUM_CLUSTER"
+_TYPED, _CLUSTER, _SNAPSHOT = "_REQUORUM_TYPED", "_REQUORUM_CLUSTER", "_REQUORUM_SNAPSHOT"
 _FORMS = {
     "checks": (("check",), ("checks/",)),
     "preconditions": (("recover", "--preconditions"), ("runbook/", "--preconditions")),
@@ -26,6 +26,7 @@ _FORMS = {
 }
 """For each mode, the arguments of `requorum` and those of `pytest`."""
 _MODE_FLAGS = ("--preconditions", "--plan", "--abort")
+_RESTORING_MODES = ("preconditions", "plan", "recovery")
 
 
 @contextmanager
@@ -35,13 +36,19 @@ def remembering(argv: Sequence[str]) -> Iterator[None]:
     try:
         yield
     finally:
-        for variable in (_TYPED, _CLUSTER):
+        for variable in (_TYPED, _CLUSTER, _SNAPSHOT):
             os.environ.pop(variable, None)
 
 
 def remember_cluster(inventory: str, options: Sequence[str]) -> None:
     """Record the inventory, and the options that any other command on the same cluster needs too."""
     os.environ[_CLUSTER] = json.dumps([inventory, *options])
+    remember_snapshot("")
+
+
+def remember_snapshot(snapshot: str) -> None:
+    """Record the snapshot that advised plans and recoveries restore; empty for none."""
+    os.environ[_SNAPSHOT] = snapshot
 
 
 def typed() -> tuple[str, ...]:
@@ -61,9 +68,15 @@ def name(mode: str) -> str:
     return _FORMS[mode][1][-1]
 
 
-def command(mode: str) -> str:
-    """Return the command that runs in another mode on this run's cluster, ready to paste."""
-    return _render(_program(typed()), mode, *json.loads(os.environ.get(_CLUSTER, "[]")))
+def command(mode: str, *, restore: str | None = None) -> str:
+    """Return the command that runs in another mode on this run's cluster, ready to paste.
+
+    Args:
+        restore: the value of --restore in a plan or a recovery; empty for none. The default is this run's.
+    """
+    snapshot = os.environ.get(_SNAPSHOT, "") if restore is None else restore
+    line = _render(_program(typed()), mode, *json.loads(os.environ.get(_CLUSTER, "[]")))
+    return f"{line} --restore {shlex.quote(snapshot)}" if snapshot and mode in _RESTORING_MODES else line
 
 
 def command_like(argv: Sequence[str], mode: str, inventory: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from requorum.cli.parser import Subparsers
-from requorum.cli.pytest_run import add_change_options, add_command, run_pytest
+from requorum.cli.pytest_run import add_change_options, add_command, add_restore_option, run_pytest
 
 _DETAILS = """\
 Roll back an unfinished recovery that has not passed the point of no return.
@@ -18,7 +18,9 @@ _EXAMPLES = """\
 
 def add_parser(subparsers: Subparsers) -> None:
     """Add the subcommand."""
-    add_change_options(add_command(subparsers, "abort", "roll back an unfinished recovery", _DETAILS, _EXAMPLES))
+    parser = add_command(subparsers, "abort", "roll back an unfinished recovery", _DETAILS, _EXAMPLES)
+    add_restore_option(parser, is_ignored=True)
+    add_change_options(parser)
 
 
 def run(args: argparse.Namespace) -> int:

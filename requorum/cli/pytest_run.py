@@ -11,7 +11,7 @@ from requorum.cli.parser import Parser, Subparsers
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
-_VALUES = ("confirm", "break-lock", "reports", "numprocesses", "plan-file", "reason", "alluredir")
+_VALUES = ("confirm", "break-lock", "reports", "numprocesses", "plan-file", "reason", "alluredir", "restore")
 _FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version")
 
 
@@ -58,6 +58,12 @@ def add_change_options(parser: Parser) -> None:
     """Add the options of a subcommand that changes hosts."""
     parser.add_argument("--confirm", metavar="CLUSTER", help="confirm the changes without a prompt")
     parser.add_argument("--break-lock", metavar="RUN", help="break the host locks of a run whose machine is dead")
+
+
+def add_restore_option(parser: Parser, *, is_ignored: bool = False) -> None:
+    """Add --restore. An abort accepts it unlisted, so that only the subcommand of a restore's command must be edited."""
+    text = "restore the cluster from this snapshot: a file, HOST:PATH or a backup directory"
+    parser.add_argument("--restore", metavar="SNAPSHOT", help=argparse.SUPPRESS if is_ignored else text)
 
 
 def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> list[str]:

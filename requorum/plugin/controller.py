@@ -63,6 +63,7 @@ class Controller(StepRunner):
                 f"The directory for this run cannot be created in {reports}: {error.strerror or error}.",
                 f"Free space there, or choose another directory with `--reports DIR`. {UNCHANGED}",
             ) from None
+        run.restore = options.snapshot_of(config)
         super().__init__(config, run)
         self._screen = Screen(config)
         self._write = self._screen.write

@@ -50,7 +50,7 @@ _RUNS_NOTHING = {
 """Options that show something without running tests, with the reason for refusing each."""
 _MODE_FLAGS: dict[str, Mode] = {"--preconditions": "preconditions", "--plan": "plan", "--abort": "abort"}
 """Requorum's options that select a mode."""
-_VALUES = ("inventory", "confirm", "break-lock", "reports", "plan-file", "reason")
+_VALUES = ("inventory", "confirm", "break-lock", "reports", "plan-file", "reason", "restore")
 """Requorum's options that take a value."""
 _OUTPUT_FILES = {"xmlpath": "--junit-xml", "log_file": "--log-file"}
 """Options that name a file for pytest to write, in some cases only after the last step."""
@@ -86,6 +86,11 @@ def add_options(parser: pytest.Parser) -> None:
         "--abort",
         action="store_true",
         help="roll back an unfinished recovery, if it has not passed the point of no return",
+    )
+    group.addoption(
+        "--restore",
+        metavar="SNAPSHOT",
+        help="restore the cluster from this snapshot: a file, HOST:PATH or a backup directory",
     )
     group.addoption("--plan-file", metavar="FILE", help="start only if the recovery is still this approved plan.json")
     group.addoption("--reason", metavar="TEXT", help="record why this run is made, such as a ticket")
@@ -172,7 +177,8 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         raise usage_error("--reason is empty.", "Give a ticket or a sentence, or omit the option.")
     chosen = [flag for flag, mode in _MODE_FLAGS.items() if getattr(option, mode)]
     if where == "checks":
-        given = [*chosen, *(f"--{name}" for name in ("confirm", "break-lock", "plan-file") if _is_given(config, name))]
+        runbook_only = ("confirm", "break-lock", "plan-file", "restore")
+        given = [*chosen, *(f"--{name}" for name in runbook_only if _is_given(config, name))]
         if given:
             raise usage_error(
                 f"{given[0]} applies only to {invocation.name('recovery')}.",
@@ -182,6 +188,8 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
     if len(chosen) > 1:
         raise usage_error(f"{' and '.join(chosen)} cannot be combined.", "Give only one of them.")
     mode = _MODE_FLAGS[chosen[0]] if chosen else "recovery"
+    if option.restore is not None and not option.restore.strip() and mode != "abort":
+        raise usage_error("--restore is empty.", "Give a snapshot file, HOST:PATH or a backup directory.")
     dry_run = "--collect-only" if option.collectonly else chosen[0] if mode in ("plan", "preconditions") else ""
     if _is_given(config, "plan-file") and (chosen or dry_run):
         other = dry_run or chosen[0]
@@ -301,7 +309,16 @@ def inventory_of(config: pytest.Config) -> Inventory:
             "Nothing was changed.",
         )
     invocation.remember_cluster(given[0], _shared_options(config))
+    invocation.remember_snapshot(config.option.restore or "")
     return inventory
+
+
+def snapshot_of(config: pytest.Config) -> str:
+    """Return the value of --restore; empty if there is none. An abort ignores it, so it works without the snapshot."""
+    given: str = config.option.restore or ""
+    if config.option.abort:
+        return ""
+    return os.path.expanduser(given) if given.startswith("~") else given  # no shell expands `--restore=~/x`
 
 
 def _shared_options(config: pytest.Config) -> list[str]:
