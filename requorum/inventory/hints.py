@@ -8,7 +8,18 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "ansible_inventory", "backup", "confirm", "steps")
-ETCD_FIELDS = ("hosts", "runtime", "unit", "bin_dir", "survivor", "accept_loss", "rejoin", "keep_tail", "auth")
+ETCD_FIELDS = (
+    "hosts",
+    "runtime",
+    "unit",
+    "bin_dir",
+    "survivor",
+    "accept_loss",
+    "rejoin",
+    "keep_tail",
+    "auth",
+    "bump_revision",
+)
 AUTH_FIELDS = ("user", "password_env", "password_file", "cert", "key")
 HOST_FIELDS = ("address", "lost", "certificates", "ssh", "unit", "bin_dir")
 CLIENT_FIELDS = ("address", "ssh")

@@ -101,6 +101,8 @@ class Etcd:
     """Keep the survivor's WAL entries above its recorded commit index instead of discarding them."""
     auth: EtcdAuth | None = None
     """How to log in if etcd has authentication enabled."""
+    bump_revision: bool | None = None
+    """Raise the revision after a restore or a forced start. None stands for `auto`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -162,7 +162,17 @@ def _etcd(value: Value | None, login: Login, base_dir: Path) -> Etcd | None:
         for d in declared
     )
     auth = read_auth(fields.get("auth"), base_dir)
-    return Etcd(runtime, hosts, survivor, rejoin, accept_loss, _boolean(fields, "keep_tail", default=True), auth=auth)
+    keep_tail, bump = _boolean(fields, "keep_tail", default=True), _bump_revision(fields.get("bump_revision"))
+    return Etcd(runtime, hosts, survivor, rejoin, accept_loss, keep_tail, auth=auth, bump_revision=bump)
+
+
+def _bump_revision(value: Value | None) -> bool | None:
+    if value is None or value.word == "auto":
+        return None
+    if value.is_boolean:
+        return value.boolean()
+    value.reject("auto, true or false", "write auto to bump the revision where Kubernetes needs it")
+    return None
 
 
 def _section(value: Value, known: tuple[str, ...]) -> dict[str, Value] | None:
