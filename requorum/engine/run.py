@@ -40,6 +40,7 @@ from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
 from requorum.engine.survey import ClientHostSurveyor, PendingRead, Surveyor
+from requorum.etcd.snapshot import Snapshot
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import PATH, Marker, marker_test
@@ -101,6 +102,11 @@ class Run:
     """That plan's survivor."""
     auth_enabled: bool = False
     """The survivor was found to have v3 authentication enabled."""
+    restore: str = ""
+    """The value of `--restore`. Set it before `inspect_hosts`."""
+    snapshot: Snapshot | None = None
+    """What `restore` names; None without that option, or if `snapshot_problems` says why it is unusable."""
+    snapshot_problems: tuple[Problem, ...] = ()
 
     def __post_init__(self) -> None:
         self._connect()

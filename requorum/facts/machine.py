@@ -52,7 +52,11 @@ client=${client#*'etcdctl version: '}; client=${client%%$'\n'*}
 if [ -z "$client$from" ] && [ ! -e "$etcdctl" ] && [ ! -e "$binary" ] && of_image "$shown"; then
   client=$etcd  # both come from one image, and a crash-looping container may be gone before etcdctl is asked
 fi
-printf '%s\n' "etcd=$etcd" "etcd_from=$from" "etcdctl=$client"
+utility=
+etcdutl=$(tool etcdutl) && utility=$("$etcdutl" version 2>/dev/null)
+[[ $utility == *'etcdutl version: '* ]] || utility=
+utility=${utility#*'etcdutl version: '}; utility=${utility%%$'\n'*}
+printf '%s\n' "etcd=$etcd" "etcd_from=$from" "etcdctl=$client" "etcdutl=$utility"
 """
 )
 
@@ -319,6 +323,8 @@ class Machine:
     """The host has a master-config.yaml, whether or not the inventory lists it as a master."""
     addresses: tuple[str, ...] = ()
     """The IP addresses of its interfaces; empty if they are unknown."""
+    etcdutl_version: str = ""
+    """Empty if etcdutl was not found."""
 
     @property
     def data_hidden(self) -> str:
@@ -369,7 +375,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
     """
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     if known is not None:
-        tools = {"etcd": known.etcd_version, "etcdctl": known.etcdctl_version}
+        tools = {"etcd": known.etcd_version, "etcdctl": known.etcdctl_version, "etcdutl": known.etcdutl_version}
         tools["etcd_from"] = "host" if known.uses_host_binary else ""
         values = tools | values
     try:
@@ -410,6 +416,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             mounted_within=_split(values.get("mounted_within", ""), "//"),
             is_master=values.get("master") == "yes",
             addresses=parse_addresses(values.get("addresses", "")),
+            etcdutl_version=values.get("etcdutl", ""),
         )
     except (KeyError, ValueError) as error:
         raise ValueError(f"expected machine facts, found {output[:300]!r} ({error!r})") from None
@@ -420,6 +427,7 @@ def parse_versions(output: str, known: Machine) -> Machine:
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     try:
         of_host = values.get("etcd_from") == "host"
+        known = replace(known, etcdutl_version=values.get("etcdutl", ""))
         return replace(known, etcd_version=values["etcd"], etcdctl_version=values["etcdctl"], uses_host_binary=of_host)
     except KeyError as error:
         raise ValueError(f"expected the versions of etcd and etcdctl, found {output[:300]!r} ({error!r})") from None
