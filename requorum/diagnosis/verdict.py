@@ -43,6 +43,7 @@ from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import lines, member_name
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.marker import Restore
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -60,6 +61,8 @@ class Verdict(str, Enum):
     """An earlier recovery has left steps pending, or a host has yet to join."""
     LOST = "lost"
     """The quorum cannot come back. A new cluster must be forced on the survivor."""
+    RESTORE = "restore"
+    """A new cluster is to start from the snapshot given with `--restore`, or such a restore is to be resumed."""
     UNPROVEN = "unproven"
     """The facts are incomplete or contradict each other."""
 
@@ -113,11 +116,20 @@ class Diagnosis:
     """The survivor is running, and the leader of that cluster can send it entries."""
     stopped_after_abort: tuple[str, ...] = ()
     """Those of `other_cluster` that an abort must not start, because their leader would reach a running original."""
+    restore: Restore | None = None
+    """Under RESTORE, the restore to carry out. `Run.marker.restore` has it with its token and bump."""
+    is_already_restored: bool = False
+    """`--restore` was given, and the cluster already comes from that snapshot. The verdict is an ordinary one."""
 
     @property
     def acts(self) -> bool:
         """Whether there is something to do, and it may be done."""
-        return self.may_continue and self.verdict in (Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED)
+        return self.may_continue and self.verdict in (
+            Verdict.LOST,
+            Verdict.RESTORE,
+            Verdict.UNFINISHED,
+            Verdict.DEGRADED,
+        )
 
     def refused(self, problems: Iterable[Problem], *, first: bool = False) -> Diagnosis:
         """Return this diagnosis as a refusal, with more problems. `proof` and `advice` get each new text once.

@@ -69,7 +69,8 @@ class Role(str, Enum):
     """The joiners that start without data, as new members."""
     FINAL_MEMBERS = "whole"
     """The hosts that are members when the run has finished."""
-
+    RESTORED = "restored"
+    """The hosts that start from the snapshot, in a restore."""
     MOVED = "moved"
     """The final members whose settings or certificates still have an address that the host has lost."""
 
@@ -141,6 +142,7 @@ class Roles:
         final = {diagnosis.survivor, *diagnosis.members, *diagnosis.joiners}
         pods = {name for name, facts in reached.items() if facts.unit.pod} & affected
         ordered = {order.host for order in self.orders}
+        restored = set(diagnosis.members) if diagnosis.verdict is Verdict.RESTORE else set()
         marked = set(self.rollback_plan.hosts)
         return {
             Role.CONTROL_NODE: {CONTROL_NODE},
@@ -160,6 +162,7 @@ class Roles:
             Role.JOINERS: set(diagnosis.joiners),
             Role.NEW_MEMBERS: set(diagnosis.joiners) & set(diagnosis.others),
             Role.FINAL_MEMBERS: final,
+            Role.RESTORED: restored,
             Role.MOVED: final & {n for n, f in reached.items() if f.move and (f.move.settings or f.move.certificates)},
             Role.NEEDS_CERTIFICATES: ordered,
             Role.HAS_CERTIFICATE_REQUESTS: ordered | {name for name, facts in reached.items() if facts.issuing.there},
@@ -185,7 +188,10 @@ class Roles:
 
     def _affected(self) -> set[str]:
         diagnosis = self.diagnosis
-        return {diagnosis.survivor, *diagnosis.others, *diagnosis.joiners, *self._probed_members(), *self._leftovers()}
+        changed = {diagnosis.survivor, *diagnosis.others, *diagnosis.joiners}
+        if diagnosis.verdict is Verdict.RESTORE:
+            changed.update(diagnosis.members)
+        return changed | self._probed_members() | self._leftovers()
 
     def _probed_members(self) -> set[str]:
         """Return the members of a quorum whose liveness probe would kill them while another member joins.

@@ -476,7 +476,9 @@ def _parse_host(
     if "versions" in outputs:
         host = _parse(name, "versions", outputs, lambda text: machine.parse_versions(text, host))
     unit = read("unit", parse_unit, lambda facts: facts.unit)
-    recovery_marker, forced_by = read("mark", marker.parse_both, lambda facts: (facts.marker, facts.forced_by))
+    recovery_marker, forced_by, restored_by = read(
+        "mark", marker.parse_all, lambda facts: (facts.marker, facts.forced_by, facts.restored_by)
+    )
     return HostFacts(
         name=name,
         machine=host,
@@ -489,6 +491,7 @@ def _parse_host(
         certificates=read("certificates", certificates.parse, lambda facts: facts.certificates),
         marker=recovery_marker,
         forced_by=forced_by,
+        restored_by=restored_by,
         lock=read("lock", hostlock.parse, lambda facts: facts.lock),
         ca=read("ca", ca.parse, lambda facts: facts.ca),
         issuing=read("issuing", certificate_requests.parse, lambda facts: facts.issuing),

@@ -19,7 +19,7 @@ from requorum.facts.certificate_requests import NO_REQUESTS, CertificateRequests
 from requorum.facts.certificates import Certificates
 from requorum.facts.clients import ClientState
 from requorum.facts.machine import Machine
-from requorum.facts.marker import Marker
+from requorum.facts.marker import Marker, Restore
 from requorum.facts.nearby_data import NearbyData
 from requorum.facts.process import Process
 from requorum.facts.service import Unit
@@ -98,6 +98,25 @@ class HostFacts:
     """The data of a healthy member. It is read only if emptied hosts may have bootstrapped another cluster."""
     key_count: int | None = None
     """The number of v3 keys. It is read only on the hosts of such a cluster."""
+    restored_by: Marker | None = None
+    """The marker of the last finished restore whose cluster this host was a member of."""
+
+    @property
+    def restore(self) -> Restore | None:
+        """The unfinished restore that this host takes part in."""
+        return self.marker.restore if self.marker else None
+
+    @property
+    def cluster_id(self) -> int | None:
+        """The ID of the cluster that this host's data belongs to; None if there is no data, or the ID was not read."""
+        if self.api.members is not None:
+            return self.api.members.cluster_id
+        return self.on_disk.cluster_id if self.on_disk else None
+
+    @property
+    def has_restored_data(self) -> bool:
+        """The data that the unfinished restore made is in place, whether or not etcd has run on it."""
+        return self.restore is not None and self.cluster_id == self.restore.cluster_id
 
     @property
     def on_disk(self) -> DataDir | None:
@@ -313,7 +332,7 @@ def commands(backup_directory: str, *, again: bool = False) -> dict[FactName, st
         "process": process.COMMAND,
         "machine": harmless(machine.command(backup_directory, versions=not again)),
         "certificates": filtered(certificates.COMMAND, certificates.recorded),
-        "mark": harmless(marker.BOTH_COMMAND),
+        "mark": harmless(marker.ALL_COMMAND),
         "api": harmless(members.API_COMMAND if again else members.API_AND_HEALTH_COMMAND),
         "lock": harmless(hostlock.COMMAND),
         "v2": harmless(v2_api.COMMAND),

@@ -2,7 +2,8 @@
 
 `PATH` is written on every host that a recovery changes, and stays until no work is pending there. `FORCED_PATH` is
 written on the survivor and stays until every host in the inventory is a member again, because until then a removed
-member may return with stale data.
+member may return with stale data. `RESTORED_PATH` is written on every member when a restore ends, and stays: it says
+which snapshot the cluster with a given ID came from.
 """
 
 from __future__ import annotations
@@ -16,14 +17,21 @@ from typing import Any
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import checksums
 from requorum.etcd.config.model import EtcdConfig
+from requorum.etcd.identity import initial_cluster_id, initial_member_id
 
 PATH = "/var/lib/requorum/recovery.json"
 FORCED_PATH = "/var/lib/requorum/forced.json"
+RESTORED_PATH = "/var/lib/requorum/restored.json"
 COMMAND = f"{{ cat {PATH} 2>/dev/null && echo; }} || true"
 _LEARNER = " learner"
 _SEPARATOR = "\n--- forced ---\n"
 BOTH_COMMAND = f"{COMMAND}; printf '\\n%s\\n' '{_SEPARATOR.strip()}'; {COMMAND.replace(PATH, FORCED_PATH)}"
 """Reads both markers. An empty file yields an empty line, so that it counts as damaged and not as absent."""
+_RESTORED_SEPARATOR = "\n--- restored ---\n"
+ALL_COMMAND = (
+    f"{BOTH_COMMAND}; printf '\\n%s\\n' '{_RESTORED_SEPARATOR.strip()}'; {COMMAND.replace(PATH, RESTORED_PATH)}"
+)
+"""Reads both markers and the record of the last restore."""
 
 REWRITE_ADVICE = "Write the file again on that host. Its content is in the report of the run that wrote it."
 
@@ -37,6 +45,8 @@ class DamagedMarkerError(ValueError):
             fallback = (
                 "If that report is lost, remove the file and finish the recovery. It can then no longer be rolled back."
             )
+        elif path == RESTORED_PATH:
+            fallback = "Another member may have a copy. Otherwise remove the file, and do not repeat that restore."
         else:
             fallback = "If that report is lost, remove the file once no host that the forced start removed can return."
         self.advice = f"{REWRITE_ADVICE}\n{fallback}\nrm {path}"
@@ -88,6 +98,56 @@ class Baseline:
 
 
 @dataclass(frozen=True, slots=True)
+class RestoredMember:
+    """An initial member of a restored cluster."""
+
+    host: str
+    name: str
+    peer_urls: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Restore:
+    """What every host must agree on to restore one cluster. The first run fixes it. The field names are JSON keys."""
+
+    snapshot: str
+    """The snapshot's SHA-256."""
+    source: str
+    """Where the first run found the snapshot, as a value for `--restore`."""
+    members: tuple[RestoredMember, ...]
+    token: str = ""
+    """The `initial-cluster-token`. It is new for every restore, and empty until a run has begun the restore."""
+    bump: int = 0
+    """The amount by which the revision is raised; 0 for none."""
+    revision: int = 0
+    """The snapshot's revision, before any bump."""
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The hosts that start from the snapshot."""
+        return tuple(member.host for member in self.members)
+
+    @property
+    def initial_cluster(self) -> str:
+        """The value of `initial-cluster`."""
+        return ",".join(f"{member.name}={url}" for member in self.members for url in member.peer_urls)
+
+    @property
+    def member_ids(self) -> dict[str, int]:
+        """The ID that each member gets, by host."""
+        return {member.host: initial_member_id(member.peer_urls, self.token) for member in self.members}
+
+    @property
+    def cluster_id(self) -> int:
+        """The ID that the cluster gets."""
+        return initial_cluster_id(self.member_ids.values())
+
+    def member_on(self, host: str) -> RestoredMember:
+        """Return a host's member. Raises KeyError if the host is not restored."""
+        return {member.host: member for member in self.members}[host]
+
+
+@dataclass(frozen=True, slots=True)
 class Marker:
     """The content of a marker. The field names are the JSON keys, which are a stored format."""
 
@@ -124,6 +184,8 @@ class Marker:
     """The term of the last entry in the survivor's WAL when the recovery began; 0 if it was not read."""
     plan: str = ""
     """The SHA-256 of the approved plan under which the recovery runs, if there is one."""
+    restore: Restore | None = None
+    """Set if the recovery restores a snapshot. `survivor` is then the first restored host, and `forces` is False."""
 
     @property
     def member_ids(self) -> frozenset[int]:
@@ -142,6 +204,8 @@ class Marker:
             data["found"] = {key: value for key, value in found.items() if value != {}}
         if self.earlier is not None:
             data["earlier"] = self.earlier._as_dict()
+        if self.restore is not None:
+            data["restore"] = asdict(self.restore)
         return data
 
 
@@ -193,8 +257,19 @@ def _from_dict(data: dict[str, Any]) -> Marker:
             "found": _baseline(found) if found else None,
             "earlier": _from_dict(earlier) if earlier else None,
             "forces": bool(known.get("forces", True)),
+            "restore": _restore(known["restore"]) if known.get("restore") else None,
         }
     )
+
+
+def _restore(data: dict[str, Any]) -> Restore:
+    members = tuple(
+        RestoredMember(**{**_known_fields(RestoredMember, one), "peer_urls": tuple(map(str, one.get("peer_urls")))})
+        for one in data.get("members", ())
+    )
+    if not members or not data.get("token"):
+        raise ValueError("the restore has no members or no token")
+    return Restore(**{**_known_fields(Restore, data), "members": members})
 
 
 def _baseline(data: dict[str, Any]) -> Baseline:
@@ -202,7 +277,7 @@ def _baseline(data: dict[str, Any]) -> Baseline:
     return Baseline(**{**_known_fields(Baseline, data), "files": files})
 
 
-def _known_fields(kind: type[Marker] | type[Baseline], data: dict[str, Any]) -> dict[str, Any]:
+def _known_fields(kind: type[Marker | Baseline | Restore | RestoredMember], data: dict[str, Any]) -> dict[str, Any]:
     names = {one.name for one in fields(kind)}
     return {key: value for key, value in data.items() if key in names}
 
@@ -211,3 +286,9 @@ def parse_both(output: str) -> tuple[Marker | None, Marker | None]:
     """Parse the output of BOTH_COMMAND into the recovery marker and the force marker. Raises as `parse` does."""
     current, _, forced = output.partition(_SEPARATOR)
     return parse(current), parse(forced, FORCED_PATH)
+
+
+def parse_all(output: str) -> tuple[Marker | None, Marker | None, Marker | None]:
+    """Parse the output of ALL_COMMAND into both markers and the record of the last restore. Raises as `parse` does."""
+    both, _, restored = output.partition(_RESTORED_SEPARATOR)
+    return (*parse_both(both), parse(restored, RESTORED_PATH))

@@ -9,7 +9,9 @@ from requorum.plugin.waiting import becomes_true, wait_for, wait_until
 # Sets of verdicts for `step(when=...)`.
 LOST = frozenset({Verdict.LOST})
 """Quorum is lost, and a new cluster must be forced."""
-ACTS = frozenset({Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED})
+RESTORE = frozenset({Verdict.RESTORE})
+"""A new cluster is restored from a snapshot."""
+ACTS = frozenset({Verdict.LOST, Verdict.RESTORE, Verdict.UNFINISHED, Verdict.DEGRADED})
 """Every verdict under which the runbook changes something."""
 QUORUM = frozenset({Verdict.UNFINISHED, Verdict.DEGRADED})
 """No new cluster has to be forced, but work remains."""
@@ -27,6 +29,7 @@ __all__ = [
     "ANSWERS",
     "LOST",
     "QUORUM",
+    "RESTORE",
     "Executor",
     "action",
     "becomes_true",
