@@ -127,6 +127,10 @@ class Backup:
     """A directory on every etcd host."""
     fetch: bool = True
     """Also copy the backups to the control node."""
+    to: Path | None = None
+    """The directory on the control node in which `requorum backup` stores its backups."""
+    max_age: int | None = None
+    """The age in seconds above which the newest of those backups fails the check."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,7 @@ from requorum.inventory.model import (
     Runtime,
     Ssh,
 )
-from requorum.inventory.paths import read_file_path
+from requorum.inventory.paths import read_file_path, read_path
 from requorum.inventory.problem import Problems, quoted
 from requorum.inventory.steps import read_steps
 from requorum.inventory.value import Value
@@ -92,7 +92,7 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     masters = _masters(fields.get("masters"), etcd, login, base_dir)
     nodes = _nodes(fields.get("nodes"), etcd, masters, login, base_dir)
     ansible = _ansible(fields.get("ansible_inventory"), base_dir)
-    backup = _backup(fields.get("backup"))
+    backup = _backup(fields.get("backup"), base_dir)
     confirm = _boolean(fields, "confirm", default=True)
     steps = read_steps(fields.get("steps"), base_dir)
     error = problems.error()
@@ -347,15 +347,24 @@ def _ansible(value: Value | None, base_dir: Path) -> Path | None:
     return read_file_path(value, base_dir, "an Ansible inventory file", fix)
 
 
-def _backup(value: Value | None) -> Backup:
+def _max_age(value: Value) -> int | None:
+    if match := re.fullmatch(r"([1-9][0-9]{0,5}) ?([mhd])", value.word):
+        return int(match[1]) * {"m": 60, "h": 3600, "d": 86400}[match[2]]
+    value.reject("a number of minutes, hours or days", "write an age such as 90m, 26h or 7d")
+    return None
+
+
+def _backup(value: Value | None, base_dir: Path) -> Backup:
     fields = value.fields(BACKUP_FIELDS) if value else None
     if fields is None:
         return Backup()
     fetch = _boolean(fields, "fetch", default=Backup().fetch)
+    to = read_path(fields["to"], base_dir, "a directory on the control node") if "to" in fields else None
+    max_age = _max_age(fields["max_age"]) if "max_age" in fields else None
     expected = "an absolute path on the hosts"
     text = fields["directory"].text(expected) if "directory" in fields else None
     if text is None:
-        return Backup(fetch=fetch)
+        return Backup(fetch=fetch, to=to, max_age=max_age)
     directory = PurePosixPath("/" + text.lstrip("/")) if text.startswith("/") else PurePosixPath(text)
     if not directory.is_absolute() or ".." in directory.parts or len(directory.parts) < 2:
         fix = "write a path such as /backup" + "; `~` and variables are not expanded on the hosts" * (text[0] in "~$")
@@ -377,4 +386,4 @@ def _backup(value: Value | None) -> Backup:
         fields["directory"].reject(
             f"a path of at most {_MAX_PATH_BYTES} bytes", "choose a shorter path, such as /backup"
         )
-    return Backup(directory, fetch)
+    return Backup(directory, fetch, to, max_age)

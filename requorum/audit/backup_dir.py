@@ -4,6 +4,7 @@
                          snapshot.db            as `etcdctl snapshot save` wrote it
                          v2.tar.gz              only if the cluster has v2 data
                          <host>-config.tar.gz   one per reachable member
+                         journal.jsonl          the commands that made the backup
 
 The directory's name ends in `.part` until every file is verified and on disk. Such a directory is never read as a backup.
 """
@@ -27,6 +28,8 @@ FORMAT = 1
 MANIFEST = "manifest.json"
 SNAPSHOT = "snapshot.db"
 V2_ARCHIVE = "v2.tar.gz"
+JOURNAL = "journal.jsonl"
+DEFAULT_DIRECTORY = Path("backups")
 PARTIAL = ".part"
 _TIME = "%Y-%m-%dT%H:%M:%SZ"
 
@@ -72,6 +75,10 @@ class Manifest:
     """Every file of the directory except the manifest, by name."""
     missing: Mapping[str, str] = field(default_factory=dict)
     """The hosts whose configuration is not in the backup, each with the reason."""
+    v2_keys: int | None = None
+    """How many v2 keys and directories the cluster had, without hidden and expiring ones; None if it is unknown."""
+    v2_error: str = ""
+    """Why the v2 data is not in the backup, although there may be some."""
 
     @property
     def has_v2(self) -> bool:
@@ -148,6 +155,8 @@ def parse_manifest(text: str) -> Manifest:
             keys=_typed(fields, "keys", int),
             files=files,
             missing=_typed(fields, "missing", dict),
+            v2_keys=None if fields["v2_keys"] is None else _typed(fields, "v2_keys", int),
+            v2_error=_typed(fields, "v2_error", str),
         )
     except KeyError as error:
         raise BackupError(f"is damaged: the key {error} is missing") from None
