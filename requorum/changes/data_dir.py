@@ -10,7 +10,7 @@ from requorum.facts.machine import BACKUP_PREFIX
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.shell import NEEDED
 
-_FUNCTIONS = f"""{NEEDED}
+MOVE_FUNCTIONS = f"""{NEEDED}
 passes() {{ ls "$1" 2>/dev/null | grep -xE '[0-9]+(\\.part)?' | sort -n; }}  # list the passes in a directory, in order
 next_pass() {{ local last; last=$(passes "$1" | tail -n 1); echo $((${{last%.part}} + 1)); }}
 contents() {{ find -H "$1" -mindepth 1 -maxdepth 1 ! -name '{BACKUP_GLOB}' ! -name lost+found "${{@:2}}"; }}
@@ -50,7 +50,7 @@ move_into() {{  # move each NUL-terminated path on stdin into $1, completely or 
   done
 }}
 """
-"""Shell functions for both changes.
+"""Shell functions for the changes that move data.
 
 Each move aside is a pass, with a numbered directory N. It is named N.part while some of its contents are in their original
 location. So an interrupted move is resumed, in either direction, and is never mistaken for a complete one.
@@ -103,7 +103,7 @@ class MoveAside(Change):
     def test(self) -> str:
         data_dir, to = quote(self.data_dir), quote(self.to)
         emptied = f'left=$(contents {data_dir}) && [ -z "$left" ] && ! passes {to} | grep -q part'
-        return f"{_FUNCTIONS}\n" + (emptied if self.needed else f"[ ! -e {data_dir} ] || {{ {emptied}; }}")
+        return f"{MOVE_FUNCTIONS}\n" + (emptied if self.needed else f"[ ! -e {data_dir} ] || {{ {emptied}; }}")
 
     def act(self) -> str:
         data_dir, to = quote(self.data_dir), quote(self.to)
@@ -134,7 +134,7 @@ class MoveBack(Change):
         return f"{clear}\nmv {quote(self.aside)}/<the first pass>/* {quote(self.data_dir)}/"
 
     def test(self) -> str:
-        return f'{_FUNCTIONS}\n[ -z "$(passes {quote(self.aside)})" ]'
+        return f'{MOVE_FUNCTIONS}\n[ -z "$(passes {quote(self.aside)})" ]'
 
     def act(self) -> str:
         data_dir, aside, after = quote(self.data_dir), quote(self.aside), quote(self.after_it)

@@ -6,6 +6,7 @@ For each change it journals the intent, applies the change, and journals the out
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar
@@ -87,6 +88,39 @@ class Executor:
                 self._simulate(change, self._model)
             else:
                 self._execute(change)
+
+    def apply_concurrently(self, changes: Iterable[Change]) -> None:
+        """Apply the changes on all their hosts at once, and in order on each host.
+
+        A host stops at its first failure while the others finish. Then this raises as `apply` does, for the first host
+        that failed. If it is interrupted, no further change starts.
+        """
+        by_host: dict[str, list[Change]] = {}
+        for change in changes:
+            by_host.setdefault(change.host, []).append(change)
+        if self._model is not None or len(by_host) < 2:
+            self.apply(change for own in by_host.values() for change in own)
+            return
+        errors: dict[str, BaseException] = {}
+
+        def apply_on(host: str) -> None:
+            try:
+                self.apply(by_host[host])
+            except BaseException as error:
+                errors[host] = error
+
+        # Daemon threads, so that Ctrl-C does not wait for a long change.
+        threads = [threading.Thread(target=apply_on, args=(host,), daemon=True) for host in by_host]
+        try:
+            for thread in threads:
+                thread.start()
+            for thread in threads:
+                thread.join()
+        except BaseException:
+            self.close()
+            raise
+        if errors:
+            raise next(errors[host] for host in by_host if host in errors)
 
     def attempt(self, changes: Iterable[Change]) -> str:
         """Apply the changes until one fails, and return the reason; empty if all succeeded.

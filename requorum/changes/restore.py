@@ -1,0 +1,281 @@
+"""Restore a snapshot into a staging directory, and put the result in the place of a member's data.
+
+`facts.restore` describes the stages. In every change, `staging` is the staging directory's path without the stage.
+"""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass, replace
+
+from requorum.changes.base import LABELLED, Change, quote
+from requorum.changes.data_dir import MOVE_FUNCTIONS
+from requorum.etcd.versions import capabilities
+from requorum.facts.api import Api, Member, MemberList, Status
+from requorum.facts.host import HostFacts
+from requorum.facts.process import IS_RUNNING
+from requorum.facts.restore import Stage
+from requorum.facts.runtime import TOOLS
+
+_RESTORE_BYTES_PER_SECOND = 2_000_000
+"""The lowest rate at which `snapshot restore` is assumed to copy, hash and index a database."""
+
+_OWNER = """
+owner_for() {  # prints UID:GID for etcd's files in directory $1: those of user $2, or else of the directory's owner
+  local uid
+  if [ -n "$2" ] && uid=$(id -u "$2" 2>/dev/null) && [ "$uid" != "$(stat -L -c %u "$1")" ]; then echo "$uid:$(id -g "$2")"
+  else stat -L -c %u:%g "$1"; fi
+}
+"""
+
+_DATABASE_STATE = """database_state() { stat -c '%s %y' "$1/member/snap/db"; }  # every start of etcd changes it"""
+
+
+def _path(staging: str, stage: Stage) -> str:
+    return quote(f"{staging}.{stage.value}")
+
+
+def _at_stage(facts: HostFacts, staging: str, stage: Stage | None) -> HostFacts:
+    name = staging.rpartition("/")[2]
+    others = tuple(entry for entry in facts.machine.data_entries if entry.rpartition(".")[0] != name)
+    entries = (*others, f"{name}.{stage.value}") if stage else others
+    return replace(facts, machine=replace(facts.machine, data_entries=entries))
+
+
+@dataclass(frozen=True)
+class StageRestore(Change):
+    """Run `snapshot restore` into the staging directory, and give the result etcd's owner, mode and SELinux label.
+
+    The member's data is not touched. Data that was staged with other arguments is replaced. The WAL is always written
+    below `member`, because etcd 3.2 has no `--wal-dir`; `InstallRestored` moves it.
+    """
+
+    snapshot: str
+    """The snapshot's path on this host."""
+    staging: str
+    name: str
+    peer_urls: tuple[str, ...]
+    initial_cluster: str
+    token: str
+    version: str
+    """The version of this host's etcd, which decides between etcdutl and etcdctl."""
+    user: str = ""
+    """etcd's user. If it is empty or unknown to the host, the owner of the data directory is used."""
+    size: int = 0
+    """The snapshot's size in bytes."""
+    bump: int = 0
+    """The number to add to the revision, which is then marked as compacted."""
+    skip_hash_check: bool = False
+    """The file is a copy of a database, which has no checksum."""
+
+    @property
+    def seconds(self) -> float:
+        """Longer for a larger snapshot."""
+        return 120 + self.size // _RESTORE_BYTES_PER_SECOND
+
+    def _programs(self) -> tuple[str, str]:
+        return ("etcdutl", "etcdctl") if capabilities(self.version).has_etcdutl else ("etcdctl", "etcdutl")
+
+    def _options(self) -> str:
+        options = ["--name", self.name, "--initial-advertise-peer-urls", ",".join(self.peer_urls)]
+        options += ["--initial-cluster", self.initial_cluster, "--initial-cluster-token", self.token]
+        options += ["--bump-revision", str(self.bump), "--mark-compacted"] if self.bump else []
+        return shlex.join([*options, *(["--skip-hash-check"] if self.skip_hash_check else [])])
+
+    def describe(self) -> str:
+        restore = f"{self._programs()[0]} snapshot restore {quote(self.snapshot)}"
+        return f"{restore} {self._options()} --data-dir {_path(self.staging, Stage.STAGED)}"
+
+    def test(self) -> str:
+        return f"""[ -d {_path(self.staging, Stage.INSTALLED)} ] || [ -d {_path(self.staging, Stage.STARTED)} ] ||
+  [ "$(cat {_path(self.staging, Stage.STAGED)}/options 2>/dev/null)" = {quote(self._options())} ]"""
+
+    def act(self) -> str:
+        first, second = self._programs()
+        needed = "--bump-revision" if self.bump else "--initial-cluster-token"
+        return f"""{_OWNER}{_DATABASE_STATE}
+part={_path(self.staging, Stage.PARTIAL)} staged={_path(self.staging, Stage.STAGED)} program=
+data=${{part%/*}}
+# An image's own programs come first, because the host's may be of another version.
+for candidate in {TOOLS}/{first} {TOOLS}/{second} "$(tool {first})" "$(tool {second})"; do
+  [ -x "$candidate" ] && [[ $(ETCDCTL_API=3 "$candidate" snapshot restore --help 2>&1) == *{needed}* ]] || continue
+  program=$candidate; break
+done
+[ -n "$program" ] || {{ echo "Neither etcdutl nor etcdctl on this host has snapshot restore {needed}." >&2; return 1; }}
+rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
+output=$(ETCDCTL_API=3 "$program" snapshot restore {quote(self.snapshot)} {self._options()} --data-dir "$part" 2>&1) || {{
+  printf '%s\\n' "$output" | grep -E '^(Error|panic)' >&2 || printf '%s\\n' "$output" | tail -n 5 >&2
+  rm -rf "$part"; return 1; }}
+database_state "$part" > "$part/database" && printf '%s\\n' {quote(self._options())} > "$part/options" &&
+  chown -R "$(owner_for "$data" {quote(self.user)})" "$part" && chmod -R u+rwX,go= "$part" || return 1
+if {LABELLED}; then chcon -R --reference="$data/." "$part"; fi
+find "$part" -exec sync {{}} + && mv -T "$part" "$staged" && sync "$data\""""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return _at_stage(facts, self.staging, Stage.STAGED)
+
+
+@dataclass(frozen=True)
+class InstallRestored(Change):
+    """Move the staged data into a data directory that `MoveAside` has emptied. Fails while etcd is running.
+
+    Do not repeat `MoveAside` once the stage is `INSTALLED`: it would move the restored data.
+    """
+
+    staging: str
+    wal_dir: str = ""
+    """The WAL directory, unless it is `member/wal`. It may be missing, or on another file system."""
+
+    @property
+    def seconds(self) -> float:
+        """Allow for copying a WAL segment to a slow disk."""
+        return 120
+
+    def describe(self) -> str:
+        data_dir = self.staging.rpartition("/")[0]
+        wal = f"\nmv {quote(data_dir)}/member/wal/* {quote(self.wal_dir)}/" if self.wal_dir else ""
+        return f"mv {_path(self.staging, Stage.STAGED)}/member {quote(data_dir)}/{wal}"
+
+    def test(self) -> str:
+        installed, data = _path(self.staging, Stage.INSTALLED), quote(self.staging.rpartition("/")[0])
+        wal = f" && [ ! -e {data}/member/wal ]" if self.wal_dir else ""
+        return f"""[ -d {_path(self.staging, Stage.STARTED)} ] ||
+  {{ [ -d {installed} ] && [ ! -e {installed}/member ] && [ -f {data}/member/snap/db ]{wal}; }}"""
+
+    def act(self) -> str:
+        return f"""{IS_RUNNING}{MOVE_FUNCTIONS}
+staged={_path(self.staging, Stage.STAGED)} installed={_path(self.staging, Stage.INSTALLED)} wal={quote(self.wal_dir)}
+data=${{staged%/*}}
+! etcd_lives || {{ echo "etcd is running, so its data was not replaced" >&2; return 1; }}
+if [ ! -d "$installed" ]; then
+  [ -d "$staged/member" ] || {{ echo "$staged does not contain the restored data" >&2; return 1; }}
+  left=$(contents "$data"; [ ! -d "$wal" ] || contents "$wal")
+  [ -z "$left" ] || {{ echo "The old data has not been moved aside:" $left >&2; return 1; }}
+  mv -T "$staged" "$installed" && sync "$data" || return 1
+fi
+[ ! -e "$installed/member" ] || {{ mv -nT "$installed/member" "$data/member" && sync "$installed" "$data"; }} || return 1
+[ -f "$data/member/snap/db" ] || {{ echo "The restored data is gone from $data. Remove $installed, and rerun." >&2; return 1; }}
+[ -n "$wal" ] && [ -d "$data/member/wal" ] || return 0
+mkdir -p "$(dirname "$wal")" && mkdir_like "$data/member/wal" "$wal" || return 1
+contents "$data/member/wal" -print0 | move_into "$wal" || return 1
+if {LABELLED}; then chcon --reference="$wal/." "$wal"/*.wal; fi
+sync "$wal" && rmdir "$data/member/wal" && sync "$data/member\""""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        facts = _at_stage(facts, self.staging, Stage.INSTALLED)
+        entries = (*(entry for entry in facts.machine.data_entries if entry != "member"), "member")
+        return replace(facts, machine=replace(facts.machine, data_entries=entries, data_has_wal=True), data=None)
+
+
+@dataclass(frozen=True)
+class CommitRestore(Change):
+    """Record that etcd may start on the restored data, and let etcd's user own the directories that contain it.
+
+    After this, the restore cannot be rolled back.
+    """
+
+    staging: str
+    members: tuple[Member, ...]
+    """The members of the restored cluster, for `--plan`."""
+    user: str = ""
+    wal_dir: str = ""
+
+    def describe(self) -> str:
+        return f"mv {_path(self.staging, Stage.INSTALLED)} {_path(self.staging, Stage.STARTED)}"
+
+    def test(self) -> str:
+        return f"[ -d {_path(self.staging, Stage.STARTED)} ]"
+
+    def act(self) -> str:
+        return f"""{_OWNER}
+installed={_path(self.staging, Stage.INSTALLED)} started={_path(self.staging, Stage.STARTED)}
+for directory in "${{started%/*}}" {quote(self.wal_dir)}; do
+  [ -z "$directory" ] || chown "$(owner_for "$directory" {quote(self.user)})" "$directory/." || return 1
+done
+# An interrupted run may have cleaned up on this host already.
+if [ -d "$installed" ]; then mv -T "$installed" "$started"; else mkdir "$started"; fi && sync "${{started%/*}}\""""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        facts = _at_stage(facts, self.staging, Stage.STARTED)
+        own = next((member.id for member in self.members if member.name == facts.conf.name), 0)
+        status = Status(0, own, facts.machine.etcd_version, own, 1, 1, 1, 0, False)
+        return replace(facts, api=Api(MemberList(0, self.members), status, linear=True, error=""))
+
+
+@dataclass(frozen=True)
+class DiscardRestored(Change):
+    """Undo `StageRestore` and `InstallRestored` by deleting what they made. Fails if etcd has run on it."""
+
+    staging: str
+    wal_dir: str = ""
+
+    @property
+    def seconds(self) -> float:
+        """Allow for deleting a large database."""
+        return 120
+
+    def describe(self) -> str:
+        return f"rm -r {quote(self.staging)}.*    (and the restored data, if it is in place and unused)"
+
+    def test(self) -> str:
+        return " && ".join(f"[ ! -e {_path(self.staging, stage)} ]" for stage in Stage)
+
+    def act(self) -> str:
+        return f"""{IS_RUNNING}{_DATABASE_STATE}
+part={_path(self.staging, Stage.PARTIAL)} installed={_path(self.staging, Stage.INSTALLED)} wal={quote(self.wal_dir)}
+staged={_path(self.staging, Stage.STAGED)} data=${{part%/*}}
+[ ! -e {_path(self.staging, Stage.STARTED)} ] || {{ echo "The restored cluster has been started." >&2; return 1; }}
+rm -rf "$part" || return 1
+if [ -d "$installed" ]; then
+  ! etcd_lives || {{ echo "etcd is running, so the restored data was not removed" >&2; return 1; }}
+  if [ ! -e "$installed/member" ] && [ -e "$data/member" ]; then
+    [ "$(database_state "$data")" = "$(cat "$installed/database")" ] || {{
+      echo "etcd has run on the restored data in $data, so it was not removed. Finish the restore." >&2; return 1; }}
+    # The data is incomplete from here on, so a resumed restore must not take it for installed.
+    mkdir -p "$installed/discarded" && mv -T "$data/member" "$installed/discarded/member" || return 1
+  fi
+  [ -z "$wal" ] || rm -rf "$wal"/0000000000000000-0000000000000000.wal "$wal"/requorum.tmp || return 1
+  mv -T "$installed" "$part" || return 1
+elif [ -d "$staged" ]; then
+  mv -T "$staged" "$part" || return 1
+fi
+sync "$data" && rm -rf "$part\""""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return _at_stage(facts, self.staging, None)
+
+
+@dataclass(frozen=True)
+class RemoveStaging(Change):
+    """Remove the staging directory of a finished restore."""
+
+    staging: str
+
+    def describe(self) -> str:
+        return f"rm -r {quote(self.staging)}.*"
+
+    def test(self) -> str:
+        return " && ".join(f"[ ! -e {_path(self.staging, stage)} ]" for stage in Stage)
+
+    def act(self) -> str:
+        return f"rm -rf {' '.join(_path(self.staging, stage) for stage in Stage)}"
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return _at_stage(facts, self.staging, None)
+
+
+@dataclass(frozen=True)
+class DisarmStoredAlarms(Change):
+    """Disarm the alarms that the snapshot contains. They name members of the old cluster, yet block the new one."""
+
+    def describe(self) -> str:
+        return "etcdctl alarm disarm    (if the snapshot contains an alarm)"
+
+    def test(self) -> str:
+        return "raised=$(ctl alarm list) && [[ $raised != *alarm:* ]]"
+
+    def act(self) -> str:
+        return "ctl alarm disarm"
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return facts
