@@ -247,7 +247,8 @@ def _write_run(directory: Path, report: Report, run: Run, conclusion: Conclusion
         "operator": f"{run.operator} on {run.machine}", "command": rerun_command(run), "inventory": run.inventory,
         "inventory.sha256": run.inventory_sha256, "began": report.began, "last.record": report.last,
         "verdict": report.verdict.verdict if report.verdict else "none",
-        "survivor": report.survivor or "none",
+        **({} if report.is_restore else {"survivor": report.survivor or "none"}),
+        **({"snapshot": report.snapshot.source, "snapshot.sha256": report.snapshot.sha256} if report.snapshot else {}),
         "journal.head": report.chain.head, "versions": ", ".join(run.versions),
     }  # fmt: skip
     text = "".join(f"{key} = {_property(value)}\n" for key, value in environment.items())

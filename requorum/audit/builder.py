@@ -51,6 +51,7 @@ from requorum.audit.records import (
     RunOutline,
     SectionBegan,
     SectionEnded,
+    SnapshotGiven,
     StepBegan,
     StepEnded,
     StepOutcome,
@@ -268,6 +269,7 @@ class _Builder:
     backups: list[BackupVerified] = field(default_factory=list)
     ended: Ended | None = None
     earlier: list[RunOutline] = field(default_factory=list)
+    snapshot: SnapshotGiven | None = None
 
     def _step(self, name: str) -> _Step:
         return self.steps.setdefault(name, _Step()) if name else self.survey
@@ -284,6 +286,8 @@ class _Builder:
                 if self.run and record.recovery:
                     self.run = replace(self.run, recovery=record.recovery)
                 self.verdicts.append(VerdictReport(entry.at, record))
+            case SnapshotGiven():
+                self.snapshot = record
             case Confirmed():
                 self.confirmed = ConfirmationReport(entry.at, record)
             case RunOutline():
@@ -332,5 +336,5 @@ def build_report(entries: Iterable[Entry], line: int = 0, fault: str = "") -> Re
     return Report(
         Chain(count, head, line, fault), began, previous, builder.run, tuple(builder.hosts), tuple(builder.verdicts),
         builder.confirmed, _build_events(builder.survey.events), tuple(builder.build_steps()), tuple(builder.backups),
-        tuple(gaps), builder.ended, tuple(builder.earlier), compare(records),
+        tuple(gaps), builder.ended, tuple(builder.earlier), compare(records), builder.snapshot,
     )  # fmt: skip

@@ -116,10 +116,11 @@ def _interrupted(report: Report) -> _Outcome:
 def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
     """Describe a run that ended with exit code 0."""
     changed, changes = bool(report.effective_changes), _describe_changes(report)
+    noun, done = ("restore", "RESTORED") if report.is_restore else ("recovery", "RECOVERED")
     if run.mode != "abort" and not ended.missing and not changed and _is_healthy_but_empty(report):
         explanation = (
             "Nothing was ever written to this cluster through the v3 API. "
-            "If it used to contain data, every member has lost it: restore a snapshot."
+            "If it used to contain data, every member has lost it: restore a snapshot with --restore."
         )
         return "warn", "HEALTHY BUT EMPTY", changes, explanation
     skipped = sum(step.outcome == "skipped" for step in report.steps)
@@ -134,22 +135,22 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
     if run.mode in ("preconditions", "plan") and _is_healthy(report):
         return "good", "NOTHING TO DO", changes, "The cluster is healthy. There is nothing to recover."
     if run.mode == "preconditions":
-        return "good", "PRECONDITIONS MET", changes, "The recovery can be run."
+        return "good", "PRECONDITIONS MET", changes, f"The {noun} can be run."
     if run.mode == "plan":
-        return "good", "PLAN", changes, "This page shows what a recovery would do. Review it, then run the recovery."
+        return "good", "PLAN", changes, f"This page shows what a {noun} would do. Review it, then run the {noun}."
     if run.mode == "abort":
         return "good", "ROLLED BACK" if changed else "NOTHING TO ROLL BACK", changes, _as_sentence(ended.answer)
     total = len(ended.healthy) + len(ended.missing)
     if not total:
         explanation = "Every step passed, but the final health check could not be completed. Repeat the command."
-        return "warn", "RECOVERED" if changed else "COMPLETED", "member health not checked", explanation
+        return "warn", done if changed else "COMPLETED", "member health not checked", explanation
     members = f"{len(ended.healthy)} of {total} members healthy"
     if ended.missing or ended.awaits:
         explanation = f"The cluster accepts writes. {_as_sentence(ended.awaits)}".strip()
-        return "warn", "RECOVERED" if changed else "SERVING", members, explanation
+        return "warn", done if changed else "SERVING", members, explanation
     if changed:
         remaining = "Complete the manual tasks below." if ended.by_hand else "Nothing is left to do."
-        return "good", "RECOVERED", members, f"The cluster is at full membership. {remaining}"
+        return "good", done, members, f"The cluster is at full membership. {remaining}"
     return "good", "HEALTHY", changes, "The cluster is healthy and no steps are pending."
 
 

@@ -19,6 +19,7 @@ from requorum.audit.records import (
     Phase,
     Run,
     RunOutline,
+    SnapshotGiven,
     StepOutcome,
     VerdictGiven,
 )
@@ -295,6 +296,12 @@ class Report:
     """The earlier runs of the same recovery, oldest first."""
     plan: Comparison | None = None
     """Planned against done, if the run wrote a plan or was given one."""
+    snapshot: SnapshotGiven | None = None
+
+    @property
+    def is_restore(self) -> bool:
+        """Whether the run plans, carries out or rolls back a restore."""
+        return self.snapshot is not None and self.snapshot.is_restore
 
     @property
     def verdict(self) -> VerdictGiven | None:
@@ -328,7 +335,9 @@ class Report:
 
     @property
     def survivor(self) -> str:
-        """The survivor's host name; empty if none was chosen."""
+        """The survivor's host name; empty if none was chosen. A restore has none."""
+        if self.is_restore:
+            return ""
         if self.ended and self.ended.survivor:
             return self.ended.survivor
         return self.verdict.survivor if self.verdict else ""

@@ -8,8 +8,8 @@ from typing import Literal
 
 from requorum.audit.model import Report
 from requorum.audit.records import RunOutline
-from requorum.audit.recovery import Recovery
-from requorum.audit.times import between, clock, date_and_clock, duration
+from requorum.audit.recovery import RESTORE, Recovery
+from requorum.audit.times import age, between, clock, date_and_clock, duration
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ def key_facts(report: Report, recovery: Recovery) -> list[Fact]:
     facts = [
         *_time_without_quorum(report, recovery),
         *_data_loss(report, recovery),
-        *_survivor(report, recovery),
+        *(_snapshot(report) if report.is_restore else _survivor(report, recovery)),
         *_point_of_no_return(report, recovery),
         Fact("Operators" if len(recovery.operators) > 1 else "Operator", "\n".join(recovery.operators)),
         Fact("Reason", "\n".join(recovery.reasons)),
@@ -70,7 +70,9 @@ def _time_without_quorum(report: Report, recovery: Recovery) -> Iterator[Fact]:
             yield Fact(label, "none observed", "No survey found the quorum lost.")
         return
     first, last = recovery.outages[0], recovery.outages[-1]
-    if first.is_start_estimated:
+    if first.is_intended:
+        start = f"The restore stopped the cluster at {date_and_clock(first.began)}."
+    elif first.is_start_estimated:
         start = f"Start estimated from etcd's log: the leader was lost at {date_and_clock(first.began)}."
     else:
         start = f"Start not recorded; counted from the first survey, {date_and_clock(first.began)}."
@@ -109,13 +111,28 @@ def _survivor(report: Report, recovery: Recovery) -> Iterator[Fact]:
     yield Fact("Survivor", report.survivor, detail)
 
 
+def _snapshot(report: Report) -> Iterator[Fact]:
+    if snapshot := report.snapshot:
+        details = [snapshot.source]
+        if (seconds := between(snapshot.taken_at, report.began)) is not None:
+            details.append(f"Taken {date_and_clock(snapshot.taken_at)}, {age(seconds)} before this run.")
+        if snapshot.has_checksum is False:
+            details.append("It has no checksum.")
+        keys = "" if snapshot.keys is None else f", {snapshot.keys:,} key{'' if snapshot.keys == 1 else 's'}"
+        yield Fact("Snapshot", f"Revision {snapshot.revision}{keys}", "\n".join(details), "#snapshot", "broad")
+
+
 def _data_loss(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if not _concerns_recovery(report, recovery):
         return
     is_forced = any(run.verdict == "lost" for run in recovery.runs)
     if recovery.runs[-1].mode == "abort" and not recovery.no_return.state:
         if report.ended and report.ended.exit == 0 and report.effective_changes:
-            yield Fact("Data loss", "None from this recovery", "It was rolled back before the member list changed.")
+            event = "the restored cluster started" if report.is_restore else "the member list changed"
+            yield Fact("Data loss", "None from this recovery", f"It was rolled back before {event}.")
+    elif report.is_restore and (recovery.is_complete or recovery.runs[-1].verdict == RESTORE):
+        label = "Data loss" if recovery.no_return.state else "Data loss if the snapshot is restored"
+        yield Fact(label, recovery.loss.replace("\n", " "), style="broad prose")
     elif not is_forced and not recovery.is_complete:
         yield Fact("Data loss", "See the first run's report", recovery.loss, "#runs", "broad")
     else:
@@ -129,15 +146,15 @@ def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
     run = f", in run {names.index(crossing.run) + 1} of {len(names)}" if crossing.at and len(names) > 1 else ""
     where = f"{date_and_clock(crossing.at)}{run}. Step {crossing.step}."
     if crossing.state == "passed":
-        yield Fact(
-            label, "Passed", where if crossing.at else "The member list has changed. No journal here shows when."
-        )
+        event = "The restored cluster has started." if report.is_restore else "The member list has changed."
+        yield Fact(label, "Passed", where if crossing.at else f"{event} No journal here shows when.")
     elif crossing.state == "possible":
         yield Fact(label, "May have been passed", f"{where} That step did not succeed; the next run will find out.")
     elif not recovery.is_complete and own.found_past_no_return is None and own.result != "aborted":
         yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
     elif _acts(report, recovery):
-        yield Fact(label, "Not passed", "The member list was not changed.")
+        event = "The restored cluster was not started." if report.is_restore else "The member list was not changed."
+        yield Fact(label, "Not passed", event)
 
 
 def _duration(report: Report, recovery: Recovery) -> Fact:
@@ -165,6 +182,8 @@ def _backups(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if report.backups:
         more = " in this run" if len(recovery.runs) > 1 else ""
         yield Fact("Backups", f"{len(report.backups)} verified{more}", link="#backups")
+    elif report.is_restore:
+        return  # old data is moved aside, not copied
     elif report.effective_changes and len(recovery.runs) > 1:
         yield Fact("Backups", "see the earlier runs", link="#runs")
     elif report.effective_changes and not (report.run and report.run.mode == "abort"):

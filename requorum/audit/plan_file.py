@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, fields, is_dataclass
+from dataclasses import MISSING, asdict, dataclass, fields, is_dataclass
 from typing import Any, cast, get_args, get_origin, get_type_hints
 
 NAME = "plan.json"
@@ -35,6 +35,8 @@ class Basis:
     """The snapshots that earlier recoveries have left on the survivor at their end."""
     site_files: dict[str, str]
     """The SHA-256 of each source file of the site steps."""
+    snapshot: str = ""
+    """The SHA-256 of the snapshot that a restore starts from. A restore has no `survivor`."""
 
 
 @dataclass(frozen=True)
@@ -96,7 +98,8 @@ def _typed(kind: Any, value: Any, where: str) -> Any:
         raise PlanFileError(f"is damaged: `{where.lstrip('.')}` is missing or has the wrong type")
     if isinstance(kind, type) and is_dataclass(kind):
         hints = get_type_hints(kind)
-        return kind(*(_typed(hints[one.name], value.get(one.name), f"{where}.{one.name}") for one in fields(kind)))
+        names = [one.name for one in fields(kind) if one.name in value or one.default is MISSING]
+        return kind(**{name: _typed(hints[name], value.get(name), f"{where}.{name}") for name in names})
     if expected is list:
         return [_typed(get_args(kind)[0], item, f"{where}[{index}]") for index, item in enumerate(value)]
     if expected is dict:

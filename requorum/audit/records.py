@@ -92,6 +92,29 @@ class VerdictGiven:
 
 
 @dataclass(frozen=True)
+class SnapshotGiven:
+    """The snapshot of a restore. A run that lacks the file, such as an abort, records what the recovery marker says."""
+
+    kind: ClassVar[str] = "snapshot"
+    source: str
+    """A path on the control node, or HOST:PATH."""
+    sha256: str
+    revision: int
+    """Before any bump."""
+    is_restore: bool
+    """This run's recovery restores it. False if the diagnosis refused that, or found the restore finished."""
+    bump: int = 0
+    """The amount by which the restore raises the revision."""
+    size: int | None = None
+    """In bytes. This and the following fields are None or empty if the file was not read."""
+    keys: int | None = None
+    has_checksum: bool | None = None
+    taken_at: str = ""
+    etcd_version: str = ""
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class Confirmed:
     """The operator's response to the confirmation that precedes the first change."""
 
@@ -406,6 +429,7 @@ Record = (
     Run
     | HostSurveyed
     | VerdictGiven
+    | SnapshotGiven
     | Confirmed
     | RunOutline
     | PlanRecorded

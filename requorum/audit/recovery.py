@@ -11,6 +11,10 @@ from requorum.audit.outline import outline_of
 from requorum.audit.records import NoReturn, RunOutline
 from requorum.audit.times import between
 
+RESTORE = "restore"
+NEW_CLUSTER = ("lost", RESTORE)
+"""The verdicts under which a new cluster is started."""
+
 
 @dataclass(frozen=True, slots=True)
 class Outage:
@@ -26,6 +30,8 @@ class Outage:
     """What shows that it is over: a write, a later survey, or nothing."""
     over_by: str = ""
     """The time of that later survey."""
+    is_intended: bool = False
+    """A restore stopped a cluster that had quorum. `began` is when the last member was fenced."""
 
     @property
     def is_start_estimated(self) -> bool:
@@ -73,7 +79,9 @@ class Recovery:
 
     @property
     def loss(self) -> str:
-        """The possible data loss, as determined by the last run that was to force a new cluster."""
+        """The possible data loss, as determined by the run that began a restore, or the last that was to force."""
+        if restores := [run for run in self.runs if run.verdict == RESTORE]:
+            return restores[0].loss
         return next((run.loss for run in reversed(self.runs) if run.verdict == "lost"), self.runs[-1].loss)
 
     @property
@@ -105,6 +113,16 @@ def found_quorum(run: RunOutline) -> bool:
     return is_serving or run.verdict in ("healthy", "degraded")
 
 
+def _has_no_quorum(run: RunOutline) -> bool:
+    return run.verdict == "lost" or (run.verdict == RESTORE and not found_quorum(run))
+
+
+def _stopped_by_restore(run: RunOutline) -> str:
+    """Return when a restore had stopped the cluster that its survey found serving; empty if it did not."""
+    fenced = [one.at for one in run.states if one.state == "fenced" and one.at > run.surveyed_at]
+    return max(fenced, default="") if run.verdict == RESTORE and found_quorum(run) else ""
+
+
 def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
     current: Outage | None = None
     previous_end = ""
@@ -112,7 +130,9 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
         if current and not run.writable_at and found_quorum(run):
             yield replace(current, end="survey", over_by=run.surveyed_at)
             current, previous_end = None, run.surveyed_at
-        if current is None and (run.verdict == "lost" or run.writable_at):
+        if current is None and (stopped := _stopped_by_restore(run)):
+            current = Outage(stopped, stopped, stopped, is_intended=True)
+        elif current is None and (_has_no_quorum(run) or run.writable_at):
             # A host whose clock is ahead can report a time after the survey.
             is_plausible = previous_end < run.leader_lost_at < run.surveyed_at
             current = Outage(run.leader_lost_at if is_plausible else run.surveyed_at, run.surveyed_at, run.surveyed_at)
@@ -120,7 +140,7 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
             yield replace(current, ended=run.writable_at, end="write")
             yield from (Outage(began, ended, ended, "write") for began, ended in run.relapses)
             current, previous_end = None, run.writable_at
-        elif current and run.verdict == "lost":  # a forced member may have served writes that no run verified
+        elif current and run.verdict in NEW_CLUSTER:  # the new cluster may have served writes that no run verified
             current = replace(current, ended=run.no_return_at or run.last)
     if current:
         yield current
@@ -130,7 +150,7 @@ def _crossing(runs: Sequence[RunOutline]) -> Crossing:
     """Return the first change of the member list. A later survey settles one whose result was not recorded."""
     found, is_unseen = Crossing(), False
     for run in runs:
-        is_unseen = not run.began or (is_unseen and run.found_past_no_return is None and run.verdict != "lost")
+        is_unseen = not run.began or (is_unseen and run.found_past_no_return is None and run.verdict not in NEW_CLUSTER)
         if is_unseen and run.no_return == "passed":  # a run without a journal may have done so before
             return Crossing("passed")
         if run.found_past_no_return:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from requorum.audit.conclusion import INTERRUPTED
 from requorum.audit.model import Report
+from requorum.audit.records import SnapshotGiven
 from requorum.audit.recovery import recovery_of
 
 JOURNAL_BROKEN = "journal-broken"
@@ -32,6 +33,26 @@ class SkippedStep:
     step: str
     host: str
     reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """The snapshot of a restore. What only the file shows is None or empty if the run did not read it."""
+
+    source: str
+    sha256: str
+    taken_at: str
+    revision: int
+    keys: int | None
+    has_checksum: bool | None
+    revision_bump: int
+
+    @classmethod
+    def of(cls, given: SnapshotGiven) -> Restored:
+        """Return the summary of a record."""
+        return cls(
+            given.source, given.sha256, given.taken_at, given.revision, given.keys, given.has_checksum, given.bump
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +88,7 @@ class Summary:
     seconds_without_quorum_accuracy: str
     point_of_no_return: str
     point_of_no_return_at: str
+    restore: Restored | None
 
     def as_json(self) -> str:
         """Return the text of summary.json with sorted keys. `outcome` is stored as ``class``."""
@@ -112,4 +134,5 @@ def summarize(report: Report, page: str = "report.html") -> Summary:
         seconds_without_quorum_accuracy=recovery.accuracy,
         point_of_no_return=recovery.no_return.state,
         point_of_no_return_at=recovery.no_return.at,
+        restore=Restored.of(report.snapshot) if report.snapshot and report.is_restore else None,
     )

@@ -24,7 +24,7 @@ STATES = {
     "fenced": "fenced",
     "forced": "forced",
     "joining": "joining",
-    "restored": "restored",
+    "restored": "rolled back",
     "unreachable": "unreachable",
     "unknown": "state unknown",
     "writable": "accepts writes",

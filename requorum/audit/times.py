@@ -37,6 +37,13 @@ def date_and_clock(at: str) -> str:
     return parse_time(at).strftime("%Y-%m-%d %H:%M:%S UTC") if at else "–"
 
 
+def age(seconds: float) -> str:
+    """Format an age as ``40 s``, ``12 min``, ``5 h 02 min`` or ``3 days``."""
+    if seconds < 60:
+        return f"{seconds:.0f} s"
+    return f"{seconds // 86400:.0f} days" if seconds >= 2 * 86400 else duration(seconds // 60 * 60)
+
+
 def duration(seconds: float | None) -> str:
     """Format a duration as ``42 ms``, ``4.7 s``, ``2 min 05 s`` or ``1 h 02 min``, or as a dash for None."""
     if seconds is None:
