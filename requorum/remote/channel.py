@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import select
 import threading
 import time
-from collections.abc import Callable
-from typing import Protocol
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import BinaryIO, Protocol
 
 import paramiko
 
 CHUNK = 256 * 1024
 NOISE_BYTES = 64 * 1024
+_PACKET_OVERHEAD = 64  # what paramiko subtracts from the host's packet size
 
 
 class SessionLostError(Exception):
@@ -119,9 +122,21 @@ def open_session(transport: paramiko.Transport, seconds: float) -> paramiko.Chan
         ) from None
 
 
-def _send(channel: paramiko.Channel, data: bytes) -> None:
+def _blocks(file: BinaryIO, size: int) -> Iterator[bytes]:
+    """Yield a file from its start, without using its position. A read error ends it early: the receiver verifies it."""
+    at = 0
+    with suppress(OSError, ValueError):  # ValueError: the command has ended, and the file was closed
+        while block := os.pread(file.fileno(), size, at):
+            yield block
+            at += len(block)
+
+
+def _send(channel: paramiko.Channel, data: bytes, file: BinaryIO | None) -> None:
     try:
         channel.sendall(data)
+        # One packet's worth at a time, because sendall copies all that is left after each packet.
+        for block in _blocks(file, channel.out_max_packet_size - _PACKET_OVERHEAD) if file else ():
+            channel.sendall(block)
         channel.shutdown_write()
     except (OSError, EOFError, paramiko.SSHException):
         # The script ended without reading all of it, or the connection is gone: the reader finds out which.
@@ -194,11 +209,13 @@ def execute(
     stderr: Sink,
     seconds: float,
     dialog: Dialog | None = None,
+    file: BinaryIO | None = None,
 ) -> int:
     """Run `command` on a new channel and return its exit code.
 
     `seconds` is a local fallback; the host enforces the real deadline. Raises SessionRefusedError if the command did
     not start, and SessionLostError if its outcome is unknown. With a `dialog`, `stdin` is sent only once it is ready.
+    The content of `file` follows it.
     """
     transport = channel.get_transport()
     deadline = time.monotonic() + seconds
@@ -208,9 +225,9 @@ def execute(
         _start(channel, transport, command, seconds)
         ended, is_ready = False, dialog is None
         while not ended:
-            if stdin and is_ready:
-                threading.Thread(target=_send, args=(channel, stdin), daemon=True).start()
-                stdin = b""
+            if (stdin or file) and is_ready:
+                threading.Thread(target=_send, args=(channel, stdin, file), daemon=True).start()
+                stdin, file = b"", None
             remaining = deadline - time.monotonic()
             if remaining <= 0:
                 raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
+from typing import BinaryIO
 
 import paramiko
 
@@ -52,6 +53,7 @@ class _Call:
     seconds: float
     stdin: bytes | None = None
     change: bool = False
+    file: BinaryIO | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +169,7 @@ class Remote:
         stdin: bytes | None = None,
         change: bool = False,
         clients_data: bool = False,
+        file: BinaryIO | None = None,
     ) -> Result:
         """Run a bash script, as root if `sudo: true` is set, and return its result.
 
@@ -178,10 +181,13 @@ class Remote:
         keep its output open. `on_command` gets only the size of the output, unless the script is declared `harmless` or
         `filtered`. With `clients_data=True`, which is for parts of etcd's files, it gets the size and SHA-256.
 
+        A `file` is streamed to the script's standard input after `stdin`. The script must verify that all of it arrived.
+
         Raises DeadlineError, or ConnectionLostError if the outcome is unknown. If the script did not start, raises
         SudoRefusedError, RemoteError or an error of `connect`.
         """
-        call = _Call((harmless(script) if clients_data else script,), script, wire.new_mark(), seconds, stdin, change)
+        recorded = harmless(script) if clients_data else script
+        call = _Call((recorded,), script, wire.new_mark(), seconds, stdin, change, file)
         stdout, stderr = CappedBuffer(OUTPUT_BYTES), CappedBuffer(OUTPUT_BYTES)
 
         def sinks() -> tuple[Sink, Sink]:
@@ -380,6 +386,7 @@ class Remote:
             stdin=data,
             locked=call.change,
             owner=self._owner,
+            streams=call.file is not None,
         )
         wait = call.seconds + wire.KILL_SECONDS + GRACE_SECONDS + (wire.LOCK_SECONDS if call.change else 0)
         connection = self._connected()
@@ -394,7 +401,9 @@ class Remote:
             began = time.monotonic()
             try:
                 dialog = sudo.dialog(call.mark, out, err)
-                exit_code = execute(channel, command, stdin, stdout=out, stderr=err, seconds=wait, dialog=dialog)
+                exit_code = execute(
+                    channel, command, stdin, stdout=out, stderr=err, seconds=wait, dialog=dialog, file=call.file
+                )
             except SessionRefusedError as error:
                 raise not_started(
                     self.name, str(error), "Check sshd_config for a ForceCommand that applies to this user."

@@ -120,13 +120,15 @@ def wrap(
     locked: bool,
     owner: str = "",
     ask: bool = False,
+    streams: bool = False,
 ) -> tuple[str, bytes]:
     """Return the command line that runs `script`, and the data to send to its standard input.
 
     When the script starts, `mark` is printed on a line of its own on both streams. If it is missing, nothing ran and
     the output says why. With `locked`, the script waits for any other change on the host, and does not start unless
     `owner` has the host lock. A long script is sent through standard input, ahead of `stdin`. With `ask`, sudo may
-    print `sudo_prompt` and read a password, so the data must not be sent before the mark.
+    print `sudo_prompt` and read a password, so the data must not be sent before the mark. With `streams`, more
+    input follows that data.
     """
     prologue = _prologue(mark)
     if locked and owner:
@@ -140,7 +142,7 @@ def wrap(
     def line(body: str) -> str:
         return shlex.join([*argv, "/bin/sh", "-c", _GUARD % shlex.join([*limited, body, "requorum"])])
 
-    quiet = "" if stdin else "exec </dev/null; "
+    quiet = "" if stdin or streams else "exec </dev/null; "
     short = line(f"{quiet}{prologue}\n{script}")
     if len(short.encode()) <= ARGUMENT_BYTES:
         return short, stdin or b""
