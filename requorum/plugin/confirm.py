@@ -16,6 +16,8 @@ from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine.observed import is_past_no_return
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
+from requorum.facts.marker import Restore
+from requorum.plugin import restore_output
 from requorum.plugin.layout import wrap
 from requorum.plugin.screen import Write
 from requorum.plugin.signals import STOP_SIGNALS
@@ -49,7 +51,8 @@ def confirmation_text(run: Run) -> str:
 
 def plan_summary(run: Run) -> str:
     """Return the summary that ends `--plan`. It is the confirmation without the locks, which a plan never breaks."""
-    return _render([("", f"Summary: what a recovery of cluster {run.inventory.cluster} will do"), *_recovery(run)])
+    noun = "restore" if run.current_diagnosis.verdict is Verdict.RESTORE else "recovery"
+    return _render([("", f"Summary: what a {noun} of cluster {run.inventory.cluster} will do"), *_recovery(run)])
 
 
 def _render(items: Sequence[Item]) -> str:
@@ -59,26 +62,47 @@ def _render(items: Sequence[Item]) -> str:
 def _consequences(run: Run) -> list[Item]:
     if run.mode == "abort":
         return list(_abort(run))
+    if run.current_diagnosis.verdict is Verdict.RESTORE:
+        return [("", f"This run will restore cluster {run.inventory.cluster} from a snapshot."), *_recovery(run)]
     verdict = run.current_diagnosis.verdict.value
     return [("", f"This run will recover cluster {run.inventory.cluster} (verdict: {verdict})."), *_recovery(run)]
 
 
 def _binding_consequences(run: Run) -> list[Item]:
-    return [item for item in _consequences(run) if item[0] != _OTHER_CLUSTER]
+    return [item for item in _consequences(run) if item[0] not in (_OTHER_CLUSTER, restore_output.TAKEN)]
 
 
 def _abort(run: Run) -> Iterator[Item]:
-    yield "", f"This run will roll back that recovery of cluster {run.inventory.cluster}, as listed above."
+    noun = "restore" if restore_output.restore_of(run) else "recovery"
+    yield "", f"This run will roll back that {noun} of cluster {run.inventory.cluster}, as listed above."
     yield from run.planned_client_changes()
     yield from (("Unchanged", line) for line in run.rollback_plan.left)
     yield from _site_steps(run)
     if run.inventory.steps:
         yield "Unchanged", "What site steps changed during the recovery will not be undone."
-    yield "", "The cluster will be in the same failed state as before the recovery. The backups will stay."
+    state = "same state" if noun == "restore" else "same failed state"  # a healthy cluster can be restored too
+    yield "", f"The cluster will be in the {state} as before the {noun}. The backups will stay."
+
+
+def _restore(run: Run, restore: Restore) -> Iterator[Item]:
+    diagnosis = run.current_diagnosis
+    yield from restore_output.snapshot_items(run, restore)
+    yield "Data loss", diagnosis.loss
+    yield from restore_output.cluster_items(run, restore)
+    yield from _unreachable_client_hosts(run)
+    yield from _moves(run)
+    yield from _joins(run, diagnosis)
+    yield from _runtime_changes(run)
+    yield from run.planned_client_changes()
+    yield from _site_steps(run)
+    yield "", restore_output.point_of_no_return(run, has_site_steps=bool(site_steps.applicable(run)))
 
 
 def _recovery(run: Run) -> Iterator[Item]:
     diagnosis = run.current_diagnosis
+    if diagnosis.verdict is Verdict.RESTORE and (restore := restore_output.restore_of(run)):
+        yield from _restore(run, restore)
+        return
     if diagnosis.verdict is Verdict.LOST:
         yield "Survivor", f"{diagnosis.survivor}. A new cluster will be forced from its data."
     else:
@@ -134,14 +158,15 @@ def _exclusions(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:
         "No SSH",
         "An unreachable host cannot be fenced. If it returns with old data before this run ends, it will be fenced then.",
     )
-    yield from _about(
-        run.unreachable_client_hosts,
-        "No SSH",
-        "A later run will update the etcd endpoints there once the host is back.",
-    )
+    yield from _unreachable_client_hosts(run)
     removed = [member.name or member.hex_id for member in diagnosis.removals if member not in diagnosis.unstarted]
     yield from _about(removed, "Remove", "These entries will be removed from the member list.")
     yield from (("Remove", f"{describe_unstarted(member)} It will be dropped.") for member in diagnosis.unstarted)
+
+
+def _unreachable_client_hosts(run: Run) -> list[Item]:
+    later = "A later run will update the etcd endpoints there once the host is back."
+    return _about(run.unreachable_client_hosts, "No SSH", later)
 
 
 def _stale_members(run: Run, diagnosis: Diagnosis) -> Iterator[Item]:

@@ -31,6 +31,7 @@ from requorum.plugin.outcome import RERUN, UNCHANGED, end_of, has_begun, outcome
 from requorum.plugin.plan_approval import Approval
 from requorum.plugin.plan_writer import PlanWriter
 from requorum.plugin.readiness_output import ASSUMPTION
+from requorum.plugin.restore_output import restore_of, snapshot_record
 from requorum.plugin.runner import StepRunner, failure_of, step_id
 from requorum.plugin.screen import Screen
 from requorum.plugin.survey_output import describe_abort, describe_survey, reporting_progress
@@ -142,6 +143,8 @@ class Controller(StepRunner):
         with reporting_progress(run, self._write):
             run.inspect_hosts(breaking)
         run.record_survey()
+        if record := snapshot_record(run):
+            run.journal.add(record)
         self._show_survey()
         if not may_change:
             for holder, hosts in run.holders().items():
@@ -348,7 +351,7 @@ class Controller(StepRunner):
         if self.mode == "abort" and self.run.acts:  # the confirmation has listed what is left unchanged
             answer = answer.removesuffix("".join(f"\n{line}" for line in self.run.rollback_plan.left))
         self._write("")
-        self._write(*last_block.outcome_line(ended, answer))
+        self._write(*last_block.outcome_line(ended, answer, is_restore=restore_of(self.run) is not None))
         self._write("\n".join([*lines, *self._evidence.lines]))
         self._has_last_block = True
 

@@ -10,15 +10,18 @@ from requorum.engine.run import Run
 from requorum.plugin.layout import labelled, sentence, unique
 from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
 from requorum.plugin.readiness_output import Readiness
+from requorum.plugin.restore_output import contents, restore_of
 from requorum.plugin.terminal import display_name
 from requorum.problems import Problem
 
 _DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 
 
-def outcome_line(ended: Ended, answer: str) -> tuple[str, str]:
+def outcome_line(ended: Ended, answer: str, *, is_restore: bool = False) -> tuple[str, str]:
     """Return the start of the last block and its tone."""
     name = "SKIPPED" if ended.exit == NONE_CHOSEN else _DRY_RUN_OUTCOMES.get(ended.result, ended.result.upper())
+    if is_restore and ended.result == "recovered":
+        name = "RESTORED"
     return labelled(name, answer), "passed" if ended.exit == DONE else "failed"
 
 
@@ -78,13 +81,16 @@ def precondition_counts(run: Run) -> str:
 
 
 def cluster_state(run: Run, ended: Ended, final: Diagnosis | None) -> list[str]:
-    """Return the verdict, the survivor, the health of the members and the tasks that are left to the operator."""
+    """Return the verdict, the survivor or snapshot, the members' health and the tasks that are left to the operator."""
     if not ended.verdict:
         return []
     acted = run.changes and run.acts
     lines = [labelled("verdict", f"{ended.verdict} (at the start)" if acted else ended.verdict)]
     if ended.survivor and run.acts:
         lines.append(labelled("survivor", ended.survivor))
+    if ended.result == "recovered" and (restore := restore_of(run)):
+        what = contents(run.snapshot) if run.snapshot else f"Revision {restore.revision}"
+        lines.append(labelled("snapshot", f"  {run.snapshot.label if run.snapshot else restore.source}", f"{what}."))
     diagnosis = run.current_diagnosis
     is_summarized = run.acts and run.mode in ("recovery", "plan")
     if diagnosis.loss and (run.acts or diagnosis.verdict is Verdict.LOST) and not is_summarized and run.mode != "abort":

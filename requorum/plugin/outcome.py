@@ -23,12 +23,13 @@ from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import UnreachableHost
 from requorum.plugin.layout import plural, sentence, unique
+from requorum.plugin.restore_output import restore_of
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 
 UNCHANGED = "Nothing was changed."
 RERUN = "Run the same command again."
-NEVER_WRITTEN_WARNING = "The v3 store is empty. If this cluster should contain data, restore a snapshot."
+NEVER_WRITTEN_WARNING = "The v3 store is empty. If this cluster should contain data, restore a snapshot with --restore."
 
 _SERVING = (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED)
 
@@ -159,7 +160,8 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
     elif run.mode == "checks" and total.skipped and not total.passed:
         result, code, answer = run.mode, NONE_CHOSEN, ["Every selected check was skipped.", UNCHANGED]
     elif run.mode != "recovery":
-        result, code, answer = run.mode, DONE, [_dry_run(run, total), UNCHANGED, *_empty_store_warning(first)]
+        result, code, answer = run.mode, DONE, [_dry_run(run, total), UNCHANGED, *_already_restored(run)]
+        answer += _empty_store_warning(first)
     elif final is None:
         result, code = ("recovered" if total.changed else "healthy"), DONE
         answer = ["Every step passed, but the final survey failed.", RERUN]
@@ -169,7 +171,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         answer = [f"Every step passed, but the final verdict is {final.verdict.value}.", *reasons, RERUN]
     else:
         result, code, awaits = ("recovered" if total.changed else "healthy"), DONE, _awaited(run, final, missing)
-        answer = [*count, *awaits]
+        answer = [*count, *awaits, *_already_restored(run)]
         if not total.changed:
             answer += [UNCHANGED if awaits else f"There is nothing to do. {UNCHANGED}", *_empty_store_warning(final)]
     if final is not None and (unfenced := _unfenced_warning(run, final)):
@@ -179,7 +181,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         result=result,
         exit=code,
         verdict=first.verdict.value if first else "",
-        survivor=first.survivor if first else "",
+        survivor=first.survivor if first and not restore_of(run) else "",
         healthy=healthy,
         missing=missing,
         writable_at=total.writable_at,
@@ -210,7 +212,8 @@ def _unsuccessful(
     if failed and run.checks_readiness:
         return "refused", REFUSED, ["The cluster is healthy, but a recovery could be refused here.", UNCHANGED]
     if failed and not total.changed and not total.unknown:
-        return "refused", REFUSED, ["It is not safe to continue.", UNCHANGED]
+        why = "The snapshot cannot be restored." if run.snapshot_problems else "It is not safe to continue."
+        return "refused", REFUSED, [why, UNCHANGED]
     if failed and run.mode == "recovery" and not total.blocked and count:
         return "failed", FAILED, [*count, "A step failed, and the other steps continued.", fix]
     if failed:
@@ -238,7 +241,8 @@ def _dry_run(run: Run, total: Tally) -> str:
     if run.mode == "preconditions":
         return "Every precondition is met now, or will be met by an earlier step."
     hosts = {change.host for change in total.simulated}
-    return f"A recovery would apply {plural(len(total.simulated), 'change')} on {plural(len(hosts), 'host')}."
+    noun = "restore" if restore_of(run) else "recovery"
+    return f"A {noun} would apply {plural(len(total.simulated), 'change')} on {plural(len(hosts), 'host')}."
 
 
 def _aborted(run: Run) -> list[str]:
@@ -257,6 +261,12 @@ def _unfenced_warning(run: Run, final: Diagnosis) -> list[str]:
         return []
     advice = ["Run the same command again at once. It starts by fencing."] if final.may_continue else final.advice
     return [f"Back with old data and NOT FENCED: {_short_names(late, run)}.", *advice]
+
+
+def _already_restored(run: Run) -> list[str]:
+    """Return why --restore has no effect, if the cluster already comes from its snapshot."""
+    is_restored = run.current_diagnosis.is_already_restored
+    return ["The cluster was already restored from this snapshot, so it is not restored again."] if is_restored else []
 
 
 def _empty_store_warning(diagnosis: Diagnosis | None) -> list[str]:

@@ -14,9 +14,11 @@ from requorum.diagnosis.rollback import member_lines
 from requorum.diagnosis.verdict import Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
+from requorum.plugin.restore_output import restore_of
 from requorum.plugin.site.collection import SiteCollection
 
 SURVIVOR, MEMBER, FENCED, REJOINS, STALE = "survivor", "member", "fenced", "rejoins", "stale data"
+RESTORED = "restored"
 """Roles in a plan file."""
 
 
@@ -26,9 +28,10 @@ def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
     survivor = run.reached.get(diagnosis.survivor)
     is_forced = diagnosis.verdict is Verdict.LOST
     last = survivor.data.last if is_forced and survivor and survivor.data else None
+    restore = restore_of(run)
     return Basis(
         verdict=diagnosis.verdict.value,
-        survivor=diagnosis.survivor,
+        survivor="" if restore else diagnosis.survivor,
         data_loss=_stable_loss(diagnosis.loss),
         roles={name: _roles_of(name, run) for name in run.inventory.all_names},
         cluster_id=_cluster_id(survivor) if survivor else "",
@@ -37,13 +40,15 @@ def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
         last_wal_index=last[1] if last else 0,
         finished_recoveries=_final_snapshots(run, survivor.name) if survivor else [],
         site_files=_site_files(sites),
+        snapshot=restore.snapshot if restore else "",
     )
 
 
 def _roles_of(name: str, run: Run) -> list[str]:
-    diagnosis = run.current_diagnosis
+    diagnosis, restore = run.current_diagnosis, restore_of(run)
     hosts: dict[str, Iterable[str]] = {
-        SURVIVOR: (diagnosis.survivor,),
+        SURVIVOR: () if restore else (diagnosis.survivor,),
+        RESTORED: restore.hosts if restore else (),
         MEMBER: diagnosis.members,
         STALE: diagnosis.stale_members,
         FENCED: diagnosis.others,
@@ -94,7 +99,16 @@ def placeholders_of(run: Run) -> tuple[tuple[str, str], ...]:
     if inventory.ansible_inventory:
         file = inventory.ansible_inventory
         paths |= dict.fromkeys((str(file), str(file.resolve())), "<Ansible inventory>")
-    return (*sorted(paths.items(), key=lambda pair: -len(pair[0])), (run.recovery, RECOVERY))
+    return (*sorted(paths.items(), key=lambda pair: -len(pair[0])), *_new_identity(run), (run.recovery, RECOVERY))
+
+
+def _new_identity(run: Run) -> list[tuple[str, str]]:
+    """Return the placeholders for the random token of a restore, and for the IDs that follow from it."""
+    restore = restore_of(run)
+    if restore is None or not restore.token:
+        return []
+    members = ((f"{number:x}", f"<member ID of {host}>") for host, number in restore.member_ids.items())
+    return [(restore.token, "<token>"), (f"{restore.cluster_id:x}", "<cluster ID>"), *members]
 
 
 def simulated_changes(records: Iterable[Record], placeholders: Sequence[tuple[str, str]]) -> list[PlannedChange]:

@@ -10,7 +10,7 @@ from requorum.audit.plan_comparison import COMMIT_WAL
 from requorum.audit.plan_file import Basis, PlannedChange
 from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS
 from requorum.diagnosis.verdict import Verdict
-from requorum.plugin.plan_basis import FENCED, REJOINS, STALE
+from requorum.plugin.plan_basis import FENCED, REJOINS, RESTORED, STALE
 from requorum.plugin.terminal import display_name
 
 _BEFORE_MARKER = "test_fence_stale_member["
@@ -22,8 +22,10 @@ def at_start(planned: Basis, now: Basis) -> list[str]:
     lines = [
         *_changed("The cluster ID", planned.cluster_id, now.cluster_id),
         *_changed("The verdict", planned.verdict, now.verdict),
-        *_changed("The survivor", planned.survivor, now.survivor),
+        *_snapshot(planned, now),
     ]
+    if not (planned.snapshot or now.snapshot):
+        lines += _changed("The survivor", planned.survivor, now.survivor)
     for host in dict.fromkeys([*planned.roles, *now.roles]):
         lines += _changed(f"The role of {host}", _roles(planned, host), _roles(now, host))
     lines += _diff("The member list", planned.members, now.members)
@@ -32,12 +34,15 @@ def at_start(planned: Basis, now: Basis) -> list[str]:
     if (planned.survivor, planned.verdict) == (now.survivor, now.verdict):
         lines += _changed(f"The last WAL entry of {now.survivor}", planned.last_wal_index, now.last_wal_index)
         if finished := sorted(set(now.finished_recoveries) - set(planned.finished_recoveries)):
-            lines.append(f"A recovery has finished since the plan was made: {now.survivor} has its {finished[-1]}.")
+            host = now.survivor or _restored(now)[0]
+            lines.append(f"A recovery has finished since the plan was made: {host} has its {finished[-1]}.")
     return [*lines, *_site_files(planned, now)]
 
 
 def on_resume(planned: Basis, now: Basis) -> list[str]:
     """Return what a resumed recovery would do beyond its plan. It may do less, and may repeat its own unfinished work."""
+    if planned.snapshot or now.snapshot:
+        return _on_resumed_restore(planned, now)
     lines = [*_changed("The cluster ID", planned.cluster_id, now.cluster_id)] if now.cluster_id else []
     forces, was_to_force = (basis.verdict == Verdict.LOST.value for basis in (now, planned))
     is_join_rollback = set(JOIN_ROLLBACK_LOSS.splitlines()) <= set(now.data_loss)
@@ -58,6 +63,24 @@ def on_resume(planned: Basis, now: Basis) -> list[str]:
         kept = {line.partition(" ")[0] for line in planned.members} - set(planned.removals)
         lines += [f"Member {one} would be removed. The plan keeps it." for one in now.removals if one in kept]
     return [*lines, *_site_files(planned, now)]
+
+
+def _on_resumed_restore(planned: Basis, now: Basis) -> list[str]:
+    """Compare what a restore keeps fixed. The cluster ID, the member list and the data are what it replaces."""
+    lines = _snapshot(planned, now)
+    for host, roles in now.roles.items():
+        before = planned.roles.get(host)
+        if before is None or {RESTORED, FENCED, REJOINS} & set(roles) - set(before):
+            lines += _changed(f"The role of {host}", _roles(planned, host), _roles(now, host))
+    return [*lines, *_site_files(planned, now)]
+
+
+def _snapshot(planned: Basis, now: Basis) -> list[str]:
+    return _changed("The SHA-256 of the snapshot", planned.snapshot or "no restore", now.snapshot or "no restore")
+
+
+def _restored(basis: Basis) -> list[str]:
+    return [host for host, roles in basis.roles.items() if RESTORED in roles]
 
 
 def in_changes(planned: Sequence[PlannedChange], now: Sequence[PlannedChange]) -> list[str]:

@@ -10,7 +10,9 @@ from contextlib import contextmanager
 from requorum.diagnosis.verdict import Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.restore import has_restored_data
 from requorum.plugin.layout import flatten, labelled, table
+from requorum.plugin.restore_output import describe_snapshot, restore_of
 from requorum.plugin.screen import Write
 from requorum.problems import Problem
 
@@ -24,6 +26,7 @@ _MEANINGS = {
     Verdict.RESTARTABLE: "The cluster can be brought back without forcing a new one.",
     Verdict.UNFINISHED: "No new cluster has to be forced, but recovery steps are pending.",
     Verdict.LOST: "Quorum is lost and cannot return by itself.",
+    Verdict.RESTORE: "A new cluster is to start from the snapshot.",
     Verdict.UNPROVEN: "It could not be established that a recovery is safe.",
 }
 _READS = {"facts": "to respond", "data": "to send its WAL and database", "ports": "to probe the unreachable members"}
@@ -79,13 +82,17 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = ()) -> list[tuple
     evidence = [line for line in diagnosis.proof if not any(flatten(line) in headline for headline in postponed)]
     heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.verdict.value}", _MEANINGS[diagnosis.verdict])
     parts = [(f"\n{heading}", "bold"), (f"\n{members_table(run)}", "")]
+    if run.snapshot:
+        parts.append((f"\n{describe_snapshot(run.snapshot)}", ""))
     return [*parts, (f"\n{labelled('evidence', *evidence)}", "")] if evidence else parts
 
 
 def describe_abort(run: Run) -> str:
     """Return which recovery `--abort` found, and what it would do on each host."""
     plan = run.rollback_plan
-    if plan.hosts:
+    if plan.hosts and (restore := restore_of(run)):
+        heading = f"Recovery {plan.recovery} was started by {plan.operator}. It restores {restore.source}."
+    elif plan.hosts:
         heading = f"Recovery {plan.recovery} was started by {plan.operator}. Its survivor is {plan.survivor}."
     elif plan.problems:
         heading = "No reachable host has a recovery marker."
@@ -131,6 +138,8 @@ def _data_state(facts: HostFacts, is_stale: bool) -> str:
         return "no WAL" if facts.machine.has_database else "none"
     if facts.data is not None and facts.data.unwritten:
         return "empty"
+    if has_restored_data(facts):
+        return "restored"
     return "stale" if is_stale else "present"
 
 

@@ -1,0 +1,135 @@
+"""Describe a restore: its snapshot, what the operator confirms, and its record in the journal."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from datetime import datetime, timezone
+
+from requorum import invocation
+from requorum.audit.records import SnapshotGiven
+from requorum.audit.text import size
+from requorum.audit.times import age, date_and_clock, journal_time
+from requorum.diagnosis.verdict import Verdict
+from requorum.engine.run import Run
+from requorum.etcd.snapshot import Snapshot
+from requorum.facts.marker import Restore
+from requorum.facts.restore import started_hosts
+from requorum.plugin.layout import labelled
+
+TAKEN = "Taken"
+"""The label of the snapshot's age. That grows, which does not void a confirmation."""
+
+
+def restore_of(run: Run) -> Restore | None:
+    """Return the restore that this run plans, carries out or rolls back; None if it is about no restore."""
+    if run.diagnosis is None or run.mode == "checks":
+        return None
+    if run.diagnosis.verdict is Verdict.RESTORE and run.mode != "abort":
+        return run.marker.restore or run.diagnosis.restore
+    if run.diagnosis.verdict is Verdict.LOST and run.mode != "abort":
+        return None
+    markers = (facts.marker for facts in run.reached.values() if facts.marker)
+    return next((marker.restore for marker in markers if marker.recovery == run.recovery and marker.restore), None)
+
+
+def has_started(run: Run) -> bool:
+    """Return whether an earlier run has passed the restore's point of no return."""
+    return bool(started_hosts(run.reached.values()))
+
+
+def snapshot_record(run: Run) -> SnapshotGiven | None:
+    """Return the journal's record of the snapshot; None if the run has no snapshot and is about no restore."""
+    restore, snapshot = restore_of(run), run.snapshot
+    if restore and (snapshot is None or snapshot.sha256 != restore.snapshot):
+        return SnapshotGiven(restore.source, restore.snapshot, restore.revision, True, restore.bump)
+    if snapshot is None:
+        return None
+    return SnapshotGiven(
+        source=snapshot.label,
+        sha256=snapshot.sha256,
+        revision=snapshot.revision,
+        is_restore=restore is not None,
+        bump=restore.bump if restore else 0,
+        size=snapshot.size,
+        keys=snapshot.key_count,
+        has_checksum=snapshot.has_checksum,
+        taken_at=_taken_at(snapshot),
+        etcd_version=snapshot.etcd_version,
+        notes=snapshot.notes,
+    )
+
+
+def describe_snapshot(snapshot: Snapshot) -> str:
+    """Return the block on the snapshot that follows the members table."""
+    version = f", written by etcd {snapshot.etcd_version}" if snapshot.etcd_version else ""
+    checksum = " Its checksum is correct." if snapshot.has_checksum else ""
+    return labelled(
+        "snapshot",
+        f"  {snapshot.label}",
+        f"{contents(snapshot)}, {size(snapshot.size)}{version}.{checksum}",
+        f"Taken {_when(snapshot)}",
+        *snapshot.notes,
+    )
+
+
+def contents(snapshot: Snapshot) -> str:
+    """Return the revision and the number of keys."""
+    return f"Revision {snapshot.revision}, {_keys(snapshot.key_count, 'key')}"
+
+
+def snapshot_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
+    """Yield what the confirmation says about the snapshot."""
+    snapshot = run.snapshot
+    if snapshot is None:
+        yield "Snapshot", f"  {restore.source}\nRevision {restore.revision}. SHA-256 {restore.snapshot[:12]}."
+        return
+    yield "Snapshot", f"  {snapshot.label}\n{contents(snapshot)}. SHA-256 {snapshot.sha256[:12]}."
+    yield TAKEN, _when(snapshot)
+    if not snapshot.has_checksum:
+        yield "Warning", "The file has no checksum, so damage to a value in it cannot be detected."
+    if snapshot.key_count == 0:
+        yield "Warning", "The snapshot contains no keys."
+
+
+def cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
+    """Yield what the confirmation says about the new cluster."""
+    hosts = ", ".join(restore.hosts)
+    if has_started(run):
+        yield "Restore", f"{hosts}. The restored data is in place. etcd will be started where it is not running."
+        return
+    yield "Restore", f"{hosts}. etcd will be stopped there. Old data will be moved aside, never deleted."
+    yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
+    if away := [name for name in run.inventory.host_names if name not in run.reached]:
+        yield "No SSH", f"{', '.join(away)}. A later run will add each host that is back."
+    if fenced := [name for name in run.current_diagnosis.others if name not in restore.hosts]:
+        yield (
+            "Fence",
+            f"{', '.join(fenced)}. etcd will stay stopped there, even across reboots, until the host rejoins.",
+        )
+
+
+def point_of_no_return(run: Run, *, has_site_steps: bool) -> str:
+    """Return the last paragraph of the confirmation."""
+    if has_started(run):
+        return (
+            "The point of no return has passed: the restored cluster was started. This restore cannot be rolled back."
+        )
+    undone = f"{invocation.name('abort')} undoes everything{' else' if has_site_steps else ''}"
+    return f"The point of no return is starting the restored cluster.\nUntil then, {undone}. After that, it cannot."
+
+
+def _taken_at(snapshot: Snapshot) -> str:
+    return "" if snapshot.taken_at is None else journal_time(datetime.fromtimestamp(snapshot.taken_at, timezone.utc))
+
+
+def _when(snapshot: Snapshot) -> str:
+    if snapshot.taken_at is None:
+        return "at an unknown time."
+    seconds = time.time() - snapshot.taken_at
+    since = f"{age(max(seconds, 0))} ago" if seconds > -60 else "which is in the future by this machine's clock"
+    return f"{date_and_clock(_taken_at(snapshot))}, {since}."
+
+
+def _keys(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
