@@ -37,6 +37,8 @@ class Snapshot:
     """The last Raft index that was applied to it."""
     member_ids: frozenset[int] = frozenset()
     """The members that it lists, including removed ones."""
+    records_hash: int = 0
+    """The hash of all its key-value records, computed as `etcdctl endpoint hashkv` does."""
     origin_host: str = ""
     """For `HOST:PATH`, the host's name in the inventory."""
     origin_path: str = ""
@@ -45,6 +47,10 @@ class Snapshot:
     """The file on the control node: the operator's own, or a temporary copy. It is only read."""
     notes: tuple[str, ...] = ()
     """What the operator should know, in full sentences: which file of a backup was chosen, or that it has no checksum."""
+
+    def is_origin(self, host: str, path: PurePosixPath) -> bool:
+        """Return whether a file on a host is the one that the operator named. It must never be removed."""
+        return (host, path) == (self.origin_host, PurePosixPath(self.origin_path))
 
     def path_in(self, backup_directory: PurePosixPath) -> PurePosixPath:
         """Return where a host has the file during a restore. A file of this name is complete and has been verified."""

@@ -181,7 +181,7 @@ def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, tuple[int, byte
         main, tombstone = revision_of(item_key)
         if main > revision:
             break
-        key = _user_key(value)
+        key = user_key(value)
         if not key:  # the empty record left by `snapshot restore --bump-revision`, invisible to clients
             continue
         if tombstone:
@@ -212,7 +212,7 @@ def revision_of(key: bytes) -> tuple[int, bool]:
     return int.from_bytes(key[:8], "big"), len(key) == 18 and key[17] == 0x74
 
 
-def _user_key(value: bytes) -> bytes:
+def user_key(value: bytes) -> bytes:
     """Return the key of an encoded mvccpb.KeyValue, which is its first field."""
     if value[:1] != b"\x0a":
         return parse(value).bytes(1)

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
-from mmap import mmap
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 
 from requorum.etcd.storage.bolt_pages import Bucket, Item, Meta, Page, newest_meta, page
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 
 Range: TypeAlias = tuple[int, int]
 """Offset and length, in bytes."""
-Image: TypeAlias = bytes | mmap
-"""The complete content of a file."""
 
 READ_AHEAD = 16 << 10
 """The number of bytes requested at the start of a page. This covers most overflow pages and saves a round trip."""
+
+
+class Image(Protocol):
+    """The complete content of a file, such as `bytes` or an `mmap`."""
+
+    def __getitem__(self, part: slice, /) -> bytes: ...
 
 
 class Reader:
@@ -105,22 +108,32 @@ class Reader:
 
 def scan(image: Image, meta: Meta, one: Bucket) -> Iterator[Item]:
     """Yield the items of a bucket in key order, from a complete file."""
+    for leaf in leaves(image, meta, one):
+        yield from leaf.items()
+
+
+def leaves(image: Image, meta: Meta, one: Bucket) -> Iterator[Page]:
+    """Yield the leaf pages of a bucket in key order, from a complete file."""
     seen: set[int] = set()
-    size = meta.page_size
     pending = [] if one.inline else [one.root]  # a stack
     if one.inline:
-        yield from one.inline.items()
+        yield one.inline
     while pending:
         number = pending.pop()
         check_page(meta, number, seen)
-        found = page(image[number * size : (number + 1) * size], number)
-        check_overflow(meta, found)
-        if found.overflow:
-            found = page(image[number * size : (number + 1 + found.overflow) * size], number)
+        found = page_at(image, meta, number)
         if found.is_leaf:
-            yield from found.items()
+            yield found
         else:
             pending += reversed(found.children())
+
+
+def page_at(image: Image, meta: Meta, number: int) -> Page:
+    """Return a page of a complete file, with its overflow pages. Raises DataError for a damaged one."""
+    size = meta.page_size
+    found = page(image[number * size : (number + 1) * size], number)
+    check_overflow(meta, found)
+    return page(image[number * size : (number + 1 + found.overflow) * size], number) if found.overflow else found
 
 
 def check_page(meta: Meta, number: int, seen: set[int]) -> None:

@@ -1,0 +1,188 @@
+"""Turn the value of `--restore` into a verified snapshot on the control node. No host is changed."""
+
+from __future__ import annotations
+
+import difflib
+import re
+import shlex
+import threading
+from collections.abc import Mapping
+from concurrent.futures import Future
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+
+from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, BackupError, list_backups, read_backup
+from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
+from requorum.engine.snapshot_archives import is_archive, read_archive, read_newest
+from requorum.engine.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.etcd.snapshot import Snapshot
+from requorum.problems import Problem
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
+
+_IN_DIRECTORY = ("snapshot.db", "member/snap/db")
+"""Where the data is in a directory that a recovery or an operator has saved."""
+
+Outcome = tuple[Snapshot | None, tuple[Problem, ...]]
+
+
+def seconds_to_transfer(size: int) -> int:
+    """Return how long a file may take to reach or leave a host. A tenth of the usual lowest rate allows for a VPN."""
+    return 120 + 10 * size // LOAD_BYTES_PER_SECOND
+
+
+class SnapshotSource:
+    """Reads one snapshot in the background, and keeps any temporary copy of it until `close`."""
+
+    def __init__(self, text: str, cluster: str, remotes: Mapping[str, Remote]) -> None:
+        """`text` is the value of `--restore`, `cluster` the inventory's name, and `remotes` are its hosts."""
+        self._text, self._cluster, self._remotes = text, cluster, remotes
+        self._cleanup = ExitStack()
+        self._outcome: Future[Outcome] = Future()
+        # A daemon thread, so that Ctrl-C does not have to wait for a download.
+        threading.Thread(target=self._run, name="requorum-snapshot", daemon=True).start()
+
+    def result(self) -> Outcome:
+        """Wait, then return the snapshot, or None and the reason. Raises LocalDiskFullError."""
+        return self._outcome.result()
+
+    def close(self) -> None:
+        """Remove the temporary copy."""
+        self._cleanup.close()
+
+    def _run(self) -> None:
+        try:
+            self._outcome.set_result((self._read(), ()))
+        except SnapshotError as error:
+            self.close()
+            self._outcome.set_result((None, (error.problem,)))
+        except BaseException as error:  # `result` raises it
+            self._outcome.set_exception(error)
+
+    @cached_property
+    def _temporary(self) -> Path:
+        return self._cleanup.enter_context(temp_directory())
+
+    def _read(self) -> Snapshot:
+        host, colon, path = self._text.partition(":")
+        with ExitStack() as on_error:
+            on_error.push(self._cleanup)  # the temporary directory explains an OSError as a full disk
+            snapshot = self._from_host(host, path) if colon and host in self._remotes else self._from_control_node()
+            on_error.pop_all()
+        return snapshot
+
+    def _from_control_node(self) -> Snapshot:
+        path = Path(self._text)
+        try:
+            if not path.exists():
+                raise self._not_found()
+            if path.name == MANIFEST or (path.name == SNAPSHOT and path.with_name(MANIFEST).exists()):
+                path = path.parent if path.name == MANIFEST or _is_backup(path.parent) else path
+            if path.is_dir():
+                if (path / MANIFEST).exists():
+                    return self._from_backup(path)
+                archives = _archives_in(path)
+                path = archives[0] if archives else self._file_in(path)
+            elif path.is_file():
+                archives = []
+            else:
+                summary = f"{path} is not a regular file. A snapshot is read more than once, so it cannot be a pipe."
+                raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
+            for file in archives or [path]:
+                file.open("rb").close()
+        except OSError as error:
+            raise unreadable(str(error.filename or path), error) from None
+        if archives:
+            return read_newest(archives, self._temporary)
+        return read_archive(path, self._temporary) if is_archive(path) else read_file(path, str(path))
+
+    def _not_found(self) -> SnapshotError:
+        summary, remedy = f"{self._text} does not exist on the control node.", SOURCES
+        if found := re.fullmatch(r"(?:[^/:@]+@)?([^/:]+):(.+)", self._text):
+            short = [name for name in self._remotes if name.partition(".")[0] == found[1]]
+            near = short or difflib.get_close_matches(found[1], self._remotes, n=1)
+            summary += f" {self._text.partition(':')[0]} is not the name of a host in the inventory either."
+            remedy = f"In HOST:PATH, use one of these names: {', '.join(self._remotes)}."
+            remedy += f"\n--restore {shlex.quote(f'{near[0]}:{found[2]}')}" if near else ""
+        return SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
+
+    def _file_in(self, directory: Path) -> Path:
+        """Return the data in a directory that is not a backup. Raises SnapshotError, which lists what could be meant."""
+        for name in _IN_DIRECTORY:
+            if (directory / name).is_file():
+                return directory / name
+        meant = [backup.directory for backup in list_backups(directory, self._cluster)]
+        meant += sorted({path.parent for path in directory.glob("*/backup/*") if is_archive(path)}, reverse=True)
+        meant += sorted(filter(Path.is_file, directory.glob("*.db")), key=lambda path: -path.stat().st_mtime)
+        options = [f"--restore {shlex.quote(str(path))}" for path in meant[:5]]
+        remedy = "\n".join(["Name one of those in it. The newest is first:", *options]) if options else SOURCES
+        summary = f"The directory {directory} is not a backup with a snapshot or a member's database."
+        raise SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
+
+    def _from_backup(self, directory: Path) -> Snapshot:
+        try:
+            backup = read_backup(directory)
+        except BackupError as error:
+            remedy = f"Restore another backup. To do without the manifest, copy {SNAPSHOT} elsewhere and restore that file."
+            raise SnapshotError(Problem("snapshot-damaged", "", str(error), remedy)) from None
+        manifest, label = backup.manifest, str(backup.snapshot)
+        if damage := backup.damage(SNAPSHOT, hashes=False):
+            raise SnapshotError(Problem("snapshot-damaged", "", damage[0], ANOTHER_COPY))
+        snapshot = read_file(backup.snapshot, label)
+        if snapshot.sha256 != manifest.files[SNAPSHOT].sha256:
+            raise damaged(label, f"it does not have the SHA-256 that {MANIFEST} lists")
+        others = [name for name in manifest.files if name != SNAPSHOT]
+        notes = [f"{text} A restore does not use that file." for text in (backup.damage(*others) if others else ())]
+        if manifest.cluster != self._cluster:
+            notes.append(f"This is a backup of the cluster {manifest.cluster}, and the inventory describes {self._cluster}.")
+        taken_at = manifest.taken_at.timestamp()
+        return replace(snapshot, taken_at=taken_at, v2_keys=manifest.v2_keys, notes=(*notes, *snapshot.notes))
+
+    def _from_host(self, host: str, path: str) -> Snapshot:
+        if not path.startswith("/"):
+            summary = f"The path in {self._text} is not absolute."
+            raise SnapshotError(Problem("snapshot-not-found", host, summary, "Give the full path after the colon."))
+        remote = self._remotes[host]
+        try:
+            size, modified, path = _locate(remote, path)
+            copy = self._temporary / "snapshot.db"
+            remote.fetch(f"cat {shlex.quote(path)}", copy, seconds=seconds_to_transfer(size))
+        except LocalDiskFullError:
+            raise
+        except RemoteError as error:
+            summary = f"{path} cannot be fetched. Expected {error.expected}; found: {error.found}"
+            remedy = f"{error.advice}\nIf you have a copy of the file, give that to `--restore`."
+            raise SnapshotError(Problem("snapshot-unreadable", host, summary, remedy)) from None
+        snapshot = read_file(copy, f"{host}:{path}")
+        return replace(snapshot, taken_at=modified, origin_host=host, origin_path=path)
+
+
+def _is_backup(directory: Path) -> bool:
+    try:
+        read_backup(directory)
+    except BackupError:
+        return False
+    return True
+
+
+def _archives_in(directory: Path) -> list[Path]:
+    """Return the archives with v3 data in a run's directory, or in its `backup` directory."""
+    inner = directory / "backup"
+    return sorted(filter(is_archive, (inner if inner.is_dir() else directory).iterdir()))
+
+
+def _locate(remote: Remote, path: str) -> tuple[int, float, str]:
+    """Return the size, modification time and path of the file that a path on a host stands for."""
+    script = f"""path={shlex.quote(path.rstrip("/") or "/")}
+for name in {" ".join(_IN_DIRECTORY)}; do [ ! -f "$path/$name" ] || path=$path/$name; done
+status=$(stat -L -c '%s %Y' -- "$path") || exit 1
+[ -f "$path" ] || {{ echo "$path is neither a file nor a directory with {" or ".join(_IN_DIRECTORY)}" >&2; exit 1; }}
+printf '%s %s' "$status" "$path\""""
+    result = remote.run(harmless(script))
+    if result.exit != 0:
+        reason = result.stderr.strip().rpartition(": ")[2]
+        summary = f"{path} cannot be used as a snapshot: {reason}."
+        raise SnapshotError(Problem("snapshot-not-found", remote.name, summary, f"Check the path on this host. {SOURCES}"))
+    size, modified, found = result.stdout.split(" ", 2)
+    return int(size), float(modified), found

@@ -1,0 +1,135 @@
+"""Read the key-value store in a snapshot. Memory grows with the number of keys, never with their values or history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property, lru_cache
+
+from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key
+from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, newest_meta
+from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.protobuf import parse, signed
+from requorum.etcd.storage.wal.segment import crc32c
+from requorum.etcd.versions import release_of, shown
+
+KUBERNETES_PREFIXES = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/", b"compact_rev_key")
+"""The default prefixes of Kubernetes and OpenShift, and a key that every API server writes whatever its prefix is."""
+
+_KEYS = b"key"
+_INDEX_BITS, _SIZE_BITS = 16, 32
+"""A record's location is one number, to save memory: its page, its index in that page, and its size."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyValue:
+    """A key as etcd serves it."""
+
+    key: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+    value: bytes
+    lease: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Index:
+    locations: dict[bytes, int]
+    """The newest record of each key that exists."""
+    records_hash: int
+    last_record: int
+
+
+class SnapshotStore:
+    """A complete database that etcd is not writing to. Every method raises DataError for a damaged one."""
+
+    def __init__(self, image: Image) -> None:
+        self._image = image
+        self._meta = newest_meta(image[:HEAD])
+        self._buckets = buckets_of(list(scan(image, self._meta, Bucket(self._meta.root, None))))
+        if _KEYS not in self._buckets or b"meta" not in self._buckets:
+            raise DataError("it is a bbolt database, but it lacks etcd's buckets `key` and `meta`")
+        self.db = read_image(image)
+        self._items_of = lru_cache(maxsize=8)(self._read_items)
+
+    def check_other_buckets(self) -> None:
+        """Read every record that is not a key's."""
+        for name, one in self._buckets.items():
+            for _ in scan(self._image, self._meta, one) if name != _KEYS else ():
+                pass
+
+    @property
+    def etcd_version(self) -> str:
+        """The newest release that the cluster or the storage format is recorded with, such as `3.5`; empty if none."""
+        recorded = [
+            release_of(value.decode(errors="replace"))
+            for name, wanted in ((b"cluster", b"clusterVersion"), (b"meta", b"storageVersion"))
+            if name in self._buckets
+            for _, key, value in scan(self._image, self._meta, self._buckets[name])
+            if key == wanted
+        ]
+        return shown(max(recorded, default=()))
+
+    @property
+    def key_count(self) -> int:
+        """The number of keys that exist at the newest revision."""
+        return len(self._index.locations)
+
+    @property
+    def is_kubernetes(self) -> bool:
+        """Whether any key is one that a Kubernetes API server writes."""
+        return any(key.startswith(KUBERNETES_PREFIXES) for key in self._index.locations)
+
+    @property
+    def last_record(self) -> int:
+        """The revision of the last record, to which a bump is added. After a compaction it can be below the store's."""
+        return self._index.last_record
+
+    @property
+    def records_hash(self) -> int:
+        """What `etcdctl endpoint hashkv` reports for a member that has exactly these records (mvcc/hash.go)."""
+        return self._index.records_hash
+
+    def compacted_hash(self) -> int:
+        """Return `records_hash` as it is after a compaction at the newest revision, which leaves one record per key."""
+        crc = crc32c(_KEYS)
+        for location in self._index.locations.values():
+            _, revision, record = self._item(location)
+            crc = crc32c(record, crc32c(revision, crc))
+        return crc
+
+    def sizes(self) -> Iterator[tuple[bytes, int]]:
+        """Yield each key in etcd's order, with the size of its record."""
+        locations = self._index.locations
+        return ((key, locations[key] & (1 << _SIZE_BITS) - 1) for key in sorted(locations))
+
+    def get(self, key: bytes) -> KeyValue:
+        """Return a key that exists. Raises KeyError otherwise."""
+        found = parse(self._item(self._index.locations[key])[2])
+        number = found.number
+        return KeyValue(key, number(2), number(3), number(4), found.bytes(5), signed(number(6)))
+
+    @cached_property
+    def _index(self) -> _Index:
+        locations: dict[bytes, int] = {}
+        crc, last = crc32c(_KEYS), 0
+        for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
+            for index, (_, revision, record) in enumerate(leaf.items()):
+                last, is_tombstone = revision_of(revision)
+                key = user_key(record)
+                if not key:  # the empty record of an earlier bump
+                    continue
+                crc = crc32c(record, crc32c(revision, crc))
+                locations.pop(key, None)  # so that the locations stay in the order of their revisions
+                if not is_tombstone:
+                    locations[key] = (leaf.id << _INDEX_BITS | index) << _SIZE_BITS | len(record)
+        return _Index(locations, crc, last)
+
+    def _item(self, location: int) -> Item:
+        number, index = divmod(location >> _SIZE_BITS, 1 << _INDEX_BITS)
+        return self._items_of(number)[index]
+
+    def _read_items(self, number: int) -> list[Item]:
+        return (self._buckets[_KEYS].inline or page_at(self._image, self._meta, number)).items()
