@@ -9,6 +9,7 @@ from requorum.api import (
     ACTS,
     LOST,
     QUORUM,
+    RESTORE,
     Cluster,
     Host,
     Problem,
@@ -51,7 +52,7 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
             operations.marker.write_marker(facts, cluster.marker, removed=removed, lost=lost, foreign=foreign)
         )
         extract_tools = operations.image_tools.extract_tools(facts)
-        if facts.has_data or (facts.version_unconfirmed and check_version):
+        if facts.has_data or cluster.diagnosis.restore or (facts.version_unconfirmed and check_version):
             executor.apply(extract_tools)
         elif error := executor.attempt(extract_tools):
             note(f"etcd and etcdctl could not be extracted from the image, but are not needed now: {error}")
@@ -60,7 +61,8 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
         assert host.file(paths.RECOVERY_MARKER).content_string == marker.text()
     if check_version:
         with postcondition("the etcd version in the image is suitable"):
-            facts, joins = host.etcd.read_facts("versions"), host.name in cluster.diagnosis.joiners
+            facts = host.etcd.read_facts("versions")
+            joins = host.name in (*cluster.diagnosis.joiners, *cluster.run.hosts(Role.RESTORED))
             require(check_image_version(facts, cluster.survivor.surveyed, joins=joins))
             note(host_binary_note(facts) or f"The image {facts.image} contains etcd {facts.machine.etcd_version}.")
 
@@ -142,7 +144,7 @@ def test_back_up_ca(host: Host, cluster: Cluster) -> None:
         record_backup(backup, cluster.backup.fetched_copy(host.name, "config"), "the configuration and CA as surveyed")
 
 
-@step(28, "Back up the v2 data", on=Role.V2_SURVIVOR, when=ACTS)
+@step(28, "Back up the v2 data", on=Role.V2_SURVIVOR, when=ACTS - RESTORE)
 def test_back_up_v2(host: Host, cluster: Cluster, v2: V2Store) -> None:
     """A snapshot does not contain keys written through the v2 API, so they are saved with `etcdctl backup`."""
     note_each(v2.notes())
@@ -174,7 +176,7 @@ def test_back_up_old_data(host: Host, cluster: Cluster) -> None:
 def needs_version_check(host: Host, cluster: Cluster) -> bool:
     """Return whether etcd will be started here although the survey could not confirm its version or the survivor's."""
     unconfirmed, diagnosis = host.facts.version_unconfirmed, cluster.diagnosis
-    if host.name == diagnosis.survivor:
+    if host.name == diagnosis.survivor or host.name in cluster.run.hosts(Role.RESTORED):
         return unconfirmed
     return host.name in diagnosis.joiners and (unconfirmed or cluster.survivor.surveyed.version_unconfirmed)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from requorum.api import (
     ACTS,
+    RESTORE,
     Cluster,
     Host,
     Problem,
@@ -55,7 +56,7 @@ def test_restore_probe(host: Host, cluster: Cluster) -> None:
             assert not host.file(paths.SAVED_MANIFEST).exists, f"The original is still in {paths.SAVED_MANIFEST}."
 
 
-@step(60, "Set initial-cluster to all members", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True)
+@step(60, "Set initial-cluster to all members", on=Role.FINAL_MEMBERS, when=ACTS - RESTORE, parallel=True)
 def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""
     with action("edit initial-cluster") as executor:
@@ -89,7 +90,7 @@ def test_verify_member(host: Host, cluster: Cluster) -> None:
             wait_until(host.etcd.is_auth_enabled, timeout=15)
 
 
-@step(62, "Compare the data of all members", on=Role.CONTROL_NODE, when=ACTS)
+@step(62, "Compare the data of all members", on=Role.CONTROL_NODE, when=ACTS - RESTORE)
 def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
     """Healthy members can still have different data (etcd issue 14009), so compare them at one revision."""
     with postcondition("all members have the same hash"):
@@ -99,7 +100,7 @@ def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
         note_each([v2.comparison_note])
 
 
-@step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=ACTS)
+@step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=ACTS - RESTORE)
 def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
     """Back up the recovered cluster."""
     with action("save a snapshot and fetch it") as executor:
@@ -127,9 +128,13 @@ def test_remove_marker(host: Host, cluster: Cluster) -> None:
         executor.apply(operations.image_tools.remove_tools(host.facts))
         facts = host.etcd.read_facts("mark")
         remove_partial_copies(executor, facts)
+        executor.apply(operations.marker.record_restore(facts, cluster.marker))
+        executor.apply(operations.restore.remove_upload(facts, cluster.backup.directory))
         executor.apply(
             operations.marker.remove_marker(facts, whole=cluster.ends_complete, reached=cluster.run.all_reached)
         )
+        # This comes last: without the staging directory, the marker alone would describe a restore that has not begun.
+        executor.apply(operations.restore.remove_staging(facts))
     with postcondition("the host has neither a recovery marker nor extracted tools"):
         assert not host.file(paths.RECOVERY_MARKER).exists, f"{paths.RECOVERY_MARKER} still exists."
         if host.facts.unit.runtime.uses_image:

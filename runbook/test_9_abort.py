@@ -1,6 +1,7 @@
 """Roll back an unfinished recovery, in reverse order. These steps run only with --abort.
 
-A change of the member list cannot be rolled back. Step 42 makes one; with quorum, steps 31, 46 and 51 do.
+A change of the member list cannot be rolled back. Step 42 makes one; with quorum, steps 31, 46 and 51 do;
+in a restore, step 54 does.
 """
 
 from __future__ import annotations
@@ -91,8 +92,9 @@ def test_restore_configuration(host: Host) -> None:
 
 @step(95, "Start the survivor again", on=Role.ABORT_SURVIVOR, when=ABORT)
 def test_start_survivor(host: Host) -> None:
-    """Undo steps 23 and 40 before any other fence is removed. Emptied peers bootstrap a cluster if no member responds."""
+    """Undo steps 23, 40, 52 and 53 before any other fence is removed, or emptied peers would bootstrap a cluster."""
     with action("start etcd if it was running before the recovery") as executor:
+        executor.apply(operations.restore.roll_back(host.facts))
         executor.apply(operations.fence.restore_fence(host.etcd.read_facts("unit")))
         executor.apply(operations.etcd.restore_run_state(host.facts))
     with postcondition("one etcd is listening on the peer port, if it was running before the recovery"):
@@ -112,12 +114,13 @@ def test_restore_running_probe(host: Host) -> None:
 
 @step(97, "Move the data back", on=Role.ABORT_OTHERS, when=ABORT, parallel=True)
 def test_move_data_back(host: Host) -> None:
-    """Undo step 50. It precedes the point of no return only if the cluster has quorum and no member was removed.
+    """Undo steps 50, 52 and 53. Step 50 precedes the point of no return only if the cluster has quorum and no member was removed.
 
     Any data left by a rolled-back join (step 51) is kept as well.
     """
     with action("move the old data back while the host is fenced, and keep any data from a failed join") as executor:
-        executor.apply(operations.etcd.restore_data(host.etcd.read_facts("unit", "process")))
+        facts = host.etcd.read_facts("unit", "process")
+        executor.apply(operations.restore.roll_back(facts) if facts.restore else operations.etcd.restore_data(facts))
     with postcondition("the data directory contains its original data, or data that was restored since"):
         facts = host.etcd.read_facts("machine")
         assert facts.has_data == host.baseline.should_have_data
@@ -150,11 +153,12 @@ def test_restore_client_host(host: Host, former_clients: ClientBaselines) -> Non
 
 
 @step(102, "Remove the recovery marker", on=Role.MARKED, when=ABORT, parallel=True)
-def test_remove_marker_after_abort(host: Host) -> None:
+def test_remove_marker_after_abort(host: Host, cluster: Cluster) -> None:
     """Undo step 20, which ends the recovery. The backups are kept."""
     with action("remove the extracted tools, incomplete copies and the recovery marker") as executor:
         executor.apply(operations.image_tools.remove_tools(host.facts))
         remove_partial_copies(executor, host.facts)
+        executor.apply(operations.restore.remove_upload(host.facts, cluster.backup.directory))
         executor.apply(operations.marker.remove_marker_after_abort(host.facts))
     with postcondition("the host has neither a recovery marker nor extracted tools"):
         assert not host.file(paths.RECOVERY_MARKER).exists, f"{paths.RECOVERY_MARKER} still exists."

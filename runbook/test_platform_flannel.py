@@ -8,7 +8,6 @@ from requorum.api import (
     FlannelHosts,
     Host,
     Role,
-    Verdict,
     action,
     note_each,
     postcondition,
@@ -31,7 +30,7 @@ def test_flannel(host: Host, flannel: FlannelHosts) -> None:
 @step(35, "Point Flannel at remaining members", on=Role.FLANNEL, when=ACTS, parallel=True)
 def test_flannel_remaining_members(host: Host, cluster: Cluster, flannel: FlannelHosts) -> None:
     """The restart follows in step 71, once every available host is a member again."""
-    restart = cluster.diagnosis.verdict is Verdict.LOST or host.client.was_unreachable
+    restart = cluster.is_replaced or host.client.was_unreachable
     with action(
         "edit /etc/sysconfig/flanneld, and record the leases and the pending restart",
         otherwise="Check the host for a full or read-only file system, correct it, and rerun.\n"
@@ -59,7 +58,7 @@ def test_restart_flannel(host: Host, flannel: FlannelHosts) -> None:
         "systemctl status flanneld\njournalctl -u flanneld"
     )
     with action("restart flanneld and find its lease in etcd", otherwise=otherwise) as executor:
-        should_run = flannel.now(host.client).should_run
+        should_run = flannel.now(host.client).should_run and not flannel.is_network_lost(host.client)
         executor.apply(flannel.restart(host.client))
     with postcondition("flanneld is running, if it was restarted", otherwise=otherwise):
         if executor.began and should_run:

@@ -6,11 +6,11 @@ from typing import Literal
 
 from requorum.api import (
     ACTS,
+    RESTORE,
     Cluster,
     Host,
     Masters,
     Role,
-    Verdict,
     action,
     note_each,
     postcondition,
@@ -32,7 +32,7 @@ def test_master(host: Host, masters: Masters) -> None:
 @step(33, "Point the master at remaining members", on=Role.MASTERS, when=ACTS, parallel=True)
 def test_master_remaining_members(host: Host, cluster: Cluster, masters: Masters) -> None:
     """Edit etcdClientInfo.urls, and etcd-servers if it is set. The restart follows once the cluster has quorum."""
-    restart = cluster.diagnosis.verdict is Verdict.LOST or host.client.was_unreachable
+    restart = cluster.is_replaced or host.client.was_unreachable
     with action(
         "edit master-config.yaml and record the pending restarts",
         otherwise="Check the host for a full or read-only file system, correct it, and rerun.\n"
@@ -43,7 +43,7 @@ def test_master_remaining_members(host: Host, cluster: Cluster, masters: Masters
         assert masters.endpoint_hosts(host.client) == set(masters.remaining)
 
 
-@step(48, "Restart the API server", on=Role.MASTERS, when=ACTS, blocks=False)
+@step(48, "Restart the API server", on=Role.MASTERS, when=ACTS - RESTORE, blocks=False)
 def test_restart_api(host: Host, masters: Masters) -> None:
     """Without a restart the API server keeps watching from revisions that the survivor may never have had.
 
@@ -56,7 +56,7 @@ def test_restart_api(host: Host, masters: Masters) -> None:
     verify_watch_cache(host, masters)
 
 
-@step(49, "Restart the controllers", on=Role.MASTERS, when=ACTS, blocks=False)
+@step(49, "Restart the controllers", on=Role.MASTERS, when=ACTS - RESTORE, blocks=False)
 def test_restart_controllers(host: Host, masters: Masters) -> None:
     """Masters go one at a time, each after its API server is verified."""
     with precondition("the master's API server has no pending restart", after=48):

@@ -106,7 +106,7 @@ class Executor:
         def apply_on(host: str) -> None:
             try:
                 self.apply(by_host[host])
-            except BaseException as error:
+            except BaseException as error:  # noqa: BLE001 (raised again in the calling thread)
                 errors[host] = error
 
         # Daemon threads, so that Ctrl-C does not wait for a long change.

@@ -10,12 +10,13 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import LABELLED, Change, quote
 from requorum.changes.data_dir import MOVE_FUNCTIONS
+from requorum.changes.restore_tool import define_restore
+from requorum.etcd.bump import restore_flags
 from requorum.etcd.versions import capabilities
 from requorum.facts.api import Api, Member, MemberList, Status
 from requorum.facts.host import HostFacts
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.restore import Stage
-from requorum.facts.runtime import TOOLS
 
 _RESTORE_BYTES_PER_SECOND = 2_000_000
 """The lowest rate at which `snapshot restore` is assumed to copy, hash and index a database."""
@@ -73,17 +74,15 @@ class StageRestore(Change):
         """Longer for a larger snapshot."""
         return 120 + self.size // _RESTORE_BYTES_PER_SECOND
 
-    def _programs(self) -> tuple[str, str]:
-        return ("etcdutl", "etcdctl") if capabilities(self.version).has_etcdutl else ("etcdctl", "etcdutl")
-
     def _options(self) -> str:
         options = ["--name", self.name, "--initial-advertise-peer-urls", ",".join(self.peer_urls)]
         options += ["--initial-cluster", self.initial_cluster, "--initial-cluster-token", self.token]
-        options += ["--bump-revision", str(self.bump), "--mark-compacted"] if self.bump else []
+        options += restore_flags(self.bump)
         return shlex.join([*options, *(["--skip-hash-check"] if self.skip_hash_check else [])])
 
     def describe(self) -> str:
-        restore = f"{self._programs()[0]} snapshot restore {quote(self.snapshot)}"
+        program = "etcdutl" if capabilities(self.version).has_etcdutl else "etcdctl"
+        restore = f"{program} snapshot restore {quote(self.snapshot)}"
         return f"{restore} {self._options()} --data-dir {_path(self.staging, Stage.STAGED)}"
 
     def test(self) -> str:
@@ -91,19 +90,12 @@ class StageRestore(Change):
   [ "$(cat {_path(self.staging, Stage.STAGED)}/options 2>/dev/null)" = {quote(self._options())} ]"""
 
     def act(self) -> str:
-        first, second = self._programs()
-        needed = "--bump-revision" if self.bump else "--initial-cluster-token"
         return f"""{_OWNER}{_DATABASE_STATE}
-part={_path(self.staging, Stage.PARTIAL)} staged={_path(self.staging, Stage.STAGED)} program=
+{define_restore(self.version)}
+part={_path(self.staging, Stage.PARTIAL)} staged={_path(self.staging, Stage.STAGED)}
 data=${{part%/*}}
-# An image's own programs come first, because the host's may be of another version.
-for candidate in {TOOLS}/{first} {TOOLS}/{second} "$(tool {first})" "$(tool {second})"; do
-  [ -x "$candidate" ] && [[ $(ETCDCTL_API=3 "$candidate" snapshot restore --help 2>&1) == *{needed}* ]] || continue
-  program=$candidate; break
-done
-[ -n "$program" ] || {{ echo "Neither etcdutl nor etcdctl on this host has snapshot restore {needed}." >&2; return 1; }}
 rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
-output=$(ETCDCTL_API=3 "$program" snapshot restore {quote(self.snapshot)} {self._options()} --data-dir "$part" 2>&1) || {{
+output=$(restore {quote(self.snapshot)} {self._options()} --data-dir "$part" 2>&1) || {{
   printf '%s\\n' "$output" | grep -E '^(Error|panic)' >&2 || printf '%s\\n' "$output" | tail -n 5 >&2
   rm -rf "$part"; return 1; }}
 database_state "$part" > "$part/database" && printf '%s\\n' {quote(self._options())} > "$part/options" &&
@@ -157,7 +149,7 @@ fi
 [ -f "$data/member/snap/db" ] || {{ echo "The restored data is gone from $data. Remove $installed, and rerun." >&2; return 1; }}
 [ -n "$wal" ] && [ -d "$data/member/wal" ] || return 0
 mkdir -p "$(dirname "$wal")" && mkdir_like "$data/member/wal" "$wal" || return 1
-contents "$data/member/wal" -print0 | move_into "$wal" || return 1
+rm -rf "$data/member/wal/requorum.tmp" && contents "$data/member/wal" -print0 | move_into "$wal" || return 1
 if {LABELLED}; then chcon --reference="$wal/." "$wal"/*.wal; fi
 sync "$wal" && rmdir "$data/member/wal" && sync "$data/member\""""
 
@@ -221,7 +213,7 @@ class DiscardRestored(Change):
         return " && ".join(f"[ ! -e {_path(self.staging, stage)} ]" for stage in Stage)
 
     def act(self) -> str:
-        return f"""{IS_RUNNING}{_DATABASE_STATE}
+        return f"""{IS_RUNNING}{MOVE_FUNCTIONS}{_DATABASE_STATE}
 part={_path(self.staging, Stage.PARTIAL)} installed={_path(self.staging, Stage.INSTALLED)} wal={quote(self.wal_dir)}
 staged={_path(self.staging, Stage.STAGED)} data=${{part%/*}}
 [ ! -e {_path(self.staging, Stage.STARTED)} ] || {{ echo "The restored cluster has been started." >&2; return 1; }}
@@ -231,10 +223,13 @@ if [ -d "$installed" ]; then
   if [ ! -e "$installed/member" ] && [ -e "$data/member" ]; then
     [ "$(database_state "$data")" = "$(cat "$installed/database")" ] || {{
       echo "etcd has run on the restored data in $data, so it was not removed. Finish the restore." >&2; return 1; }}
-    # The data is incomplete from here on, so a resumed restore must not take it for installed.
-    mkdir -p "$installed/discarded" && mv -T "$data/member" "$installed/discarded/member" || return 1
+    # Reverse the installation first, so that a resumed restore finds complete data wherever this is interrupted.
+    if [ -d "$wal" ]; then
+      mkdir_like "$data/member" "$data/member/wal" && rm -rf "$wal/requorum.tmp" || return 1
+      find "$wal/" -maxdepth 1 -name '*.wal' -print0 | move_into "$data/member/wal" || return 1
+    fi
+    mv -T "$data/member" "$installed/member" || return 1
   fi
-  [ -z "$wal" ] || rm -rf "$wal"/0000000000000000-0000000000000000.wal "$wal"/requorum.tmp || return 1
   mv -T "$installed" "$part" || return 1
 elif [ -d "$staged" ]; then
   mv -T "$staged" "$part" || return 1

@@ -1,7 +1,8 @@
 """Work out from the recovery markers what an unfinished recovery has changed, and whether it can be rolled back.
 
 The point of no return is the first change to the member list: the forced start or, with quorum, the removal or addition of a
-member. Everything before it can be rolled back. After it, the recovery can only be finished.
+member. In a restore, it is the first start on the restored data. Everything before it can be rolled back. After it, the
+recovery can only be finished.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import ASIDE_PREFIX
 from requorum.facts.marker import PATH, REWRITE_ADVICE, Marker, id_of, line_of, urls_of
+from requorum.facts.restore import stage_of, started_hosts
 from requorum.inventory import Inventory
 from requorum.parsing.urls import host_of
 from requorum.problems import Problem
@@ -95,7 +97,8 @@ def plan_rollback(
 
     clients = [facts for facts in client_hosts.values() if isinstance(facts, ClientHostFacts)]
     # A recovery that forces a new cluster restarts no client before that. And without quorum, a client may not start again.
-    restarts = not any(marker.forces for marker in markers.values()) and any(facts.api.is_healthy for facts in reached)
+    is_down = any(marker.forces or marker.restore for marker in markers.values())
+    restarts = not is_down and any(facts.api.is_healthy for facts in reached)
     left += [] if restarts else _describe_skipped_restarts([*marked, *clients])
 
     problems = [
@@ -157,9 +160,11 @@ def _restoring_actions(facts: HostFacts) -> list[str]:
     actions += _client_actions(facts)
     if facts.issuing.there:
         actions.append("Replace the newly issued certificates with the original ones. The CA keeps its record of them.")
+    if stage_of(facts):
+        actions.append("Remove the data that was restored from the snapshot.")
     if facts.moved_aside:
         actions.append("Move the data back." if baseline.data else "Move back what was moved aside.")
-        if facts.has_data:
+        if facts.has_data and not facts.restore:
             actions.append(f"Keep the data from the unfinished join in {ASIDE_PREFIX}{facts.marker.recovery}-after.")
     if facts.fence_lifted:
         actions.append("Restore the fence that was there before the recovery.")
@@ -314,6 +319,8 @@ def _missing_marker_advice(survivor: str, recovery: str) -> str:
 
 def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Problem]:
     """Return a problem if the recovery has passed the point of no return, or may have."""
+    if marker.restore:
+        return _check_restore_not_started(marker, survey)
     survivor = survey.get(marker.survivor)
     if not isinstance(survivor, HostFacts):
         state = f"is unreachable: {survivor.reason.rstrip('.')}" if survivor else "is not in the inventory"
@@ -332,6 +339,20 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
         return [Problem("abort-too-late", "", summary, _finish())]
     healthy = [facts for facts in reached if facts.api.is_healthy]
     return _check_member_list_unchanged(marker, survivor if survivor.api.is_healthy or not healthy else healthy[0])
+
+
+def _check_restore_not_started(marker: Marker, survey: Survey) -> list[Problem]:
+    """Return a problem if etcd has been allowed to start on the restored data. It may have accepted writes since."""
+    reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
+    finished = [f.name for f in reached if f.restored_by and f.restored_by.recovery == marker.recovery]
+    hosts = ", ".join(dict.fromkeys((*started_hosts(reached), *finished)))
+    summary = (
+        f"The point of no return has passed. The restored cluster was started on {hosts}, and may have new writes."
+    )
+    remedy = (
+        f"Finish the restore: repeat its command, with `--restore {marker.restore.source if marker.restore else ''}`."
+    )
+    return [Problem("abort-too-late", "", summary, remedy)] if hosts else []
 
 
 def _check_member_list_unchanged(marker: Marker, facts: HostFacts) -> list[Problem]:

@@ -19,6 +19,7 @@ from requorum.facts.client_host import ClientHostFacts
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.marker import Baseline
+from requorum.facts.restore import has_restored_data, stage_of
 from requorum.operations.backup import BackupPaths, copy_of
 from requorum.problems import Problem
 from requorum.remote import RemoteError
@@ -55,7 +56,8 @@ class HostBaseline:
 
         It should if it had data originally, or has gained some since: a disk was mounted, or its etcd created a new WAL.
         """
-        return self.original.data or (self._facts.has_data and not self._facts.moved_aside)
+        is_replaced = self._facts.moved_aside or has_restored_data(self._facts)
+        return self.original.data or (self._facts.has_data and not is_replaced)
 
     def problems(self) -> list[Problem]:
         """Return why the host cannot be rolled back without guessing or without overwriting other changes."""
@@ -127,6 +129,7 @@ class HostBaseline:
             ("The flag --force-new-cluster", False, now.unit.forced),
             ("Member data", self.should_have_data, now.has_data),
             ("Data that was moved aside", False, now.moved_aside),
+            ("The staging directory of the restore", False, stage_of(now) is not None),
             ("A manifest without its liveness probe", False, now.unit.probe_removed),
             *([("An etcd process", True, bool(now.processes))] if original.starts else []),
             ("A WAL committed by the recovery", False, self._is_wal_committed(now)),

@@ -18,7 +18,7 @@ from typing import TypeVar
 from requorum.changes.backup import SUMS, snapshot_status
 from requorum.changes.rollback import wal_written_since
 from requorum.diagnosis.survivor import candidates
-from requorum.diagnosis.verdict import Diagnosis, diagnose
+from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.authentication import is_auth_enabled
 from requorum.engine.fetch import compute_expected_state
 from requorum.engine.roles import Role
@@ -384,6 +384,11 @@ class Cluster:
     def is_outage_assumed(self) -> bool:
         """The cluster is healthy, and `diagnosis` is an outage that `--preconditions` assumes."""
         return self.run.assumed is not None
+
+    @property
+    def is_replaced(self) -> bool:
+        """A forced start or a restore replaces the cluster, so every client has to be restarted."""
+        return self.diagnosis.verdict in (Verdict.LOST, Verdict.RESTORE)
 
     def member(self, name: str) -> EtcdMember:
         """Return etcd on the host with this inventory name."""

@@ -50,4 +50,9 @@ def started_hosts(hosts: Iterable[HostFacts]) -> list[str]:
 
     etcd may also have been started by hand, in spite of the fence.
     """
-    return [f.name for f in hosts if stage_of(f) is Stage.STARTED or (stage_of(f) is Stage.INSTALLED and f.processes)]
+    return [
+        facts.name
+        for facts in hosts
+        if stage_of(facts) is Stage.STARTED
+        or (facts.processes and (stage_of(facts) is Stage.INSTALLED or facts.has_restored_data))
+    ]

@@ -145,6 +145,11 @@ def list_members_for_joiner(facts: HostFacts, through: HostFacts) -> list[Change
     return _set_initial_cluster(facts, [*through.members, _itself(facts)], "existing")
 
 
+def list_restored_members(facts: HostFacts, members: Iterable[Member]) -> list[Change]:
+    """Set `initial-cluster` to the members of a restored cluster, and the state to `existing`, as in `list_only_itself`."""
+    return _set_initial_cluster(facts, members, "existing")
+
+
 def _itself(facts: HostFacts) -> Member:
     return Member(0, facts.conf.name, facts.conf.peer_urls, (), False)
 

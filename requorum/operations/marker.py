@@ -36,6 +36,8 @@ def marker_for(
         return replace(template, found=facts.marker.found if facts.marker else None)
     unit, conf = facts.unit, facts.conf
     written = facts.has_data and not foreign and not (facts.data and facts.data.unwritten)
+    if template.restore and facts.data and facts.data.error:  # an abort could not start etcd on damaged data
+        written = False
     etcd, fenced = ("inactive", True) if removed else (unit.active, unit.fenced)
     if facts.move and facts.move.cannot_bind:  # an abort cannot start it on the address that the host has lost
         etcd = "failed"
@@ -89,6 +91,13 @@ def remove_force_marker(facts: HostFacts, through: HostFacts) -> list[Change]:
     if forced.unseen:
         return [_write(facts, marker.FORCED_PATH, replace(forced, forces=False))]
     return [RemoveFile(facts.name, marker.FORCED_PATH)]
+
+
+def record_restore(facts: HostFacts, template: Marker) -> list[Change]:
+    """Record on a restored member which snapshot its cluster came from, so that repeating the command changes nothing."""
+    if template.restore is None or facts.name not in template.restore.hosts:
+        return []
+    return [_write(facts, marker.RESTORED_PATH, replace(template, found=None))]
 
 
 def mark_join_rollback(facts: HostFacts, template: Marker, dropped: Member) -> list[Change]:

@@ -88,10 +88,15 @@ class FlannelHosts(ClientFixture[Flannel]):
         unknown = check_endpoints_known(client.name, flannel, self.addresses)
         return [*client.problems, *missing, *self._check_no_deadlock(client), *unknown]
 
+    @property
+    def _started_first(self) -> tuple[str, ...]:
+        """The hosts on which etcd has to start before the cluster can serve."""
+        return (self._cluster.diagnosis.survivor, *self._run.hosts(Role.RESTORED))
+
     def _check_no_deadlock(self, client: ClientHost) -> list[Problem]:
         """Return a problem if etcd's container cannot start on the survivor, as happens after a reboot."""
         facts = client.surveyed
-        if isinstance(facts, ClientHostFacts) or client.name != self._cluster.diagnosis.survivor:
+        if isinstance(facts, ClientHostFacts) or client.name not in self._started_first:
             return []
         flannel = flannel_of(facts)
         if not (flannel.holds_docker and flannel.active != "active" and facts.unit.runtime.uses_image):
@@ -104,6 +109,8 @@ class FlannelHosts(ClientFixture[Flannel]):
         flannel, survivor = flannel_of(client.surveyed), self._cluster.diagnosis.survivor
         notes = [] if flannel.should_run else [f"flanneld is {flannel.active} on this host, and will not be started."]
         notes += [f"{problem.summary}\n{problem.remedy}" for problem in self.unserved(client)]
+        if self._cluster.diagnosis.restore:  # the present keys do not matter
+            return notes
         keys, leases = flannel.keys, flannel.leases
         if isinstance(client.surveyed, ClientHostFacts):
             keys, leases = self._query_survivor(flannel.config.prefix)
@@ -140,8 +147,20 @@ class FlannelHosts(ClientFixture[Flannel]):
         return operations.set_endpoints(facts, hosts, self.urls, self.addresses, restart=restart)
 
     def restart(self, client: ClientHost) -> list[Change]:
-        """Return the change that restarts and verifies flanneld, if its restart is pending."""
+        """Return the change that restarts and verifies flanneld, if its restart is pending.
+
+        A restore loses Flannel's network, without which flanneld cannot start. The restart is then left to the operator.
+        """
+        if self.is_network_lost(client):
+            return operations.cancel_restart(client.read_facts(self.fact))
         return operations.restart(client.read_facts(self.fact))
+
+    def is_network_lost(self, client: ClientHost) -> bool:
+        """Return whether this is a restore, and the operator has not written Flannel's network to etcd again."""
+        if self._cluster.diagnosis.restore is None:
+            return False
+        prefix = flannel_of(client.surveyed).config.prefix
+        return self._run.model is not None or self._query_survivor(prefix)[0] != SERVED
 
     def remove_saved_leases(self, client: ClientHost) -> list[Change]:
         """Return the change that removes the saved leases, if there are any."""
@@ -177,6 +196,8 @@ class FlannelHosts(ClientFixture[Flannel]):
         ]
 
     def _missing_leases(self, client: ClientHost) -> list[Lease]:
+        if self._cluster.diagnosis.restore:  # a snapshot has no leases, which the manual tasks report
+            return []
         saved = self.now(client).saved_leases or ()
         present = {(lease.subnet, lease.address) for lease in self._leases(client)} if saved else set()
         return [lease for lease in saved if (lease.subnet, lease.address) not in present]

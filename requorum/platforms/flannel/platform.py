@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import ClassVar
 
 from requorum.changes import Change
@@ -10,7 +11,7 @@ from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.platforms.flannel import operations
-from requorum.platforms.flannel.facts import COMMAND, Flannel, parse
+from requorum.platforms.flannel.facts import COMMAND, RESTART, SUBNET, Flannel, flannel_of, parse
 
 
 class FlannelPlatform(Platform):
@@ -34,8 +35,33 @@ class FlannelPlatform(Platform):
             f"{', '.join(hosts)}: The endpoints will be edited, and flanneld restarted, one host at a time. "
             "Docker will be restarted only if its subnet changes."
         )
+        if hosts and run.current_diagnosis.restore:
+            text = (
+                f"{', '.join(hosts)}: The endpoints will be edited. A snapshot has no v2 data, so Flannel's network and "
+                "leases will be lost. You have to write the network again, and then restart flanneld."
+            )
         return [("Flannel", text)] if hosts else []
+
+    def manual_tasks(self, run: Run) -> list[str]:
+        """After a restore, return how to recreate Flannel's data, which was in the v2 store."""
+        hosts = run.hosts(Flannel.role) if run.current_diagnosis.restore else ()
+        configs = {flannel_of(run.all_reached[name]).config.prefix: run.all_reached[name] for name in hosts}
+        return [_describe_lost_network(flannel_of(facts)) for facts in configs.values()]
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
         """Return the changes that restore Flannel on a host."""
         return operations.roll_back(facts, restarts=restarts)
+
+
+def _describe_lost_network(flannel: Flannel) -> str:
+    conf = flannel.config
+    files = (("--cacert", conf.ca), ("--cert", conf.certificate), ("--key", conf.key))
+    tls = "".join(f" {flag} {shlex.quote(path)}" for flag, path in files if path)
+    url = shlex.quote(f"{conf.urls[0].rstrip('/')}/v2/keys{conf.prefix}/config")
+    return (
+        "Flannel's network and leases were in the v2 store, which a snapshot does not contain. flanneld cannot start "
+        f"without the network. Write it again with its original backend; FLANNEL_NETWORK in {SUBNET} has the range:\n"
+        f"  curl{tls} -X PUT {url} --data-urlencode value@network.json\n"
+        f"Then restart flanneld on every node, one at a time:\n  {RESTART}\n"
+        f"If FLANNEL_SUBNET in {SUBNET} changes on a node, restart Docker there too."
+    )

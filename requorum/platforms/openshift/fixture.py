@@ -44,15 +44,18 @@ RENEW_SDN = (
 )
 """Restarts the pod that runs each node's SDN, service proxy and DNS. Restarting the node service does not."""
 
-MISSED = (
-    "etcd's revision may have gone back, because it is unknown what only the lost members had. Kubelets, the SDN and routers "
-    "may have missed events without reporting it. Restarting the API servers does not fix that.\n"
+_RESTART_WATCHERS = (
+    "Kubelets, the SDN and routers may have missed events without reporting it. Restarting the API servers does not fix that.\n"
     "Restart the node service on every node (it may be named atomic-openshift-node):\n"
     "  systemctl restart origin-node\n"
     "From OpenShift 3.10 on, then restart the SDN pods, one node at a time:\n"
     f"{RENEW_SDN}\n"
     "Finally, restart the router pods."
 )
+MISSED = (
+    f"etcd's revision may have gone back, because it is unknown what only the lost members had. {_RESTART_WATCHERS}"
+)
+MISSED_AFTER_RESTORE = f"etcd's revision has gone back to that of the snapshot. {_RESTART_WATCHERS}"
 
 _UNLISTED = (
     "These hosts are OpenShift masters, but are not listed under `masters:` in the inventory: {names}. "
@@ -275,7 +278,10 @@ class Masters(ClientFixture[Master]):
         if not masters:
             return self.unlisted_notes
         forced = any(facts.forced_by for facts in self._cluster.reached)
-        tasks = [*self.unlisted_notes, *([MISSED] if forced or self._cluster.diagnosis.verdict is Verdict.LOST else [])]
+        restore = self._cluster.marker.restore
+        may_have_missed = not restore.bump if restore else forced or self._cluster.diagnosis.verdict is Verdict.LOST
+        missed = MISSED_AFTER_RESTORE if restore else MISSED
+        tasks = [*self.unlisted_notes, *([missed] if may_have_missed else [])]
         try:
             wanted, stored = set(self.listed()), self._addon_endpoints(masters[0])
         except RemoteError as error:  # this must not turn a finished recovery into a failed one

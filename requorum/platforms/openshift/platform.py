@@ -92,7 +92,7 @@ def _masters_to_change(run: Run) -> tuple[str, ...]:
     """Return all masters if the member list changes; otherwise those on which an earlier run has left work pending."""
     names, found = run.hosts(Master.role), run.current_diagnosis
     listed = run.reached[found.survivor].api.members if found.survivor in run.reached else None
-    if found.verdict is Verdict.LOST or found.joiners or found.removals or listed is None:
+    if found.verdict in (Verdict.LOST, Verdict.RESTORE) or found.joiners or found.removals or listed is None:
         return names
     known = host_addresses(run.inventory, run.survey)
     wanted = hosts_of(listed.members, known)

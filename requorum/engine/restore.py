@@ -1,0 +1,64 @@
+"""The restore that a run carries out, as its steps see it. Changes nothing."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+from requorum.engine.cluster import Cluster, EtcdMember
+from requorum.engine.survey import UnexpectedOutputError
+from requorum.facts.host import MissingFactError
+from requorum.facts.restore import started_hosts
+from requorum.facts.shell import CTL
+from requorum.remote import harmless
+
+Item = TypeVar("Item")
+
+
+class Restoration:
+    """The snapshot, the values that the first run fixed, and the members of a restore.
+
+    Example:
+        restoration = Restoration(cluster)
+        assert restoration.collect(lambda etcd: etcd.leftover_processes()) == []
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        """Raise MissingFactError unless the run restores a snapshot."""
+        if cluster.marker.restore is None or cluster.run.snapshot is None:
+            raise MissingFactError("control node", "a snapshot to restore", "none")
+        self._cluster = cluster
+        self.settings, self.snapshot = cluster.marker.restore, cluster.run.snapshot
+        self.members = [cluster.member(name) for name in cluster.diagnosis.members]
+        self.is_started = bool(started_hosts(cluster.reached))
+        """An earlier run has passed the point of no return. It had put the restored data in place on every host."""
+
+    def collect(self, function: Callable[[EtcdMember], Iterable[Item]]) -> list[Item]:
+        """Call a function for all members at once, and return the concatenated results."""
+        with ThreadPoolExecutor(max_workers=len(self.members)) as pool:
+            return [item for items in pool.map(lambda etcd: list(function(etcd)), self.members) for item in items]
+
+    def hosts_where(self, condition: Callable[[EtcdMember], object]) -> list[str]:
+        """Evaluate a condition for all members at once, and return the hosts for which it is true."""
+        return self.collect(lambda etcd: [etcd.name] if condition(etcd) else [])
+
+    def differences(self, etcd: EtcdMember) -> list[str]:
+        """Describe how a running member's cluster differs from the one that the restore was to create."""
+        listed, wanted = etcd.members, self.settings
+        if listed.cluster_id != wanted.cluster_id:
+            return [f"{etcd.name} is in cluster {listed.cluster_id:x}, not in {wanted.cluster_id:x}"]
+        ids = {member.id for member in listed.members}
+        return [f"{etcd.name} does not list {host}" for host, id_ in wanted.member_ids.items() if id_ not in ids]
+
+    def alarms(self) -> list[str]:
+        """Return the kinds of alarm that are raised; none under `--plan`. Raises RemoteError."""
+        if self._cluster.run.mode != "recovery":
+            return []
+        etcd = self._cluster.survivor
+        result = self._cluster.run.remotes[etcd.name].run(harmless(f"{CTL}ctl alarm list"), seconds=30)
+        if result.exit != 0:
+            found = result.stderr.strip()
+            raise UnexpectedOutputError(etcd.name, expected="the list of alarms", found=found, advice=etcd.log_advice)
+        return sorted(set(re.findall(r"alarm:(\w+)", result.stdout)))

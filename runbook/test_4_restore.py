@@ -1,0 +1,143 @@
+"""Stage 4 of a restore: replace the data of every member with a snapshot, and start a new cluster.
+
+A restored member is not ready until a quorum runs. So these steps act on all hosts at once, with or without `-n`.
+"""
+
+from __future__ import annotations
+
+from requorum.api import (
+    NOSPACE,
+    RESTORE,
+    Authority,
+    Change,
+    Cluster,
+    EtcdMember,
+    Problem,
+    Restoration,
+    Role,
+    action,
+    check_joinable,
+    check_keeps_restored_data,
+    check_reaches_peer,
+    check_room,
+    compare_with_snapshot,
+    note,
+    note_each,
+    operations,
+    postcondition,
+    precondition,
+    require,
+    step,
+    wait_for,
+    wait_until_writable,
+)
+
+ALARM_TASKS = {
+    NOSPACE: "The snapshot contained the NOSPACE alarm, which is now disarmed. The old cluster had reached its quota, so "
+    "compact and defragment the database, or raise `quota-backend-bytes`.",
+    "CORRUPT": "The snapshot contained the CORRUPT alarm, which is now disarmed. The members of the old cluster had "
+    "different data, and the snapshot has that of one of them. Check your data.",
+}
+
+
+@step(18, "Check that the hosts can be restored", on=Role.CONTROL_NODE, when=RESTORE)
+def test_can_restore(cluster: Cluster, authority: Authority) -> None:
+    """Check certificates, versions, names, clocks, disk space, quotas and the network before anything changes."""
+    with precondition(
+        "every host can become a member of the restored cluster",
+        otherwise="To leave a host out for now, list the other hosts under `rejoin:` in the inventory.",
+    ):
+        restoration, first = Restoration(cluster), cluster.survivor
+
+        def check(etcd: EtcdMember) -> list[Problem]:
+            facts, certificates = etcd.surveyed, authority.problems(etcd)
+            if restoration.is_started:
+                return check_keeps_restored_data(facts, restoration.settings)
+            problems = check_joinable(facts, first.surveyed, certificates, made=authority.kinds(etcd))
+            return problems + check_room(facts, restoration.snapshot)
+
+        require(problem for etcd in restoration.members for problem in check(etcd))
+    with precondition("the hosts can reach each other's peer port"):
+        peers = [] if restoration.is_started else restoration.members
+        require(
+            restoration.collect(
+                lambda etcd: [one for peer in peers if peer is not etcd for one in check_reaches_peer(etcd, peer)]
+            )
+        )
+
+
+@step(52, "Restore the snapshot on every host", on=Role.CONTROL_NODE, when=RESTORE)
+def test_stage_snapshot(cluster: Cluster) -> None:
+    """The new data is written next to the old data, with a new token. So the cluster and its members get new IDs."""
+    restoration = Restoration(cluster)
+    with action(
+        "run `snapshot restore` into a staging directory on every host",
+        otherwise="The old data is untouched. Check the free space in the data directory (df -h). Then rerun, or abort.",
+    ) as executor:
+        arguments = (cluster.recovery, restoration.settings, restoration.snapshot, cluster.backup.directory)
+
+        def stage(etcd: EtcdMember) -> list[Change]:
+            facts = etcd.read_facts("versions") if etcd.surveyed.version_unconfirmed else etcd.surveyed
+            return operations.restore.stage(facts, *arguments)
+
+        if not restoration.is_started:
+            executor.apply_concurrently(restoration.collect(stage))
+
+
+@step(53, "Replace the data on every host", on=Role.CONTROL_NODE, when=RESTORE)
+def test_install_restored_data(cluster: Cluster) -> None:
+    """The old data is moved aside, never deleted. The fences stay, so a reboot starts nothing."""
+    restoration = Restoration(cluster)
+    with precondition("every reachable host is fenced, unless the restored cluster has been started", after=30):
+        assert cluster.unfenced() == []
+    with action("move the old data aside, move the restored data in, and edit initial-cluster") as executor:
+
+        def install(etcd: EtcdMember) -> list[Change]:
+            facts = etcd.read_facts("conf")
+            changes = operations.restore.install(facts, cluster.recovery)
+            return changes + operations.restore.list_members(facts, restoration.settings)
+
+        if not restoration.is_started:
+            executor.apply_concurrently(restoration.collect(install))
+    for etcd in restoration.members:
+        if etcd.surveyed.moved_aside or (etcd.surveyed.has_data and not etcd.surveyed.has_restored_data):
+            aside = f"{etcd.surveyed.conf.data_dir}/{operations.etcd.aside_directory(cluster.recovery)}"
+            note(f"The old data of {etcd.name} is kept in {aside}.")
+
+
+@step(54, "Start the restored cluster", on=Role.CONTROL_NODE, when=RESTORE, destructive=True)
+def test_start_restored_cluster(cluster: Cluster) -> None:
+    """Clients can write as soon as a quorum runs, so this is the point of no return."""
+    restoration = Restoration(cluster)
+    settings, size = restoration.settings, restoration.snapshot.size
+    otherwise = (
+        "A member waits for a quorum, so the cause may be on another host. Read etcd's log on each:\n"
+        f"{cluster.survivor.log_command}\nCorrect the fault, and rerun."
+    )
+    with action("remove the fences and start etcd on every host", otherwise=otherwise) as executor:
+        executor.apply_concurrently(
+            restoration.collect(lambda etcd: operations.restore.start(etcd.surveyed, cluster.recovery, settings, size))
+        )
+    with postcondition("every member is in the new cluster, and lists the others", otherwise=otherwise):
+        wait_for(lambda: restoration.collect(restoration.differences), [], timeout=60)
+
+
+@step(55, "Disarm the snapshot's alarms", on=Role.CONTROL_NODE, when=RESTORE)
+def test_disarm_stored_alarms(cluster: Cluster) -> None:
+    """A snapshot contains the alarms of the old cluster. With one of them, the new cluster would refuse writes."""
+    with action("disarm any alarm") as executor:
+        if alarms := Restoration(cluster).alarms():
+            note_each((ALARM_TASKS.get(kind, f"The alarm {kind} was disarmed.") for kind in alarms), "manual-task")
+            executor.apply(operations.restore.disarm_alarms(cluster.survivor.surveyed))
+    with postcondition("the cluster accepts writes"):
+        wait_until_writable(cluster.survivor)
+        note("The cluster accepts writes again.", topic="writable")
+
+
+@step(56, "Compare every member with the snapshot", on=Role.CONTROL_NODE, when=RESTORE)
+def test_compare_with_snapshot(cluster: Cluster) -> None:
+    """At the snapshot's revision, every member must have the snapshot's keys and values."""
+    with postcondition("no key differs from the snapshot"):
+        problems, notes = compare_with_snapshot(cluster, cluster.diagnosis.members)
+        require(problems)
+        note_each(notes)
