@@ -10,6 +10,7 @@ from typing import Literal
 
 from requorum import operations
 from requorum.audit.records import NoteTopic
+from requorum.changes import Change
 from requorum.diagnosis.capacity import (
     NOSPACE,
     check_capacity,
@@ -58,6 +59,7 @@ from requorum.engine.coverage import describe_left_out
 from requorum.engine.host import Host
 from requorum.engine.join import Learner, unhealthy_peers
 from requorum.engine.join_rollback import dropped_voter, require_no_other_voters
+from requorum.engine.restore import Restoration
 from requorum.engine.roles import Role
 from requorum.engine.stale_members import (
     check_no_data_returned,
@@ -113,6 +115,7 @@ __all__ = [
     "RESTORE",
     "AnsibleGroup",
     "Authority",
+    "Change",
     "ClientBaselines",
     "ClientHost",
     "Cluster",
@@ -126,6 +129,7 @@ __all__ = [
     "Learner",
     "Masters",
     "Problem",
+    "Restoration",
     "Role",
     "V2Store",
     "Verdict",

@@ -8,18 +8,12 @@ from __future__ import annotations
 from requorum.api import (
     NOSPACE,
     RESTORE,
-    Authority,
     Change,
     Cluster,
     EtcdMember,
-    Problem,
     Restoration,
     Role,
     action,
-    check_joinable,
-    check_keeps_restored_data,
-    check_reaches_peer,
-    check_room,
     compare_with_snapshot,
     note,
     note_each,
@@ -38,32 +32,6 @@ ALARM_TASKS = {
     "CORRUPT": "The snapshot contained the CORRUPT alarm, which is now disarmed. The members of the old cluster had "
     "different data, and the snapshot has that of one of them. Check your data.",
 }
-
-
-@step(18, "Check that the hosts can be restored", on=Role.CONTROL_NODE, when=RESTORE)
-def test_can_restore(cluster: Cluster, authority: Authority) -> None:
-    """Check certificates, versions, names, clocks, disk space, quotas and the network before anything changes."""
-    with precondition(
-        "every host can become a member of the restored cluster",
-        otherwise="To leave a host out for now, list the other hosts under `rejoin:` in the inventory.",
-    ):
-        restoration, first = Restoration(cluster), cluster.survivor
-
-        def check(etcd: EtcdMember) -> list[Problem]:
-            facts, certificates = etcd.surveyed, authority.problems(etcd)
-            if restoration.is_started:
-                return check_keeps_restored_data(facts, restoration.settings)
-            problems = check_joinable(facts, first.surveyed, certificates, made=authority.kinds(etcd))
-            return problems + check_room(facts, restoration.snapshot)
-
-        require(problem for etcd in restoration.members for problem in check(etcd))
-    with precondition("the hosts can reach each other's peer port"):
-        peers = [] if restoration.is_started else restoration.members
-        require(
-            restoration.collect(
-                lambda etcd: [one for peer in peers if peer is not etcd for one in check_reaches_peer(etcd, peer)]
-            )
-        )
 
 
 @step(52, "Restore the snapshot on every host", on=Role.CONTROL_NODE, when=RESTORE)
@@ -114,6 +82,8 @@ def test_start_restored_cluster(cluster: Cluster) -> None:
         "A member waits for a quorum, so the cause may be on another host. Read etcd's log on each:\n"
         f"{cluster.survivor.log_command}\nCorrect the fault, and rerun."
     )
+    with precondition("no member has lost its data since an earlier run started the cluster"):
+        require(restoration.check_data_kept())
     with action("remove the fences and start etcd on every host", otherwise=otherwise) as executor:
         executor.apply_concurrently(
             restoration.collect(lambda etcd: operations.restore.start(etcd.surveyed, cluster.recovery, settings, size))

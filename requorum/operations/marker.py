@@ -84,9 +84,16 @@ def remove_force_marker(facts: HostFacts, through: HostFacts) -> list[Change]:
     unreachable at the forced start and still are, the marker stays as a record of those hosts only.
     Raises MissingFactError if the member list of `through` is unknown.
     """
-    forced = facts.forced_by
+    if facts.forced_by is None:
+        return []
     own_id = facts.data.node_id if facts.data is not None else None
-    if forced is None or own_id in {member.id for member in through.members}:
+    return [] if own_id in {member.id for member in through.members} else retire_force_marker(facts)
+
+
+def retire_force_marker(facts: HostFacts) -> list[Change]:
+    """Remove the force marker of a host whose data is replaced, or keep only its record of unreached client-only hosts."""
+    forced = facts.forced_by
+    if forced is None:
         return []
     if forced.unseen:
         return [_write(facts, marker.FORCED_PATH, replace(forced, forces=False))]

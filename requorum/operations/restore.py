@@ -17,9 +17,9 @@ from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import FORCED_PATH, Restore
+from requorum.facts.marker import Restore
 from requorum.facts.restore import has_restored_data, stage_of, staging_directory
-from requorum.operations import etcd
+from requorum.operations import etcd, marker
 from requorum.runtimes.registry import runtime_of
 
 
@@ -65,7 +65,7 @@ def start(facts: HostFacts, recovery: str, restore: Restore, size: int) -> list[
     runtime, staging = runtime_of(facts), staging_directory(facts, recovery)
     return [
         CommitRestore(facts.name, staging, _members(restore), owner_of(facts), separate_wal_dir(facts)),
-        *([RemoveFile(facts.name, FORCED_PATH)] if facts.forced_by else []),
+        *marker.retire_force_marker(facts),
         *runtime.unfence(facts),
         *runtime.start(facts, size // LOAD_BYTES_PER_SECOND),
     ]

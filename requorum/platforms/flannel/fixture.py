@@ -109,7 +109,7 @@ class FlannelHosts(ClientFixture[Flannel]):
         flannel, survivor = flannel_of(client.surveyed), self._cluster.diagnosis.survivor
         notes = [] if flannel.should_run else [f"flanneld is {flannel.active} on this host, and will not be started."]
         notes += [f"{problem.summary}\n{problem.remedy}" for problem in self.unserved(client)]
-        if self._cluster.diagnosis.restore:  # the present keys do not matter
+        if self._cluster.marker.restore:  # the present keys do not matter
             return notes
         keys, leases = flannel.keys, flannel.leases
         if isinstance(client.surveyed, ClientHostFacts):
@@ -157,7 +157,7 @@ class FlannelHosts(ClientFixture[Flannel]):
 
     def is_network_lost(self, client: ClientHost) -> bool:
         """Return whether this is a restore, and the operator has not written Flannel's network to etcd again."""
-        if self._cluster.diagnosis.restore is None:
+        if self._cluster.marker.restore is None:
             return False
         prefix = flannel_of(client.surveyed).config.prefix
         return self._run.model is not None or self._query_survivor(prefix)[0] != SERVED
@@ -196,7 +196,7 @@ class FlannelHosts(ClientFixture[Flannel]):
         ]
 
     def _missing_leases(self, client: ClientHost) -> list[Lease]:
-        if self._cluster.diagnosis.restore:  # a snapshot has no leases, which the manual tasks report
+        if self._cluster.marker.restore:  # a snapshot has no leases, which the manual tasks report
             return []
         saved = self.now(client).saved_leases or ()
         present = {(lease.subnet, lease.address) for lease in self._leases(client)} if saved else set()

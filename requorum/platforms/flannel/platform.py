@@ -35,7 +35,7 @@ class FlannelPlatform(Platform):
             f"{', '.join(hosts)}: The endpoints will be edited, and flanneld restarted, one host at a time. "
             "Docker will be restarted only if its subnet changes."
         )
-        if hosts and run.current_diagnosis.restore:
+        if hosts and run.marker.restore:
             text = (
                 f"{', '.join(hosts)}: The endpoints will be edited. A snapshot has no v2 data, so Flannel's network and "
                 "leases will be lost. You have to write the network again, and then restart flanneld."
@@ -44,7 +44,7 @@ class FlannelPlatform(Platform):
 
     def manual_tasks(self, run: Run) -> list[str]:
         """After a restore, return how to recreate Flannel's data, which was in the v2 store."""
-        hosts = run.hosts(Flannel.role) if run.current_diagnosis.restore else ()
+        hosts = run.hosts(Flannel.role) if run.marker.restore else ()
         configs = {flannel_of(run.all_reached[name]).config.prefix: run.all_reached[name] for name in hosts}
         return [_describe_lost_network(flannel_of(facts)) for facts in configs.values()]
 
