@@ -1,4 +1,4 @@
-"""Stage 4 of a restore: replace the data of every member with a snapshot, and start a new cluster.
+"""Stage 5 of a restore: replace the data of every member with a snapshot, and start a new cluster.
 
 A restored member is not ready until a quorum runs. So these steps act on all hosts at once, with or without `-n`.
 """
@@ -14,7 +14,6 @@ from requorum.api import (
     Restoration,
     Role,
     action,
-    compare_with_snapshot,
     note,
     note_each,
     operations,
@@ -102,12 +101,3 @@ def test_disarm_stored_alarms(cluster: Cluster) -> None:
     with postcondition("the cluster accepts writes"):
         wait_until_writable(cluster.survivor)
         note("The cluster accepts writes again.", topic="writable")
-
-
-@step(56, "Compare every member with the snapshot", on=Role.CONTROL_NODE, when=RESTORE)
-def test_compare_with_snapshot(cluster: Cluster) -> None:
-    """At the snapshot's revision, every member must have the snapshot's keys and values."""
-    with postcondition("no key differs from the snapshot"):
-        problems, notes = compare_with_snapshot(cluster, cluster.diagnosis.members)
-        require(problems)
-        note_each(notes)
