@@ -20,7 +20,7 @@ import pytest
 from lab import Lab, LabError, Spec, requirements, state
 
 # Make failed assertions in these helpers show the values that differ.
-pytest.register_assert_rewrite("tests.rehearsal.runbook_runs", "tests.rehearsal.hazards")
+pytest.register_assert_rewrite("tests.rehearsal.runbook_runs", "tests.rehearsal.hazards", "tests.rehearsal.restores")
 
 from tests.rehearsal import systems_results  # noqa: E402 - it imports a module that is registered above
 

@@ -4,7 +4,9 @@ A point is one command on a host: the step ID, `change` or `read`, and an ordina
 separately. The plugin runs in the run's own process, between Requorum and the connection, so it hits a point exactly. For
 example, a change is journaled but not yet sent, or is applied but its result is not yet journaled.
 
-REQUORUM_SABOTAGE is JSON: {"record": FILE} or {"point": POINT, "how": HOW, "meet": DIRECTORY}. HOW is one of:
+REQUORUM_SABOTAGE is JSON: {"record": FILE} or {"point": POINT, "how": HOW, "meet": DIRECTORY}. Where hosts work
+concurrently, ordinals vary. For a kill there, replace "point" with "change", a regular expression that is matched against
+each change's class name, a space and its description. HOW is one of:
 
 - before, after: kill the run before or after the command.
 - cut: close the connection once the host reports that the script is running, before the result is read.
@@ -22,6 +24,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import threading
 import time
@@ -66,7 +69,7 @@ def pytest_configure(config: pytest.Config) -> None:
     apply_change, attempt, execute = Executor._execute, Remote._attempt, sending.execute
 
     def flagged(self: Executor, change: Change) -> None:
-        with _flag_as_change():
+        with _flag_as_change(change):
             apply_change(self, change)
 
     def sabotaged(self: Remote, call: Any, *sinks: Any) -> Any:
@@ -83,23 +86,24 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @contextmanager
-def _flag_as_change() -> Iterator[None]:
-    _changing.now = True
+def _flag_as_change(change: Change) -> Iterator[None]:
+    _changing.now = f"{type(change).__name__} {change.describe()}"
     try:
         yield
     finally:
-        _changing.now = False
+        _changing.now = ""
 
 
 def _sabotaged(wanted: dict[str, str], remote: Remote, proceed: Callable[[], Any]) -> Any:
-    kind = "change" if getattr(_changing, "now", False) else "read"
+    change = getattr(_changing, "now", "")
+    kind = "change" if change else "read"
     with _lock:
         _seen[f"{_step} {kind}"] += 1
         point = f"{_step} {kind} {_seen[f'{_step} {kind}']}"
     if "record" in wanted:
         with open(wanted["record"], "a", encoding="utf-8") as stream:
             stream.write(f"{point} {remote.name}\n")
-    if point != wanted.get("point"):
+    if point != wanted.get("point") and not ("change" in wanted and re.match(wanted["change"], change)):
         return proceed()
     return _at_the_point(wanted["how"], Path(wanted["meet"]) if "meet" in wanted else None, proceed)
 

@@ -1,0 +1,237 @@
+"""Back up a cluster, lose every member, and restore it."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from lab import Lab, checksums, masters, wait
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.restores import (
+    KEYS,
+    LATE_KEY,
+    assert_refused,
+    assert_restored,
+    assert_succeeded,
+    back_up,
+    corrupt,
+    data_files,
+    erase,
+    fill,
+    ids_of,
+    kill_after,
+    put,
+    run_unchanged,
+)
+from tests.rehearsal.runbook_runs import (
+    assert_outcome,
+    assert_undone,
+    declared_lost,
+    folders,
+    left_behind,
+    not_undone,
+    run,
+)
+from tests.rehearsal.sabotage import LOST
+from tests.rehearsal.test_compatibility import released, run_in  # noqa: F401 - `released` is a fixture
+from tests.rehearsal.test_hazards_users import (
+    BY_PASSWORD,
+    EXPORTED,
+    ROOT,
+    assert_no_secret,
+    enable_auth,
+    with_auth,
+)
+from tests.rehearsal.test_masters import assert_masters_serve, cached_config_maps, create_config_map
+
+MOVED_ASIDE = "openshift-backup-*"
+STAGES = (
+    r"WriteFile .*/var/lib/requorum",
+    "CopyConfiguration",
+    "StopEtcd",
+    "UploadSnapshot",
+    "StageRestore",
+    "MoveAside",
+    "InstallRestored",
+    "CommitRestore",
+    "StartEtcd",
+    "RemoveStaging",
+    r"RemoveFile .*/var/lib/requorum",
+)
+"""One change of each stage of a restore, in order. The point of no return is `CommitRestore`."""
+
+
+def test_backup_total_loss_and_restore(lab3: Lab, tmp_path: Path) -> None:
+    """The backup disturbs no member, the corrupt data is kept, and a repeated command changes nothing."""
+    original, before = fill(lab3), lab3.checksums()
+    backup = back_up(lab3, tmp_path / "backups")
+    assert [line for line in checksums.changes(before, lab3.checksums()) if ": /backup" not in line] == []
+    put(lab3, lab3.hosts[0], LATE_KEY, b"lost")
+    corrupt(lab3, lab3.hosts)
+    old_data = data_files(lab3)
+
+    assert_succeeded(run(lab3, "--restore", str(backup)), "3 of 3 members", "50 keys")
+    assert_restored(lab3, original)
+    assert data_files(lab3, MOVED_ASIDE) == old_data
+
+    repeated = run_unchanged(lab3, "--restore", str(backup))
+    assert_outcome(repeated, exit=0, outcome="healthy", verdict="healthy")
+
+
+@pytest.mark.full
+def test_refusals_plan_and_abort_change_nothing(lab3: Lab, tmp_path: Path) -> None:
+    original = fill(lab3)
+    backup = back_up(lab3, tmp_path / "backups")
+    put(lab3, lab3.hosts[0], LATE_KEY, b"would be lost")
+    assert_refused(run_unchanged(lab3, "--restore", str(backup)), "accept_loss")
+
+    corrupt(lab3, lab3.hosts)
+    damaged, content = tmp_path / "damaged.db", (backup / "snapshot.db").read_bytes()
+    assert b"overwritten" in content
+    damaged.write_bytes(content.replace(b"overwritten", b"Overwritten"))  # only the checksum reveals this
+    assert_refused(run_unchanged(lab3, "--restore", str(damaged)), "checksum")
+    assert_outcome(run_unchanged(lab3, "--plan", "--restore", str(backup)), exit=0, outcome="plan", verdict="restore")
+
+    before, old_data = lab3.checksums(), data_files(lab3)
+    kill_after(lab3, "InstallRestored", "--restore", str(backup))
+    assert not_undone(before, lab3.checksums()) != []
+    assert_undone(lab3, before)
+    assert data_files(lab3) == old_data
+
+    assert_succeeded(run(lab3, "--restore", str(backup)))
+    assert_restored(lab3, original)
+
+
+@pytest.mark.full
+def test_restore_is_resumed_after_a_kill_in_each_stage(lab3: Lab, tmp_path: Path) -> None:
+    """The restored cluster then loses its quorum, and is recovered."""
+    original = fill(lab3)
+    backup = back_up(lab3, tmp_path / "backups")
+    corrupt(lab3, lab3.hosts)
+    old_data = data_files(lab3)
+    for stage in STAGES:
+        kill_after(lab3, stage, "--restore", str(backup))
+    resumed = run(lab3, "--restore", str(backup))
+    assert resumed.exit == 0, resumed.output
+    assert_restored(lab3, original)
+    assert data_files(lab3, MOVED_ASIDE) == old_data
+
+    lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_restored(lab3, original)
+
+
+@pytest.mark.full
+def test_host_that_was_away_is_taken_in(lab3: Lab, tmp_path: Path) -> None:
+    """It returns with intact data that is newer than the snapshot. That data is kept, but does not reach the cluster."""
+    original = fill(lab3)
+    backup = back_up(lab3, tmp_path / "backups")
+    *present, away = lab3.hosts
+    put(lab3, away, LATE_KEY, b"only on the host that is away")
+    corrupt(lab3, present)
+    inventory = declared_lost(lab3, [away.short], tmp_path / "inventory.yaml")
+    done = run(lab3, "--restore", str(backup), inventory=inventory)
+    assert done.exit == 0, done.output
+    assert_restored(lab3, original, present)
+
+    lab3.boot(away)
+    lab3.wait_peers_listen([away])
+    assert_restored(lab3, original, present)
+    done = run(lab3)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
+    assert_restored(lab3, original)
+    lab3.run(away, f"grep -r 'only on the host that is away' /var/lib/etcd/{MOVED_ASIDE}/member/wal")
+
+
+@pytest.mark.full
+def test_backup_of_a_released_run_is_restored(lab3: Lab, released: Path) -> None:  # noqa: F811
+    original, earlier = fill(lab3), folders(lab3)
+    lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)
+    recovered = run_in(released, lab3)
+    assert recovered.returncode == 0, recovered.stdout
+    [folder] = folders(lab3) - earlier
+    between = ids_of(lab3, lab3.hosts)
+    erase(lab3)
+    assert_succeeded(run(lab3, "--restore", str(folder / "backup")), "3 of 3 members")
+    assert_restored(lab3, original)
+    assert ids_of(lab3, lab3.hosts) & between == set()
+
+
+@pytest.mark.full
+def test_authentication_is_restored(lab3: Lab, tmp_path: Path) -> None:
+    def everything(host: str) -> str:
+        printed = lab3.etcdctl(host, "--user", ROOT, "get", KEYS.decode(), "--prefix", "-w", "json").stdout
+        return printed[printed.index('"kvs"') :]
+
+    old_ids = ids_of(lab3, lab3.hosts)
+    enable_auth(lab3)
+    expected, inventory = everything("etcd-0"), with_auth(lab3, tmp_path, BY_PASSWORD)
+    backup = back_up(lab3, tmp_path / "backups", inventory=inventory, beside=EXPORTED)
+    corrupt(lab3, lab3.hosts)
+    done = run(lab3, "--restore", str(backup), inventory=inventory, beside=EXPORTED)
+    assert_succeeded(done, "3 of 3 members")
+    for host in lab3.hosts:
+        assert everything(host.short) == expected
+        assert "permission denied" in lab3.etcdctl(host, "get /rehearsal/000001", check=False).stderr
+        lab3.etcdctl(host, "--user app:app-password put alone/key value")
+    assert ids_of(lab3, lab3.hosts, "--user", ROOT) & old_ids == set()
+    assert left_behind(lab3) == []
+    assert_no_secret([done])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("version", "source"), [("3.2", "host"), ("3.5.30", "file")])
+def test_version_is_restored_in_mixed_layouts(labs: Labs, tmp_path: Path, version: str, source: str) -> None:
+    """The backup's snapshot is given as a file, on the control node or on a host. The result survives a reboot."""
+    lab = labs(etcd=version, layout="mixed")
+    assert f'"version":"{version}' in lab.etcdctl("etcd-0", "endpoint status -w json").stdout
+    original = fill(lab)
+    snapshot = back_up(lab, tmp_path / "backups") / "snapshot.db"
+    put(lab, lab.hosts[0], LATE_KEY, b"lost")
+    if source == "host":
+        holder = lab.hosts[1]
+        lab.power_off(*lab.hosts)
+        shutil.copy(snapshot, lab.record.upper(holder) / "nightly.db")
+        argument = f"{holder.name}:/nightly.db"
+        corrupt(lab, lab.hosts)
+    else:
+        argument = str(shutil.copy(snapshot, tmp_path / "last night.db"))
+        erase(lab)
+    assert_succeeded(run(lab, "--restore", argument), "3 of 3 members")
+    assert_restored(lab, original)
+    assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
+    lab.reboot(*lab.hosts)
+    assert_restored(lab, original)
+
+
+@pytest.mark.full
+def test_containers_are_restored_from_a_copy_of_the_database(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(topology="container")
+    original = fill(lab)
+    lab.break_hosts(lab.hosts, "stopped")
+    copy = shutil.copy(lab.data_directory("etcd-0") / "member/snap/db", tmp_path / "db")
+    corrupt(lab, lab.hosts)
+    assert_succeeded(run(lab, "--restore", str(copy)), "3 of 3 members", "no checksum")
+    assert_restored(lab, original)
+
+
+@pytest.mark.full
+def test_static_pods_are_restored_and_api_servers_restarted(labs: Labs, tmp_path: Path) -> None:
+    """The API servers keep running through the loss. Only a restart clears a later ConfigMap from their caches."""
+    lab = labs(topology="static-pod")
+    masters.wait_ready(lab)
+    create_config_map(lab, lab.hosts[0], "before")
+    original = fill(lab)
+    backup = back_up(lab, tmp_path / "backups")
+    create_config_map(lab, lab.hosts[0], "lost")
+    wait.until(
+        lambda: all(cached_config_maps(lab, host) == ["before", "lost"] for host in lab.hosts),
+        "every API server has cached both ConfigMaps",
+        within=15,
+    )
+    erase(lab)
+    assert_succeeded(run(lab, "--restore", str(backup)), "3 of 3 members")
+    assert_restored(lab, original)
+    assert_masters_serve(lab, list(lab.hosts), ["before"], "after")
