@@ -5,6 +5,7 @@ from __future__ import annotations
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.members import ClassifiedMember, Hosts, HostState, MemberState, Outage, Quorum
+from requorum.diagnosis.restored import find_superseded
 from requorum.diagnosis.start_failures import describe_unusable_data
 from requorum.diagnosis.unreachable import addresses_of_member, describe_listeners
 from requorum.diagnosis.unstarted import describe_unstarted
@@ -62,8 +63,9 @@ def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
 
 def describe_stale_members(hosts: Hosts) -> tuple[str, ...]:
     """Return a line for each host whose member was removed."""
+    causes = dict.fromkeys(find_superseded(hosts.reached), "The cluster was restored without it")
     return tuple(
-        f"{facts.name}: Its member was removed, according to {hosts.removed_by[facts.name]}. "
+        f"{facts.name}: {causes.get(facts.name, 'Its member was removed')}, according to {hosts.removed_by[facts.name]}. "
         f"{_describe_stale_data(facts)} It must be fenced before anything else."
         for facts in hosts.having(HostState.STALE)
     )

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from requorum.diagnosis.restored import find_superseded, is_outdated
 from requorum.diagnosis.start_failures import advertised_url_problem
 from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.etcd.storage.backend import DbMember
@@ -186,8 +187,10 @@ def find_stale_members(reached: Sequence[HostFacts]) -> dict[str, str]:
     """Return the hosts of removed members, each with a host whose cluster removed it.
 
     Two members are left out if each has removed the other or a member that the other lists. Their data does not show
-    which of them is the real cluster.
+    which of them is the real cluster. A restore removes every member of the cluster that it replaces.
     """
+    superseded = find_superseded(reached)
+    reached = [facts for facts in reached if facts.name not in superseded]
     found = [
         (old.name, remover.name)
         for remover in reached
@@ -196,7 +199,7 @@ def find_stale_members(reached: Sequence[HostFacts]) -> dict[str, str]:
     ]
     removed = {old for old, _ in found}
     # A member that only a stale member has removed may well still belong to the cluster.
-    return {old: remover for old, remover in found if remover not in removed}
+    return {old: remover for old, remover in found if remover not in removed} | superseded
 
 
 def removed_by(old: HostFacts, reached: Sequence[HostFacts]) -> list[str]:
@@ -321,8 +324,10 @@ def drop_finished_markers(survey: Survey) -> dict[str, HostFacts | UnreachableHo
         return elected_since and not forced and not survivor.api.is_healthy and marker.recovery not in still_fencing
 
     def has_ended(facts: HostFacts, marker: Marker) -> bool:
+        if is_outdated(facts, marker, reached_hosts(survey)):
+            return True
         survivor = survey.get(marker.survivor)
-        if not isinstance(survivor, HostFacts):
+        if marker.restore is not None or not isinstance(survivor, HostFacts):
             return False
         if is_abandoned(survivor, marker):
             return True

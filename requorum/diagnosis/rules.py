@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
+from requorum import invocation
 from requorum.diagnosis.addresses import cannot_listen, moved_member_still_voting
 from requorum.diagnosis.capacity import nospace_remedy
 from requorum.diagnosis.data_loss import unaccepted_losses
@@ -18,6 +19,7 @@ from requorum.diagnosis.hazards import blockers, cloned_member, deleted_data, fo
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.diagnosis.lineage import fenced_without_marker, host_of
 from requorum.diagnosis.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
+from requorum.diagnosis.restored import find_superseded
 from requorum.diagnosis.runtime import runtime_conflicts
 from requorum.diagnosis.start_failures import (
     describe_unusable_data,
@@ -141,8 +143,9 @@ def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
 
 def quorum_of_other_cluster(quorum: Quorum) -> list[Problem]:
     """Refuse if data on a host contradicts the running cluster."""
-    hosts = quorum.hosts
-    return foreign_cluster.foreign_cluster_with_quorum(quorum.anchor, quorum.listed, hosts.reached, hosts.removed_by)
+    hosts, superseded = quorum.hosts, find_superseded(quorum.hosts.reached)
+    others = [facts for facts in hosts.reached if facts.name not in superseded]
+    return foreign_cluster.foreign_cluster_with_quorum(quorum.anchor, quorum.listed, others, hosts.removed_by)
 
 
 def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
@@ -270,7 +273,11 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
         "No reached host has readable member data.",
         *(f"{facts.name}: {as_sentence(describe_unusable_data(facts))}" for facts in current),
     )
-    remedy = "Bring up a host that has data, or restore the cluster from a snapshot."
+    remedy = lines(
+        "Bring up a host that has data, or restore the cluster from a snapshot:",
+        command(invocation.command("recovery", restore="SNAPSHOT")),
+        "SNAPSHOT is a local file, HOST:PATH, or the directory of a backup.",
+    )
     if any(facts.data is not None and facts.data.unwritten for facts in current):
         remedy = lines(remedy, "If this cluster is new and never had any data, start etcd on its hosts by hand.")
     return [

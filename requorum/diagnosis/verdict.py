@@ -3,7 +3,7 @@
 Invariant: a new cluster is forced only if no quorum responds, too few voters have their data to form one, and every
 host that might have newer data was either read or declared lost. Whatever cannot be established is refused.
 
-The diagnosis does no I/O and runs in one direction:
+The diagnosis does no I/O. `restore` decides first whether a snapshot is to be restored. Otherwise it runs in one direction:
 
 1. `hazards.other_cluster` finds emptied hosts that have bootstrapped again. If that loss is accepted, they count as empty.
 2. `members` classifies each host and each member once.
@@ -36,11 +36,14 @@ from requorum.diagnosis.members import (
     may_join,
 )
 from requorum.diagnosis.pending import pending_on_hosts
+from requorum.diagnosis.restore import Decision, decide_restore
+from requorum.diagnosis.restored import without_empty_bootstraps
 from requorum.diagnosis.rules import all_objections, first_objection
 from requorum.diagnosis.runtime import pending_probes
 from requorum.diagnosis.survivor import UNKNOWN_LOSS, choose_survivor
 from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import lines, member_name
+from requorum.etcd.snapshot import Snapshot
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
@@ -151,12 +154,23 @@ class Diagnosis:
         )
 
 
-def diagnose(inventory: Inventory, survey: Survey) -> Diagnosis:
-    """Return the diagnosis of a cluster, given what was read from each etcd host of the inventory."""
+def diagnose(inventory: Inventory, survey: Survey, snapshot: Snapshot | None = None) -> Diagnosis:
+    """Return the diagnosis of a cluster, given what was read from each etcd host, and the snapshot to restore if any."""
+    hosts = classify(inventory, survey)
+    decision = decide_restore(hosts, snapshot)
+    if decision.problems:
+        return _unproven(decision.proof, decision.problems)
+    if decision.restore is not None:
+        return _roles_in_restore(hosts, decision)
+    found = _diagnose_without_snapshot(inventory, survey)
+    return replace(found, proof=(*decision.proof, *found.proof), is_already_restored=decision.is_already_restored)
+
+
+def _diagnose_without_snapshot(inventory: Inventory, survey: Survey) -> Diagnosis:
     other = find_other_cluster(inventory, survey)
     if other is not None and other.is_accepted:
         return _diagnose_without_other_cluster(inventory, survey, other)
-    found = _diagnose(classify(inventory, survey))
+    found = _diagnose(classify(inventory, without_empty_bootstraps(survey)))
     if other is None or not (other.is_serving or (other.is_written and not found.may_continue)):
         return found
     # Any other verdict mistakes the two clusters for one, and its advice would let them meet.
@@ -375,6 +389,22 @@ def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: str, proof
         joiners=_in_order(inventory, joiners),
         missing=_in_order(inventory, set(inventory.host_names) - joiners - {survivor}),
         down=True,
+    )
+
+
+def _roles_in_restore(hosts: Hosts, decision: Decision) -> Diagnosis:
+    """Return a diagnosis in which all members start from the snapshot at once, and no host joins."""
+    inventory = hosts.inventory
+    return Diagnosis(
+        verdict=Verdict.RESTORE,
+        proof=decision.proof,
+        survivor=decision.coordinator,
+        loss=decision.loss,
+        members=_in_order(inventory, decision.members),
+        others=_in_order(inventory, {facts.name for facts in hosts.reached} - set(decision.started)),
+        missing=_in_order(inventory, set(inventory.host_names) - set(decision.members)),
+        down=not hosts.healthy,
+        restore=decision.restore,
     )
 
 

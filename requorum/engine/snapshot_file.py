@@ -122,7 +122,9 @@ def _check_shape(head: bytes, size: int, label: str) -> bool:
         raise damaged(label, "the file is empty")
     for magic, program in _COMPRESSORS.items():
         if head.startswith(magic):
-            remedy = f"Decompress it with `{program} -dk`, and restore the result. If that is a tar archive, extract it too."
+            remedy = (
+                f"Decompress it with `{program} -dk`, and restore the result. If that is a tar archive, extract it too."
+            )
             raise SnapshotError(Problem("snapshot-compressed", "", f"{label} is compressed with {program}.", remedy))
     try:
         meta = newest_meta(head)
@@ -132,7 +134,9 @@ def _check_shape(head: bytes, size: int, label: str) -> bool:
     if size < (needed := meta.pages * meta.page_size):
         raise damaged(label, f"it is truncated. It has {size} bytes, and its header requires {needed} bytes")
     if size % _SECTOR not in (0, _CHECKSUM):
-        raise damaged(label, f"its size of {size} bytes fits no database. Its end is missing, or something was appended")
+        raise damaged(
+            label, f"its size of {size} bytes fits no database. Its end is missing, or something was appended"
+        )
     return size % _SECTOR == _CHECKSUM
 
 

@@ -124,7 +124,9 @@ class SnapshotSource:
         try:
             backup = read_backup(directory)
         except BackupError as error:
-            remedy = f"Restore another backup. To do without the manifest, copy {SNAPSHOT} elsewhere and restore that file."
+            remedy = (
+                f"Restore another backup. To do without the manifest, copy {SNAPSHOT} elsewhere and restore that file."
+            )
             raise SnapshotError(Problem("snapshot-damaged", "", str(error), remedy)) from None
         manifest, label = backup.manifest, str(backup.snapshot)
         if damage := backup.damage(SNAPSHOT, hashes=False):
@@ -135,7 +137,9 @@ class SnapshotSource:
         others = [name for name in manifest.files if name != SNAPSHOT]
         notes = [f"{text} A restore does not use that file." for text in (backup.damage(*others) if others else ())]
         if manifest.cluster != self._cluster:
-            notes.append(f"This is a backup of the cluster {manifest.cluster}, and the inventory describes {self._cluster}.")
+            notes.append(
+                f"This is a backup of the cluster {manifest.cluster}, and the inventory describes {self._cluster}."
+            )
         taken_at = manifest.taken_at.timestamp()
         return replace(snapshot, taken_at=taken_at, v2_keys=manifest.v2_keys, notes=(*notes, *snapshot.notes))
 
@@ -183,6 +187,8 @@ printf '%s %s' "$status" "$path\""""
     if result.exit != 0:
         reason = result.stderr.strip().rpartition(": ")[2]
         summary = f"{path} cannot be used as a snapshot: {reason}."
-        raise SnapshotError(Problem("snapshot-not-found", remote.name, summary, f"Check the path on this host. {SOURCES}"))
+        raise SnapshotError(
+            Problem("snapshot-not-found", remote.name, summary, f"Check the path on this host. {SOURCES}")
+        )
     size, modified, found = result.stdout.split(" ", 2)
     return int(size), float(modified), found

@@ -100,6 +100,8 @@ class HostFacts:
     """The number of v3 keys. It is read only on the hosts of such a cluster."""
     restored_by: Marker | None = None
     """The marker of the last finished restore whose cluster this host was a member of."""
+    matches_snapshot: bool | None = None
+    """Its database has a record in common with the snapshot to restore; None if they were not compared."""
 
     @property
     def restore(self) -> Restore | None:

@@ -121,6 +121,8 @@ class Restore:
     """The amount by which the revision is raised; 0 for none."""
     revision: int = 0
     """The snapshot's revision, before any bump."""
+    absent: tuple[str, ...] = ()
+    """The other hosts of the inventory. They may come back with the old cluster's data."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -269,7 +271,7 @@ def _restore(data: dict[str, Any]) -> Restore:
     )
     if not members or not data.get("token"):
         raise ValueError("the restore has no members or no token")
-    return Restore(**{**_known_fields(Restore, data), "members": members})
+    return Restore(**{**_known_fields(Restore, data), "members": members, "absent": tuple(data.get("absent", ()))})
 
 
 def _baseline(data: dict[str, Any]) -> Baseline:

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
 from requorum.diagnosis.keep_stopped import keep_stopped_command
 from requorum.diagnosis.lineage import first_difference
+from requorum.diagnosis.restored import find_superseded
 from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, member_names, names_of
@@ -140,7 +141,8 @@ class OtherCluster:
 
 def find_other_cluster(inventory: Inventory, survey: Survey) -> OtherCluster | None:
     """Return the cluster that emptied hosts have bootstrapped; None if the facts show none."""
-    reached, named = reached_hosts(survey), inventory.etcd.survivor
+    superseded, named = find_superseded(reached_hosts(survey)), inventory.etcd.survivor
+    reached = [facts for facts in reached_hosts(survey) if facts.name not in superseded]
     found = {facts.name: others for facts in reached if (others := bootstrapped_since(facts, reached))}
     younger = {facts.name for others in found.values() for facts in others}
     originals = tuple(facts for facts in reached if facts.name in found.keys() - younger)

@@ -15,6 +15,9 @@ from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import Log, read_entries
 
+MAX_COUNTED = 1000
+"""The most unapplied entries that are decoded. v2 writes do not advance the consistent index, so there can be many."""
+
 
 @dataclass(frozen=True, slots=True)
 class DataDir:
@@ -48,6 +51,8 @@ class DataDir:
     """The start of the etcd process that created the first sampled request; 0 if there is none."""
     announced: frozenset[int] = frozenset()
     """The members whose start the WAL records, committed or not."""
+    unapplied_writes: int | None = None
+    """How many entries above the consistent index may raise the revision; None if they were not counted."""
 
     @property
     def has_wal(self) -> bool:
@@ -301,6 +306,7 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
     problems: list[str] = []
     log: Log | None = None
     tail: Tail | None = None
+    unapplied_writes: int | None = None
     detector = BootstrapDetector()
     try:
         if segments:
@@ -309,6 +315,8 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
             if applied is not None:
                 settled = max(log.commit, applied)
                 tail = read_tail(entries.above(settled), settled, log.last_index, log.conf_changes)
+                if log.last_index - applied <= MAX_COUNTED and (log.first_index or 0) <= applied + 1:
+                    unapplied_writes = read_tail(entries.above(applied), applied, log.last_index, ()).writes
     except DataError as error:
         problems.append(f"the write-ahead log cannot be read: {error}")
     busy = isinstance(db, ConcurrentWriteError)
@@ -349,6 +357,7 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
         busy=busy,
         first_start=detector.first_start,
         announced=frozenset(detector.announced),
+        unapplied_writes=unapplied_writes,
     )
 
 

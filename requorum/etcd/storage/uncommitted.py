@@ -68,6 +68,12 @@ class Tail:
         return self.last - self.first + 1
 
     @property
+    def writes(self) -> int:
+        """The number of entries that may raise the revision."""
+        labels = {"unreadable entry", *(_LABELS[kind] for kind in (Put, Delete, Txn, Revoke))}
+        return sum(count for label, count in self.kinds if label in labels)
+
+    @property
     def description(self) -> str:
         """The summary in one line."""
         if not self.count:
