@@ -5,7 +5,7 @@ See docs/reference/step-api.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Literal
 
 from requorum import operations
@@ -49,6 +49,7 @@ from requorum.diagnosis.preflight import (
     unknown_version_notes,
 )
 from requorum.diagnosis.runtime import probe_needs_all_members
+from requorum.diagnosis.restore_preflight import check_restorable
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine import paths
 from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
@@ -74,7 +75,7 @@ from requorum.engine.stale_members import (
 from requorum.engine.v2_store import V2Store
 from requorum.engine.verify_backup import check_copy_complete, discard_advice, verified_revision
 from requorum.engine.verify_survivor import compare_with_backup, not_compared_note
-from requorum.facts.host import HostFacts
+from requorum.facts.host import HostFacts, MissingFactError
 from requorum.invocation import command as command_for
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
@@ -157,6 +158,7 @@ __all__ = [
     "check_quorum_still_lost",
     "check_quota",
     "check_reaches_peer",
+    "check_restored_host",
     "check_same_member_list",
     "check_starts_at_boot",
     "check_unmarked_survivor",
@@ -223,6 +225,17 @@ def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -
     else:
         return []
     return [Problem("verdict-unexpected", "", "\n".join((headline, *diagnosis.proof)), "\n".join(diagnosis.advice))]
+
+
+def check_restored_host(
+    cluster: Cluster, facts: HostFacts, certificate_problems: list[Problem], *, made: Collection[str] = ()
+) -> list[Problem]:
+    """Return why a host cannot start from the run's snapshot. The last two arguments are those of `check_joinable`."""
+    snapshot = cluster.run.snapshot
+    members = [one for one in cluster.reached if one.name in cluster.diagnosis.members]
+    if snapshot is None:
+        raise MissingFactError("control node", "a snapshot to restore", "none")
+    return check_restorable(facts, members, cluster.survivor.surveyed, snapshot, certificate_problems, made=made)
 
 
 def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:

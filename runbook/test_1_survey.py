@@ -23,6 +23,7 @@ from requorum.api import (
     check_joinable,
     check_quota,
     check_reaches_peer,
+    check_restored_host,
     check_unreachable_stopped,
     consistent_index_notes,
     note_each,
@@ -73,40 +74,53 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
     The survivor must also be able to restart with its data, certificates and service, and then to accept writes.
     """
     facts, diagnosis = host.facts, cluster.diagnosis
+    restores = diagnosis.verdict is Verdict.RESTORE
     with precondition("the host can be changed safely"):
         problems = check_host(
-            facts, cluster.backup.directory, survivor=diagnosis.survivor, assumed=cluster.is_outage_assumed
+            facts,
+            cluster.backup.directory,
+            survivor=diagnosis.survivor,
+            assumed=cluster.is_outage_assumed,
+            restores=restores,
         )
         problems += check_backup_not_shared(facts, cluster.run.backed_up, cluster.backup.directory)
-        if host.name == diagnosis.survivor:
+        if host.name in diagnosis.members if restores else host.name == diagnosis.survivor:
             problems += check_advertised_address(facts, cluster.run.inventory)
             if diagnosis.verdict is Verdict.LOST:
                 problems += check_forceable(facts)
-        if host.name in (diagnosis.survivor, *diagnosis.joiners):
+        if host.name in (diagnosis.survivor, *diagnosis.joiners) and not restores:
             problems += check_quota(facts, cluster.survivor.surveyed)
         require(problems)
     note_each(unknown_version_notes(facts))
     note_each(consistent_index_notes(facts))
 
 
-@step(13, "Check that the host can join", on=Role.JOINERS, when=ACTS, parallel=True)
+@step(13, "Check that the host can join", on=Role.INCOMING, when=ACTS, parallel=True)
 def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     """Check certificates, version, name, clock, disk space and network before anything changes.
 
     Step 39 issues missing certificates if the CA is available.
     """
     facts, survivor = host.facts, cluster.survivor
+    restores = cluster.diagnosis.verdict is Verdict.RESTORE
     with precondition(
         "the host can become a member",
         otherwise="To leave this host out for now, list the other hosts under `rejoin:` in the inventory.",
     ):
-        problems = check_joinable(
-            facts, survivor.surveyed, authority.problems(host.etcd), made=authority.kinds(host.etcd)
-        )
-        if host.name in cluster.diagnosis.others or not facts.has_data:  # Otherwise it keeps the data it has.
-            problems += check_capacity(facts, survivor.surveyed)
+        certificate_problems, made = authority.problems(host.etcd), authority.kinds(host.etcd)
+        if restores:
+            problems = check_restored_host(cluster, facts, certificate_problems, made=made)
+        else:
+            problems = check_joinable(facts, survivor.surveyed, certificate_problems, made=made)
+            if host.name in cluster.diagnosis.others or not facts.has_data:  # Otherwise it keeps the data it has.
+                problems += check_capacity(facts, survivor.surveyed)
         require(problems)
     note_each(authority.notes(host.etcd))
+    if restores:
+        with precondition("the host can reach the peer port of every other member"):
+            peers = [cluster.member(name) for name in cluster.diagnosis.members if name != host.name]
+            require([problem for peer in peers for problem in check_reaches_peer(host.etcd, peer)])
+        return
     with precondition("the host and the survivor can reach each other's peer port"):
         require(check_reaches_peer(host.etcd, survivor) + check_reaches_peer(survivor, host.etcd))
 

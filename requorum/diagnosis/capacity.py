@@ -135,6 +135,25 @@ def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
     return problems
 
 
+def check_room_for_snapshot(facts: HostFacts, size: int, *, is_staged: bool) -> list[Problem]:
+    """Return why a host cannot move its data aside and run on a snapshot of this size. `is_staged`: it has the copy."""
+    problems = [_nested_mount(facts, path) for path in reversed(facts.machine.mounted_within)]
+    needed, free = 2 * SEGMENT + size, facts.machine.data_free  # a running etcd also preallocates the next segment
+    if free < needed and not is_staged:
+        summary = (
+            f"The data directory {facts.conf.data_dir} has {free} bytes free. The snapshot and a new WAL need {needed}."
+        )
+        problems.append(Problem("data-no-space", facts.name, summary, "Free space on that file system, or enlarge it."))
+    if size >= (quota := _quota(facts)):
+        summary = (
+            f"The snapshot has {size} bytes, and the quota on this host is {quota}. "
+            "The restored cluster would refuse writes."
+        )
+        remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
+        problems.append(Problem("quota-too-small", facts.name, summary, remedy))
+    return problems
+
+
 def _nested_mount(facts: HostFacts, path: str) -> Problem:
     """Return the problem of a file system that is mounted at `path`, inside the data or WAL directory."""
     conf = facts.conf

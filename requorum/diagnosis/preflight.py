@@ -47,7 +47,9 @@ _WAL_ENTRY = re.compile(rf".*\.(wal|tmp|broken|bak|old)|({BACKUP_STEM}|lost\+fou
 """The same for a separate WAL directory."""
 
 
-def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "", assumed: bool = False) -> list[Problem]:
+def check_host(
+    facts: HostFacts, backup: PurePosixPath, *, survivor: str = "", assumed: bool = False, restores: bool = False
+) -> list[Problem]:
     """Return why nothing may be changed on this host.
 
     Args:
@@ -57,7 +59,9 @@ def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "", a
             data, so that must be possible too.
         assumed: The outage is only assumed. The survivor would then be restarted although it is healthy now, and may
             have uncommitted WAL entries.
+        restores: A snapshot is restored. There is no survivor then, and the data is moved aside without a copy.
     """
+    survivor = "" if restores else survivor
     will_start = facts.name == survivor and (assumed or facts.forced or not facts.api.is_healthy)
     problems = _check_not_system_directory(facts) or _check_backup_location(facts, backup)
     if facts.machine.uid != 0:
@@ -75,7 +79,8 @@ def check_host(facts: HostFacts, backup: PurePosixPath, *, survivor: str = "", a
     problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
     if facts.name == survivor:
         problems += _check_member_name(facts)
-    return [*problems, *_check_access(facts), *_check_backup_space(facts, may_have_tail=assumed)]
+    problems += _check_access(facts)
+    return problems if restores else problems + _check_backup_space(facts, may_have_tail=assumed)
 
 
 def not_root(host: str) -> Problem:
@@ -434,7 +439,12 @@ def _force_places(facts: HostFacts, processes: Iterable[Process]) -> list[str]:
 
 
 def check_joinable(
-    joiner: HostFacts, survivor: HostFacts, certificate_problems: Sequence[Problem], *, made: Collection[str] = ()
+    joiner: HostFacts,
+    survivor: HostFacts,
+    certificate_problems: Sequence[Problem],
+    *,
+    made: Collection[str] = (),
+    is_alone: bool = False,
 ) -> list[Problem]:
     """Return why a host cannot join the survivor's cluster.
 
@@ -443,15 +453,18 @@ def check_joinable(
         survivor: The member that it joins.
         certificate_problems: The problems already found in its certificates; they are included in the result.
         made: The kinds of certificate that will be issued for it before it joins.
+        is_alone: It is restored as the only member, so no other host has to reach it.
     """
     name, conf = joiner.name, joiner.conf
-    problems = [*certificate_problems, *_check_member_name(joiner), *_check_own_peer_url(joiner, survivor)]
+    problems = [*certificate_problems, *_check_member_name(joiner)]
+    if not is_alone:
+        problems += dict.fromkeys(_check_own_peer_url(joiner, survivor))
     if "peer" not in made:
         problems += trust_mismatch(joiner.certificates, name, survivor.certificates, survivor.name)
     problems += check_not_masked(joiner)
     if not joiner.version_unconfirmed and not survivor.version_unconfirmed:
         problems += _check_same_release(joiner, survivor)
-    if conf.name == survivor.conf.name:
+    if conf.name == survivor.conf.name and name != survivor.name:
         summary = f"{conf.spell('name')} is {conf.name}, the same as on {survivor.name}."
         problems.append(Problem("member-name-duplicate", name, summary, f"Set a unique {conf.locate('name')}."))
     if abs(skew := joiner.machine.clock - survivor.machine.clock) > MAX_CLOCK_SKEW_SECONDS:

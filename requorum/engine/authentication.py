@@ -11,7 +11,7 @@ from typing import TypeVar
 from requorum.diagnosis import authentication
 from requorum.diagnosis.verdict import Diagnosis
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.etcd.storage.auth_store import ROOT
+from requorum.etcd.storage.auth_store import ROOT, AuthStore
 from requorum.facts import login
 from requorum.facts.api import denial_in
 from requorum.facts.host import HostFacts
@@ -31,6 +31,8 @@ class LoginCheck:
     remotes: Mapping[str, Remote]
     reached: Mapping[str, HostFacts]
     diagnosis: Diagnosis
+    restored_users: AuthStore | None = None
+    """The users in the snapshot. In a restore they count instead of the survivor's."""
 
     def run(self) -> tuple[bool, list[Problem]]:
         """Return whether v3 authentication was found enabled, and why Requorum cannot log in. Raises RemoteError."""
@@ -45,14 +47,21 @@ class LoginCheck:
         survivor = self.reached.get(found.survivor)
         if survivor is None or not found.may_continue:
             return False, []
-        is_enabled, problems = (self._check_live if survivor.api.is_healthy else self._check_stored)(survivor, hosts)
+        if found.restore is not None:
+            return self._check_stored(survivor, hosts, self.restored_users)
+        if survivor.api.is_healthy:
+            is_enabled, problems = self._check_live(survivor, hosts)
+        else:
+            store = survivor.data.db.auth if survivor.data and survivor.data.db else None
+            is_enabled, problems = self._check_stored(survivor, hosts, store)
         # The v2 API has its own users. If the credentials are for the v3 API, the v2 comparisons are skipped instead.
         if survivor.v2.denied and not is_enabled:
             problems.append(authentication.v2_denial(survivor, auth))
         return is_enabled, problems
 
-    def _check_stored(self, survivor: HostFacts, hosts: list[HostFacts]) -> tuple[bool, list[Problem]]:
-        store = survivor.data.db.auth if survivor.data and survivor.data.db else None
+    def _check_stored(
+        self, survivor: HostFacts, hosts: list[HostFacts], store: AuthStore | None
+    ) -> tuple[bool, list[Problem]]:
         if store is None:
             return False, []
         problems: list[Problem] = []

@@ -11,7 +11,8 @@ from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.engine.fetch import read_database
 from requorum.engine.survey import Surveyor
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import Range, read_record
+from requorum.etcd.storage.auth_store import AuthStore
+from requorum.etcd.storage.backend import Range, read_db, read_record
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote, RemoteError
@@ -33,6 +34,11 @@ def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Sur
 
     with ThreadPoolExecutor(max_workers=max(1, len(survey))) as pool:
         return {**survey, **{facts.name: facts for facts in pool.map(read, reached_hosts(survey))}}
+
+
+def read_users(snapshot: Snapshot) -> AuthStore | None:
+    """Return the users and roles in a snapshot; None if it does not have authentication enabled."""
+    return _read_file(snapshot.local_path, read_db()).auth if snapshot.auth_enabled else None
 
 
 def _has_record(remote: Remote, snap: str, revision: int, snapshot: Snapshot) -> bool:

@@ -71,6 +71,9 @@ class Role(str, Enum):
     """The hosts that are members when the run has finished."""
     RESTORED = "restored"
     """The hosts that start from the snapshot, in a restore."""
+    INCOMING = "incoming"
+    """`JOINERS` or, in a restore, `RESTORED`."""
+
     MOVED = "moved"
     """The final members whose settings or certificates still have an address that the host has lost."""
 
@@ -163,6 +166,7 @@ class Roles:
             Role.NEW_MEMBERS: set(diagnosis.joiners) & set(diagnosis.others),
             Role.FINAL_MEMBERS: final,
             Role.RESTORED: restored,
+            Role.INCOMING: restored | set(diagnosis.joiners),
             Role.MOVED: final & {n for n, f in reached.items() if f.move and (f.move.settings or f.move.certificates)},
             Role.NEEDS_CERTIFICATES: ordered,
             Role.HAS_CERTIFICATE_REQUESTS: ordered | {name for name, facts in reached.items() if facts.issuing.there},
