@@ -28,6 +28,8 @@ from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.hazards.other_cluster import without_other_cluster
 from requorum.diagnosis.lineage import is_rollback_obsolete
 from requorum.diagnosis.preflight import is_added
+from requorum.diagnosis.restore_preflight import bump_for_restore
+from requorum.diagnosis.restored import without_markers
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.authentication import LoginCheck
@@ -38,8 +40,10 @@ from requorum.engine.lock import Lock, LockedError
 from requorum.engine.observed import is_past_no_return, leader_lost_at, member_state
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
+from requorum.engine.restore_survey import compare_hosts, read_users
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
 from requorum.engine.survey import ClientHostSurveyor, PendingRead, Surveyor
+from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -230,7 +234,17 @@ class Run:
         members = member_lines(facts) if facts else ()
         term = facts.data.last_term if facts and facts.data else 0
         marker = Marker(self.recovery, self.inventory.cluster, survivor, self.operator, self.name, members)
+        if (restore := self.current_diagnosis.restore) and (bump := self.restore_bump):
+            marker = replace(marker, restore=replace(restore, token=f"requorum-{self.recovery}", bump=bump.amount))
         return replace(marker, unseen=self._unreachable_since_force, forces=forces, term=term, plan=self.approved_plan)
+
+    @property
+    def restore_bump(self) -> Bump | None:
+        """Whether the restore bumps the revision; None unless this run restores a snapshot."""
+        restore = self.current_diagnosis.restore
+        if restore is None or self.snapshot is None:
+            return None
+        return bump_for_restore(self.inventory, list(self.reached.values()), restore, self.snapshot)
 
     @property
     def backed_up(self) -> list[HostFacts]:
@@ -297,7 +311,7 @@ class Run:
                 client_hosts = pool.submit(self.client_host_surveyor.all)
                 self.survey = self.surveyor.all()
                 self.client_hosts = client_hosts.result()
-            found = self._with_approved_survivor(diagnose(self.inventory, self.survey))
+            found = self._with_approved_survivor(self._diagnose())
             self.diagnosis = add_client_hosts(self.inventory, self.survey, self.client_hosts, found)
             timeout = SETTLE_SECONDS if self.diagnosis.settling else 0.0
             if self.changes:
@@ -308,7 +322,8 @@ class Run:
             if self.surveyed_at - began >= timeout:
                 break
             time.sleep(0.5)
-        login = LoginCheck(self.inventory.etcd.auth, self.remotes, self.reached, self.diagnosis)
+        users = read_users(self.snapshot) if self.snapshot else None
+        login = LoginCheck(self.inventory.etcd.auth, self.remotes, self.reached, self.diagnosis, users)
         self.auth_enabled, problems = login.run()
         self.diagnosis = self.diagnosis.refused(problems, first=True)
         for one in self.platforms:
@@ -321,6 +336,18 @@ class Run:
             self.rollback_plan = plan_rollback(self.inventory, survey, self.client_hosts)
         if self.mode == "plan":
             self._make_model()
+
+    def _diagnose(self) -> Diagnosis:
+        """Diagnose the survey. For a restore, first compare it with the snapshot."""
+        if self.snapshot is None:
+            return diagnose(self.inventory, self.survey)
+        self.survey = compare_hosts(self.surveyor, self.survey, self.snapshot)
+        found = diagnose(self.inventory, self.survey, self.snapshot)
+        if found.restore is None or found.restore.token:
+            return found
+        self.survey = without_markers(self.survey)
+        bump = bump_for_restore(self.inventory, list(self.reached.values()), found.restore, self.snapshot)
+        return found.refused(bump.problems)
 
     def _with_approved_survivor(self, found: Diagnosis) -> Diagnosis:
         """Keep the plan's survivor if the diagnosis chose another only for being the leader now."""
@@ -400,7 +427,7 @@ class Run:
         """Return the certificates that must be issued for joining hosts, and for a survivor that has moved."""
         names = names_used_by_clients(host_addresses(self.inventory, self.survey), self.all_reached.values())
         found = self.current_diagnosis
-        hosts = dict.fromkeys((found.survivor, *found.joiners))
+        hosts = dict.fromkeys((found.survivor, *found.joiners, *(found.members if found.restore else ())))
         return certificate_orders(self.inventory, self.reached, found.survivor, hosts, names)
 
     @property
