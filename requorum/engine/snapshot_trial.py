@@ -1,0 +1,173 @@
+"""Put the snapshot on the hosts of a restore, and verify that their own etcd starts on it.
+
+This is a precondition. If it fails, whatever it has put on a host is removed again.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+
+from requorum.audit.text import size
+from requorum.changes import ChangeFailedError, sandbox
+from requorum.changes.snapshot_trial import trial_script
+from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.engine.snapshot_checks import check_not_newer
+from requorum.engine.snapshot_file import SnapshotError
+from requorum.engine.snapshot_upload import Destination, Upload
+from requorum.etcd.snapshot import Snapshot
+from requorum.facts.host import HostFacts
+from requorum.facts.restore import has_restored_data
+from requorum.problems import Problem
+from requorum.remote import RemoteError
+from requorum.remote.recording import recorded_errors
+from requorum.runtimes.image_tools import ExtractTools, RemoveTools
+
+SANDBOX_EXTRA = 200_000_000
+"""What the sandbox needs apart from the database: two WAL segments, and room to grow."""
+
+
+def distribute_snapshot(run: Run) -> tuple[list[Problem], list[str]]:
+    """Copy the snapshot to every host that still needs it, all at once, and start it in a sandbox.
+
+    One host of each combination of etcd and restore tool runs a sandbox. Unless the run is a recovery, only the free
+    space is checked.
+
+    Returns:
+        The problems, and notes for the report.
+    """
+    if run.snapshot is None:
+        raise RuntimeError("this run has no snapshot")
+    hosts = [facts for name in run.hosts(Role.RESTORED) if not has_restored_data(facts := run.reached[name])]
+    return _Distribution(run, run.snapshot, hosts).carry_out()
+
+
+def _trial_hosts(hosts: Iterable[HostFacts], origin: str) -> set[str]:
+    """Return one host for each set of programs. The snapshot's own host is preferred, since it has the file first."""
+    chosen: dict[tuple[str, ...], str] = {}
+    for facts in sorted(hosts, key=lambda facts: facts.name != origin):
+        machine = facts.machine
+        programs = (facts.image, machine.etcd_version, machine.etcdctl_version, machine.etcdutl_version)
+        chosen.setdefault(programs, facts.name)
+    return set(chosen.values())
+
+
+@dataclass
+class _Distribution:
+    run: Run
+    snapshot: Snapshot
+    hosts: Sequence[HostFacts]
+    notes: list[str] = field(default_factory=list)
+    before: dict[str, Destination] = field(default_factory=dict)
+    extracted: set[str] = field(default_factory=set)
+    """The hosts on which the image's programs were extracted for the sandbox."""
+
+    def __post_init__(self) -> None:
+        self.tried = _trial_hosts(self.hosts, self.snapshot.origin_host)
+
+    @property
+    def directory(self) -> PurePosixPath:
+        return self.run.inventory.backup.directory
+
+    def carry_out(self) -> tuple[list[Problem], list[str]]:
+        if problems := self._on_all(self._check_space):
+            return problems, []
+        if self.run.mode != "recovery":
+            return [], ["A recovery copies the snapshot to the hosts, and starts it in a sandbox before any change."]
+        if problems := self._on_all(self._put_and_try):
+            problems += self._on_all(self._remove)
+        return problems, sorted(self.notes)
+
+    def _on_all(self, work: Callable[[HostFacts], list[Problem]]) -> list[Problem]:
+        def guarded(facts: HostFacts) -> list[Problem]:
+            try:
+                return work(facts)
+            except SnapshotError as error:
+                return [error.problem]
+            except RemoteError as error:
+                summary = f"The snapshot could not be copied to this host or started there: {error.found}"
+                return [Problem("snapshot-upload-failed", facts.name, summary, error.advice)]
+
+        pool = ThreadPoolExecutor(max_workers=max(1, len(self.hosts)))
+        try:
+            return [problem for found in pool.map(guarded, self.hosts) for problem in found]
+        finally:
+            pool.shutdown(wait=False)  # Ctrl-C must not wait for the uploads
+
+    def _upload(self, facts: HostFacts) -> Upload:
+        return Upload(self.run.remotes[facts.name], self.snapshot, self.directory)
+
+    def _check_space(self, facts: HostFacts) -> list[Problem]:
+        found = self.before[facts.name] = self._upload(facts).inspect()
+        needed = 0 if found.has_file else self.snapshot.size
+        needed += self.snapshot.size + SANDBOX_EXTRA if facts.name in self.tried else 0
+        if found.free >= needed:
+            return []
+        purpose = "the snapshot and the sandbox that tests it" if facts.name in self.tried else "the snapshot"
+        summary = f"{self.directory} has {size(found.free)} free, and needs {size(needed)} for {purpose}."
+        remedy = "Free space there, or set `backup.directory` to a directory on a larger disk."
+        return [Problem("snapshot-no-space", facts.name, summary, remedy)]
+
+    def _put_and_try(self, facts: HostFacts) -> list[Problem]:
+        if not self.before[facts.name].has_file:
+            self._upload(facts).send()
+        if facts.name not in self.tried:
+            return []
+        if facts.unit.runtime.uses_image:
+            facts = self._with_image_programs(facts)
+        return check_not_newer(self.snapshot, [facts]) or self._try(facts)
+
+    def _with_image_programs(self, facts: HostFacts) -> HostFacts:
+        """Extract the image's programs, since no container may be running. Return the facts with their versions."""
+        if facts.marker is None:  # otherwise they belong to the recovery, which removes them
+            self.extracted.add(facts.name)
+        try:
+            ExtractTools(facts.name, facts.image).do(self.run.remotes[facts.name])
+        except ChangeFailedError as error:
+            summary = f"The snapshot cannot be tested, because the image's etcd is not available: {error}"
+            remedy = f"Make sure that Docker can run the image {facts.image}, then rerun."
+            raise SnapshotError(Problem("etcd-missing", facts.name, summary, remedy)) from None
+        return self.run.surveyor.again(facts, "versions")
+
+    def _try(self, facts: HostFacts) -> list[Problem]:
+        snapshot, version = self.snapshot, facts.machine.etcd_version
+        loading = snapshot.size // LOAD_BYTES_PER_SECOND
+        scratch = str(self.directory / "etcd-scratch-restore")  # one name, so that a later run removes a killed run's
+        script = trial_script(snapshot, str(self._upload(facts).path), scratch, facts.conf.data_dir, version, loading)
+        result = self.run.remotes[facts.name].run(script, seconds=2 * (sandbox.SECONDS + loading) + 60, change=True)
+        if error := result.stderr if result.exit != 0 else _describe_difference(result.stdout, snapshot):
+            summary = f"etcd {version} does not start on the snapshot {snapshot.label}.\n{recorded_errors(error).strip()[-1500:]}"
+            remedy = "If the message points to this host, correct that and rerun. Otherwise restore another snapshot."
+            return [Problem("snapshot-rejected", facts.name, summary, remedy)]
+        if result.exit != 0:
+            raise RemoteError(facts.name, expected="a sandbox", found=f"exit code {result.exit}", advice="Rerun.")
+        self.notes.append(
+            f"etcd {version} on {facts.name} started on the snapshot in a sandbox, "
+            f"and served {snapshot.key_count} keys at revision {snapshot.revision}."
+        )
+        return []
+
+    def _remove(self, facts: HostFacts) -> list[Problem]:
+        upload = self._upload(facts)
+        if facts.name in self.extracted:
+            with suppress(ChangeFailedError, RemoteError):
+                RemoveTools(facts.name).do(upload.remote)
+        if upload.remove(self.before[facts.name]):
+            return []
+        summary = f"The copy of the snapshot could not be removed: {upload.path}"
+        return [Problem("snapshot-upload-failed", facts.name, summary, "Remove it, unless you will rerun this restore.")]
+
+
+def _describe_difference(answer: str, snapshot: Snapshot) -> str:
+    """Return how the sandbox's response differs from the snapshot; empty if it does not."""
+    try:
+        count = int(json.loads(answer).get("count", 0))
+    except (ValueError, AttributeError, TypeError):
+        return "The sandbox's response is not a list of keys."
+    return "" if count == snapshot.key_count else f"The sandbox served {count} keys, but the file has {snapshot.key_count}."
