@@ -48,8 +48,8 @@ from requorum.diagnosis.preflight import (
     host_binary_note,
     unknown_version_notes,
 )
-from requorum.diagnosis.runtime import probe_needs_all_members
 from requorum.diagnosis.restore_preflight import check_restorable
+from requorum.diagnosis.runtime import probe_needs_all_members
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine import paths
 from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
@@ -62,6 +62,8 @@ from requorum.engine.join import Learner, unhealthy_peers
 from requorum.engine.join_rollback import dropped_voter, require_no_other_voters
 from requorum.engine.restore import Restoration
 from requorum.engine.roles import Role
+from requorum.engine.snapshot_compare import compare_with_snapshot
+from requorum.engine.snapshot_trial import distribute_snapshot
 from requorum.engine.stale_members import (
     check_no_data_returned,
     check_none_returned,
@@ -169,9 +171,11 @@ __all__ = [
     "commit_wal_advice",
     "compare_stale_member",
     "compare_with_backup",
+    "compare_with_snapshot",
     "consistent_index_notes",
     "describe_left_out",
     "discard_advice",
+    "distribute_snapshot",
     "do_not_force_advice",
     "dropped_voter",
     "has_alarm",

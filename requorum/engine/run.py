@@ -31,6 +31,7 @@ from requorum.diagnosis.preflight import is_added
 from requorum.diagnosis.restore_preflight import bump_for_restore
 from requorum.diagnosis.restored import without_markers
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback
+from requorum.diagnosis.snapshot_versions import check_versions
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.authentication import LoginCheck
 from requorum.engine.describe import describe_host
@@ -42,6 +43,7 @@ from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
 from requorum.engine.restore_survey import compare_hosts, read_users
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
+from requorum.engine.snapshot_source import SnapshotSource
 from requorum.engine.survey import ClientHostSurveyor, PendingRead, Surveyor
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
@@ -65,7 +67,7 @@ BUSY_SECONDS = 90.0
 SETTLE_SECONDS = 15.0
 """How long the survey waits for running members to elect a leader: several election timeouts."""
 
-_PER_PROCESS = ("journal", "remotes", "surveyor", "client_host_surveyor", "model", "lock", "step")
+_PER_PROCESS = ("journal", "remotes", "surveyor", "client_host_surveyor", "model", "lock", "step", "source")
 """The attributes of a Run that are not sent to workers. Each process creates its own."""
 
 
@@ -132,6 +134,7 @@ class Run:
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
         self.model: Model | None = None
         self.lock: IO[str] | None = None
+        self.source: SnapshotSource | None = None
         self.surveyed_at = time.monotonic()
 
     def __getstate__(self) -> dict[str, object]:
@@ -306,6 +309,8 @@ class Run:
         It does not wait for the run named in `breaking`, whose lock it is about to break.
         """
         began = time.monotonic()
+        if self.restore and self.source is None:  # it is read once, while the hosts are surveyed
+            self.source = SnapshotSource(self.restore, self.inventory.cluster, self.remotes)
         while True:
             with ThreadPoolExecutor(max_workers=1) as pool:
                 client_hosts = pool.submit(self.client_host_surveyor.all)
@@ -339,13 +344,18 @@ class Run:
 
     def _diagnose(self) -> Diagnosis:
         """Diagnose the survey. For a restore, first compare it with the snapshot."""
+        if self.source is not None:
+            self.snapshot, self.snapshot_problems = self.source.result()
         if self.snapshot is None:
-            return diagnose(self.inventory, self.survey)
+            return diagnose(self.inventory, self.survey).refused(self.snapshot_problems, first=True)
         self.survey = compare_hosts(self.surveyor, self.survey, self.snapshot)
         found = diagnose(self.inventory, self.survey, self.snapshot)
         if found.restore is None or found.restore.token:
             return found
         self.survey = without_markers(self.survey)
+        found = found.refused(
+            check_versions(self.snapshot, [f for f in self.reached.values() if f.name in found.members])
+        )
         bump = bump_for_restore(self.inventory, list(self.reached.values()), found.restore, self.snapshot)
         return found.refused(bump.problems)
 
@@ -524,6 +534,8 @@ class Run:
         """Close every connection and release the lock."""
         for remote in self.remotes.values():
             remote.close()
+        if self.source is not None:
+            self.source.close()
         if self.lock is not None:
             self.lock.close()
 

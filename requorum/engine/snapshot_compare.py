@@ -16,7 +16,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
-from shlex import quote
 
 from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
 from requorum.engine.cluster import Cluster
@@ -26,7 +25,7 @@ from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.snapshot_store import KeyValue, SnapshotStore
 from requorum.facts.api import hash_command, parse_hash
-from requorum.facts.shell import CTL, PROBE
+from requorum.facts.shell import CTL
 from requorum.problems import Problem
 from requorum.remote import Remote, harmless
 
@@ -191,7 +190,7 @@ class _Member:
         differences, changed, first = [], 0, self.expected.revision
         for key, saved, served in self._differing_keys(0):
             if served is None or served.mod_revision > first:
-                changed += saved is not None and not key.startswith(PROBE.encode())
+                changed += saved is not None
             elif len(differences) <= _KEYS_SHOWN:
                 differences.append(_describe(key, saved, served))
         note = (
@@ -220,7 +219,7 @@ class _Member:
     def _fetch(self, page: _Page, revision: int) -> dict[bytes, KeyValue]:
         # etcdctl accepts an empty first key only with --from-key, so a limit ends the first page.
         end, limit = (page.end, 0) if page.start else (b"", len(page.keys) + 1)
-        script = f"next_page && get --rev={revision} --limit={quote(str(limit))}"
+        script = f"next_page && get --rev={revision} --limit={limit}"
         output = self._run(script, b"%s\0%s\0\0" % (page.start, end), PAGE_BYTES)
         try:
             served = [
@@ -253,9 +252,7 @@ class _Member:
             return []
         lines = [*differences[:_KEYS_SHOWN], *["and more"] * (len(differences) > _KEYS_SHOWN)]
         summary = "\n".join([f"The member's keys differ from the snapshot {self.expected.snapshot.label}:", *lines])
-        remedy = (
-            "Keep clients away from this member. Check its disk (dmesg), and that etcd uses the configured data directory."
-        )
+        remedy = "Keep clients away from this member. Check its disk (dmesg), and that etcd uses the configured data directory."
         return [Problem("member-differs-from-snapshot", self.remote.name, summary, remedy)]
 
 

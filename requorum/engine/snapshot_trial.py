@@ -16,9 +16,9 @@ from requorum.audit.text import size
 from requorum.changes import ChangeFailedError, sandbox
 from requorum.changes.snapshot_trial import trial_script
 from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
+from requorum.diagnosis.snapshot_versions import check_not_newer
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.engine.snapshot_checks import check_not_newer
 from requorum.engine.snapshot_file import SnapshotError
 from requorum.engine.snapshot_upload import Destination, Upload
 from requorum.etcd.snapshot import Snapshot
@@ -141,12 +141,11 @@ class _Distribution:
         scratch = str(self.directory / "etcd-scratch-restore")  # one name, so that a later run removes a killed run's
         script = trial_script(snapshot, str(self._upload(facts).path), scratch, facts.conf.data_dir, version, loading)
         result = self.run.remotes[facts.name].run(script, seconds=2 * (sandbox.SECONDS + loading) + 60, change=True)
-        if error := result.stderr if result.exit != 0 else _describe_difference(result.stdout, snapshot):
+        failure = result.stderr.strip() or f"exit code {result.exit}"
+        if error := failure if result.exit != 0 else _describe_difference(result.stdout, snapshot):
             summary = f"etcd {version} does not start on the snapshot {snapshot.label}.\n{recorded_errors(error).strip()[-1500:]}"
             remedy = "If the message points to this host, correct that and rerun. Otherwise restore another snapshot."
             return [Problem("snapshot-rejected", facts.name, summary, remedy)]
-        if result.exit != 0:
-            raise RemoteError(facts.name, expected="a sandbox", found=f"exit code {result.exit}", advice="Rerun.")
         self.notes.append(
             f"etcd {version} on {facts.name} started on the snapshot in a sandbox, "
             f"and served {snapshot.key_count} keys at revision {snapshot.revision}."
@@ -161,7 +160,9 @@ class _Distribution:
         if upload.remove(self.before[facts.name]):
             return []
         summary = f"The copy of the snapshot could not be removed: {upload.path}"
-        return [Problem("snapshot-upload-failed", facts.name, summary, "Remove it, unless you will rerun this restore.")]
+        return [
+            Problem("snapshot-upload-failed", facts.name, summary, "Remove it, unless you will rerun this restore.")
+        ]
 
 
 def _describe_difference(answer: str, snapshot: Snapshot) -> str:
@@ -170,4 +171,8 @@ def _describe_difference(answer: str, snapshot: Snapshot) -> str:
         count = int(json.loads(answer).get("count", 0))
     except (ValueError, AttributeError, TypeError):
         return "The sandbox's response is not a list of keys."
-    return "" if count == snapshot.key_count else f"The sandbox served {count} keys, but the file has {snapshot.key_count}."
+    return (
+        ""
+        if count == snapshot.key_count
+        else f"The sandbox served {count} keys, but the file has {snapshot.key_count}."
+    )

@@ -101,7 +101,11 @@ mv -fT "$file.part" "$file\"""")
         made = [self.directory, *self.directory.parents][: before.missing_directories]
         is_kept = before.has_file or self.snapshot.is_origin(self.remote.name, self.path)
         files = [f"{self.path}.part"] + [str(self.path)] * (not is_kept)
-        lines = [f"rm -f {' '.join(map(quote, files))} || exit 1", *(f"rmdir {quote(str(one))}" for one in made), "exit 0"]
+        lines = [
+            f"rm -f {' '.join(map(quote, files))} || exit 1",
+            *(f"rmdir {quote(str(one))}" for one in made),
+            "exit 0",
+        ]
         with suppress(RemoteError):
             return self.remote.run(harmless("\n".join(lines)), seconds=120).exit == 0
         return False
