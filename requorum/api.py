@@ -76,6 +76,7 @@ from requorum.engine.stale_members import (
 )
 from requorum.engine.v2_store import V2Store
 from requorum.engine.verify_backup import check_copy_complete, discard_advice, verified_revision
+from requorum.engine.verify_bump import BumpCheck
 from requorum.engine.verify_survivor import compare_with_backup, not_compared_note
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.invocation import command as command_for
@@ -118,6 +119,7 @@ __all__ = [
     "RESTORE",
     "AnsibleGroup",
     "Authority",
+    "BumpCheck",
     "Change",
     "ClientBaselines",
     "ClientHost",

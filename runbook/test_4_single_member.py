@@ -6,6 +6,7 @@ from requorum.api import (
     ACTS,
     LOST,
     NOSPACE,
+    RESTORE,
     Cluster,
     Host,
     Role,
@@ -138,7 +139,7 @@ def test_remove_learners(host: Host) -> None:
         assert host.etcd.member_names() == [host.facts.conf.name]
 
 
-@step(44, "Restart without --force-new-cluster", on=Role.SURVIVOR, when=ACTS)
+@step(44, "Restart without --force-new-cluster", on=Role.SURVIVOR, when=ACTS - RESTORE)
 def test_restart_without_force(host: Host) -> None:
     """If the flag stayed, the next start would drop every member that has joined by then.
 
@@ -147,6 +148,7 @@ def test_restart_without_force(host: Host) -> None:
     """
     facts = host.facts
     with action("remove --force-new-cluster and restart etcd") as executor:
+        executor.apply(operations.bump.settle(facts))
         executor.apply(operations.etcd.restart_without_force(host.etcd.read_facts("process"), seconds_to_load(facts)))
         executor.apply(operations.etcd.disarm_nospace(facts))
     if has_alarm(facts, NOSPACE):
@@ -161,7 +163,7 @@ def test_restart_without_force(host: Host) -> None:
         note("The cluster accepts writes again.", topic="writable")
 
 
-@step(45, "Compare the survivor with the backup", on=Role.UNVERIFIED_SURVIVOR, when=ACTS)
+@step(45, "Compare the survivor with the backup", on=Role.UNVERIFIED_SURVIVOR, when=ACTS - RESTORE)
 def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
     """At the backup's revision the survivor must have the same keys as the backup.
 
@@ -179,7 +181,7 @@ def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
             note(skipped)
 
 
-@step(46, "Correct the survivor's peer URLs", on=Role.SURVIVOR, when=ACTS)
+@step(46, "Correct the survivor's peer URLs", on=Role.SURVIVOR, when=ACTS - RESTORE)
 def test_peer_urls(host: Host, cluster: Cluster) -> None:
     """After a forced start the member list may give the peer URL as http://localhost:2380, or with an old address.
 
@@ -195,7 +197,7 @@ def test_peer_urls(host: Host, cluster: Cluster) -> None:
             assert not operations.membership.update_moved_members(host.etcd.read_facts("api"), cluster.reached)
 
 
-@step(47, "Compare the removed member's data", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
+@step(47, "Compare the removed member's data", on=Role.STALE_MEMBERS, when=ACTS - RESTORE, parallel=True)
 def test_compare_stale_member(host: Host, cluster: Cluster) -> None:
     """Report whether the removed member accepted writes that the survivor lacks. Nothing is merged."""
     with postcondition("its keys have been compared with the survivor's"):

@@ -56,7 +56,9 @@ def find_unfinished(reached: Sequence[HostFacts]) -> RestoredCluster | None:
 
 def find_restored_cluster(reached: Sequence[HostFacts]) -> RestoredCluster | None:
     """Return the newest restored cluster that has started and whose data is still on some host."""
-    markers = sorted((m for f in reached for m in (f.marker, f.restored_by) if m), key=lambda m: m.recovery)
+    markers = [m for f in reached for m in (f.marker, f.restored_by) if m]
+    markers += [as_record(m) for f in reached for m in (f.marker, f.forced_by) if m and m.bump]
+    markers.sort(key=lambda m: m.recovery)
     found = (_describe(marker, reached) for marker in reversed(markers))
     return next((cluster for cluster in found if cluster and cluster.hosts and cluster.has_started), None)
 
@@ -69,7 +71,11 @@ def record_for(reached: Iterable[HostFacts]) -> Marker | None:
 
 
 def as_record(marker: Marker) -> Marker:
-    """Return the marker of a restore without what only an unfinished recovery needs. It is the same on every host."""
+    """Return the marker of a restore without what only an unfinished recovery needs. It is the same on every host.
+
+    A revision bump after a forced start counts as a restore, because it makes a new cluster in the same way.
+    """
+    marker = replace(marker, restore=marker.bump or marker.restore, bump=None)
     return replace(marker, members=(), found=None, way_back="", unseen=(), forces=False, term=0)
 
 

@@ -14,6 +14,7 @@ from requorum.engine.fetch import fetch_database, read_database
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.backend import keys_at, read_db
 from requorum.etcd.storage.errors import DataError
+from requorum.facts.bump import is_bumped
 from requorum.problems import Problem
 from requorum.remote import RemoteError, harmless, temp_directory
 
@@ -47,7 +48,17 @@ def compare_with_backup(cluster: Cluster) -> tuple[list[Problem], str]:
         database = find_in_last_copy(cluster, "data", "member/snap/db")
     if not database:
         return [], describe_missing_copy(cluster, "data")
-    differing, skipped = _compare(cluster, database)
+    problems, skipped = compare_with_database(cluster, database)
+    # A bump compacts the backup's revision, and is made only after the complete comparison.
+    return problems, "" if is_bumped(cluster.survivor.surveyed) else skipped
+
+
+def compare_with_database(cluster: Cluster, database: str, at: int = 0) -> tuple[list[Problem], str]:
+    """Compare the survivor's keys with a database on its host. The result is that of `compare_with_backup`.
+
+    `at` is the survivor's revision that corresponds to the database's newest one, if they differ.
+    """
+    differing, skipped = _compare(cluster, database, at)
     if len(differing) > _KEYS_SHOWN:
         differing = [*differing[:_KEYS_SHOWN], f"and {len(differing) - _KEYS_SHOWN} more"]
     return difference_problems(cluster.survivor.name, database, differing), skipped
@@ -81,7 +92,7 @@ def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) 
     return str(paths.directory / last[0]) if last else ""
 
 
-def _compare(cluster: Cluster, database: str) -> tuple[list[str], str]:
+def _compare(cluster: Cluster, database: str, at: int) -> tuple[list[str], str]:
     """Return the keys that differ from a copied database, and what could not be compared."""
     survivor = cluster.survivor
     remote = cluster.run.remotes[survivor.name]
@@ -89,7 +100,7 @@ def _compare(cluster: Cluster, database: str) -> tuple[list[str], str]:
         # Not `snapshot status`: it reports the last record, which a compaction at a deletion removes.
         revision = read_database(remote, database.removesuffix("/db"), read_db()).revision
         # Before the copy is fetched: Kubernetes compacts every five minutes, and a large copy can take longer.
-        served, was_compacted = retry_once(lambda: _keys_since(survivor, revision))
+        served, was_compacted = retry_once(lambda: _keys_since(survivor, at or revision))
         with temp_directory() as directory:
             image = fetch_database(remote, database, directory)
             with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:

@@ -6,7 +6,7 @@ raises the revision above any that a client has seen and marks it compacted, so 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
@@ -31,6 +31,8 @@ class Reason(str, Enum):
     NOT_KUBERNETES = "not-kubernetes"
     OLD_TOOLS = "old-tools"
     V2_DATA = "v2-data"
+    DATA_DIRECTORY = "data-directory"
+    EARLIER_RUN = "earlier-run"
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +92,7 @@ def decide_bump(
     may_have_lost_writes: bool = True,
     loses_v2: bool = False,
     behind: int = 0,
+    obstacles: Sequence[Problem] = (),
 ) -> Bump:
     """Return whether to bump the revision.
 
@@ -101,6 +104,7 @@ def decide_bump(
         loses_v2: The bump itself would lose v2 data. False for a restore, which loses it with or without a bump.
         behind: How far the recovered data is behind the highest revision that any member is known to have reached.
             It is added to the amount, because that member may have been bumped before.
+        obstacles: Why the data directory cannot take a restored copy next to the present data.
     """
 
     def skipped(reason: Reason, explanation: str, problems: tuple[Problem, ...] = ()) -> Bump:
@@ -119,6 +123,9 @@ def decide_bump(
         upgrade = "Install newer etcd tools on the host, and set `bin_dir` to their directory.\nOtherwise: "
         problems = tuple(_refusal(host, _describe_old_tools(version), upgrade) for host, version in old.items())
         return skipped(Reason.OLD_TOOLS, _describe_old_tools(next(iter(old.values()))), problems)
+    if obstacles:
+        problems = tuple(_refusal(one.host, one.summary, f"{one.remedy}\nOtherwise: ") for one in obstacles)
+        return skipped(Reason.DATA_DIRECTORY, obstacles[0].headline, problems)
     return Bump(MARGIN + max(0, behind), is_kubernetes=is_kubernetes)
 
 

@@ -188,6 +188,8 @@ class Marker:
     """The SHA-256 of the approved plan under which the recovery runs, if there is one."""
     restore: Restore | None = None
     """Set if the recovery restores a snapshot. `survivor` is then the first restored host, and `forces` is False."""
+    bump: Restore | None = None
+    """Set if the revision is bumped after the forced start: the restore of the survivor's own database that does it."""
 
     @property
     def member_ids(self) -> frozenset[int]:
@@ -208,6 +210,8 @@ class Marker:
             data["earlier"] = self.earlier._as_dict()
         if self.restore is not None:
             data["restore"] = asdict(self.restore)
+        if self.bump is not None:
+            data["bump"] = asdict(self.bump)
         return data
 
 
@@ -260,6 +264,7 @@ def _from_dict(data: dict[str, Any]) -> Marker:
             "earlier": _from_dict(earlier) if earlier else None,
             "forces": bool(known.get("forces", True)),
             "restore": _restore(known["restore"]) if known.get("restore") else None,
+            "bump": _restore(known["bump"]) if known.get("bump") else None,
         }
     )
 

@@ -1,0 +1,56 @@
+"""The facts on which the revision bump after a forced start depends. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
+from requorum.diagnosis.members import classify, classify_outage
+from requorum.diagnosis.unreachable import Survey
+from requorum.etcd.versions import capabilities
+from requorum.facts.bump import is_swapping
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+
+
+def may_lose_writes(inventory: Inventory, survey: Survey, survivor: str) -> bool:
+    """Return whether a client may have seen a revision that a forced start of `survivor` does not keep.
+
+    That is ruled out only if every quorum includes a voter whose WAL was read, and the survivor keeps all of those WALs.
+    """
+    hosts = classify(inventory, survey)
+    chosen = next((candidate for candidate in hosts.candidates if candidate.name == survivor), None)
+    # An interrupted forced start has hidden who the voters were. Removed members may have continued on their own.
+    if chosen is None or chosen.half_forced or hosts.lost_survivors or hosts.removed_by:
+        return True
+    keeps_all = chosen.last_kept == chosen.last[1] and all(other.last <= chosen.last for other in hosts.candidates)
+    has_unread_data = bool(describe_uninspected(hosts.reached, inventory, chosen.revision))
+    return has_unread_data or not keeps_all or not classify_outage(hosts).has_every_commit
+
+
+def uses_kubernetes(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:
+    """Return whether the inventory lists masters, or a member's recent writes include Kubernetes objects."""
+    return bool(inventory.masters) or any(f.on_disk is not None and f.on_disk.is_kubernetes for f in reached)
+
+
+def restore_tool_version(facts: HostFacts) -> str:
+    """Return the version of the program that runs `snapshot restore` on a host; empty if it is unknown."""
+    machine = facts.machine
+    if facts.unit.runtime.uses_image:
+        return machine.etcd_version
+    has_etcdutl = capabilities(machine.etcd_version).has_etcdutl
+    return (machine.etcdutl_version if has_etcdutl else "") or machine.etcdctl_version
+
+
+def find_interrupted_swap(reached: Sequence[HostFacts]) -> HostFacts | None:
+    """Return the survivor whose data is in the middle of a bump's swap.
+
+    Return None if another host shows that the cluster has continued without it. The ordinary rules then apply.
+    """
+    survivor = next(filter(is_swapping, reached), None)
+    if survivor is None or survivor.marker is None:
+        return None
+    recovery = survivor.marker.recovery
+    markers = [marker for f in reached for marker in (f.marker, f.forced_by, f.restored_by) if marker is not None]
+    has_continued = any(f.api.is_healthy for f in reached) or any(marker.recovery > recovery for marker in markers)
+    return None if has_continued else survivor

@@ -1,0 +1,66 @@
+"""How far the revision bump after a forced start has got on the survivor.
+
+The bump restores the survivor's own database as a cluster of one, with new IDs (`Marker.bump`). The restored data is
+staged while the member is fenced, and then swapped in. Staged data is valid only until the old data serves again, so it
+is discarded unless the swap has begun. Once the swap has begun, it is always finished.
+"""
+
+from __future__ import annotations
+
+import shlex
+
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import Restore
+from requorum.facts.restore import Stage, stage_of
+
+
+def staging_id(recovery: str) -> str:
+    """Return the ID in the name of the bump's staging directory. It is a stored format."""
+    return f"{recovery}-bump"
+
+
+def aside_id(recovery: str) -> str:
+    """Return the ID in the name of the directory that receives the data from before the bump. It is a stored format."""
+    return f"{recovery}-before-bump"
+
+
+def bump_of(facts: HostFacts) -> Restore | None:
+    """Return the bump of the unfinished recovery whose survivor this host is, whether or not it has been made."""
+    return facts.own_marker.bump if facts.own_marker else None
+
+
+def bump_stage(facts: HostFacts) -> Stage | None:
+    """Return the stage of the bump's staging directory; None if there is none."""
+    return stage_of(facts, staging_id(facts.marker.recovery)) if facts.marker else None
+
+
+def is_swapping(facts: HostFacts) -> bool:
+    """Return whether the swap was interrupted, so that the data directory may have neither the old nor the new data."""
+    if facts.marker is None or bump_of(facts) is None or facts.api.is_healthy:
+        return False
+    stage, has_old_data = bump_stage(facts), facts.data is not None and facts.data.has_wal and not facts.data.error
+    is_moving = aside_id(facts.marker.recovery) in facts.machine.data_aside and not has_old_data
+    return stage is Stage.INSTALLED or (stage is Stage.STAGED and is_moving)
+
+
+def is_bumped(facts: HostFacts) -> bool:
+    """Return whether the unfinished recovery has bumped this member, or only has to finish the swap."""
+    bump = bump_of(facts)
+    return bump is not None and (facts.cluster_id == bump.cluster_id or is_swapping(facts))
+
+
+def is_bump_pending(facts: HostFacts | None, bump: Restore | None) -> bool:
+    """Return whether this bump has yet to be made on a survivor."""
+    return facts is not None and bump is not None and not (bump == bump_of(facts) and is_bumped(facts))
+
+
+def v2_data_command(snap_dir: str, wal_dir: str) -> str:
+    """Return a command that prints `yes` if a member may have v2 keys or users, and otherwise `no`.
+
+    It searches the Raft snapshots for such nodes, and the WAL for such writes. So a deleted key can still count.
+    """
+    return rf"""#: look for v2 keys
+shopt -s nullglob
+cat /dev/null {shlex.quote(snap_dir)}/*.snap {shlex.quote(wal_dir)}/*.wal | tr -s '\0' |
+  LC_ALL=C grep -cazP '"Path":"/[12]/|\x12(\x03PUT|\x04POST)\x1a[\s\S]{{1,2}}/[12]/' > /dev/null
+if [ "${{PIPESTATUS[*]}}" = '0 0 1' ]; then echo no; else echo yes; fi"""

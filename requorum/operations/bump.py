@@ -1,0 +1,73 @@
+"""Bump the revision of a forced survivor by restoring its own database. `facts.bump` describes the stages."""
+
+from __future__ import annotations
+
+from requorum.changes import Change
+from requorum.changes.restore import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
+from requorum.diagnosis.capacity import database_bytes, seconds_to_load
+from requorum.facts.bump import aside_id, bump_stage, is_swapping, staging_id
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import Restore
+from requorum.facts.restore import Stage, staging_directory
+from requorum.operations.etcd import move_data_aside
+from requorum.runtimes.registry import runtime_of
+
+
+def stage(facts: HostFacts, recovery: str, bump: Restore) -> list[Change]:
+    """Restore the stopped member's database into the staging directory, with the bump. Its data is only read."""
+    member = bump.member_on(facts.name)
+    return [
+        StageRestore(
+            facts.name,
+            snapshot=f"{facts.conf.snap_dir}/db",
+            staging=_staging(facts, recovery),
+            name=member.name,
+            peer_urls=member.peer_urls,
+            initial_cluster=bump.initial_cluster,
+            token=bump.token,
+            version=facts.machine.etcd_version,
+            user=facts.unit.user,
+            size=database_bytes(facts),
+            bump=bump.bump,
+            skip_hash_check=True,
+        )
+    ]
+
+
+def staged_snap_dir(facts: HostFacts, recovery: str) -> str:
+    """Return the directory of the database that `stage` makes."""
+    return f"{_staging(facts, recovery)}.{Stage.STAGED.value}/member/snap"
+
+
+def swap(facts: HostFacts, recovery: str) -> list[Change]:
+    """Move the old data aside, and put the staged data in its place."""
+    staging = _staging(facts, recovery)
+    aside = [] if bump_stage(facts) is Stage.INSTALLED else move_data_aside(facts, aside_id(recovery))
+    return [*aside, InstallRestored(facts.name, staging, facts.conf.own_wal_dir), RemoveStaging(facts.name, staging)]
+
+
+def settle(facts: HostFacts) -> list[Change]:
+    """Make the data directory fit to start after an interrupted bump: finish the swap, or discard what was staged."""
+    found = bump_stage(facts)
+    if facts.marker is None or found is None:
+        return []
+    recovery = facts.marker.recovery
+    if is_swapping(facts):
+        return [*runtime_of(facts).fence(facts), *swap(facts, recovery)]
+    removal = RemoveStaging if found is Stage.INSTALLED else DiscardRestored
+    return [removal(facts.name, _staging(facts, recovery))]
+
+
+def cancel(facts: HostFacts, recovery: str) -> list[Change]:
+    """Discard what was staged, and start etcd on its old data. Call this only before `swap`."""
+    return [DiscardRestored(facts.name, _staging(facts, recovery)), *start(facts)]
+
+
+def start(facts: HostFacts) -> list[Change]:
+    """Lift the fence and start etcd."""
+    runtime = runtime_of(facts)
+    return [*runtime.unfence(facts), *runtime.start(facts, seconds_to_load(facts))]
+
+
+def _staging(facts: HostFacts, recovery: str) -> str:
+    return staging_directory(facts, staging_id(recovery))
