@@ -19,7 +19,6 @@ from requorum.api import (
     operations,
     postcondition,
     precondition,
-    require,
     step,
     wait_for,
     wait_until_writable,
@@ -81,8 +80,6 @@ def test_start_restored_cluster(cluster: Cluster) -> None:
         "A member waits for a quorum, so the cause may be on another host. Read etcd's log on each:\n"
         f"{cluster.survivor.log_command}\nCorrect the fault, and rerun."
     )
-    with precondition("no member has lost its data since an earlier run started the cluster"):
-        require(restoration.check_data_kept())
     with action("remove the fences and start etcd on every host", otherwise=otherwise) as executor:
         executor.apply_concurrently(
             restoration.collect(lambda etcd: operations.restore.start(etcd.surveyed, cluster.recovery, settings, size))

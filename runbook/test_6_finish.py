@@ -128,13 +128,14 @@ def test_remove_marker(host: Host, cluster: Cluster) -> None:
         executor.apply(operations.image_tools.remove_tools(host.facts))
         facts = host.etcd.read_facts("mark")
         remove_partial_copies(executor, facts)
-        executor.apply(operations.marker.record_restore(facts, cluster.marker))
+        if host.name in cluster.run.hosts(Role.FINAL_MEMBERS):
+            executor.apply(operations.marker.record_restore(facts, cluster.marker, cluster.reached))
+        # Only now: until that record exists, the staging directory is what shows that the cluster has started.
+        executor.apply(operations.restore.remove_staging(facts))
         executor.apply(operations.restore.remove_upload(facts, cluster.backup.directory))
         executor.apply(
             operations.marker.remove_marker(facts, whole=cluster.ends_complete, reached=cluster.run.all_reached)
         )
-        # This comes last: without the staging directory, the marker alone would describe a restore that has not begun.
-        executor.apply(operations.restore.remove_staging(facts))
     with postcondition("the host has neither a recovery marker nor extracted tools"):
         assert not host.file(paths.RECOVERY_MARKER).exists, f"{paths.RECOVERY_MARKER} still exists."
         if host.facts.unit.runtime.uses_image:

@@ -320,7 +320,7 @@ def _missing_marker_advice(survivor: str, recovery: str) -> str:
 def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Problem]:
     """Return a problem if the recovery has passed the point of no return, or may have."""
     if marker.restore:
-        return _check_restore_not_started(marker, survey)
+        return _check_restore_not_started(marker, marker.restore.source, survey)
     survivor = survey.get(marker.survivor)
     if not isinstance(survivor, HostFacts):
         state = f"is unreachable: {survivor.reason.rstrip('.')}" if survivor else "is not in the inventory"
@@ -341,7 +341,7 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey) -> list[Pro
     return _check_member_list_unchanged(marker, survivor if survivor.api.is_healthy or not healthy else healthy[0])
 
 
-def _check_restore_not_started(marker: Marker, survey: Survey) -> list[Problem]:
+def _check_restore_not_started(marker: Marker, source: str, survey: Survey) -> list[Problem]:
     """Return a problem if etcd has been allowed to start on the restored data. It may have accepted writes since."""
     reached = [facts for facts in survey.values() if isinstance(facts, HostFacts)]
     finished = [f.name for f in reached if f.restored_by and f.restored_by.recovery == marker.recovery]
@@ -349,9 +349,7 @@ def _check_restore_not_started(marker: Marker, survey: Survey) -> list[Problem]:
     summary = (
         f"The point of no return has passed. The restored cluster was started on {hosts}, and may have new writes."
     )
-    remedy = (
-        f"Finish the restore: repeat its command, with `--restore {marker.restore.source if marker.restore else ''}`."
-    )
+    remedy = f"Finish the restore:\n  {invocation.command('recovery', restore=source)}"
     return [Problem("abort-too-late", "", summary, remedy)] if hosts else []
 
 

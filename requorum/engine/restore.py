@@ -10,9 +10,8 @@ from typing import TypeVar
 from requorum.engine.cluster import Cluster, EtcdMember
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.facts.host import MissingFactError
-from requorum.facts.restore import has_restored_data, started_hosts
+from requorum.facts.restore import started_hosts
 from requorum.facts.shell import CTL
-from requorum.problems import Problem
 from requorum.remote import harmless
 
 Item = TypeVar("Item")
@@ -33,29 +32,14 @@ class Restoration:
         self._cluster = cluster
         self.settings, self.snapshot = cluster.marker.restore, cluster.run.snapshot
         self.members = [cluster.member(name) for name in cluster.diagnosis.members]
-        self.is_started = bool(started_hosts(cluster.reached))
+        is_unfenced = not set(cluster.diagnosis.members) <= set(cluster.diagnosis.others)
+        self.is_started = is_unfenced or bool(started_hosts(cluster.reached))
         """An earlier run has passed the point of no return. It had put the restored data in place on every host."""
 
     def collect(self, function: Callable[[EtcdMember], Iterable[Item]]) -> list[Item]:
         """Call a function for all members at once, and return the concatenated results."""
         with ThreadPoolExecutor(max_workers=len(self.members)) as pool:
             return [item for items in pool.map(lambda etcd: list(function(etcd)), self.members) for item in items]
-
-    def check_data_kept(self) -> list[Problem]:
-        """Return the members that have lost their restored data since an earlier run started the cluster."""
-        summary = (
-            "The restored cluster has been started, but this member's data is gone. "
-            "Restoring it again under the same ID could lose writes."
-        )
-        remedy = (
-            "If its disk is not mounted, mount it and rerun.\n"
-            "Otherwise start etcd on the other members, and rerun without --restore. The host then joins as a new member."
-        )
-        return [
-            Problem("restored-data-gone", facts.name, summary, remedy)
-            for facts in (etcd.surveyed for etcd in self.members)
-            if self.is_started and not (facts.has_restored_data or (has_restored_data(facts) and facts.has_data))
-        ]
 
     def differences(self, etcd: EtcdMember) -> list[str]:
         """Describe how a running member's cluster differs from the one that the restore was to create."""

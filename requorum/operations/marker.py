@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from requorum.changes import Change, RemoveFile, RemoveUnfinished, WriteFile
 from requorum.diagnosis.lineage import dropped_by_force
+from requorum.diagnosis.restored import as_record, record_for
 from requorum.diagnosis.rollback import member_lines
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import EtcdConfig
@@ -100,11 +101,13 @@ def retire_force_marker(facts: HostFacts) -> list[Change]:
     return [RemoveFile(facts.name, marker.FORCED_PATH)]
 
 
-def record_restore(facts: HostFacts, template: Marker) -> list[Change]:
-    """Record on a restored member which snapshot its cluster came from, so that repeating the command changes nothing."""
-    if template.restore is None or facts.name not in template.restore.hosts:
-        return []
-    return [_write(facts, marker.RESTORED_PATH, replace(template, found=None))]
+def record_restore(facts: HostFacts, current: Marker, reached: Iterable[HostFacts]) -> list[Change]:
+    """Record on a member which snapshot its cluster came from, if it was restored in this recovery or an earlier one.
+
+    The record makes a repeated restore harmless, and identifies old members that return.
+    """
+    record = as_record(current) if current.restore else record_for(reached)
+    return [_write(facts, marker.RESTORED_PATH, record)] if record and record != facts.restored_by else []
 
 
 def mark_join_rollback(facts: HostFacts, template: Marker, dropped: Member) -> list[Change]:
