@@ -14,11 +14,13 @@ from requorum.api import (
     Restoration,
     Role,
     action,
+    compare_with_snapshot,
     note,
     note_each,
     operations,
     postcondition,
     precondition,
+    require,
     step,
     wait_for,
     wait_until_writable,
@@ -98,3 +100,12 @@ def test_disarm_stored_alarms(cluster: Cluster) -> None:
     with postcondition("the cluster accepts writes"):
         wait_until_writable(cluster.survivor)
         note("The cluster accepts writes again.", topic="writable")
+
+
+@step(56, "Compare every member with the snapshot", on=Role.CONTROL_NODE, when=RESTORE)
+def test_compare_with_snapshot(cluster: Cluster) -> None:
+    """At the snapshot's revision, every member must have the snapshot's keys and values."""
+    with postcondition("no key differs from the snapshot"):
+        problems, notes = compare_with_snapshot(cluster, cluster.diagnosis.members)
+        require(problems)
+        note_each(notes)
