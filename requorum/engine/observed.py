@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import datetime, timezone
 
 from requorum.audit.records import MemberState
 from requorum.audit.times import journal_time
+from requorum.diagnosis.restored import find_restored_cluster
 from requorum.diagnosis.rollback import member_lines
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.restore import started_hosts
 
 
 def member_state(facts: AnyFacts | UnreachableHost) -> MemberState:
@@ -33,8 +35,20 @@ def leader_lost_at(hosts: Iterable[HostFacts]) -> str:
     return journal_time(datetime.fromtimestamp(max(times), timezone.utc)) if times else ""
 
 
-def is_past_no_return(survivor: HostFacts | None) -> bool | None:
-    """Return whether the member list differs from the one in the recovery marker; None if either is unknown."""
+def has_restore_started(reached: Sequence[HostFacts]) -> bool:
+    """Return whether a restore that has left recovery markers has passed its point of no return."""
+    recoveries = {facts.marker.recovery for facts in reached if facts.marker and facts.marker.restore}
+    cluster = find_restored_cluster(reached)
+    return bool(started_hosts(reached)) or (cluster is not None and cluster.marker.recovery in recoveries)
+
+
+def is_past_no_return(survivor: HostFacts | None, reached: Sequence[HostFacts] = ()) -> bool | None:
+    """Return whether the member list differs from the one in the recovery marker; None if either is unknown.
+
+    In a restore, return whether any of the `reached` hosts shows that the restored cluster was started.
+    """
+    if any(facts.marker and facts.marker.restore for facts in reached):
+        return has_restore_started(reached)
     if survivor is None or survivor.marker is None or not survivor.marker.members:
         return None
     current = member_lines(survivor)

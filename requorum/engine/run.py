@@ -422,7 +422,7 @@ class Run:
                 codes=tuple(dict.fromkeys(problem.code for problem in found.problems)),
                 never_written=found.never_written,
                 leader_lost_at=leader_lost_at(self.reached.values()),
-                past_no_return=is_past_no_return(self.reached.get(found.survivor)),
+                past_no_return=is_past_no_return(self.reached.get(found.survivor), list(self.reached.values())),
             )
         )
 

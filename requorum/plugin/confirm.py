@@ -69,7 +69,11 @@ def _consequences(run: Run) -> list[Item]:
 
 
 def _binding_consequences(run: Run) -> list[Item]:
-    return [item for item in _consequences(run) if item[0] not in (_OTHER_CLUSTER, restore_output.TAKEN)]
+    return [
+        item
+        for item in _consequences(run)
+        if item[0] not in (_OTHER_CLUSTER, restore_output.TAKEN, restore_output.REVISION)
+    ]
 
 
 def _abort(run: Run) -> Iterator[Item]:
@@ -88,6 +92,7 @@ def _restore(run: Run, restore: Restore) -> Iterator[Item]:
     diagnosis = run.current_diagnosis
     yield from restore_output.snapshot_items(run, restore)
     yield "Data loss", diagnosis.loss
+    yield "v2 data", restore_output.v2_loss(run)
     yield from restore_output.cluster_items(run, restore)
     yield from _unreachable_client_hosts(run)
     yield from _moves(run)
@@ -95,15 +100,18 @@ def _restore(run: Run, restore: Restore) -> Iterator[Item]:
     yield from _runtime_changes(run)
     yield from run.planned_client_changes()
     yield from _site_steps(run)
-    yield "", restore_output.point_of_no_return(run, has_site_steps=bool(site_steps.applicable(run)))
+    yield "", _point_of_no_return(run, diagnosis)
 
 
 def _recovery(run: Run) -> Iterator[Item]:
     diagnosis = run.current_diagnosis
-    if diagnosis.verdict is Verdict.RESTORE and (restore := restore_output.restore_of(run)):
+    restore = restore_output.restore_of(run)
+    if restore and diagnosis.verdict is Verdict.RESTORE:
         yield from _restore(run, restore)
         return
-    if diagnosis.verdict is Verdict.LOST:
+    if restore:
+        yield "Restore", f"The cluster has started from {restore.source}. This run will finish that restore."
+    elif diagnosis.verdict is Verdict.LOST:
         yield "Survivor", f"{diagnosis.survivor}. A new cluster will be forced from its data."
     else:
         yield "Survivor", f"{diagnosis.survivor}. Membership changes will go through it."
@@ -229,6 +237,8 @@ def _runtime_changes(run: Run) -> Iterator[Item]:
 
 
 def _point_of_no_return(run: Run, diagnosis: Diagnosis) -> str:
+    if restore_output.restore_of(run):
+        return restore_output.point_of_no_return(run, has_site_steps=bool(site_steps.applicable(run)))
     survivor = run.reached.get(diagnosis.survivor)
     if is_past_no_return(survivor):
         return "The point of no return has passed: the member list has changed. This recovery cannot be rolled back."

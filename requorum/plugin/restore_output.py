@@ -11,14 +11,15 @@ from requorum.audit.records import SnapshotGiven
 from requorum.audit.text import size
 from requorum.audit.times import age, date_and_clock, journal_time
 from requorum.diagnosis.verdict import Verdict
+from requorum.engine.observed import has_restore_started
 from requorum.engine.run import Run
+from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.marker import Restore
-from requorum.facts.restore import started_hosts
 from requorum.plugin.layout import labelled
 
-TAKEN = "Taken"
-"""The label of the snapshot's age. That grows, which does not void a confirmation."""
+TAKEN, REVISION = "Taken", "Revision"
+"""The labels of the snapshot's age and of the bump. Their numbers can grow, which does not void a confirmation."""
 
 
 def restore_of(run: Run) -> Restore | None:
@@ -35,7 +36,7 @@ def restore_of(run: Run) -> Restore | None:
 
 def has_started(run: Run) -> bool:
     """Return whether an earlier run has passed the restore's point of no return."""
-    return bool(started_hosts(run.reached.values()))
+    return has_restore_started(list(run.reached.values()))
 
 
 def snapshot_record(run: Run) -> SnapshotGiven | None:
@@ -92,14 +93,33 @@ def snapshot_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
         yield "Warning", "The snapshot contains no keys."
 
 
+def v2_loss(run: Run) -> str:
+    """Return whether v2 data is lost. A snapshot never contains any."""
+    lost = "A snapshot contains only v3 data."
+    saved = run.snapshot.v2_keys if run.snapshot else None
+    if saved:
+        return f"The backup's {_keys(saved, 'v2 key')} will NOT be restored. {lost}"
+    if run.inventory.nodes:
+        return f"Flannel's network configuration and leases will be LOST if they are in the v2 store. {lost}"
+    return "The backup has no v2 keys." if saved == 0 else f"Any v2 keys will be lost. {lost}"
+
+
+def bump_notice(bump: Bump) -> str:
+    """Return whether the revision will be bumped, and which clients must be restarted if not."""
+    clients = bump.clients_to_restart
+    return f"{bump.announcement}\nAfterwards, restart {clients}." if clients else bump.announcement
+
+
 def cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
     """Yield what the confirmation says about the new cluster."""
-    hosts = ", ".join(restore.hosts)
+    hosts = ", ".join(run.current_diagnosis.members)
     if has_started(run):
         yield "Restore", f"{hosts}. The restored data is in place. etcd will be started where it is not running."
-        return
-    yield "Restore", f"{hosts}. etcd will be stopped there. Old data will be moved aside, never deleted."
-    yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
+    else:
+        yield "Restore", f"{hosts}. etcd will be stopped there. Old data will be moved aside, never deleted."
+        yield "Identity", "The cluster will get a new token and new IDs. No old member can join it with its old data."
+    if bump := run.restore_bump:
+        yield REVISION, bump_notice(bump)
     if away := [name for name in run.inventory.host_names if name not in run.reached]:
         yield "No SSH", f"{', '.join(away)}. A later run will add each host that is back."
     if fenced := [name for name in run.current_diagnosis.others if name not in restore.hosts]:

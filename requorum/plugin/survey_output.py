@@ -80,7 +80,11 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = ()) -> list[tuple
     diagnosis = run.current_diagnosis
     postponed = [flatten(problem.headline) for problem in shown_later]
     evidence = [line for line in diagnosis.proof if not any(flatten(line) in headline for headline in postponed)]
-    heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.verdict.value}", _MEANINGS[diagnosis.verdict])
+    is_refused_restore = bool(run.restore) and diagnosis.verdict is Verdict.UNPROVEN
+    meaning = (
+        "It could not be established that a restore is safe." if is_refused_restore else _MEANINGS[diagnosis.verdict]
+    )
+    heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.verdict.value}", meaning)
     parts = [(f"\n{heading}", "bold"), (f"\n{members_table(run)}", "")]
     if run.snapshot:
         parts.append((f"\n{describe_snapshot(run.snapshot)}", ""))

@@ -144,6 +144,7 @@ COMMAND_LINES: list[tuple[str, list[str]]] = [
     ("--nagios", ["--nagios is refused", *HOSTS]),
     ("--confirm=other", ["--confirm other", "cluster, prod", "Nothing was changed"]),
     ("--plan --preconditions", ["cannot be combined", "Give only one of them"]),
+    ("--restore=", ["--restore is empty", "HOST:PATH"]),
     ("--reason=", ["--reason is empty"]),
     ("--plan --plan-file=x", ["--plan-file cannot be used with --plan", "only to a recovery"]),
     ("--abort --plan-file=x", ["--plan-file cannot be used with --abort"]),
@@ -222,7 +223,16 @@ def test_the_inventory_must_be_a_file(value: str) -> None:
 
 @pytest.mark.parametrize(
     "arguments",
-    ["--plan", "--preconditions", "--abort", "--confirm=prod", "--confirm=", "--break-lock=r", "--break-lock="],
+    [
+        "--plan",
+        "--preconditions",
+        "--abort",
+        "--confirm=prod",
+        "--confirm=",
+        "--break-lock=r",
+        "--break-lock=",
+        "--restore=s",
+    ],
 )
 def test_checks_have_no_modes(good: str, arguments: str) -> None:
     run(CHECKS, good, arguments).assert_output(USAGE, "applies only to runbook/. checks/ never changes anything")
