@@ -20,6 +20,7 @@ from requorum.diagnosis.lineage import (
     own_id,
     unfinished_join_rollback,
 )
+from requorum.diagnosis.restored import find_restored_cluster
 from requorum.diagnosis.start_failures import hosts_with_alarm
 from requorum.diagnosis.survivor import Candidate, candidates
 from requorum.diagnosis.unreachable import Survey, is_declared_lost, reached_hosts
@@ -238,12 +239,15 @@ def classify(inventory: Inventory, survey: Survey, bootstrapped: Iterable[str] =
     states |= dict.fromkeys(removed_by, HostState.STALE)
     unwritten = {f.name for f in current if f.data is not None and f.data.unwritten}
     ranked = candidates(current, keep_tail=inventory.etcd.keep_tail)
+    restored = find_restored_cluster(reached)
+    since = restored.marker.recovery if restored else ""  # a restore has given up the writes of any earlier survivor
+    lost_survivors = find_lost_survivors(inventory, survey, current)
     return Hosts(
         inventory=inventory,
         survey=survey,
         states=states,
         removed_by=removed_by,
-        lost_survivors=find_lost_survivors(inventory, survey, current),
+        lost_survivors={name: lost for name, lost in lost_survivors.items() if lost.recovery >= since},
         candidates=tuple(c for c in ranked if c.name not in unwritten),
         join_rollback=unfinished_join_rollback(current),
         bootstrapped=frozenset(bootstrapped),
