@@ -55,6 +55,7 @@ class _Membership:
     ids: frozenset[int]
     removed: frozenset[int] | None = None
     """The members that it has removed; None if it comes from the API, which does not report them."""
+    cluster_id: int | None = None
 
     def predates_force(self, marker: Marker, survivor_addresses: Collection[str], *, default: bool) -> bool:
         """Return whether this list is from before the forced start of `marker`; `default` if the marker cannot tell.
@@ -64,6 +65,8 @@ class _Membership:
         """
         if self.predates_join_rollback(marker):
             return True
+        if marker.bump is not None and marker.bump.cluster_id == self.cluster_id:  # The bump forgets the removals.
+            return False
         voters = {id_of(line) for line in marker.members if not is_learner(line)}
         if len(voters) < 2:
             return default
@@ -216,4 +219,4 @@ def _current_membership(current: Sequence[HostFacts]) -> _Membership:
     if newest is None:
         return _Membership(frozenset())
     facts, data = newest
-    return _Membership(frozenset(m.id for m in data.members), removals(facts))
+    return _Membership(frozenset(m.id for m in data.members), removals(facts), data.cluster_id)

@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from requorum.diagnosis import addresses, evidence, rules
+from requorum.diagnosis.bump import find_interrupted_swap
 from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
 from requorum.diagnosis.endpoints import pending_client_work
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
@@ -43,6 +44,7 @@ from requorum.diagnosis.runtime import pending_probes
 from requorum.diagnosis.survivor import UNKNOWN_LOSS, choose_survivor
 from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import lines, member_name
+from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
@@ -121,6 +123,10 @@ class Diagnosis:
     """Those of `other_cluster` that an abort must not start, because their leader would reach a running original."""
     restore: Restore | None = None
     """Under RESTORE, the restore to carry out. `Run.marker.restore` has it with its token and bump."""
+    bump: Bump | None = None
+    """Whether the revision is bumped after the forced start; None if the recovery forces no member."""
+    bump_record: Restore | None = None
+    """The value of `Marker.bump`."""
     is_already_restored: bool = False
     """`--restore` was given, and the cluster already comes from that snapshot. The verdict is an ordinary one."""
 
@@ -201,6 +207,10 @@ def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other:
 
 
 def _diagnose(hosts: Hosts) -> Diagnosis:
+    if swapping := find_interrupted_swap(hosts.reached):  # Its data directory looks emptied, but is not.
+        proof = (f"The revision bump on {swapping.name} was interrupted while its data was being replaced.",)
+        found = _roles_alone(hosts, Verdict.UNFINISHED, swapping.name, SINCE_FORCED, proof)
+        return found.refused(first_objection((rules.runtime_conflict, rules.unsupported_host), hosts))
     if problems := first_objection(rules.EVERY_CLUSTER, hosts):
         return _unproven((), problems)
     found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)

@@ -12,6 +12,7 @@ from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.runtime import probe_needs_all_members
 from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.facts.bump import is_bump_pending
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import client_roles
 from requorum.facts.host import HostFacts
@@ -57,6 +58,8 @@ class Role(str, Enum):
     """The survivor, if it has the v2 API enabled and its v2 data can be read."""
     UNVERIFIED_SURVIVOR = "unproven"
     """The survivor, if its data must be compared with the backup after a forced start in this run or an earlier one."""
+    BUMPED = "bumped"
+    """The survivor, if its revision is still to be bumped after the forced start."""
 
     # Hosts that the recovery changes
     AFFECTED = "touched"
@@ -160,6 +163,7 @@ class Roles:
             Role.HEALTHY_SURVIVOR: survivor & {name for name, facts in reached.items() if facts.api.is_healthy},
             Role.V2_SURVIVOR: survivor & self._with_v2(),
             Role.UNVERIFIED_SURVIVOR: self._unverified_survivor(),
+            Role.BUMPED: {name for name in survivor if is_bump_pending(reached.get(name), diagnosis.bump_record)},
             Role.AFFECTED: affected,
             Role.OTHERS: set(diagnosis.others),
             Role.JOINERS: set(diagnosis.joiners),
