@@ -52,6 +52,7 @@ from requorum.diagnosis.restore_preflight import check_restorable
 from requorum.diagnosis.runtime import probe_needs_all_members
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine import paths
+from requorum.engine.backup_store import inspect_newest_backup
 from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.ca import Authority
 from requorum.engine.client_host import ClientHost
@@ -183,6 +184,7 @@ __all__ = [
     "has_alarm",
     "host_addresses",
     "host_binary_note",
+    "inspect_newest_backup",
     "inventory_cleanup_notes",
     "liveness_probe",
     "needs_lost_quorum",

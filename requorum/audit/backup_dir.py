@@ -4,7 +4,7 @@
                          snapshot.db            as `etcdctl snapshot save` wrote it
                          v2.tar.gz              only if the cluster has v2 data
                          <host>-config.tar.gz   one per reachable member
-                         journal.jsonl          the commands that made the backup
+                         journal.jsonl          the changes that made the backup
 
 The directory's name ends in `.part` until every file is verified and on disk. Such a directory is never read as a backup.
 """

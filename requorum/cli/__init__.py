@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from requorum import __version__, bundle, invocation
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
 
-COMMANDS = ("init", "check", "plan", "recover", "abort", "verify", "report", "completion")
+COMMANDS = ("init", "check", "backup", "plan", "recover", "abort", "verify", "report", "completion")
 """The subcommands, in the order of the help. Each has a module of the same name in this package."""
 
 _EPILOG = f"""\

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -113,13 +114,17 @@ def _is_in_tree(path: str) -> bool:
     return PurePosixPath(path).is_relative_to(CONFIGURATION) and "/../" not in path
 
 
-def back_up_configuration(facts: HostFacts, paths: BackupPaths) -> list[Change]:
-    """Copy /etc/etcd, every file with settings, and the certificates and keys that they refer to, with owners and modes."""
+def back_up_configuration(facts: HostFacts, paths: BackupPaths, more: Iterable[str] = ()) -> list[Change]:
+    """Copy /etc/etcd, every file with settings, and the certificates and keys that they refer to, with owners and modes.
+
+    The files in `more` are copied too, if they exist.
+    """
     conf, baseline = facts.conf, facts.marker.found if facts.marker else None
     created = [path for path, checksum in baseline.files if not checksum] if baseline else []
     settings = () if is_single_file(conf) else sorted(conf.texts.keys() - created)
     required = tuple(path for path in settings if not _is_in_tree(path))
-    optional = tuple(sorted(path for path in conf.referenced_files if not _is_in_tree(path)))
+    extra = {path for path in more if path.startswith("/")} - set(required)
+    optional = tuple(sorted(path for path in {*conf.referenced_files, *extra} if not _is_in_tree(path)))
     tree = (facts.name, str(CONFIGURATION), str(paths.configuration))
     copy = CopyConfiguration(*tree, required=required, optional=optional) if required or optional else CopyTree(*tree)
     return [copy, *_fetch(facts, paths.configuration, "config", paths)]

@@ -1,0 +1,154 @@
+"""`requorum backup`: take and verify a backup of a working cluster."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from requorum import invocation
+from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Subparsers
+
+if TYPE_CHECKING:
+    from requorum.engine.take_backup import Outcome
+    from requorum.inventory import Inventory
+
+_DETAILS = """\
+Save a snapshot, any v2 data, and each member's configuration and certificates
+on this machine, and verify them. Needs quorum. Does not restart or write to
+etcd. Warnings and errors go to standard error."""
+_EXAMPLES = """\
+exit codes:
+  0 saved   1 failed or incomplete   2 interrupted   4 wrong input   6 refused
+
+examples:
+  requorum backup -i prod.yaml
+  requorum backup -i prod.yaml --to /srv/etcd-backups --keep 14
+"""
+_FAILED, _REFUSED = 1, 6
+_NO_BACKUP = "No backup was made, and none was removed."
+
+
+def add_parser(subparsers: Subparsers) -> None:
+    """Add the subcommand."""
+    parser = subparsers.add_parser(
+        "backup",
+        help="take and verify a backup of a working cluster",
+        usage="%(prog)s -i FILE [--to DIR] [--keep N] [options]",
+        description=_DETAILS,
+        epilog=_EXAMPLES,
+    )
+    add = parser.add_argument
+    add("-i", "--inventory", action="append", metavar="FILE", type=_path, help="the cluster's inventory")
+    add("--to", metavar="DIR", type=_path, help="where to store it (default: backup.to, or ./backups)")
+    add("--keep", metavar="N", type=_count, help="then remove all but this cluster's newest N backups")
+    add("--ask-pass", action="store_true", help="ask for the SSH password")
+    add("--ask-become-pass", action="store_true", help="ask for the sudo password")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Take the backup, print the result, and return the exit code."""
+    from requorum.inventory import InventoryError, load
+    from requorum.remote import credentials
+    from requorum.remote.etcd_login import collect_passwords
+    from requorum.remote.prepare import prepare_logins
+
+    if not args.inventory:
+        args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
+    if len(args.inventory) > 1:
+        args.parser.error("A backup is of one cluster. Run the command once for each inventory.")
+    invocation.remember_cluster(str(args.inventory[0]), ())
+    try:
+        credentials.collect(ask_pass=args.ask_pass, ask_become_pass=args.ask_become_pass)
+        inventory = load(args.inventory[0])
+        collect_passwords([inventory.etcd.auth])
+        prepare_logins([host for host in inventory.etcd.hosts if not host.lost])
+    except (InventoryError, credentials.CredentialsError) as error:
+        sys.stderr.write(f"ERROR: {error}\n{_NO_BACKUP}\n")
+        return USAGE_ERROR
+    umask = os.umask(0o077)
+    try:
+        return _back_up(inventory, args.to, args.keep)
+    finally:
+        os.umask(umask)
+
+
+def _back_up(inventory: Inventory, to: Path | None, keep: int | None) -> int:
+    from requorum.audit.journal import JournalError
+    from requorum.engine.backup_store import backups_directory
+    from requorum.engine.lock import LockedError
+    from requorum.engine.take_backup import NoBackupError, take_backup
+    from requorum.plugin import signals
+
+    parent = to.absolute() if to else backups_directory(inventory)
+    signals.install_handlers()
+    try:
+        outcome = take_backup(inventory, parent, keep)
+    except NoBackupError as error:
+        reasons = [f"[{problem.code}] {problem.headline}" for problem in error.problems]
+        remedies = list(dict.fromkeys(problem.remedy for problem in error.problems))
+        return _give_up(_REFUSED if error.is_refusal else _FAILED, reasons, remedies)
+    except LockedError as error:
+        return _give_up(_REFUSED, [str(error)], [error.advice.replace("--reports", "--to")])
+    except (OSError, JournalError) as error:
+        reason = f"{parent} cannot be written: {getattr(error, 'strerror', '') or error}."
+        return _give_up(
+            _FAILED, [reason], ["Check its permissions and free space, or choose another directory with --to."]
+        )
+    except KeyboardInterrupt:
+        _warn("STOPPED", f"The backup was stopped by {signals.STOP_SIGNALS}. Its unfinished files were removed.")
+        return INTERRUPTED
+    _show(outcome)
+    return _FAILED if outcome.failures else 0
+
+
+def _show(outcome: Outcome) -> None:
+    from requorum.audit.text import size
+    from requorum.plugin.layout import LABEL_WIDTH, labelled, plural
+
+    manifest = outcome.backup.manifest
+    configurations = sum(name.endswith("-config.tar.gz") for name in manifest.files)
+    contents = [
+        f"Revision {manifest.revision} from {manifest.host}",
+        plural(manifest.keys, "key"),
+        *([plural(manifest.v2_keys or 0, "v2 key")] if manifest.has_v2 else []),
+        f"configuration of {configurations} of {plural(configurations + len(manifest.missing), 'host')}",
+        size(sum(file.size for file in manifest.files.values())),
+    ]
+    print(f"{'SAVED':{LABEL_WIDTH}}{outcome.backup.directory}")
+    print(labelled("verified", f"{', '.join(contents)}."))
+    if outcome.removed:
+        print(labelled("removed", f"{plural(len(outcome.removed), 'older backup')}."))
+    sys.stdout.flush()
+    for warning in outcome.warnings:
+        _warn("warning", warning)
+    if outcome.failures:
+        _warn("FAILED", *outcome.failures)
+
+
+def _give_up(code: int, reasons: list[str], remedies: list[str]) -> int:
+    _warn("REFUSED" if code == _REFUSED else "FAILED", _NO_BACKUP)
+    _warn("reason", *reasons)
+    _warn("next", *remedies)
+    return code
+
+
+def _warn(label: str, *messages: str) -> None:
+    from requorum.audit.text import visible
+    from requorum.plugin.layout import labelled, sentence
+
+    sys.stderr.write(visible(labelled(label, *map(sentence, messages))) + "\n")
+
+
+def _count(text: str) -> int:
+    if not (text.isascii() and text.isdecimal() and len(text) < 10 and int(text) > 0):
+        raise argparse.ArgumentTypeError(f"expected a number of backups, at least 1, found {text!r}")
+    return int(text)
+
+
+def _path(text: str) -> Path:
+    if not text:
+        raise argparse.ArgumentTypeError("expected a path, found an empty value")
+    return Path(os.path.expanduser(text))

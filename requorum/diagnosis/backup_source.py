@@ -1,0 +1,83 @@
+"""Decide whether `requorum backup` may run, and which member writes the snapshot.
+
+Invariant: a snapshot is taken only from a voter that has just served a linearizable read, so it has every write that was
+acknowledged before the backup began.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from requorum import invocation
+from requorum.audit.text import size
+from requorum.diagnosis import authentication
+from requorum.diagnosis.capacity import SEGMENT, database_bytes
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+from requorum.problems import Problem
+
+RESERVE = 2 * SEGMENT
+"""The bytes that a backup leaves free on a host. etcd may use the same disk, and stops if it cannot extend its WAL."""
+
+
+def healthy_voters(reached: Sequence[HostFacts]) -> list[HostFacts]:
+    """Return the voters that are part of a quorum, with followers before the leader."""
+    voters = [(f, f.api.status) for f in reached if f.api.is_healthy and f.api.status and not f.api.status.is_learner]
+    return [facts for facts, status in sorted(voters, key=lambda one: one[1].leader == one[1].member_id)]
+
+
+def objections(inventory: Inventory, reached: Sequence[HostFacts], unreachable: Mapping[str, str]) -> list[Problem]:
+    """Return why no backup may be taken. `unreachable` has the reason for each host that could not be surveyed."""
+    if locked := next((facts for facts in reached if facts.lock.alive), None):
+        summary = f"A recovery is changing the cluster: {locked.lock.description}."
+        return [Problem("backup-during-recovery", "", summary, "Take the backup when it has ended.")]
+    voters = healthy_voters(reached)
+    if not voters:
+        if denied := next((facts for facts in reached if facts.api.denied), None):
+            return [authentication.denial(denied, inventory.etcd.auth, denied.api.error)]
+        reasons = {**{facts.name: facts.api.error or "no response" for facts in reached}, **unreachable}
+        summary = "\n".join(["No member reports a quorum.", *(f"{name}: {why}" for name, why in reasons.items())])
+        remedy = f"To see what is wrong and how it would be recovered, run:\n  {invocation.command('plan')}"
+        return [Problem("backup-no-quorum", "", summary, remedy)]
+    first = voters[0]
+    if others := [facts.name for facts in voters if not _is_same_cluster(first, facts)]:
+        summary = (
+            f"{first.name} is not in the same cluster as {', '.join(others)}, so it is unknown which has your data."
+        )
+        return [Problem("backup-two-clusters", "", summary, f"For details, run:\n  {invocation.command('checks')}")]
+    return []
+
+
+def _is_same_cluster(one: HostFacts, other: HostFacts) -> bool:
+    """Return whether both members list each other. A forced start keeps the cluster ID, so that is not enough."""
+    ids = {facts.api.status.cluster_id for facts in (one, other) if facts.api.status}
+    pairs = ((one, other), (other, one))
+    return len(ids) == 1 and all(a.member_id in {member.id for member in b.members} for a, b in pairs)
+
+
+def check_host_space(facts: HostFacts, inventory: Inventory, *, with_v2: bool) -> list[Problem]:
+    """Return a problem if a host's backup directory cannot take the snapshot and, `with_v2`, the copies for the v2 data."""
+    machine, directory = facts.machine, inventory.backup.directory
+    needed = database_bytes(facts) + RESERVE + (2 * machine.data_used + SEGMENT if with_v2 else 0)
+    if machine.backup_free >= needed:
+        return []
+    summary = f"{directory} has {size(machine.backup_free)} free. The backup needs {size(needed)} there while it runs."
+    remedy = "Free space there, or set another `backup.directory` in the inventory."
+    return [Problem("backup-no-space", facts.name, summary, remedy)]
+
+
+def describe_absent_members(reached: Sequence[HostFacts], unreachable: Mapping[str, str]) -> list[str]:
+    """Describe the hosts whose member is down, and members without a host. There must be a healthy voter."""
+    source = healthy_voters(reached)[0]
+    notes = [
+        f"etcd on {facts.name} is not healthy: {facts.api.error or 'no response'}"
+        for facts in reached
+        if not facts.api.is_healthy and not (facts.api.status and facts.api.status.is_learner)
+    ]
+    urls = {url for facts in reached for url in facts.conf.peer_urls}
+    unmatched = [member.name or member.hex_id for member in source.members if urls.isdisjoint(member.peer_urls)]
+    if len(unmatched) > len(unreachable):
+        notes.append(
+            f"The configuration of these members was found on no host of the inventory: {', '.join(unmatched)}"
+        )
+    return notes
