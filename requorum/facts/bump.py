@@ -10,7 +10,7 @@ from __future__ import annotations
 import shlex
 
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import Restore
+from requorum.facts.marker import Marker, Restore
 from requorum.facts.restore import Stage, stage_of
 
 
@@ -43,10 +43,14 @@ def is_swapping(facts: HostFacts) -> bool:
     return stage is Stage.INSTALLED or (stage is Stage.STAGED and is_moving)
 
 
+def has_bumped_data(facts: HostFacts, marker: Marker) -> bool:
+    """Return whether the host's data belongs to the cluster that a marker's bump has made."""
+    return marker.bump is not None and facts.cluster_id == marker.bump.cluster_id
+
+
 def is_bumped(facts: HostFacts) -> bool:
     """Return whether the unfinished recovery has bumped this member, or only has to finish the swap."""
-    bump = bump_of(facts)
-    return bump is not None and (facts.cluster_id == bump.cluster_id or is_swapping(facts))
+    return facts.own_marker is not None and (has_bumped_data(facts, facts.own_marker) or is_swapping(facts))
 
 
 def is_bump_pending(facts: HostFacts | None, bump: Restore | None) -> bool:
