@@ -189,9 +189,16 @@ def note(text: str, topic: NoteTopic = "") -> None:
             moment at which the cluster accepts writes again; it is ignored if the cluster had quorum before this run.
     """
     context = current_step()
-    if topic == "writable" and any(facts.api.is_healthy for facts in context.run.reached.values()):
+    run = context.run
+    if topic == "writable" and any(f.api.is_healthy for f in run.reached.values()) and not _replaces_cluster(run):
         text, topic = "The cluster accepts writes, as it did before this run.", ""
     context.run.journal.add(Noted(context.id, context.host, text, topic))
+
+
+def _replaces_cluster(run: Run) -> bool:
+    """Return whether a restore stops the running cluster, so that its quorum before the run does not count."""
+    found = run.diagnosis
+    return found is not None and found.verdict is Verdict.RESTORE and found.survivor in found.others
 
 
 def skip(reason: str) -> NoReturn:
