@@ -77,8 +77,8 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
         f"{share:.1%} of a recovery (limit {evidence.SHARE:.0%})"
     )
     quickest = min(rounds, key=lambda one: one.runbook.seconds)
-    _table("Where the floor's time went, in the runbook's quickest round:", quickest.floor.spent)
-    _table("Where the runbook's time went, in the same round:", quickest.runbook.spent)
+    print_table("Where the floor's time went, in the runbook's quickest round:", quickest.floor.spent)
+    print_table("Where the runbook's time went, in the same round:", quickest.runbook.spent)
     if arguments.out is not None:
         outline = {"ours": ours, "empty": theirs}
         result = {
@@ -92,7 +92,8 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     return 0 if ratio <= RATIO and ours - theirs <= OUTLINE and share <= evidence.SHARE else 1
 
 
-def _table(title: str, parts: Sequence[Spent]) -> None:
+def print_table(title: str, parts: Sequence[Spent]) -> None:
+    """Print the time per step."""
     _print(f"\n{title}\nseconds  on hosts  commands")
     for one in parts:
         _print(f"{one.seconds:7.2f}  {one.remote:8.2f}  {one.commands:8}  {one.step}")

@@ -16,12 +16,16 @@ SCRIPT = Path(__file__).with_name("floor.sh")
 
 def recover(lab: Lab, survivor: Host) -> Timed:
     """Recover the lab with the plain commands. Raises LabError if they fail."""
+    return run_script(lab, SCRIPT, survivor.name, *(host.name for host in lab.hosts if host != survivor))
+
+
+def run_script(lab: Lab, script: Path, *arguments: str) -> Timed:
+    """Time a script whose first argument is an SSH configuration for the lab, with one shared connection per host."""
     with TemporaryDirectory(prefix="rq-bench-") as folder:
         config = Path(folder) / "config"
         config.write_text(_ssh_config(lab, Path(folder)), encoding="utf-8")
-        joiners = [host.name for host in lab.hosts if host != survivor]
         try:
-            return timed(["bash", str(SCRIPT), str(config), survivor.name, *joiners])
+            return timed(["bash", str(script), str(config), *arguments])
         finally:
             for host in lab.hosts:  # close the shared connections that the script opened
                 ssh = ["ssh", "-F", str(config), "-O", "exit", host.name]

@@ -113,7 +113,7 @@ class Bench:
         self.lab.break_hosts(self.lab.hosts[1:], "destroyed")
         # A former leader claims to lead for another election timeout or two. No operator would start that soon.
         wait.until(self._is_leaderless, f"{self.survivor.name} knows that it has no leader", within=30, every=0.2)
-        _settle()
+        settle()
         return os.getloadavg()[0]
 
     def _is_leaderless(self) -> bool:
@@ -132,7 +132,7 @@ class Bench:
                 raise LabError(f"{host.name} lacks acknowledged writes:\n" + "\n".join(wrong[:20]))
 
 
-def _settle() -> None:
+def settle() -> None:
     """Wait until the machine is quiet, for at most SETTLE seconds."""
     deadline = time.monotonic() + SETTLE
     while _idle_share(0.5) < IDLE and time.monotonic() < deadline:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import statistics
 import sys
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -36,10 +37,10 @@ class Spent:
     commands: int
 
 
-def recover(lab: Lab, reports: Path, project: Path = PROJECT) -> Timed:
+def recover(lab: Lab, reports: Path, project: Path = PROJECT, options: Sequence[str] = ()) -> Timed:
     """Run `pytest runbook/` on the lab, one host at a time. Raises LabError if the recovery fails."""
     inventory = ["--inventory", str(lab.inventory_path), "--reports", str(reports)]
-    return timed([sys.executable, "-m", "pytest", "runbook/", *inventory], folder=project)
+    return timed([sys.executable, "-m", "pytest", "runbook/", *inventory, *options], folder=project)
 
 
 def outline_seconds(lab: Lab, times: int = 5) -> tuple[float, float]:
