@@ -117,10 +117,10 @@ def data_files(lab: Lab, directory: str = ".") -> list[str]:
     return found
 
 
-def kill_after(lab: Lab, change: str, *arguments: str, reports: Path | None = None) -> None:
-    """Kill a run with SIGKILL once the first host has applied a change that matches the expression `change`."""
-    done = sabotaged(lab, {"change": change, "how": "after"}, *arguments, reports=reports)
-    assert done.returncode == -9, f"the run was not killed after {change}:\n{done.stdout}"
+def kill_after(lab: Lab, where: str, *arguments: str) -> None:
+    """Kill a run with SIGKILL after a point of the saboteur, or after the first change that matches an expression."""
+    done = sabotaged(lab, {"point" if where.startswith("test_") else "change": where, "how": "after"}, *arguments)
+    assert done.returncode == -9, f"the run was not killed after {where}:\n{done.stdout}"
 
 
 def run_unchanged(lab: Lab, *arguments: str, inventory: Path | None = None) -> Done:

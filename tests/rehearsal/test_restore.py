@@ -48,19 +48,20 @@ from tests.rehearsal.test_masters import assert_masters_serve, cached_config_map
 
 MOVED_ASIDE = "openshift-backup-*"
 STAGES = (
-    r"WriteFile .*/var/lib/requorum",
-    "CopyConfiguration",
-    "StopEtcd",
-    "UploadSnapshot",
+    "test_try_snapshot[bastion] read 4",
+    "test_write_marker[etcd-1.example.com] change 1",
+    "test_back_up_configuration[etcd-1.example.com] change 1",
+    "test_fence[etcd-1.example.com] change 1",
     "StageRestore",
     "MoveAside",
     "InstallRestored",
     "CommitRestore",
     "StartEtcd",
+    "test_compare_with_snapshot[bastion] read 1",
     "RemoveStaging",
     r"RemoveFile .*/var/lib/requorum",
 )
-"""One change of each stage of a restore, in order. The point of no return is `CommitRestore`."""
+"""One command of each stage of a restore, in order. The point of no return is `CommitRestore`."""
 
 
 def test_backup_total_loss_and_restore(lab3: Lab, tmp_path: Path) -> None:
