@@ -6,7 +6,7 @@ The meaning of a step comes from its ID and from the results of its phases and c
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from requorum.audit.conclusion import INTERRUPTED
 from requorum.audit.model import Effect, NoteReport, PhaseReport, Report, StepReport
@@ -23,13 +23,18 @@ class Meaning:
     during: MemberState | None = None
     """The member's state from the step's first change on."""
     changes_members: bool = False
-    """The step changes the member list, which is the point of no return."""
+    """The step changes the member list or starts the restored cluster, which is the point of no return."""
+    on_all: bool = False
+    """The step runs once, on the control node, and applies to each host that it changes."""
 
 
 FORCE, JOIN = "test_force_new_cluster", "test_join"
 
 MEANINGS = {
     FORCE: Meaning("force", "forced", changes_members=True),
+    "test_start_restored_cluster": Meaning("start", "serving", changes_members=True, on_all=True),
+    "test_stage_snapshot": Meaning("restore", on_all=True),
+    "test_install_restored_data": Meaning("replace data", on_all=True),
     JOIN: Meaning("join", "serving", "joining", changes_members=True),
     "test_remove_failed": Meaning("remove members", changes_members=True),
     "test_fence": Meaning("fence", "fenced"),
@@ -124,13 +129,21 @@ def _crossing(step: StepReport) -> tuple[str, NoReturn, str] | None:
     return changes[0].began, "passed" if is_certain else "possible", step.name
 
 
+def _steps_by_host(report: Report) -> Iterator[StepReport]:
+    """Yield the steps. One that acts on all hosts at once is repeated for each host that it changed."""
+    for step in report.steps:
+        meaning = MEANINGS.get(function_of(step.id))
+        hosts = dict.fromkeys(change.host for change in step.effective_changes) if meaning and meaning.on_all else {}
+        yield from (replace(step, host=host) for host in hosts or (step.host,))
+
+
 def _states(report: Report) -> Iterator[StateChange]:
     members = report.verdict.hosts if report.verdict else ()
     for survey in report.hosts:
         if survey.host.host in members:
             yield StateChange(survey.at, survey.host.host, survey.host.state if survey.host.reached else "unreachable")
     if report.run and report.run.mode in ("recovery", "abort"):
-        for step in report.steps:
+        for step in _steps_by_host(report):
             yield from _states_of_step(step, report.last)
         for host in members if report.ended else ():
             if report.ended and host in report.ended.healthy:
@@ -152,7 +165,7 @@ def _states_of_step(step: StepReport, last: str) -> Iterator[StateChange]:
 
 
 def _actions(report: Report) -> Iterator[Action]:
-    for step in report.steps:
+    for step in _steps_by_host(report):
         if step.began and step.outcome != "not reached" and (step.effective_changes or step.outcome in _STOPPED):
             yield Action(step.id, step.name, step.host, step.began, step.ended or report.last, step.outcome)
 

@@ -32,7 +32,7 @@ class Basis:
     last_wal_index: int
     """Where the data of a survivor that will be forced ends; 0 with quorum, where it keeps growing."""
     finished_recoveries: list[str]
-    """The snapshots that earlier recoveries have left on the survivor at their end."""
+    """What earlier recoveries have left on the survivor at their end: a snapshot, or the record of a restore."""
     site_files: dict[str, str]
     """The SHA-256 of each source file of the site steps."""
     snapshot: str = ""

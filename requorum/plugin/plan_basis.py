@@ -38,7 +38,7 @@ def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
         members=list(member_lines(survivor)) if survivor else [],
         removals=sorted(member.hex_id for member in diagnosis.removals),
         last_wal_index=last[1] if last else 0,
-        finished_recoveries=_final_snapshots(run, survivor.name) if survivor else [],
+        finished_recoveries=[*_final_snapshots(run, survivor.name), *_restore_record(survivor)] if survivor else [],
         site_files=_site_files(sites),
         snapshot=restore.snapshot if restore else "",
     )
@@ -79,6 +79,11 @@ def _final_snapshots(run: Run, host: str) -> list[str]:
         .run(f"cd {directory} 2>/dev/null && ls -d etcd-snapshot-after-* 2>/dev/null; true")
         .stdout.split()
     )
+
+
+def _restore_record(facts: HostFacts) -> list[str]:
+    """Return what shows that a restore has finished on a host. A restore saves no final snapshot."""
+    return [f"record of restore {facts.restored_by.recovery}"] if facts.restored_by else []
 
 
 def _site_files(sites: SiteCollection | None) -> dict[str, str]:

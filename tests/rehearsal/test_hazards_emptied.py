@@ -201,7 +201,7 @@ def _assert_reported_as_empty(lab: Lab) -> None:
     """Assert that a run, `--preconditions` and the checks all report an empty store and change nothing."""
     says = [
         "Nothing was ever written to this cluster through the v3 API",
-        "Nothing was changed. The v3 store is empty. If this cluster should contain data, restore a snapshot.",
+        "Nothing was changed. The v3 store is empty. If this cluster should contain data, restore a snapshot with --restore.",
     ]
     before = lab.checksums()
     for arguments, outcome in ((), "healthy"), (("--preconditions",), "preconditions"), (("checks/",), "checks"):
