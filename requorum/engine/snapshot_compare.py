@@ -83,7 +83,7 @@ class _Expected:
     """What the members must have. Each part is computed from the file only if a member needs it, and only once."""
 
     def __init__(self, snapshot: Snapshot, store: SnapshotStore, bump: int) -> None:
-        self.snapshot, self.store = snapshot, store
+        self.snapshot, self.store, self._bump = snapshot, store, bump
         self.revision = store.last_record + bump if bump else snapshot.revision
         """The first revision of the restored cluster. After a bump, no older one can be read."""
         self._lock = threading.Lock()
@@ -99,7 +99,7 @@ class _Expected:
 
     @cached_property
     def _compacted_hash(self) -> int:
-        return self.store.compacted_hash()
+        return self.store.compacted_hash(self._bump)
 
     @cached_property
     def _pages(self) -> list[tuple[_Page, int, str]]:

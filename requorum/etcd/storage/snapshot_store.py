@@ -37,7 +37,7 @@ class KeyValue:
 @dataclass(frozen=True, slots=True)
 class _Index:
     locations: dict[bytes, int]
-    """The newest record of each key that exists."""
+    """The newest record of each key that exists. The empty record of a bump has the empty key, which no client sees."""
     records_hash: int
     last_record: int
 
@@ -75,7 +75,7 @@ class SnapshotStore:
     @property
     def key_count(self) -> int:
         """The number of keys that exist at the newest revision."""
-        return len(self._index.locations)
+        return len(self._index.locations) - (b"" in self._index.locations)
 
     @property
     def is_kubernetes(self) -> bool:
@@ -92,18 +92,19 @@ class SnapshotStore:
         """What `etcdctl endpoint hashkv` reports for a member that has exactly these records (mvcc/hash.go)."""
         return self._index.records_hash
 
-    def compacted_hash(self) -> int:
-        """Return `records_hash` as it is after a compaction at the newest revision, which leaves one record per key."""
+    def compacted_hash(self, bump: int = 0) -> int:
+        """Return `records_hash` as it is after a bump by this amount and a compaction, which leaves one record per key."""
         crc = crc32c(_KEYS)
-        for location in self._index.locations.values():
-            _, revision, record = self._item(location)
-            crc = crc32c(record, crc32c(revision, crc))
-        return crc
+        for key, location in self._index.locations.items():
+            if key or not bump:
+                _, revision, record = self._item(location)
+                crc = crc32c(record, crc32c(revision, crc))
+        return crc32c((self.last_record + bump).to_bytes(8, "big") + b"_" + bytes(8), crc) if bump else crc
 
     def sizes(self) -> Iterator[tuple[bytes, int]]:
         """Yield each key in etcd's order, with the size of its record."""
         locations = self._index.locations
-        return ((key, locations[key] & (1 << _SIZE_BITS) - 1) for key in sorted(locations))
+        return ((key, locations[key] & (1 << _SIZE_BITS) - 1) for key in sorted(locations) if key)
 
     def get(self, key: bytes) -> KeyValue:
         """Return a key that exists. Raises KeyError otherwise."""
@@ -119,8 +120,6 @@ class SnapshotStore:
             for index, (_, revision, record) in enumerate(leaf.items()):
                 last, is_tombstone = revision_of(revision)
                 key = user_key(record)
-                if not key:  # the empty record of an earlier bump
-                    continue
                 crc = crc32c(record, crc32c(revision, crc))
                 locations.pop(key, None)  # so that the locations stay in the order of their revisions
                 if not is_tombstone:

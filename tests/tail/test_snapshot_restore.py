@@ -1,0 +1,207 @@
+"""The sandbox for a snapshot, and the comparison of a restored member with it, against real etcd."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, cast
+
+import pytest
+
+from requorum.changes.snapshot_trial import NOT_RESTORED, trial_script
+from requorum.engine import snapshot_compare
+from requorum.engine.snapshot_compare import Findings, compare_members
+from requorum.engine.snapshot_file import read_file
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.versions import capabilities
+from requorum.remote import Remote
+from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
+from tests.unit.local_shell import Said
+
+AWKWARD = (b"\0first", b"-dash", b"a line\n", b"k/0100\0nul", b"'quoted' $HOME %s", b"\xff\xfe")
+KEYS = {b"k/%04d" % n: b"value %d " % n * 20 for n in range(300)} | dict.fromkeys(AWKWARD, b"\0%\n") | {b"empty": b""}
+BUMP = 1_000_000
+
+
+@dataclass
+class FakeRemote:
+    """A member's host, on which scripts run with the local bash."""
+
+    member: Member
+    name: str = "etcd-0"
+    scripts: list[str] = field(default_factory=list)
+
+    def run(self, script: str, *, seconds: float, stdin: bytes = b"") -> Said:
+        self.scripts.append(script)
+        url = f"http://127.0.0.1:{self.member.client_port}"
+        env = {"PATH": self.member.etcd.path, "LC_ALL": "C", "etcd_client_urls": url}
+        done = subprocess.run(
+            ["bash", "-c", script], input=stdin, env=env, capture_output=True, timeout=seconds, check=False
+        )
+        return Said(done.returncode, done.stdout.decode(), done.stderr.decode())
+
+    def count(self, text: str) -> int:
+        return sum(text in script for script in self.scripts)
+
+
+@pytest.fixture(autouse=True)
+def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshot_compare, "PAGE_BYTES", 30_000)
+
+
+def ctl(member: Member, *words: str) -> None:
+    command = [str(member.etcd.folder / "etcdctl"), f"--endpoints=http://127.0.0.1:{member.client_port}", *words]
+    subprocess.run(command, env={"ETCDCTL_API": "3"}, check=True, capture_output=True)
+
+
+def put(member: Member, pairs: dict[bytes, bytes], **more: str) -> int:
+    puts = [{"request_put": {"key": b64(key), "value": b64(value), **more}} for key, value in pairs.items()]
+    replies = [member.client(30).call("kv/txn", success=puts[at : at + 100]) for at in range(0, len(puts), 100)]
+    return int(replies[-1]["header"]["revision"])
+
+
+def save(member: Member, path: Path) -> Snapshot:
+    ctl(member, "snapshot", "save", str(path))
+    return read_file(path, path.name)
+
+
+def filled(etcd: Etcd, folder: Path, *, changed: dict[bytes, bytes] | None = None, auth: bool = False) -> Snapshot:
+    """Save a snapshot with history, a deletion and a lease."""
+    with Cluster.of(etcd, folder / "source", 1) as cluster:
+        [member] = cluster.members
+        put(member, {b"k/0001": b"old", b"gone": b"x"})
+        put(member, KEYS | (changed or {}))
+        ctl(member, "del", "gone")
+        member.client(30).call("lease/grant", TTL="3600", ID="-7")
+        put(member, {b"leased": b"x"}, lease="-7")
+        if auth:
+            for words in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
+                ctl(member, *words.split())
+        ctl(member, *["--user=root:secret"] * auth, "snapshot", "save", str(folder / "snapshot.db"))
+    return read_file(folder / "snapshot.db", "snapshot.db")
+
+
+@contextmanager
+def restored(etcd: Etcd, snapshot: Snapshot, folder: Path, bump: int = 0) -> Iterator[Member]:
+    cluster = Cluster.of(etcd, folder, 1)
+    [member] = cluster.members
+    tool = next(path for name in ("etcdutl", "etcdctl") if (path := etcd.folder / name).exists())
+    words = [f"--data-dir={member.data}", f"--name={member.name}", f"--initial-advertise-peer-urls={member.peer}"]
+    words += [f"--initial-cluster={member.name}={member.peer}"]
+    words += [f"--bump-revision={bump}", "--mark-compacted"] if bump else []
+    command = [str(tool), "snapshot", "restore", snapshot.local_path, *words]
+    subprocess.run(command, env={"ETCDCTL_API": "3"}, check=True, capture_output=True)
+    with cluster:
+        yield member
+
+
+def compare(snapshot: Snapshot, member: Member, bump: int = 0, *, by_hash: bool = True) -> tuple[Findings, FakeRemote]:
+    remote = FakeRemote(member)
+    hashing = {remote.name} if by_hash and member.etcd.supports_hash else set()
+    return compare_members(snapshot, bump, {remote.name: cast(Remote, remote)}, hashing), remote
+
+
+def matches(snapshot: Snapshot) -> Findings:
+    return [], [f"Every member has the snapshot's {snapshot.key_count} keys, with the same values and revisions."]
+
+
+def test_a_restored_member_matches_and_any_other_does_not(etcds: list[Etcd], tmp_path: Path) -> None:
+    for etcd in etcds:
+        folder = tmp_path / etcd.version
+        snapshot = filled(etcd, folder)
+        assert (snapshot.key_count, snapshot.revision) == (len(KEYS) + 1, 8)
+        other = filled(etcd, folder / "other", changed={b"k/0200": b"secret", b"\0first": b"secret", b"more": b""})
+        with restored(etcd, snapshot, folder / "restored") as member:
+            written = put(member, {b"k/0005": b"a client's write", b"new": b"x"})
+            found, remote = compare(snapshot, member)
+            assert found == matches(snapshot)
+            assert bool(remote.count("next_page")) != etcd.supports_hash, "etcd's own hash is enough"
+            found, remote = compare(snapshot, member, by_hash=False)
+            assert found == matches(snapshot)
+            assert remote.count("--limit") == 1, "only the page of the keys that begin with NUL is fetched"
+
+            [problem], _ = compare(other, member)[0]
+            expected = ["\0first: another value", "k/0200: another value", "more: missing"]
+            assert problem.summary.splitlines()[1:] == expected
+
+            ctl(member, "compact", "--physical", str(written))
+            problems, [note] = compare(snapshot, member)[0]
+            assert not problems
+            assert f"1 of the snapshot's {snapshot.key_count} keys were not compared" in note
+            [problem], _ = compare(other, member)[0]
+            assert problem.summary.splitlines()[1:] == expected[:2]
+
+
+def test_a_member_that_is_behind_or_has_more_differs(etcds: list[Etcd], tmp_path: Path) -> None:
+    with Cluster.of(etcds[-1], tmp_path / "first", 1) as first, Cluster.of(etcds[-1], tmp_path / "second", 1) as second:
+        [source], [member] = first.members, second.members
+        empty = save(source, tmp_path / "empty.db")
+        assert compare(empty, member, by_hash=False)[0] == matches(empty)
+        put(source, {b"a": b"1"})
+        snapshot = save(source, tmp_path / "one.db")
+        [problem], _ = compare(snapshot, member)[0]
+        assert "has not reached revision 2" in problem.summary
+        put(member, {b"0": b"1", b"a": b"1"})
+        [problem], _ = compare(snapshot, member)[0]
+        assert problem.summary.splitlines()[1:] == ["0: not in the snapshot"]
+
+
+def test_a_member_is_compared_after_a_bump(etcds: list[Etcd], tmp_path: Path) -> None:
+    able = [etcd for etcd in etcds if capabilities(etcd.version).bumps_revision]
+    if not able:
+        pytest.skip("none of these etcd versions can bump the revision")
+    for etcd in able:
+        folder = tmp_path / etcd.version
+        snapshot, other = filled(etcd, folder), filled(etcd, folder / "other", changed={b"k/0200": b"another"})
+        with restored(etcd, snapshot, folder / "restored", BUMP) as member:
+            found, remote = compare(snapshot, member, BUMP)
+            assert (found, remote.count("next_page")) == (matches(snapshot), 0)
+            assert put(member, {b"k/0200": b"a client's write"}) == snapshot.revision + BUMP + 1
+            assert compare(snapshot, member, BUMP)[0] == matches(snapshot)
+            [problem], _ = compare(other, member, BUMP)[0]
+            assert problem.summary.splitlines()[1:] == ["k/0200: another value"]
+            again = save(member, folder / "again.db")
+        assert (again.key_count, again.revision) == (snapshot.key_count, snapshot.revision + BUMP + 1)
+        for bump in (0, BUMP):  # the record of the first bump is in this snapshot
+            with restored(etcd, again, folder / "twice", bump) as member:
+                found, remote = compare(again, member, bump)
+                assert (found, remote.count("next_page")) == (matches(again), 0)
+                assert compare(again, member, bump, by_hash=False)[0] == matches(again)
+
+
+def try_in_sandbox(etcd: Etcd, snapshot: Snapshot, folder: Path) -> subprocess.CompletedProcess[str]:
+    scratch = folder / "scratch"
+    script = trial_script(snapshot, snapshot.local_path, str(scratch), str(folder / "none"), etcd.version, 0)
+    env = {"PATH": etcd.path, "LC_ALL": "C", "etcd_path": str(etcd.folder / "etcd")}
+    done = subprocess.run(["bash", "-c", script], env=env, capture_output=True, text=True, timeout=120, check=False)
+    assert not scratch.exists()
+    return done
+
+
+def count_in(done: subprocess.CompletedProcess[str]) -> Any:
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)["count"]
+
+
+@pytest.mark.parametrize("auth", [False, True])
+def test_the_sandbox_serves_the_snapshot(etcds: list[Etcd], tmp_path: Path, auth: bool) -> None:
+    for etcd in etcds:
+        folder = tmp_path / etcd.version
+        snapshot = filled(etcd, folder, auth=auth)
+        path = Path(snapshot.local_path)
+        content = path.read_bytes()
+        assert snapshot.auth_enabled == auth
+        assert count_in(try_in_sandbox(etcd, snapshot, folder)) == snapshot.key_count
+        assert path.read_bytes() == content
+        if auth:
+            continue
+        path.write_bytes(content[:-32])
+        assert count_in(try_in_sandbox(etcd, read_file(path, "db"), folder)) == snapshot.key_count
+        path.write_bytes(content[:-32] + bytes(32))
+        rejected = try_in_sandbox(etcd, snapshot, folder)
+        assert (rejected.returncode, rejected.stderr.splitlines()[0]) == (1, NOT_RESTORED)
+        assert "expected sha256" in rejected.stderr
