@@ -37,6 +37,7 @@ from requorum.engine.authentication import LoginCheck
 from requorum.engine.describe import describe_host
 from requorum.engine.discovery import Hints
 from requorum.engine.earlier_runs import outline_earlier_runs
+from requorum.engine.find_snapshots import suggest_snapshots
 from requorum.engine.lock import Lock, LockedError
 from requorum.engine.observed import is_past_no_return, leader_lost_at, member_state
 from requorum.engine.platform import Platform
@@ -335,6 +336,9 @@ class Run:
             if (state := one.read_local(self)) is not None:
                 self.local_state[one.name] = state
             self.diagnosis = one.amend_diagnosis(self, self.diagnosis)
+        if not self.restore and self.mode != "abort":
+            remotes = [self.remotes[name] for name in self.reached]
+            self.diagnosis = suggest_snapshots(self.diagnosis, self.inventory, remotes, self.folder.parent)
         self.recovery = max((m.recovery for m in self._markers()), default=self.name)
         if self.mode == "abort":
             survey = without_other_cluster(self.inventory, self.survey)

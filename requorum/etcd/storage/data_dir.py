@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.bootstrap import BootstrapDetector
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
+from requorum.etcd.storage.kubernetes import has_kubernetes_write
 from requorum.etcd.storage.membership import bootstrap_entries, membership, rejected
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail, read_tail
@@ -53,6 +54,8 @@ class DataDir:
     """The members whose start the WAL records, committed or not."""
     unapplied_writes: int | None = None
     """How many entries above the consistent index may raise the revision; None if they were not counted."""
+    is_kubernetes: bool = False
+    """The WAL segments that were read have a write to a key of Kubernetes."""
 
     @property
     def has_wal(self) -> bool:
@@ -358,6 +361,7 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
         first_start=detector.first_start,
         announced=frozenset(detector.announced),
         unapplied_writes=unapplied_writes,
+        is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
     )
 
 
