@@ -59,7 +59,7 @@ def _elsewhere(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
     if revision > snapshot.revision:
         yield (
             f"Its database has no usable WAL, but is at revision {revision}, {_ahead(revision, snapshot)}. "
-            f"It can be restored instead, as {facts.name}:{facts.conf.snap_dir}/db."
+            f"A copy of {facts.conf.snap_dir}/db can be restored instead."
         )
     for copy in facts.nearby_data:
         if copy.data.unread:

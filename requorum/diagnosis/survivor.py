@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timezone
 
 from requorum.diagnosis.lineage import is_half_forced, last_committed
-from requorum.diagnosis.wording import RESTORE_COMMAND, command, lines
+from requorum.diagnosis.wording import lines, restore_command
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
 from requorum.facts.api import Member
@@ -213,8 +213,8 @@ def _no_eligible_survivor(newest: Candidate) -> Problem:
         lines(
             "Restore the cluster from a snapshot, or ask for help.",
             f"{newest.name} may have the newest data (revision {newest.revision}). Leave its data as it is.",
-            "Unless you have a snapshot at a higher revision, restore by hand from a copy of its member/snap/db:",
-            command(f"{RESTORE_COMMAND} COPY"),
+            "Unless you have a snapshot at a higher revision, restore from a copy of its member/snap/db:",
+            restore_command(f"{newest.name}:COPY"),
         ),
     )
 
@@ -239,8 +239,8 @@ def _survivor_behind(
     if newest.refusal and chosen.revision < newest.revision:
         options += [
             f"To keep the data of {newest.name} (revision {newest.revision}), leave it as it is. "
-            "Ask for help, or restore the cluster by hand from a copy of its member/snap/db:",
-            command(f"{RESTORE_COMMAND} COPY"),
+            "Ask for help, or restore the cluster from a copy of its member/snap/db:",
+            restore_command(f"{newest.name}:COPY"),
         ]
     select = "" if is_named else f"`survivor: {chosen.name}` and "
     undeclare = f" Also remove `lost: true` from {chosen.name}." if inventory.host(chosen.name).lost else ""

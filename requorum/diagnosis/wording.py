@@ -6,14 +6,13 @@ import posixpath
 import shlex
 from collections.abc import Iterable
 
+from requorum import invocation
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.backend import DbMember
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
 
 RERUN = "Then rerun."
-RESTORE_COMMAND = "ETCDCTL_API=3 etcdctl snapshot restore --skip-hash-check"
-"""Restores a cluster from a database file that was copied from a member; the file's path follows."""
 
 _SEARCHED = ("/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin")
 _PROGRAMS = ("etcd", "etcdctl", "systemd", "ssh", "sudo")
@@ -79,3 +78,8 @@ def member_names(members: Iterable[Member | DbMember]) -> str:
 def set_lost(host: str) -> str:
     """Return the clause that tells the operator how to declare a host lost."""
     return f"set `lost: true` for {host} in the inventory"
+
+
+def restore_command(snapshot: str) -> str:
+    """Return the command that restores the cluster from a file, as a line of its own."""
+    return command(invocation.command("recovery", restore=snapshot))

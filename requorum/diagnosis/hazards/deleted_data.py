@@ -12,7 +12,7 @@ from requorum import invocation
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.diagnosis.start_failures import lacks_usable_data, start_command
 from requorum.diagnosis.unreachable import Survey, connection_problems, reached_hosts
-from requorum.diagnosis.wording import RERUN, RESTORE_COMMAND, command, lines, names_of
+from requorum.diagnosis.wording import RERUN, command, lines, names_of, restore_command
 from requorum.facts.host import HostFacts
 from requorum.facts.process import Process
 from requorum.problems import Problem
@@ -239,7 +239,7 @@ def _restore_steps(facts: HostFacts, start: str = "Then start etcd.") -> str:
         f"These directories must contain nothing else. The files must belong to {facts.unit.user or 'root'}.",
         start,
         "If etcd does not run on this data, restore from the saved db:",
-        command(f"{RESTORE_COMMAND} SAVED_DB"),
+        restore_command(f"{facts.name}:SAVED_DB"),
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
 
-from requorum.diagnosis.wording import RERUN, RESTORE_COMMAND, command, lines, set_lost
+from requorum.diagnosis.wording import RERUN, command, lines, restore_command, set_lost
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import BACKUP_PREFIX
@@ -119,8 +119,8 @@ def _explain(facts: HostFacts, revision: int, max_revision: int) -> tuple[str, s
         summary += f" With their unapplied WAL entries, they reach {max_revision} at most."
     return summary, lines(
         f"Find its WAL and put it back into {facts.conf.wal_dir}.",
-        "If the WAL is gone for good and you need this database, keep it and restore the cluster from it by hand:",
-        command(f"{RESTORE_COMMAND} {facts.conf.snap_dir}/db"),
+        f"If the WAL is gone for good and you need this database, restore from a copy of {facts.conf.snap_dir}/db:",
+        restore_command(f"{facts.name}:COPY"),
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from typing import Any
 
@@ -78,7 +79,7 @@ def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
     assert f"{name(more)} cannot be the survivor. {refusal}" in proof(found)
     assert f"set `survivor: {name(0)}` and `accept_loss: true` under `etcd:`" in advice(found)
     assert f"To keep the data of {name(more)} (revision 60)" in advice(found)
-    assert "ETCDCTL_API=3 etcdctl snapshot restore" in advice(found)
+    assert re.search(r"--restore \S+:COPY", advice(found))
     named = replace(declared, etcd=replace(declared.etcd, survivor=name(0)))
     again = diagnose(named, survey(*hosts))
     assert (again.verdict, again.may_continue) == (Verdict.UNPROVEN, False)
