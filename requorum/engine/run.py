@@ -34,6 +34,7 @@ from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lin
 from requorum.diagnosis.snapshot_versions import check_versions
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.authentication import LoginCheck
+from requorum.engine.bump import add_forced_bump
 from requorum.engine.describe import describe_host
 from requorum.engine.discovery import Hints
 from requorum.engine.earlier_runs import outline_earlier_runs
@@ -232,6 +233,7 @@ class Run:
             dropped = "" if is_rollback_obsolete(dropped, self.reached.get(survivor)) else dropped
             forces = forces or any(m.forces for m in existing)
             marker = replace(existing[0], survivor=survivor, found=None, way_back=dropped, forces=forces)
+            marker = replace(marker, bump=self.current_diagnosis.bump_record)
             plan = max(m.plan for m in existing) or self.approved_plan
             return replace(marker, unseen=self._unreachable_since_force, plan=plan)
         facts = self.reached.get(survivor)
@@ -240,6 +242,7 @@ class Run:
         marker = Marker(self.recovery, self.inventory.cluster, survivor, self.operator, self.name, members)
         if (restore := self.current_diagnosis.restore) and (bump := self.restore_bump):
             marker = replace(marker, restore=replace(restore, token=f"requorum-{self.recovery}", bump=bump.amount))
+        marker = replace(marker, bump=self.current_diagnosis.bump_record)
         return replace(marker, unseen=self._unreachable_since_force, forces=forces, term=term, plan=self.approved_plan)
 
     @property
@@ -249,6 +252,11 @@ class Run:
         if restore is None or self.snapshot is None:
             return None
         return bump_for_restore(self.inventory, list(self.reached.values()), restore, self.snapshot)
+
+    @property
+    def bump(self) -> Bump | None:
+        """Whether the revision is bumped; None unless the recovery restores a snapshot or forces a member."""
+        return self.restore_bump or self.current_diagnosis.bump
 
     @property
     def backed_up(self) -> list[HostFacts]:
@@ -340,6 +348,8 @@ class Run:
             remotes = [self.remotes[name] for name in self.reached]
             self.diagnosis = suggest_snapshots(self.diagnosis, self.inventory, remotes, self.folder.parent)
         self.recovery = max((m.recovery for m in self._markers()), default=self.name)
+        if self.mode != "abort":
+            self.diagnosis = add_forced_bump(self)
         if self.mode == "abort":
             survey = without_other_cluster(self.inventory, self.survey)
             self.rollback_plan = plan_rollback(self.inventory, survey, self.client_hosts)
@@ -385,7 +395,9 @@ class Run:
 
     def client_manual_tasks(self) -> list[str]:
         """Return what the operator has to do for the platforms after the recovery."""
-        return [task for one in self.platforms for task in one.manual_tasks(self)]
+        tasks, bump = [task for one in self.platforms for task in one.manual_tasks(self)], self.bump
+        # With masters, the platform lists the clients itself.
+        return [bump.result, *tasks] if bump and bump.clients_to_restart and not self.inventory.masters else tasks
 
     def client_rollback_obstacles(self) -> list[Problem]:
         """Return what prevents the platforms' files on the control node from being restored."""

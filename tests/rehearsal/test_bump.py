@@ -1,0 +1,175 @@
+"""After a revision bump, a real watcher that had seen a higher revision gets "compacted", and no write is lost."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from lab import Lab, LabError, wait, writer
+from requorum.etcd.bump import MARGIN
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.hazards import edited
+from tests.rehearsal.restores import assert_succeeded, back_up, corrupt, kill_after, put
+from tests.rehearsal.runbook_runs import (
+    Done,
+    assert_cluster_complete,
+    assert_outcome,
+    declared_lost,
+    left_behind,
+    run,
+    written,
+)
+from tests.rehearsal.sabotage import sabotaged
+
+pytestmark = pytest.mark.full
+
+SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
+POD = b"/registry/pods/default/web"
+COMPACTED = "required revision has been compacted"
+ANNOUNCED = "The revision will be bumped by 1,000,000,000"
+
+
+def write_pods(lab: Lab, host: str, count: int) -> int:
+    """Update one pod `count` times, and return the last revision."""
+    return max(put(lab, lab.host(host), POD, b"version %d" % number) for number in range(count))
+
+
+def watch(lab: Lab, host: str, since: int) -> str:
+    """Watch the pods from the revision after `since` for three seconds, as a client that reconnects does."""
+    where, paths = lab.host(host), lab.host(host).certificates
+    assert paths is not None
+    access = f"--endpoints {where.client_url} --cacert {paths.ca} --cert {paths.peer} --key {paths.peer_key}"
+    return lab.run(host, f"timeout 3 etcdctl {access} watch --prefix /registry/ --rev {since + 1} 2>&1; true").stdout
+
+
+def lose_ahead_of_survivor(lab: Lab) -> int:
+    """Let the other members continue without the survivor, and cut their power. Return the revision a watcher saw."""
+    before = write_pods(lab, SURVIVOR, 1)
+    lab.break_hosts([SURVIVOR], "stopped")
+    lab.wait_healthy(LOST)
+    seen = write_pods(lab, LOST[0], 300)
+    assert "version 299" in watch(lab, LOST[0], before)
+    lab.power_off(*LOST)
+    lab.run(SURVIVOR, "systemctl start --no-block etcd")
+    lab.wait_peers_listen([SURVIVOR])
+    return seen
+
+
+def bumps_on(lab: Lab, host: str) -> int:
+    """Return how many bumps a member's revision contains."""
+    return write_pods(lab, host, 1) // MARGIN
+
+
+@contextmanager
+def writing(lab: Lab) -> Iterator[dict[bytes, int]]:
+    """Write to the survivor without pause, and yield the acknowledged keys with their revisions."""
+    acknowledged, ended, client = dict[bytes, int](), threading.Event(), lab.client(SURVIVOR, timeout=1)
+
+    def write() -> None:
+        while not ended.wait(0.01):
+            key = b"/during/%06d" % len(acknowledged)
+            with suppress(LabError):
+                acknowledged[key] = client.put(key, b"acknowledged")
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield acknowledged
+    finally:
+        ended.set()
+        thread.join()
+        client.close()
+
+
+def assert_recovered(done: Done, verdict: str, *says: str) -> None:
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+
+
+def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> None:
+    """The removed members then return as a quorum of the old cluster, and the next outage bumps again."""
+    lab = labs(release="trixie")
+    writes = written(lab, 20)
+    seen = lose_ahead_of_survivor(lab)
+    inventory = declared_lost(lab, LOST, tmp_path / "lost.yaml")
+    planned = run(lab, "--plan", inventory=inventory)
+    assert_outcome(planned, exit=0, outcome="plan", verdict="lost", says=[ANNOUNCED, "--mark-compacted"])
+
+    with writing(lab) as acknowledged:
+        done = run(lab, inventory=inventory)
+    assert done.exit == 0, done.output
+    assert min(acknowledged.values()) < MARGIN < max(acknowledged.values()), "nothing was written on both sides"
+    kept = writer.read_all(lab, SURVIVOR)
+    assert {key: kept[key].mod_revision for key in acknowledged if key in kept} == acknowledged
+    assert COMPACTED in watch(lab, SURVIVOR, seen)
+
+    lab.boot(*LOST)
+    lab.wait_healthy(LOST)
+    assert_recovered(run(lab), "unfinished", "3 of 3 members")
+    assert_cluster_complete(lab, writes)
+    assert (bumps_on(lab, LOST[0]), left_behind(lab)) == (1, [])
+
+    lab.break_hosts([SURVIVOR, LOST[0]], "destroyed", reboot_survivor=True)
+    assert_recovered(run(lab), "lost", "3 of 3 members")
+    assert_cluster_complete(lab, writes)
+    assert bumps_on(lab, SURVIVOR) == 2
+
+
+def test_bump_is_resumed_after_kills_and_reboots(labs: Labs) -> None:
+    lab = labs(release="trixie")
+    writes = written(lab, 20)
+    seen = lose_ahead_of_survivor(lab)
+    lab.boot(*LOST, wipe=True)
+    kill_after(lab, "StageRestore")
+    # The old data serves again before the next attempt, so what was staged lacks this write.
+    killed = sabotaged(lab, {"change": "StartEtcd", "how": "after"})
+    assert killed.returncode == -9, killed.stdout
+    wait.until(lambda: lab.healthy(SURVIVOR), "the survivor serves", 30)
+    assert put(lab, lab.host(SURVIVOR), b"/between-attempts", b"acknowledged") < MARGIN
+
+    kill_after(lab, "MoveAside .*before-bump")
+    lab.power_off(SURVIVOR)
+    assert not (lab.data_directory(SURVIVOR) / "member").exists()
+    lab.boot(SURVIVOR)
+    kill_after(lab, "InstallRestored")
+    kill_after(lab, "RemoveStaging")
+
+    assert_recovered(run(lab), "unfinished", "3 of 3 members")
+    assert_cluster_complete(lab, writes)
+    assert writer.read_all(lab, LOST[0])[b"/between-attempts"].value == b"acknowledged"
+    assert COMPACTED in watch(lab, LOST[0], seen)
+    assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
+
+
+def test_v2_data_prevents_the_bump(labs: Labs, tmp_path: Path) -> None:
+    """The watcher then gets neither an event nor an error, so the result has to list it."""
+    lab = labs(release="trixie", v2=True)
+    client = lab.client(SURVIVOR)
+    client.set_v2("/coreos.com/network/config", "{}")
+    client.close()
+    seen = lose_ahead_of_survivor(lab)
+    lab.boot(*LOST, wipe=True)
+    demanding = edited(lab, tmp_path / "true.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: true\n"))
+    done = run(lab, inventory=demanding)
+    assert_outcome(done, exit=6, outcome="refused", verdict="lost", says=["would lose the v2 data"])
+    assert done.summary["changes_made"] == 0
+
+    assert_recovered(run(lab), "lost", "would lose the v2 data", "every kubelet")
+    assert bumps_on(lab, SURVIVOR) == 0
+    assert watch(lab, SURVIVOR, seen) == ""
+
+
+def test_watcher_is_told_after_a_restore(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(release="trixie")
+    before = write_pods(lab, SURVIVOR, 1)
+    backup = back_up(lab, tmp_path / "backups")
+    seen = write_pods(lab, SURVIVOR, 50)
+    assert "version 49" in watch(lab, SURVIVOR, before)
+    corrupt(lab, lab.hosts)
+    assert_succeeded(run(lab, "--restore", str(backup)), "3 of 3 members")
+    assert writer.read_all(lab, LOST[0])[POD].value == b"version 0"
+    assert COMPACTED in watch(lab, LOST[0], seen)
+    assert bumps_on(lab, SURVIVOR) == 1

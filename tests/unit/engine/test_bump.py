@@ -1,0 +1,181 @@
+"""The revision bump after a forced start: when it is made, and how a recovery resumes around it."""
+
+from __future__ import annotations
+
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from requorum import operations
+from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.engine.bump import add_forced_bump
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.etcd.bump import MARGIN, Reason
+from requorum.etcd.storage.kubernetes import has_kubernetes_write
+from requorum.facts.bump import v2_data_command
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import Marker, line_of, parse
+from requorum.inventory import Inventory
+from tests.unit.builders import (
+    STOPPED,
+    THREE,
+    data,
+    emptied,
+    healthy,
+    inventory,
+    members,
+    name,
+    names,
+    recovery_marker,
+    stopped,
+    survey,
+    unreachable,
+)
+
+RECOVERY = recovery_marker().recovery
+STAGING = f"openshift-backup-restore-{RECOVERY}-bump"
+ALONE = members(0)
+
+
+def current(facts: HostFacts, **machine: Any) -> HostFacts:
+    """Return a host with etcd 3.5.16, whose WAL, if it has one, shows Kubernetes."""
+    found = replace(facts.machine, etcd_version="3.5.16", etcdctl_version="3.5.16", **machine)
+    return replace(facts, machine=found, data=facts.data and replace(facts.data, is_kubernetes=True))
+
+
+def decided(tmp_path: Path, given: Inventory, *hosts: HostFacts | UnreachableHost, **etcd: Any) -> Run:
+    given = replace(given, etcd=replace(given.etcd, **etcd))
+    run = Run("recovery", given, tmp_path, RECOVERY, "ada@desk", 1, (), survey(*hosts), recovery=RECOVERY)
+    run.diagnosis = diagnose(given, run.survey)
+    run.diagnosis = add_forced_bump(run)
+    return run
+
+
+@pytest.fixture
+def marker(tmp_path: Path) -> Marker:
+    """Return the marker of a recovery that forces etcd-0 and bumps it, as it is read from a host."""
+    run = decided(tmp_path, inventory(), current(stopped(0)), emptied(1), emptied(2))
+    found = parse(run.marker.text())
+    assert run.hosts(Role.BUMPED) == names(0)
+    assert found is not None
+    assert found == run.marker
+    return found
+
+
+def cluster_of(marker: Marker) -> int:
+    assert marker.bump is not None
+    return marker.bump.cluster_id
+
+
+def forced(facts: HostFacts, marker: Marker, **machine: Any) -> HostFacts:
+    return replace(current(facts, **machine), marker=marker, forced_by=marker)
+
+
+@pytest.mark.parametrize(
+    ("count", "etcd", "reason"),
+    [
+        (3, {}, None),
+        (2, {}, Reason.NOTHING_LOST),  # each of two voters has every acknowledged write
+        (2, {"keep_tail": False}, None),
+        (2, {"bump_revision": True}, None),
+        (3, {"bump_revision": False}, Reason.DISABLED),
+    ],
+)
+def test_bump_follows_the_possible_loss(
+    tmp_path: Path, count: int, etcd: dict[str, Any], reason: Reason | None
+) -> None:
+    survivor = current(stopped(0, data(0, members(*range(count)))))
+    run = decided(tmp_path, inventory(count), survivor, *map(emptied, range(1, count)), **etcd)
+    assert run.bump is not None
+    assert (run.current_diagnosis.verdict, run.bump.reason) == (Verdict.LOST, reason)
+    assert ('"bump"' in run.marker.text()) == bool(run.hosts(Role.BUMPED)) == (reason is None)
+    assert bool(run.client_manual_tasks()) == (reason is Reason.DISABLED)
+
+
+@pytest.mark.parametrize("survivor", [stopped(0), current(stopped(0), data_free=1)], ids=["old tools", "no room"])
+def test_true_that_cannot_be_honoured_is_refused(tmp_path: Path, survivor: HostFacts) -> None:
+    found = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), bump_revision=True).current_diagnosis
+    assert (found.acts, [problem.code for problem in found.problems]) == (False, ["bump-impossible"])
+
+
+def test_staged_data_is_discarded_while_the_old_data_is_in_place(tmp_path: Path, marker: Marker) -> None:
+    alone = stopped(0, data(0, ALONE), fenced=True)
+    survivor = forced(alone, marker, data_entries=("member", f"{STAGING}.staged"))
+    run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
+    assert (run.hosts(Role.BUMPED), run.marker.bump) == (names(0), marker.bump)
+    assert [type(change).__name__ for change in operations.bump.settle(survivor)] == ["DiscardRestored"]
+    assert decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), bump_revision=False).marker.bump is None
+
+
+@pytest.mark.parametrize(("stage", "moves"), [("staged", True), ("installed", False)])
+def test_interrupted_swap_is_finished(tmp_path: Path, marker: Marker, stage: str, moves: bool) -> None:
+    aside = frozenset({f"{RECOVERY}-before-bump"})
+    survivor = forced(emptied(0, STOPPED, fenced=True), marker, data_entries=(f"{STAGING}.{stage}",), data_aside=aside)
+    behind = stopped(1, fenced=True, marker=marker)
+    run = decided(tmp_path, inventory(), survivor, behind, emptied(2), bump_revision=False)
+    found = run.current_diagnosis
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.UNFINISHED, True, name(0))
+    assert (run.hosts(Role.BUMPED), run.marker.bump) == ((), marker.bump)
+    changes = [type(change).__name__ for change in operations.bump.settle(survivor)]
+    assert changes[changes.index("StopEtcd") + 1 :] == [*["MoveAside"] * moves, "InstallRestored", "RemoveStaging"]
+
+    continued = diagnose(inventory(), survey(survivor, healthy(1, members(1), leader=1), emptied(2)))
+    assert not (continued.acts and continued.survivor == name(0))
+
+
+def test_bumped_survivor_is_not_bumped_again_and_old_data_is_stale(tmp_path: Path, marker: Marker) -> None:
+    survivor = forced(stopped(0, data(0, ALONE, cluster=cluster_of(marker), revision=MARGIN + 50), fenced=True), marker)
+    run = decided(tmp_path, inventory(), survivor, stopped(1, fenced=True, marker=marker), stopped(2))
+    found = run.current_diagnosis
+    assert (found.verdict, found.acts, found.stale_members) == (Verdict.UNFINISHED, True, names(1, 2))
+    assert (run.hosts(Role.BUMPED), run.marker.bump) == ((), marker.bump)
+
+
+def test_join_rollback_does_not_bump_again(tmp_path: Path, marker: Marker) -> None:
+    two = members(0, 1)
+    rolling_back = replace(marker, way_back=two[1].hex_id)
+    survivor = forced(stopped(0, data(0, two, cluster=cluster_of(marker), revision=MARGIN + 50)), rolling_back)
+    run = decided(tmp_path, inventory(), survivor, emptied(1, STOPPED, marker=marker), emptied(2, STOPPED))
+    assert (run.current_diagnosis.verdict, run.acts) == (Verdict.LOST, True)
+    assert (run.hosts(Role.BUMPED), run.marker.bump) == ((), marker.bump)
+
+
+def test_member_that_joined_after_the_bump_can_be_the_next_survivor(marker: Marker) -> None:
+    """Its data knows of no removal, unlike that of a member that joined after a plain forced start."""
+    old = tuple(line_of(m.id + 16, m.peer_urls, learner=False) for m in members(*THREE))
+    lost = replace(emptied(0), forced_by=replace(marker, members=old))
+    joined = stopped(1, data(1, members(0, 1), cluster=cluster_of(marker), revision=MARGIN + 60))
+    found = diagnose(inventory(lost=[2]), survey(lost, joined, unreachable(2)))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(1))
+
+
+@pytest.mark.parametrize(
+    ("request_bytes", "expected"),
+    [
+        (b"\x0a\x10/registry/pods/a", True),
+        (b"\x0a\x90\x01/kubernetes.io/" + b"a" * 129, True),
+        (b"\x0a\x11/micro/registry/a", False),
+        (b"\x0a\x01a\x12\x10/registry/pods/a", False),
+    ],
+)
+def test_kubernetes_is_recognized_by_a_key(request_bytes: bytes, expected: bool) -> None:
+    assert has_kubernetes_write(b"record" + request_bytes + bytes(64)) is expected
+
+
+@pytest.mark.parametrize(
+    ("file", "content", "expected"),
+    [
+        ("0.wal", b"\x12\x03PUT\x1a\x0a/0/version" + bytes(4096), "no"),
+        ("0.wal", bytes(9) + b"\x12\x03PUT\x1a\x0a/1/network", "yes"),
+        ("0.snap", b'{"Path":"/1","Children":{}}', "no"),
+        ("0.snap", b'{"Path":"/2/users"}', "yes"),
+    ],
+)
+def test_v2_data_is_found(tmp_path: Path, file: str, content: bytes, expected: str) -> None:
+    (tmp_path / file).write_bytes(content)
+    command = ["bash", "-c", v2_data_command(str(tmp_path), str(tmp_path))]
+    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip() == expected
