@@ -47,10 +47,7 @@ def with_snapshots(diagnosis: Diagnosis, found: Sequence[FoundSnapshot], searche
 
 def _describe(found: Sequence[FoundSnapshot], searched: Sequence[str]) -> str:
     if not found:
-        return lines(
-            f"No snapshot was found in {', '.join(searched)}. If you have one elsewhere, run:",
-            f"  {invocation.command('recovery', restore='SNAPSHOT')}",
-        )
+        return f"No snapshot was found in {', '.join(searched)}."
     ordered = sorted(found, key=lambda one: one.age)
     # A recovery copies each member's database, so the newest copy may be of the damaged data itself.
     best = next((one for one in ordered if one.has_checksum), ordered[0])

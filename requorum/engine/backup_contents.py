@@ -2,32 +2,24 @@
 
 from __future__ import annotations
 
-import hashlib
 import tarfile
-from mmap import ACCESS_READ, mmap
 from pathlib import Path, PurePosixPath
 
 from requorum.changes.v2 import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
+from requorum.engine.snapshot_file import SnapshotError, read_file
 from requorum.etcd.storage import v2_keys
-from requorum.etcd.storage.backend import check_all_buckets, keys_at, read_image
 from requorum.etcd.storage.errors import DataError
-
-_CHECKSUM_BYTES = 32
 
 
 def verify_snapshot(path: Path) -> tuple[int, int]:
-    """Check the checksum that etcd appended, read every record, and return the revision and key count. Raises DataError."""
-    end = path.stat().st_size - _CHECKSUM_BYTES
-    if end <= 0 or end % 512:
+    """Verify a snapshot as a restore will, and return its revision and key count. Raises DataError."""
+    try:
+        snapshot = read_file(path, path.name)
+    except SnapshotError as error:
+        raise DataError(error.problem.summary) from None
+    if not snapshot.has_checksum:
         raise DataError("it does not end with etcd's checksum")
-    with path.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
-        digest = hashlib.sha256()
-        for at in range(0, end, 1 << 20):
-            digest.update(content[at : min(end, at + (1 << 20))])
-        if digest.digest() != content[end:]:
-            raise DataError("it does not match the checksum that etcd appended")
-        check_all_buckets(content)
-        return read_image(content).revision, len(keys_at(content))
+    return snapshot.revision, snapshot.key_count
 
 
 def verify_v2(archive: Path) -> tuple[int, list[str]]:
