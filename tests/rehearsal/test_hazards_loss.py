@@ -67,14 +67,14 @@ echo "/srv/disk {data} none bind,nofail 0 0" >> /etc/fstab; systemctl daemon-rel
 
 
 @pytest.mark.parametrize(
-    ("drop_in", "phrase"),
+    "drop_in",
     [
-        ("EnvironmentFile=/etc/etcd/local.conf", "ETCD_DATA_DIR in /etc/etcd/local.conf"),
-        pytest.param("ExecStart=\nExecStart=/usr/bin/etcd --data-dir /srv/real", "--data-dir /srv/real", marks=full),
+        "EnvironmentFile=/etc/etcd/local.conf",
+        pytest.param("ExecStart=\nExecStart=/usr/bin/etcd --data-dir /srv/real", marks=full),
     ],
     ids=["file", "flag"],
 )
-def test_overridden_data_directory_is_refused(lab3: Lab, drop_in: str, phrase: str) -> None:
+def test_overridden_data_directory_is_read(lab3: Lab, drop_in: str) -> None:
     """Two members are only stopped. The empty directory in their etcd.conf must not count as lost data."""
     healthy_with_writes(lab3)
     data = lab3.record.spec.data_dir
@@ -83,7 +83,7 @@ echo ETCD_DATA_DIR=/srv/real > /etc/etcd/local.conf
 mkdir -p /etc/systemd/system/etcd.service.d
 printf '[Service]\n{drop_in}\n' > /etc/systemd/system/etcd.service.d/local.conf; systemctl daemon-reload"""
     in_parallel(lambda host: lab3.run(host, script), LOST)
-    refused(lab3, "unproven", ["etcd-1.example.com", phrase, "etcd.conf"])
+    refused(lab3, "restartable", ["etcd-1.example.com", "systemctl start etcd"])
 
 
 @full

@@ -51,7 +51,8 @@ def test_only_backups_and_lost_and_found_may_stay_in_an_emptied_directory(
     without_action(monkeypatch, test_5_rejoin)
     for name in ("data/lost+found", "data/openshift-backup-requorum-r1", left):
         (tmp_path / name).mkdir(parents=True, exist_ok=True)
-    host = local_host(name="etcd-0", conf=SimpleNamespace(data_dir=f"{tmp_path}/data", own_wal_dir=f"{tmp_path}/wal"))
+    conf = SimpleNamespace(data_dir=f"{tmp_path}/data", own_wal_dir=f"{tmp_path}/wal")
+    host = local_host(name="etcd-0", conf=conf, machine=SimpleNamespace(data_exists=True))
     with pytest.raises(AssertionError, match=f"contains {Path(left).name}.") if left else nullcontext():
         test_5_rejoin.test_move_data_aside(host, SimpleNamespace(recovery="r1"))
 

@@ -92,7 +92,7 @@ class Files:
     slots: list[Slot] = field(default_factory=list)
     """Places for a new setting that may have no other setting next to them."""
 
-    def open(self, path: str, reference: Traced, *, optional: bool = False) -> str | None:
+    def load(self, path: str, reference: Traced, *, optional: bool = False) -> str | None:
         """Return a file's content, or None for an optional file that is absent. Raises ConfigError."""
         if UNKNOWN in path:
             raise self.computed(reference, "the name of a file")
@@ -104,9 +104,9 @@ class Files:
         self.absent.append(path)
         return None
 
-    def open_environment(self, path: str, reference: Traced, dialect: Dialect, *, optional: bool) -> dict[str, Value]:
+    def load_environment(self, path: str, reference: Traced, dialect: Dialect, *, optional: bool) -> dict[str, Value]:
         """Return the variables of an environment file. Those that Docker takes from its caller are left out."""
-        text = self.open(path, reference, optional=optional)
+        text = self.load(path, reference, optional=optional)
         if text is None:
             return {}
         try:

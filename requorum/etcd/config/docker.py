@@ -38,7 +38,7 @@ def command_in_container(command: Command, files: Files) -> Command | None:
     env_files = {command.resolve(plain(word)): word for word in options.get("--env-file", ())}
     environment: dict[str, Value] = {}
     for path, word in env_files.items():
-        found = files.open_environment(path, word, Dialect.DOCKER, optional=False)
+        found = files.load_environment(path, word, Dialect.DOCKER, optional=False)
         environment |= {key: _intended(value) for key, value in found.items()}
     place = traced.before(rest[0])
     slot = Slot(place, "-e {variable}={value} ") if place else None

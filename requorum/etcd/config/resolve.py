@@ -79,7 +79,7 @@ def resolve(
     path = ""
     if reference and plain(reference.text):
         path = _config_path(command, reference.text, files)
-        settings = yaml_file.read_settings(path, files.open(path, reference.text) or "")
+        settings = yaml_file.read_settings(path, files.load(path, reference.text) or "")
     return Resolution(service, files, command, flags, variables, path, settings)
 
 
@@ -125,7 +125,7 @@ def _commands_run_by(command: Command, files: Files) -> list[Command] | None:
     if in_container := docker.command_in_container(command, files):
         return [in_container]
     if script := _script_path(command, files):
-        text = files.open(script, words[0]) or ""
+        text = files.load(script, words[0]) or ""
         files.interpreters[script] = interpreter = text[2:].partition("\n")[0].strip()
         is_shell = any(posixpath.basename(word) in shell.SHELLS for word in interpreter.split())
         return shell.commands_of(traced.read(script, text), words[1:], command, files) if is_shell else []
@@ -134,7 +134,7 @@ def _commands_run_by(command: Command, files: Files) -> list[Command] | None:
         if any(re.fullmatch(r"-[a-z]*c[a-z]*", text) for text in texts[1:at]):
             return shell.commands_of(words[at], words[at + 2 :], command, files)
         path = command.resolve(texts[at])
-        text = (files.open(path, words[at], optional=True) or "") if at and UNKNOWN not in path else ""
+        text = (files.load(path, words[at], optional=True) or "") if at and UNKNOWN not in path else ""
         return shell.commands_of(traced.read(path, text), words[at + 1 :], command, files)
     return _launched(command, files) if command.program in _LAUNCHERS else None
 

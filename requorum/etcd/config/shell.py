@@ -178,7 +178,7 @@ class _Shell:
 
     def _source(self, word: Traced, runs: Truth) -> None:
         path = self._resolve(plain(word))
-        text = self.files.open(path, word, optional=runs is None)
+        text = self.files.load(path, word, optional=runs is None)
         if self.depth >= _MAX_DEPTH:
             raise ConfigError(f"{self.files.where(word)}: files source each other more than {_MAX_DEPTH} levels deep.")
         self.depth += 1

@@ -42,7 +42,7 @@ class Service:
         self._specifiers, self._files = specifiers, files
         self._directives: list[Directive] = []
         for index, path in enumerate(paths):
-            text = files.open(path, (), optional=index > 0)
+            text = files.load(path, (), optional=index > 0)
             try:
                 self._directives += unit_file.directives(text or "", path)
             except UnitFileError as error:
@@ -95,7 +95,7 @@ class Service:
             optional = directive.value.startswith("-")
             reference = traced.after(self._text(directive.path, directive), optional)
             for path in self._matches(plain(reference)):
-                found |= self._files.open_environment(path, reference, Dialect.SYSTEMD, optional=optional)
+                found |= self._files.load_environment(path, reference, Dialect.SYSTEMD, optional=optional)
         unset = {word for one in self.directives("UnsetEnvironment") for word in one.value.replace('"', "").split()}
         return {key: one for key, one in found.items() if unset.isdisjoint((key, f"{key}={plain(one.text)}"))}
 

@@ -137,8 +137,8 @@ def test_an_interrupted_second_commit_can_be_repeated(disk: Disk, shell: LocalSh
     assert record_of(disk).do(shell)
     etcd_runs(disk)
     written, second = disk.wal.read_bytes(), record_of(disk)
-    script = second.script() if links else second.script().replace("ln ", "false ")
-    cut = cut if links else cut.replace("ln ", "false ")
+    script = second.script() if links else second.script().replace("ln ", "false no-link ")
+    cut = cut if links else cut.replace("ln ", "false no-link ")
     assert cut in script
     killed = script.replace(cut, f"kill -9 $$; {cut}", 1)
     assert shell.run(f"bash -c {shlex.quote(killed)}", seconds=30).exit == 137
