@@ -241,14 +241,17 @@ def assert_cluster_complete(lab: Lab, writes: Iterable[Write], hosts: Sequence[s
 
 
 def left_behind(lab: Lab) -> list[str]:
-    """Return the leftovers of a recovery: --force-new-cluster in any configuration or process, a fence, or a marker."""
+    """Return the leftovers of a recovery: --force-new-cluster in any configuration or process, a fence, or a marker.
+
+    restored.json is not one: it stays for as long as the cluster does.
+    """
     script = r"""
 grep -rnIE 'force.new.cluster' /etc/systemd /run/systemd /usr/lib/systemd/system /etc/etcd /etc/environment $settings -i
 systemctl show $unit --property=ExecStart,Environment,EnvironmentFiles,DropInPaths | grep -iE 'force|requorum'
 for pid in $(pidof etcd); do
     for file in cmdline environ; do tr '\0' '\n' < /proc/$pid/$file | grep -i force; done
 done
-find /etc/systemd /run/systemd /run/requorum* /var/lib/requorum ! -type d -path '*requorum*' 2>/dev/null
+find /etc/systemd /run/systemd /run/requorum* /var/lib/requorum ! -type d -path '*requorum*' ! -name restored.json 2>/dev/null
 find /etc /usr/lib/systemd/system -name '*.requorum.*'
 [ ! -d /etc/origin/node/pods ] || find /etc/origin/node \( -name 'pods-stopped*' -o -name '.*' \)
 systemctl is-enabled $unit | grep -vx enabled
