@@ -18,9 +18,10 @@ ask() {{
   local words=(--endpoints="$endpoint" --dial-timeout="${{limit}}s" --command-timeout="${{limit}}s") login=$etcd_login try
   [[ $endpoint != https:* ]] ||
     {{ login=; words+=(--cacert={sandbox.CERTIFICATE} --cert={sandbox.CERTIFICATE} --key={sandbox.KEY}); }}
+  request() ( export ETCDCTL_API=3; [ -z "$login" ] || export ETCDCTL_USER=$login; exec "$etcdctl" "${{words[@]}}" "$@" )
   for try in 1 2 3; do  # at the snapshot's revision, because leases may already be expiring
-    (export ETCDCTL_API=3; [ -z "$login" ] || export ETCDCTL_USER=$login
-      exec "$etcdctl" "${{words[@]}}" get '' --from-key --keys-only --limit=1 --rev="$revision" -w json) && return
+    request get '' --from-key --keys-only --limit=1 --rev="$revision" -w json && return
+    request alarm disarm > /dev/null  # a stored CORRUPT alarm blocks reads; a restore disarms it too
   done
   return 1
 }}

@@ -8,17 +8,17 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 
 from requorum.audit.text import size
-from requorum.changes import ChangeFailedError, sandbox
+from requorum.changes import sandbox
 from requorum.changes.snapshot_trial import trial_script
 from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
 from requorum.diagnosis.snapshot_versions import check_not_newer
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
+from requorum.engine.sandbox_programs import sandbox_programs
 from requorum.engine.snapshot_file import SnapshotError
 from requorum.engine.snapshot_upload import Destination, Upload
 from requorum.etcd.snapshot import Snapshot
@@ -27,7 +27,6 @@ from requorum.facts.restore import has_restored_data
 from requorum.problems import Problem
 from requorum.remote import RemoteError
 from requorum.remote.recording import recorded_errors
-from requorum.runtimes.image_tools import ExtractTools, RemoveTools
 
 SANDBOX_EXTRA = 200_000_000
 """What the sandbox needs apart from the database: two WAL segments, and room to grow."""
@@ -65,8 +64,6 @@ class _Distribution:
     hosts: Sequence[HostFacts]
     notes: list[str] = field(default_factory=list)
     before: dict[str, Destination] = field(default_factory=dict)
-    extracted: set[str] = field(default_factory=set)
-    """The hosts on which the image's programs were extracted for the sandbox."""
 
     def __post_init__(self) -> None:
         self.tried = _trial_hosts(self.hosts, self.snapshot.origin_host)
@@ -119,28 +116,17 @@ class _Distribution:
             self._upload(facts).send()
         if facts.name not in self.tried:
             return []
-        if facts.unit.runtime.uses_image:
-            facts = self._with_image_programs(facts)
-        return check_not_newer(self.snapshot, [facts]) or self._try(facts)
+        with sandbox_programs(self.run.remotes[facts.name], facts) as (current, adapt):
+            return check_not_newer(self.snapshot, [current]) or self._try(current, adapt)
 
-    def _with_image_programs(self, facts: HostFacts) -> HostFacts:
-        """Extract the image's programs, since no container may be running. Return the facts with their versions."""
-        if facts.marker is None:  # otherwise they belong to the recovery, which removes them
-            self.extracted.add(facts.name)
-        try:
-            ExtractTools(facts.name, facts.image).do(self.run.remotes[facts.name])
-        except ChangeFailedError as error:
-            summary = f"The snapshot cannot be tested, because the image's etcd is not available: {error}"
-            remedy = f"Make sure that Docker can run the image {facts.image}, then rerun."
-            raise SnapshotError(Problem("etcd-missing", facts.name, summary, remedy)) from None
-        return self.run.surveyor.again(facts, "versions")
-
-    def _try(self, facts: HostFacts) -> list[Problem]:
+    def _try(self, facts: HostFacts, adapt: Callable[[str], str]) -> list[Problem]:
         snapshot, version = self.snapshot, facts.machine.etcd_version
         loading = snapshot.size // LOAD_BYTES_PER_SECOND
         scratch = str(self.directory / "etcd-scratch-restore")  # one name, so that a later run removes a killed run's
         script = trial_script(snapshot, str(self._upload(facts).path), scratch, facts.conf.data_dir, version, loading)
-        result = self.run.remotes[facts.name].run(script, seconds=2 * (sandbox.SECONDS + loading) + 60, change=True)
+        result = self.run.remotes[facts.name].run(
+            adapt(script), seconds=2 * (sandbox.SECONDS + loading) + 60, change=True
+        )
         failure = result.stderr.strip() or f"exit code {result.exit}"
         if error := failure if result.exit != 0 else _describe_difference(result.stdout, snapshot):
             summary = f"etcd {version} does not start on the snapshot {snapshot.label}.\n{recorded_errors(error).strip()[-1500:]}"
@@ -154,9 +140,6 @@ class _Distribution:
 
     def _remove(self, facts: HostFacts) -> list[Problem]:
         upload = self._upload(facts)
-        if facts.name in self.extracted:
-            with suppress(ChangeFailedError, RemoteError):
-                RemoveTools(facts.name).do(upload.remote)
         if upload.remove(self.before[facts.name]):
             return []
         summary = f"The copy of the snapshot could not be removed: {upload.path}"

@@ -56,7 +56,7 @@ utility=
 etcdutl=$(tool etcdutl) && utility=$("$etcdutl" version 2>/dev/null)
 [[ $utility == *'etcdutl version: '* ]] || utility=
 utility=${utility#*'etcdutl version: '}; utility=${utility%%$'\n'*}
-printf '%s\n' "etcd=$etcd" "etcd_from=$from" "etcdctl=$client" "etcdutl=$utility"
+printf '%s\n' "etcd=$etcd" "etcd_from=$from" "etcdctl=$client" ${utility:+"etcdutl=$utility"}
 """
 )
 

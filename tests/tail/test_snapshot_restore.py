@@ -205,3 +205,14 @@ def test_the_sandbox_serves_the_snapshot(etcds: list[Etcd], tmp_path: Path, auth
         rejected = try_in_sandbox(etcd, snapshot, folder)
         assert (rejected.returncode, rejected.stderr.splitlines()[0]) == (1, NOT_RESTORED)
         assert "expected sha256" in rejected.stderr
+
+
+def test_a_stored_alarm_does_not_fail_the_sandbox(etcds: list[Etcd], tmp_path: Path) -> None:
+    for etcd in etcds:
+        with Cluster.of(etcd, tmp_path / etcd.version, 1) as cluster:
+            [member] = cluster.members
+            put(member, {b"a": b"1"})
+            alarm = "CORRUPT" if etcd.supports_hash else "NOSPACE"
+            member.client(30).call("maintenance/alarm", action="ACTIVATE", memberID="1", alarm=alarm)
+            snapshot = save(member, tmp_path / f"{etcd.version}.db")
+        assert count_in(try_in_sandbox(etcd, snapshot, tmp_path)) == 1

@@ -43,7 +43,8 @@ class Host:
         at.chmod(mode)
 
     def program(self, path: str, version: str) -> None:
-        output = "etcd Version" if path.rpartition("/")[2] != "etcdctl" else "etcdctl version"
+        name = path.rpartition("/")[2]
+        output = f"{name} version" if name in ("etcdctl", "etcdutl") else "etcd Version"
         self.put(path, f"#!/bin/bash\nprintf '%s\\n' '{output}: {version}' 'Git SHA: Not provided'\n", 0o755)
 
     def lives(self, version: str, *, apart: bool = True) -> None:
@@ -108,6 +109,12 @@ def test_service_uses_the_binary_of_its_unit(host: Host, binary: str, argv: str)
     assert host.binary == binary
     assert host.versions["etcd"] == "3.4.23"
     assert host.tried("3.4.23").stdout.strip().endswith(binary)
+
+
+def test_etcdutl_has_a_version_if_it_is_installed(host: Host) -> None:
+    assert "etcdutl" not in host.versions
+    host.program("/usr/bin/etcdutl", "3.5.30")
+    assert host.versions["etcdutl"] == "3.5.30"
 
 
 def test_shell_in_the_unit_uses_the_path_of_systemd(host: Host) -> None:
