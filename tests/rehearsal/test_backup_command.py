@@ -14,6 +14,7 @@ from lab import Lab, wait
 from requorum.audit.backup_dir import Backup, list_backups
 from requorum.inventory import load
 from tests.rehearsal.runbook_runs import PROJECT, assert_outcome, environment, run, written
+from tests.rehearsal.test_hazards_users import PASSWORD, enable_auth, with_auth
 from tests.rehearsal.v2_clients import fill
 
 Labs = Callable[..., Lab]
@@ -109,14 +110,37 @@ def test_backups_from_a_schedule_to_a_total_loss(labs: Labs, tmp_path: Path) -> 
     assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=says)
 
 
-@pytest.mark.parametrize(("topology", "file"), [("static-pod", "etcd.yaml"), ("container", "etcd_container.service")])
-def test_a_backup_of_etcd_in_a_container(labs: Labs, tmp_path: Path, topology: str, file: str) -> None:
-    lab = labs(topology=topology)
+def test_a_scheduled_backup_with_authentication(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(v2=True)
+    fill(lab, "etcd-0")
+    enable_auth(lab)
+    to, password = tmp_path / "to", tmp_path / "password"
+    assert back_up(lab.inventory_path, "--to", str(to)).returncode == 6
+    password.touch(mode=0o600)
+    password.write_text(PASSWORD)
+    inventory = with_auth(lab, tmp_path, f"{{user: root, password_file: {password}}}")
+    assert back_up(inventory, "--to", str(to)).returncode == 0
+    [backup] = list_backups(to, load(inventory).cluster)
+    assert (backup.manifest.keys, backup.manifest.has_v2) == (20, True)
+    assert PASSWORD[-16:] not in (backup.directory / "journal.jsonl").read_text()
+
+
+@pytest.mark.parametrize(
+    ("fields", "files"),
+    [
+        pytest.param({"topology": "static-pod"}, {"etcd.conf", "etcd.yaml"}, id="static-pod"),
+        pytest.param({"topology": "container"}, {"etcd.conf", "etcd_container.service"}, id="container"),
+        pytest.param({"layout": "flags", "etcd": "3.2"}, {"kv-store.service", "peer.key", "ca.crt"}, id="flags"),
+    ],
+)
+def test_other_deployments(labs: Labs, tmp_path: Path, fields: dict[str, str], files: set[str]) -> None:
+    lab = labs(**fields)
     inventory, backups = with_backups(lab, tmp_path)
     written(lab)
     done = back_up(inventory)
     assert (done.returncode, done.stderr) == (0, "")
     [backup] = backups()
     assert backup.manifest.keys >= 200
+    assert not backup.manifest.has_v2
     with tarfile.open(backup.directory / f"{lab.hosts[0].name}-config.tar.gz") as tar:
-        assert {"etcd.conf", file} <= {Path(name).name for name in tar.getnames()}
+        assert files <= {Path(name).name for name in tar.getnames()}
