@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
 from requorum.diagnosis.runtime import runtime_obstacles
+from requorum.diagnosis.snapshot_versions import check_etcdutl
 from requorum.diagnosis.start_failures import (
     check_not_masked,
     port_conflicts,
@@ -78,7 +79,7 @@ def check_host(
         problems += check_data_directory(facts)
     problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
     if facts.name == survivor:
-        problems += _check_member_name(facts)
+        problems += [*_check_member_name(facts), *check_etcdutl(facts)]
     problems += _check_access(facts)
     return problems if restores else problems + _check_backup_space(facts, may_have_tail=assumed)
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from pathlib import PurePosixPath
+
 import pytest
 
+from requorum.diagnosis.preflight import check_host
 from requorum.diagnosis.snapshot_versions import check_versions
 from requorum.etcd.snapshot import Snapshot
 from tests.unit.builders import facts, machine
@@ -25,3 +28,11 @@ def test_versions(wrote: str, etcd: str, etcdutl: str, codes: list[str]) -> None
     snapshot = Snapshot("a.db", 1, "a" * 64, 1, 0, etcd_version=wrote)
     host = facts(0, machine=machine(0, etcd_version=etcd, etcdutl_version=etcdutl))
     assert [problem.code for problem in check_versions(snapshot, [host])] == codes
+
+
+def test_the_survivor_of_an_ordinary_recovery_needs_etcdutl_too() -> None:
+    """It verifies the final snapshot."""
+    host = facts(0, machine=machine(0, etcd_version="3.6.4", etcdctl_version="3.6.4"))
+    for survivor in (host.name, "another"):
+        codes = [problem.code for problem in check_host(host, PurePosixPath("/backup"), survivor=survivor)]
+        assert ("etcdutl-missing" in codes) == (survivor == host.name)
