@@ -106,7 +106,7 @@ def record_restore(facts: HostFacts, current: Marker, reached: Iterable[HostFact
 
     The record makes a repeated restore harmless, and identifies old members that return.
     """
-    record = as_record(current) if current.restore else record_for(reached)
+    record = as_record(current) if current.restore or current.bump else record_for(reached)
     return [_write(facts, marker.RESTORED_PATH, record)] if record and record != facts.restored_by else []
 
 

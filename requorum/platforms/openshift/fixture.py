@@ -14,6 +14,7 @@ from requorum.diagnosis.verdict import Verdict
 from requorum.engine.client_host import ClientHost
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.expected_state import mod_revisions
+from requorum.facts.bump import has_bumped_data
 from requorum.facts.certificates import RENEWAL
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -277,9 +278,10 @@ class Masters(ClientFixture[Master]):
         masters = self._run.hosts(Master.role)
         if not masters:
             return self.unlisted_notes
-        forced = any(facts.forced_by for facts in self._cluster.reached)
+        forced = any(f.forced_by and not has_bumped_data(f, f.forced_by) for f in self._cluster.reached)
         restore = self._cluster.marker.restore
         may_have_missed = not restore.bump if restore else forced or self._cluster.diagnosis.verdict is Verdict.LOST
+        may_have_missed = may_have_missed and self._cluster.marker.bump is None
         missed = MISSED_AFTER_RESTORE if restore else MISSED
         tasks = [*self.unlisted_notes, *([missed] if may_have_missed else [])]
         try:
