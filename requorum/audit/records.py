@@ -423,6 +423,8 @@ class Ended:
     """The fingerprint of the key that signs the seal. If signing then fails, a second `Ended` follows without it."""
     unsigned: str = ""
     """Why the seal is not signed, as a sentence. Both fields are empty in versions that wrote no seal."""
+    bump: int | None = None
+    """How far a finished restore or forced start has raised the revision; None for any other run."""
 
 
 Record = (

@@ -45,14 +45,11 @@ class Restored:
     revision: int
     keys: int | None
     has_checksum: bool | None
-    revision_bump: int
 
     @classmethod
     def of(cls, given: SnapshotGiven) -> Restored:
         """Return the summary of a record."""
-        return cls(
-            given.source, given.sha256, given.taken_at, given.revision, given.keys, given.has_checksum, given.bump
-        )
+        return cls(given.source, given.sha256, given.taken_at, given.revision, given.keys, given.has_checksum)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +86,7 @@ class Summary:
     point_of_no_return: str
     point_of_no_return_at: str
     restore: Restored | None
+    revision_bump: int | None
 
     def as_json(self) -> str:
         """Return the text of summary.json with sorted keys. `outcome` is stored as ``class``."""
@@ -135,4 +133,5 @@ def summarize(report: Report, page: str = "report.html") -> Summary:
         point_of_no_return=recovery.no_return.state,
         point_of_no_return_at=recovery.no_return.at,
         restore=Restored.of(report.snapshot) if report.snapshot and report.is_restore else None,
+        revision_bump=ended.bump if ended else None,
     )

@@ -116,6 +116,8 @@ def _recovery(run: Run) -> Iterator[Item]:
     else:
         yield "Survivor", f"{diagnosis.survivor}. Membership changes will go through it."
     yield "Data loss", diagnosis.loss
+    if diagnosis.bump and (run.hosts(Role.BUMPED) or not diagnosis.bump.amount):  # not if it has been made already
+        yield restore_output.REVISION, restore_output.bump_notice(diagnosis.bump)
     yield from _other_cluster(diagnosis)
     yield from _exclusions(run, diagnosis)
     yield from _stale_members(run, diagnosis)

@@ -91,8 +91,8 @@ def cluster_state(run: Run, ended: Ended, final: Diagnosis | None) -> list[str]:
     if ended.result == "recovered" and (restore := restore_of(run)):
         what = contents(run.snapshot) if run.snapshot else f"Revision {restore.revision}"
         lines.append(labelled("snapshot", f"  {run.snapshot.label if run.snapshot else restore.source}", f"{what}."))
-        if bump := run.restore_bump:
-            lines.append(labelled("revision", bump.result.partition("\n")[0]))  # the rest is a manual task
+    if ended.result == "recovered" and (bump := run.bump) and bump.result not in ended.by_hand:
+        lines.append(labelled("revision", bump.result.partition("\n")[0]))  # the rest is a manual task
     diagnosis = run.current_diagnosis
     is_summarized = run.acts and run.mode in ("recovery", "plan")
     if diagnosis.loss and (run.acts or diagnosis.verdict is Verdict.LOST) and not is_summarized and run.mode != "abort":

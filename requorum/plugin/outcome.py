@@ -188,6 +188,7 @@ def outcome(run: Run, final: Diagnosis | None, *, stopped: bool, refused: str = 
         answer="\n".join(answer),
         awaits="\n".join(awaits),
         by_hand=unique(total.manual_tasks),
+        bump=run.bump.amount if result == "recovered" and run.bump else None,
     )
 
 

@@ -54,7 +54,7 @@ def restored(folder: Path, states: Sequence[MemberState] = ("stopped",) * 3, *, 
     events += [*on_all("test_stage_snapshot"), *on_all("test_install_restored_data")]
     if is_started:
         events += [*on_all("test_start_restored_cluster"), *step("test_disarm_stored_alarms", end="writable")]
-        events.append((1, Ended("recovered", 0, "restore", "", THREE, (), "", "")))
+        events.append((1, Ended("recovered", 0, "restore", "", THREE, (), "", "", bump=10**9)))
     return write_run(folder, FIRST, events)
 
 
@@ -74,7 +74,8 @@ def test_the_reports_show_the_snapshot_and_no_survivor(tmp_path: Path) -> None:
         assert SNAPSHOT.sha256 in text
         assert not re.findall(r"surviv|force", text, re.IGNORECASE)
     summary = json.loads(summarize(report).as_json())
-    assert (summary["class"], summary["survivor"], summary["restore"]["revision_bump"]) == ("recovered", "", 10**9)
+    assert (summary["class"], summary["survivor"], summary["revision_bump"]) == ("recovered", "", 10**9)
+    assert (summary["restore"]["sha256"], summary["restore"]["keys"]) == (SNAPSHOT.sha256, 40)
 
 
 def test_a_snapshot_that_was_not_restored_is_not_summarized(tmp_path: Path) -> None:
