@@ -11,6 +11,7 @@ from requorum.api import (
     Authority,
     Cluster,
     Host,
+    HostFacts,
     Role,
     Verdict,
     action,
@@ -27,18 +28,22 @@ from requorum.api import (
 )
 
 
-@step(30, "Fence the host", on=Role.OTHERS, when=ACTS, parallel=True)
+@step(30, "Fence the host", on=Role.OTHERS, when=ACTS, parallel=True, survivor_first=True)
 def test_fence(host: Host, cluster: Cluster) -> None:
     """Stop etcd and keep it stopped across reboots. Emptied peers would bootstrap a cluster while the survivor is down.
 
     A member with data may have regained quorum with hosts that were unreachable in the survey. It is not stopped then.
+    In a restore, the first host's step stops all hosts at once, even without `-n`: a pod can take a minute to stop.
     """
     with precondition("quorum has not returned since the survey"):
         if cluster.diagnosis.verdict is Verdict.LOST and host.facts.has_data:
             require(check_quorum_still_lost(cluster))
     with action("fence the host and stop etcd") as executor:
-        executor.apply(operations.fence.fence_host(host.facts))
-        executor.apply(liveness_probe.remove_probe(host.facts))
+        executor.apply_concurrently(
+            change
+            for facts in fenced_by(host, cluster)
+            for change in (*operations.fence.fence_host(facts), *liveness_probe.remove_probe(facts))
+        )
     with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
         wait_until(host.etcd.is_fenced, timeout=30)
     with postcondition("the fence is on disk, so it outlasts a reboot"):
@@ -113,3 +118,11 @@ def test_issue_certificates(host: Host, cluster: Cluster, authority: Authority) 
     with postcondition("the new keys are not open to every user"):
         for _, key, _ in order.files:
             assert not host.file(key).mode & 0o007, f"Every user has access to {key}."
+
+
+def fenced_by(host: Host, cluster: Cluster) -> list[HostFacts]:
+    """Return the hosts that step 30 fences when it runs for this host."""
+    diagnosis = cluster.diagnosis
+    if diagnosis.restore is None or diagnosis.survivor not in diagnosis.others:
+        return [host.facts]
+    return [facts for facts in cluster.reached if facts.name in diagnosis.others and host.name == diagnosis.survivor]

@@ -67,10 +67,10 @@ def test_install_restored_data(cluster: Cluster) -> None:
 
         if not restoration.is_started:
             executor.apply_concurrently(restoration.collect(install))
-    for etcd in restoration.members:
-        if etcd.surveyed.moved_aside or (etcd.surveyed.has_data and not etcd.surveyed.has_restored_data):
-            aside = f"{etcd.surveyed.conf.data_dir}/{operations.etcd.aside_directory(cluster.recovery)}"
-            note(f"The old data of {etcd.name} is kept in {aside}.")
+    with postcondition("every host has the restored data in place"):
+        if not restoration.is_started:
+            assert restoration.collect(restoration.missing_files) == []
+        note_each([restoration.old_data_note])
 
 
 @step(54, "Start the restored cluster", on=Role.CONTROL_NODE, when=RESTORE, destructive=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -10,11 +11,14 @@ from typing import TypeVar
 from requorum.engine.cluster import Cluster, EtcdMember
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.facts.host import MissingFactError
-from requorum.facts.restore import started_hosts
+from requorum.facts.restore import has_restored_data, started_hosts
 from requorum.facts.shell import CTL
+from requorum.operations.etcd import aside_directory
 from requorum.remote import harmless
 
 Item = TypeVar("Item")
+
+_FIRST_SEGMENT = "0000000000000000-0000000000000000.wal"
 
 
 class Restoration:
@@ -40,6 +44,25 @@ class Restoration:
         """Call a function for all members at once, and return the concatenated results."""
         with ThreadPoolExecutor(max_workers=len(self.members)) as pool:
             return [item for items in pool.map(lambda etcd: list(function(etcd)), self.members) for item in items]
+
+    @property
+    def old_data_note(self) -> str:
+        """Where the old data is kept; empty if no member had any."""
+        hosts = [
+            facts.name
+            for facts in (etcd.surveyed for etcd in self.members)
+            if facts.moved_aside or ("member" in facts.machine.data_entries and not has_restored_data(facts))
+        ]
+        place = f"{aside_directory(self._cluster.recovery)} in the data directory"
+        return f"The old data of {', '.join(hosts)} is kept in {place}." if hosts else ""
+
+    def missing_files(self, etcd: EtcdMember) -> list[str]:
+        """Describe what a member lacks to start on the restored data. Without a WAL it would not use the database."""
+        conf = etcd.surveyed.conf
+        files = shlex.join([f"{conf.snap_dir}/db", f"{conf.wal_dir}/{_FIRST_SEGMENT}"])
+        script = f'for file in {files}; do [ -s "$file" ] || echo "$file"; done'
+        output = self._cluster.run.remotes[etcd.name].run(harmless(script), seconds=30).stdout
+        return [f"{etcd.name} lacks {file}" for file in output.splitlines()]
 
     def differences(self, etcd: EtcdMember) -> list[str]:
         """Describe how a running member's cluster differs from the one that the restore was to create."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import threading
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast
 
@@ -120,3 +121,26 @@ def test_paths_in_the_run_directory_are_journaled_as_relative(journal: Journal) 
     copy = journal.path.parent / "backup" / "etcd-0.tar.gz"
     executor(journal, model=Model({name(0): facts(0)})).apply([FetchTree(name(0), "/backup/x", str(copy))])
     assert journaled(journal) == ["planned fetch /backup/x to backup/etcd-0.tar.gz"]
+
+
+@dataclass(frozen=True)
+class Meets(RemoveFile):
+    """A change that ends only once every other host has begun its own, like the start of a restored member."""
+
+    meeting: threading.Barrier = field(default_factory=lambda: threading.Barrier(1))
+
+    def do(self, shell: Shell) -> bool:
+        self.meeting.wait(timeout=20)
+        return True
+
+
+def test_concurrent_changes_overlap_and_only_the_failed_host_stops(journal: Journal) -> None:
+    meeting, hosts = threading.Barrier(3), [name(n) for n in range(3)]
+    changes = [Meets(host, f"/{n}-first", meeting=meeting) for n, host in enumerate(hosts)]
+    rest = [Breaks(hosts[1], "/1-lost"), *(Meets(host, f"/{n}-last") for n, host in enumerate(hosts))]
+    shells = {host: cast(Remote, LocalShell()) for host in hosts}
+    with pytest.raises(ChangeStoppedError) as stopped:
+        Executor(shells, journal, STEP, model=None, alive=lambda: True).apply_concurrently([*changes, *rest])
+    assert stopped.value.change.host == hosts[1]
+    done = sorted(line.removeprefix("done rm /") for line in journaled(journal) if line.startswith("done"))
+    assert done == ["0-first", "0-last", "1-first", "2-first", "2-last"]

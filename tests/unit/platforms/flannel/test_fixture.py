@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from requorum.changes import RemoveFile
 from requorum.diagnosis.verdict import diagnose
 from requorum.engine.client_host import ClientHost
 from requorum.engine.run import Run
@@ -14,8 +15,11 @@ from requorum.facts.client_host import AnyFacts, with_clients
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
 from requorum.facts.runtime import Kind, RuntimeFacts
 from requorum.platforms.flannel import fixture
-from requorum.platforms.flannel.facts import NO_API, NO_NETWORK, SERVED, UNKNOWN, Flannel, Lease
+from requorum.platforms.flannel.changes import RestartFlannel
+from requorum.platforms.flannel.facts import NO_API, NO_NETWORK, PROCESS, SERVED, UNKNOWN, Flannel, Lease
+from requorum.platforms.flannel.platform import FlannelPlatform
 from tests.unit.builders import healthy, inventory, leaderless, name, names, survey, unreachable
+from tests.unit.diagnosis.test_restore import ALL, RECOVERY, marker_of
 from tests.unit.platforms.flannel.test_operations import MINE, OTHER, conf, on, text
 
 
@@ -99,3 +103,18 @@ def test_unreadable_leases_do_not_count_as_present(tmp_path: Path) -> None:
         flannels.lost_leases(client)
     flannels, client = fixtures(tmp_path, on(0, text(0, 1, 2)), healthy(1), healthy(2))
     assert flannels.lost_leases(client) == []
+
+
+@pytest.mark.parametrize(("keys", "change"), [(NO_NETWORK, RemoveFile), (SERVED, RestartFlannel)])
+def test_after_a_restore_flanneld_is_restarted_only_if_its_network_is_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, keys: str, change: type
+) -> None:
+    here = replace(on(0, text(0, 1, 2), saved_leases=(MINE,), pending_restarts=(PROCESS,)), marker=marker_of(ALL))
+    flannels, client = fixtures(tmp_path, here, healthy(1), healthy(2))
+    flannels._run.recovery = RECOVERY
+    flannels = fixture.FlannelHosts(flannels._run)
+    monkeypatch.setattr(flannels, "_query_survivor", lambda prefix: (keys, ()))
+    assert [type(one) for one in flannels.restart(client)] == [change]
+    assert flannels.lost_leases(client) == []
+    (task,) = FlannelPlatform().manual_tasks(flannels._run)
+    assert "/v2/keys/net/config --data-urlencode" in task
