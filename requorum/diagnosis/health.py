@@ -69,7 +69,7 @@ def inventory_cleanup_notes(inventory: Inventory, members: Collection[str]) -> l
     if etcd.accept_loss:
         notes.append(
             "Remove `accept_loss: true` from the inventory. "
-            "Otherwise a later recovery could use a survivor that is behind another member."
+            "Otherwise a later recovery could use a survivor or a snapshot that is behind another member."
         )
     if not etcd.keep_tail:
         notes.append(

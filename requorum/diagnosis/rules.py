@@ -350,7 +350,7 @@ def uncommitted_voter_may_be_running(outage: Outage) -> list[Problem]:
 
 def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
     """Refuse if a voter could have started after the last entry that was read, until the operator accepts that risk."""
-    if outage.hosts.inventory.etcd.accept_loss:
+    if outage.hosts.inventory.etcd.accept_loss and outage.hosts.inventory.etcd.survivor:
         return []
     best = next((c for c in outage.hosts.candidates if not c.refusal), outage.newest)
     return [

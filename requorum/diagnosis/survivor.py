@@ -185,7 +185,7 @@ def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: C
         )
         return Choice(refusals, problems=(problem,))
     is_behind = chosen.extent < newest.extent
-    if is_behind and not inventory.etcd.accept_loss:
+    if is_behind and not (inventory.etcd.accept_loss and inventory.etcd.survivor):
         return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
 
     unkeepable = _describe_unkeepable(chosen, ranked)

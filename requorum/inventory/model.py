@@ -96,7 +96,7 @@ class Etcd:
     rejoin: tuple[str, ...] | None = None
     """The hosts to add back. None means every other host."""
     accept_loss: bool = False
-    """Use the named survivor even if another member has newer data."""
+    """Use the named survivor even if another member has newer data, or restore a snapshot over newer data."""
     keep_tail: bool = True
     """Keep the survivor's WAL entries above its recorded commit index instead of discarding them."""
     auth: EtcdAuth | None = None

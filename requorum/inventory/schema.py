@@ -150,12 +150,6 @@ def _etcd(value: Value | None, login: Login, base_dir: Path) -> Etcd | None:
             f"the survivor {quoted(survivor)}",
         )
     accept_loss = _boolean(fields, "accept_loss", default=False)
-    if accept_loss and survivor is None:
-        fields["accept_loss"].reject(
-            "`accept_loss: true` only together with a named survivor",
-            "name the survivor, or remove this field: with `survivor: auto` the member with the newest data is chosen",
-            "no named survivor",
-        )
     unit, bin_dir = read_unit(fields.get("unit")), read_bin_dir(fields.get("bin_dir"))
     hosts = tuple(
         EtcdHost(d.name, d.address, d.lost, d.ssh, d.value.line, d.certificates, d.unit or unit, d.bin_dir or bin_dir)

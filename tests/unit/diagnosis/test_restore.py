@@ -200,6 +200,13 @@ def test_without_a_snapshot_the_refusal_points_to_restore() -> None:
     assert "--restore SNAPSHOT" in problem.remedy
 
 
+def test_accept_loss_left_by_a_restore_gives_up_nothing_in_a_forced_start() -> None:
+    listed = members(*THREE, learners=[1])
+    hosts = stopped(0, data(0, listed)), stopped(1, data(1, listed, last=(2, 120), revision=60)), emptied(2)
+    assert not verdict(*hosts, of=None, given=ACCEPTING).acts
+    assert verdict(*hosts, of=None, given=inventory(survivor=0, accept_loss=True)).acts
+
+
 # Resuming
 
 STAGED = [at_stage(emptied(0), Stage.STAGED), at_stage(emptied(1), Stage.PARTIAL), emptied(2)]
