@@ -67,6 +67,26 @@ def test_restart_controllers(host: Host, masters: Masters) -> None:
     verify_restarted(host, masters)
 
 
+@step(57, "Restart the API server after the restore", on=Role.MASTERS, when=RESTORE, blocks=False)
+def test_restart_api_after_restore(host: Host, masters: Masters) -> None:
+    """As step 48. Until then the API server serves objects from its cache that the snapshot does not have."""
+    with precondition("the API server of every earlier master is verified", after=57):
+        require(masters.check_restart_order(host.client, "api"))
+    restart(host, masters, "api")
+    verify_watch_cache(host, masters)
+
+
+@step(57.5, "Restart the controllers after the restore", on=Role.MASTERS, when=RESTORE, blocks=False)
+def test_restart_controllers_after_restore(host: Host, masters: Masters) -> None:
+    """As step 49."""
+    with precondition("the master's API server has no pending restart", after=57):
+        require(masters.check_restarted(host.client, "api"))
+    with precondition("the controllers of every earlier master are verified", after=57.5):
+        require(masters.check_restart_order(host.client, "controllers"))
+    restart(host, masters, "controllers")
+    verify_restarted(host, masters)
+
+
 @step(65, "Point the master at all members", on=Role.MASTERS, when=ACTS, parallel=True)
 def test_master_all_members(host: Host, masters: Masters) -> None:
     """List every member again, in the order that this master originally had."""
