@@ -25,7 +25,7 @@ class Meaning:
     changes_members: bool = False
     """The step changes the member list or starts the restored cluster, which is the point of no return."""
     on_all: bool = False
-    """The step runs once, on the control node, and applies to each host that it changes."""
+    """The step may act on several hosts at once, and applies to each host that it changes."""
 
 
 FORCE, JOIN = "test_force_new_cluster", "test_join"
@@ -37,7 +37,7 @@ MEANINGS = {
     "test_install_restored_data": Meaning("replace data", on_all=True),
     JOIN: Meaning("join", "serving", "joining", changes_members=True),
     "test_remove_failed": Meaning("remove members", changes_members=True),
-    "test_fence": Meaning("fence", "fenced"),
+    "test_fence": Meaning("fence", "fenced", on_all=True),
     "test_fence_emptied": Meaning("fence", "fenced"),
     "test_fence_stale_member": Meaning("fence", "fenced"),
     "test_back_up_data": Meaning("back up"),

@@ -180,8 +180,9 @@ def _members(report: Report) -> Iterator[Fact]:
 
 def _backups(report: Report, recovery: Recovery) -> Iterator[Fact]:
     if report.backups:
+        detail = "Of the configuration. Old data is moved aside, not copied." if report.is_restore else ""
         more = " in this run" if len(recovery.runs) > 1 else ""
-        yield Fact("Backups", f"{len(report.backups)} verified{more}", link="#backups")
+        yield Fact("Backups", f"{len(report.backups)} verified{more}", detail, "#backups")
     elif report.is_restore:
         return  # old data is moved aside, not copied
     elif report.effective_changes and len(recovery.runs) > 1:

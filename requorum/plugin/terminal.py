@@ -164,15 +164,17 @@ class Follower:
             if not change.announced and time.monotonic() - change.since > SLOW_CHANGE_SECONDS:
                 change.announced = True
                 limit = f" (at most {change.record.seconds:.0f} s)" if change.record.seconds else ""
-                what = title_of(change.record.shown) + limit
+                what = self._where(change.record) + title_of(change.record.shown) + limit
                 self._print_commands("waiting", change.entry, change.record.step, [what])
 
     def _print_planned_change(self, entry: Entry, record: ChangeEnded) -> None:
         first, *rest = record.shown.splitlines() if self._verbose else without_file_contents(record.shown)
-        planned = self._steps.get(record.step)
-        if not planned or planned.host != record.host:
-            first = f"on {display_name(record.host)}: {first}"
-        self._print_commands("plan", entry, record.step, [first, *rest])
+        self._print_commands("plan", entry, record.step, [self._where(record) + first, *rest])
+
+    def _where(self, change: ChangeIntended | ChangeEnded) -> str:
+        """Return the words that name a change's host, unless that is the host of its step."""
+        planned = self._steps.get(change.step)
+        return "" if planned and planned.host == change.host else f"on {display_name(change.host)}: "
 
     def _print_result(self, entry: Entry, record: StepEnded) -> None:
         if record.outcome == "blocked":

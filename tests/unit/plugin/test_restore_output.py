@@ -13,14 +13,16 @@ import pytest
 
 from requorum import invocation
 from requorum.audit import plan_file
+from requorum.audit.journal import Journal
 from requorum.audit.plan_file import Basis, Plan
 from requorum.audit.plan_text import stable_text
+from requorum.audit.records import ChangeIntended, Planned, PlannedStep
 from requorum.diagnosis.verdict import diagnose
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory
-from requorum.plugin import confirm
+from requorum.plugin import confirm, terminal
 from requorum.plugin.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.layout import flatten
 from requorum.plugin.outcome import outcome
@@ -170,3 +172,14 @@ def test_advised_commands_repeat_the_snapshot_where_it_applies() -> None:
         assert invocation.command("recovery", restore="") == "requorum recover -i prod.yaml"
         assert invocation.command("abort") == "requorum abort -i prod.yaml"
         assert invocation.command("checks") == "requorum check -i prod.yaml"
+
+
+def test_a_slow_change_on_another_host_names_that_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(terminal, "SLOW_CHANGE_SECONDS", -1.0)
+    journal, shown = Journal(tmp_path / "journal.jsonl"), list[str]()
+    journal.add(Planned((PlannedStep("test_start[bastion]", 54, "Start", "bastion", "", ""),)))
+    journal.add(ChangeIntended("test_start[bastion]", name(1), "c", "systemctl start etcd"))
+    follower = terminal.Follower(journal, lambda text, _: shown.append(text), "recovery")
+    follower.start()
+    follower.stop()
+    assert f"on {name(1)}: systemctl start etcd" in flatten(" ".join(shown))
