@@ -23,7 +23,7 @@ from requorum.engine.snapshot_file import SnapshotError, open_store
 from requorum.engine.snapshot_upload import DIGEST
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.snapshot_store import KeyValue, SnapshotStore
+from requorum.etcd.storage.snapshot_store import KeyValue, SnapshotStore, with_bump_record
 from requorum.facts.api import hash_command, parse_hash
 from requorum.facts.shell import CTL
 from requorum.problems import Problem
@@ -80,26 +80,20 @@ class _Page:
 
 
 class _Expected:
-    """What the members must have. Each part is computed from the file only if a member needs it, and only once."""
+    """What the members must have. The pages are computed only if a member needs them, and only once."""
 
     def __init__(self, snapshot: Snapshot, store: SnapshotStore, bump: int) -> None:
-        self.snapshot, self.store, self._bump = snapshot, store, bump
-        self.revision = store.last_record + bump if bump else snapshot.revision
+        self.snapshot, self.store = snapshot, store
+        self.revision = snapshot.last_record + bump if bump else snapshot.revision
         """The first revision of the restored cluster. After a bump, no older one can be read."""
+        bumped = with_bump_record(snapshot.live_hash, self.revision)
+        self.hashes = {bumped} if bump else {snapshot.records_hash, snapshot.live_hash}
         self._lock = threading.Lock()
-
-    def has_hash(self, found: int) -> bool:
-        with self._lock:
-            return found == self.snapshot.records_hash or found == self._compacted_hash
 
     def pages(self) -> list[tuple[_Page, int, str]]:
         """Return each page, with the length and SHA-256 of the end of etcdctl's output for it."""
         with self._lock:
             return self._pages
-
-    @cached_property
-    def _compacted_hash(self) -> int:
-        return self.store.compacted_hash(self._bump)
 
     @cached_property
     def _pages(self) -> list[tuple[_Page, int, str]]:
@@ -177,7 +171,7 @@ class _Member:
     def _has_same_hash(self) -> bool:
         result = self.remote.run(harmless(hash_command(self.expected.revision, of_keys=False)), seconds=150)
         try:
-            return result.exit == 0 and self.expected.has_hash(parse_hash(result.stdout).value)
+            return result.exit == 0 and parse_hash(result.stdout).value in self.expected.hashes
         except ValueError:
             return False
 

@@ -80,7 +80,7 @@ def read_file(path: Path, label: str) -> Snapshot:
             try:
                 store = SnapshotStore(image)
                 store.check_other_buckets()
-                key_count, version = store.key_count, store.etcd_version
+                (records_hash, live_hash), version = store.hashes(), store.etcd_version
             finally:  # a wrong checksum is the better explanation for a record that cannot be read
                 sha256, is_intact = hashed.result()
                 if has_checksum and not is_intact:
@@ -95,7 +95,7 @@ def read_file(path: Path, label: str) -> Snapshot:
         size=size,
         sha256=sha256,
         revision=db.revision,
-        key_count=key_count,
+        key_count=store.key_count,
         has_checksum=has_checksum,
         taken_at=status.st_mtime,
         is_kubernetes=store.is_kubernetes,
@@ -103,7 +103,9 @@ def read_file(path: Path, label: str) -> Snapshot:
         etcd_version=version,
         consistent_index=db.consistent_index or 0,
         member_ids=frozenset((*(member.id for member in db.members), *db.removed)),
-        records_hash=store.records_hash,
+        records_hash=records_hash,
+        live_hash=live_hash,
+        last_record=store.last_record,
         local_path=str(path.absolute()),
         notes=() if has_checksum else (_no_checksum_note(label),),
     )

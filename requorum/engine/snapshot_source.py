@@ -11,13 +11,13 @@ from concurrent.futures import Future
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import cached_property
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, BackupError, list_backups, read_backup
 from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
 from requorum.engine.snapshot_archives import is_archive, read_archive, read_newest
 from requorum.engine.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
-from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 
@@ -57,7 +57,7 @@ class SnapshotSource:
         except SnapshotError as error:
             self.close()
             self._outcome.set_result((None, (error.problem,)))
-        except BaseException as error:  # `result` raises it
+        except BaseException as error:  # noqa: BLE001  # `result` raises it
             self._outcome.set_exception(error)
 
     @cached_property
@@ -77,8 +77,8 @@ class SnapshotSource:
         try:
             if not path.exists():
                 raise self._not_found()
-            if path.name == MANIFEST or (path.name == SNAPSHOT and path.with_name(MANIFEST).exists()):
-                path = path.parent if path.name == MANIFEST or _is_backup(path.parent) else path
+            if path.name == MANIFEST or (path.name == SNAPSHOT and _is_backup(path.parent)):
+                path = path.parent
             if path.is_dir():
                 if (path / MANIFEST).exists():
                     return self._from_backup(path)
@@ -159,6 +159,14 @@ class SnapshotSource:
             remedy = f"{error.advice}\nIf you have a copy of the file, give that to `--restore`."
             raise SnapshotError(Problem("snapshot-unreadable", host, summary, remedy)) from None
         snapshot = read_file(copy, f"{host}:{path}")
+        original = PurePosixPath(path)
+        if snapshot.path_in(original.parent) == original:
+            kept = original.with_name(original.name.replace(UPLOAD_PREFIX, "snapshot-"))
+            summary = (
+                f"{path} is the temporary copy of a restore, which is removed when that restore ends or is aborted."
+            )
+            remedy = f"Copy it on this host, and restore the copy:\ncp -p {shlex.quote(path)} {shlex.quote(str(kept))}"
+            raise SnapshotError(Problem("snapshot-temporary", host, summary, remedy))
         return replace(snapshot, taken_at=modified, origin_host=host, origin_path=path)
 
 

@@ -99,8 +99,7 @@ mv -fT "$file.part" "$file\"""")
     def remove(self, before: Destination) -> bool:
         """Remove the copy and the directories that were made for it. Return whether that succeeded."""
         made = [self.directory, *self.directory.parents][: before.missing_directories]
-        is_kept = before.has_file or self.snapshot.is_origin(self.remote.name, self.path)
-        files = [f"{self.path}.part"] + [str(self.path)] * (not is_kept)
+        files = [f"{self.path}.part"] + [str(self.path)] * (not before.has_file)
         lines = [
             f"rm -f {' '.join(map(quote, files))} || exit 1",
             *(f"rmdir {quote(str(one))}" for one in made),

@@ -38,7 +38,11 @@ class Snapshot:
     member_ids: frozenset[int] = frozenset()
     """The members that it lists, including removed ones."""
     records_hash: int = 0
-    """The hash of all its key-value records, computed as `etcdctl endpoint hashkv` does."""
+    """What `etcdctl endpoint hashkv` reports for a member that was restored from it."""
+    live_hash: int = 0
+    """The same for only the newest record of each key, which is what a compaction leaves."""
+    last_record: int = 0
+    """The revision to which a bump is added. After a compaction at a deletion it is below `revision`."""
     origin_host: str = ""
     """For `HOST:PATH`, the host's name in the inventory."""
     origin_path: str = ""
@@ -47,10 +51,6 @@ class Snapshot:
     """The file on the control node: the operator's own, or a temporary copy. It is only read."""
     notes: tuple[str, ...] = ()
     """What the operator should know, in full sentences: which file of a backup was chosen, or that it has no checksum."""
-
-    def is_origin(self, host: str, path: PurePosixPath) -> bool:
-        """Return whether a file on a host is the one that the operator named. It must never be removed."""
-        return (host, path) == (self.origin_host, PurePosixPath(self.origin_path))
 
     def path_in(self, backup_directory: PurePosixPath) -> PurePosixPath:
         """Return where a host has the file during a restore. A file of this name is complete and has been verified."""

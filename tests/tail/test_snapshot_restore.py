@@ -70,10 +70,10 @@ def save(member: Member, path: Path) -> Snapshot:
 
 
 def filled(etcd: Etcd, folder: Path, *, changed: dict[bytes, bytes] | None = None, auth: bool = False) -> Snapshot:
-    """Save a snapshot with history, a deletion and a lease."""
+    """Save a snapshot with history before and after a compaction, a deletion and a lease."""
     with Cluster.of(etcd, folder / "source", 1) as cluster:
         [member] = cluster.members
-        put(member, {b"k/0001": b"old", b"gone": b"x"})
+        ctl(member, "compact", "--physical", str(put(member, {b"k/0001": b"old", b"gone": b"x"})))
         put(member, KEYS | (changed or {}))
         ctl(member, "del", "gone")
         member.client(30).call("lease/grant", TTL="3600", ID="-7")

@@ -38,8 +38,14 @@ class KeyValue:
 class _Index:
     locations: dict[bytes, int]
     """The newest record of each key that exists. The empty record of a bump has the empty key, which no client sees."""
+    records: int
     records_hash: int
     last_record: int
+
+
+def with_bump_record(live_hash: int, revision: int) -> int:
+    """Return the hash of a store that was bumped to a revision: a compacted store, followed by one empty record."""
+    return crc32c(revision.to_bytes(8, "big") + b"_" + bytes(8), live_hash)
 
 
 class SnapshotStore:
@@ -87,19 +93,24 @@ class SnapshotStore:
         """The revision of the last record, to which a bump is added. After a compaction it can be below the store's."""
         return self._index.last_record
 
-    @property
-    def records_hash(self) -> int:
-        """What `etcdctl endpoint hashkv` reports for a member that has exactly these records (mvcc/hash.go)."""
-        return self._index.records_hash
+    def hashes(self) -> tuple[int, int]:
+        """Return what `etcdctl endpoint hashkv` reports for this store, and what it would after a compaction.
 
-    def compacted_hash(self, bump: int = 0) -> int:
-        """Return `records_hash` as it is after a bump by this amount and a compaction, which leaves one record per key."""
-        crc = crc32c(_KEYS)
-        for key, location in self._index.locations.items():
-            if key or not bump:
-                _, revision, record = self._item(location)
-                crc = crc32c(record, crc32c(revision, crc))
-        return crc32c((self.last_record + bump).to_bytes(8, "big") + b"_" + bytes(8), crc) if bump else crc
+        Up to the last compacted revision, etcd hashes only the newest record of each key (mvcc/hash.go). The second
+        hash leaves out the record of an earlier bump, which another bump replaces.
+        """
+        index = self._index
+        if index.records == self.key_count:
+            return index.records_hash, index.records_hash
+        newest, bump = {location >> _SIZE_BITS for location in index.locations.values()}, index.locations.get(b"", -1)
+        stored = live = crc32c(_KEYS)
+        for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
+            for place, (_, revision, record) in enumerate(leaf.items(), leaf.id << _INDEX_BITS):
+                if place in newest or revision_of(revision)[0] > self.db.compact_revision:
+                    stored = crc32c(record, crc32c(revision, stored))
+                if place in newest and place != bump >> _SIZE_BITS:
+                    live = crc32c(record, crc32c(revision, live))
+        return stored, live
 
     def sizes(self) -> Iterator[tuple[bytes, int]]:
         """Yield each key in etcd's order, with the size of its record."""
@@ -115,8 +126,9 @@ class SnapshotStore:
     @cached_property
     def _index(self) -> _Index:
         locations: dict[bytes, int] = {}
-        crc, last = crc32c(_KEYS), 0
+        count, crc, last = 0, crc32c(_KEYS), 0
         for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
+            count += leaf.count
             for index, (_, revision, record) in enumerate(leaf.items()):
                 last, is_tombstone = revision_of(revision)
                 key = user_key(record)
@@ -124,7 +136,7 @@ class SnapshotStore:
                 locations.pop(key, None)  # so that the locations stay in the order of their revisions
                 if not is_tombstone:
                     locations[key] = (leaf.id << _INDEX_BITS | index) << _SIZE_BITS | len(record)
-        return _Index(locations, crc, last)
+        return _Index(locations, count, crc, last)
 
     def _item(self, location: int) -> Item:
         number, index = divmod(location >> _SIZE_BITS, 1 << _INDEX_BITS)

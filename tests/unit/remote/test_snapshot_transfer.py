@@ -83,6 +83,10 @@ def test_a_snapshot_is_fetched_from_a_host(remote: Remote, tmp_path: Path) -> No
     source.close()
     assert not Path(snapshot.local_path).exists()
 
+    temporary = path.rename(Path(snapshot.path_in(PurePosixPath(tmp_path))))
+    _, [problem] = SnapshotSource(f"{remote.name}:{temporary}", "prod", {remote.name: remote}).result()
+    assert problem.code == "snapshot-temporary"
+
     for wrong, text in ((tmp_path / "none", "No such file"), (tmp_path, "neither a file")):
         _, [problem] = SnapshotSource(f"{remote.name}:{wrong}", "prod", {remote.name: remote}).result()
         assert (problem.code, problem.host) == ("snapshot-not-found", remote.name)
