@@ -51,7 +51,7 @@ STAGES = (
     "test_try_snapshot[bastion] read 4",
     "test_write_marker[etcd-1.example.com] change 1",
     "test_back_up_configuration[etcd-1.example.com] change 1",
-    "test_fence[etcd-1.example.com] change 1",
+    "test_fence[etcd-0.example.com] change 1",
     "StageRestore",
     "MoveAside",
     "InstallRestored",
