@@ -46,7 +46,7 @@ from tests.rehearsal.test_hazards_users import (
 )
 from tests.rehearsal.test_masters import assert_masters_serve, cached_config_maps, create_config_map
 
-MOVED_ASIDE = "openshift-backup-*"
+MOVED_ASIDE = "openshift-backup-requorum-*/*"
 STAGES = (
     "test_try_snapshot[bastion] read 4",
     "test_write_marker[etcd-1.example.com] change 1",
