@@ -106,7 +106,8 @@ def _split(sizes: Iterable[tuple[bytes, int]]) -> Iterator[_Page]:
 
     The bounds become arguments of etcdctl, so they cannot contain NUL.
     """
-    start, keys, used = b"", [], 0
+    keys: list[bytes] = []
+    start, used = b"", 0
     for key, size in sizes:
         if not start and key[0]:
             yield _Page(start, b"\x01", keys)
@@ -181,7 +182,8 @@ class _Member:
 
     def _compare_current(self) -> Findings:
         """Compare what has not been written since the restore, because a client has compacted the history."""
-        differences, changed, first = [], 0, self.expected.revision
+        differences: list[str] = []
+        changed, first = 0, self.expected.revision
         for key, saved, served in self._differing_keys(0):
             if served is None or served.mod_revision > first:
                 changed += saved is not None

@@ -6,6 +6,7 @@ This is a precondition. If it fails, whatever it has put on a host is removed ag
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -30,6 +31,8 @@ from requorum.remote.recording import recorded_errors
 
 SANDBOX_EXTRA = 200_000_000
 """What the sandbox needs apart from the database: two WAL segments, and room to grow."""
+
+_STACK_TRACE = re.compile(r',"stacktrace":"[^"]*"')
 
 
 def distribute_snapshot(run: Run) -> tuple[list[Problem], list[str]]:
@@ -129,7 +132,8 @@ class _Distribution:
         )
         failure = result.stderr.strip() or f"exit code {result.exit}"
         if error := failure if result.exit != 0 else _describe_difference(result.stdout, snapshot):
-            summary = f"etcd {version} does not start on the snapshot {snapshot.label}.\n{recorded_errors(error).strip()[-1500:]}"
+            reason = recorded_errors(_STACK_TRACE.sub("", error)).strip()[:1500]
+            summary = f"etcd {version} does not start on the snapshot {snapshot.label}.\n{reason}"
             remedy = "If the message points to this host, correct that and rerun. Otherwise restore another snapshot."
             return [Problem("snapshot-rejected", facts.name, summary, remedy)]
         self.notes.append(
