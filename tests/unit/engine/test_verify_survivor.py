@@ -104,7 +104,7 @@ def cluster(directory: Path, *, verdict: Verdict = Verdict.UNFINISHED) -> Cluste
 def compared_databases(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Return the list to which each compared database is added."""
     found: list[str] = []
-    monkeypatch.setattr(verify_survivor, "_compare", lambda _, database: found.append(database) or ([], ""))
+    monkeypatch.setattr(verify_survivor, "_compare", lambda _, database, at: found.append(database) or ([], ""))
     return found
 
 
