@@ -431,7 +431,7 @@ class Run:
                 verdict=found.verdict.value,
                 proof=found.proof,
                 advice=found.advice,
-                survivor=found.survivor,
+                survivor="" if found.restore else found.survivor,
                 loss=found.loss,
                 hosts=self.inventory.host_names,
                 recovery=self.recovery,

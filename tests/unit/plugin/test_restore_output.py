@@ -16,7 +16,7 @@ from requorum.audit import plan_file
 from requorum.audit.journal import Journal
 from requorum.audit.plan_file import Basis, Plan
 from requorum.audit.plan_text import stable_text
-from requorum.audit.records import ChangeIntended, Planned, PlannedStep
+from requorum.audit.records import ChangeIntended, Planned, PlannedStep, VerdictGiven
 from requorum.diagnosis.verdict import diagnose
 from requorum.engine.run import Run
 from requorum.etcd.snapshot import Snapshot
@@ -117,7 +117,8 @@ def test_the_survey_shows_the_snapshot_and_its_notes(tmp_path: Path) -> None:
 def test_a_restore_has_no_survivor_and_a_refused_one_is_no_restore(tmp_path: Path) -> None:
     run = restoring(tmp_path)
     record, refused = snapshot_record(run), snapshot_record(restoring(tmp_path, *HEALTHY))
-    run.begin()
+    run.record_verdict()
+    assert [e.record.survivor for e in run.journal.entries() if isinstance(e.record, VerdictGiven)] == [""]
     assert outcome(run, None, stopped=True).survivor == ""
     assert record is not None
     assert refused is not None
