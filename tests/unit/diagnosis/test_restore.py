@@ -202,8 +202,12 @@ def test_without_a_snapshot_the_refusal_points_to_restore() -> None:
 
 def test_accept_loss_left_by_a_restore_gives_up_nothing_in_a_forced_start() -> None:
     listed = members(*THREE, learners=[1])
-    hosts = stopped(0, data(0, listed)), stopped(1, data(1, listed, last=(2, 120), revision=60)), emptied(2)
-    assert not verdict(*hosts, of=None, given=ACCEPTING).acts
+    hosts = (
+        stopped(0, data(0, listed)),
+        stopped(1, data(1, listed, last=(2, 120), commit=120, consistent=120, revision=60)),
+        emptied(2),
+    )
+    assert codes(verdict(*hosts, of=None, given=ACCEPTING)) == ["survivor-behind"]
     assert verdict(*hosts, of=None, given=inventory(survivor=0, accept_loss=True)).acts
 
 
