@@ -30,7 +30,7 @@ _shape = pytest.StashKey[Spec]()
 """The specification of the last lab that a test requested."""
 
 
-LONGEST = ("test_kill_matrix.py", "test_recovery.py", "test_runtimes.py")
+LONGEST = ("test_kill_matrix.py", "test_recovery.py", "test_runtimes.py", "test_compatibility.py", "test_layouts.py")
 """These files run first. A file's tests share one worker, so a long file that starts late leaves the others idle."""
 
 

@@ -15,11 +15,13 @@ from tests.rehearsal.runbook_runs import chance
 from tests.rehearsal.sabotage import DISK_MIB, FULL, Point, lost, one_round, parse, recorded, rounds, sabotaged
 
 ROUNDS = rounds()
+IN_CI = 4
+"""How many rounds CI has time for."""
 
 
 def _sample() -> set[tuple[Point, str]]:
-    """Return a random sample of rounds for CI, one of each kind."""
-    kinds = sorted({(how, point.kind) for point, how in ROUNDS})
+    """Return a random sample of rounds for CI, each of another kind."""
+    kinds = chance("kinds of fault").sample(sorted({(how, point.kind) for point, how in ROUNDS}), IN_CI)
     return {
         chance("kill matrix", *kind).choice([one for one in ROUNDS if (one[1], one[0].kind) == kind]) for kind in kinds
     }

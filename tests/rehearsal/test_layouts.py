@@ -112,8 +112,14 @@ def rehearse(lab: Lab) -> None:
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("layout", [name for name in layouts.NAMES if name != layouts.DEFAULT])
+@pytest.mark.parametrize(
+    "layout",
+    [
+        pytest.param(name, marks=() if name == "mixed" else pytest.mark.full)
+        for name in layouts.NAMES
+        if name != layouts.DEFAULT
+    ],
+)
 def test_layout_is_recovered(labs: Labs, layout: str) -> None:
     rehearse(labs(layout=layout))
 

@@ -26,7 +26,6 @@ from tests.rehearsal.test_stale_members import (
 
 Labs = Callable[..., Lab]
 
-IN_CI = (3, "before the plain restart")
 THIRTY_OLD_KEYS = "keys differ: 30 only on"
 """How step 47 reports the writes of the old quorum."""
 
@@ -89,10 +88,11 @@ def assert_fences_and_stops(lab: Lab, inventory: Path, old: list[str], *says: st
         assert not lab.run(host, "pidof etcd", check=False).stdout
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("members", "when"),
     [
-        pytest.param(members, when, marks=() if (members, when) == IN_CI else pytest.mark.full)
+        (members, when)
         for members in (3, 5)
         for when in ("after the end", "before the plain restart", "while the survivor is down")
     ],

@@ -161,7 +161,8 @@ def test_four_of_seven(labs: Labs) -> None:
     assert_recovered(lab, run(lab), writes)
 
 
-@pytest.mark.parametrize("back", ["wiped", pytest.param("new", marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("back", ["wiped", "new"])
 def test_two_stay_dead_and_come_back_later(lab3: Lab, tmp_path: Path, back: str) -> None:
     """Hosts that are declared lost do not delay the recovery. The same command adds them when they are back."""
     lost = lost_hosts(lab3)

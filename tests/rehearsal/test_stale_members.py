@@ -175,6 +175,7 @@ def test_during_the_first_stages(lab3: Lab, tmp_path: Path, step: str) -> None:
     assert_not_forced(lab3, writes)
 
 
+@pytest.mark.full
 def test_right_before_the_force(lab3: Lab, tmp_path: Path) -> None:
     """The survivor is already stopped. One returning host is enough for a quorum with it."""
     writes, inventory = power_off_and_declare_lost(lab3, tmp_path)

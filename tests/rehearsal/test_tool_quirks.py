@@ -38,6 +38,7 @@ def restore_with_bump(lab: Lab) -> None:
     lab.wait_healthy()
 
 
+@pytest.mark.full
 def test_data_restored_with_a_revision_bump(labs: Labs) -> None:
     """The bump leaves a record without a key, which steps 41 and 45 must not take for a key."""
     lab = labs(release="trixie", v2=True)
