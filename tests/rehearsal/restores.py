@@ -103,10 +103,10 @@ def corrupt(lab: Lab, hosts: Iterable[Host]) -> None:
     lab.boot(*damaged)
 
 
-def erase(lab: Lab) -> None:
-    """Stop etcd and empty its data directory on every host."""
-    lab.break_hosts(lab.hosts, "stopped")
-    in_parallel(lambda host: lab.run(host, f"find {lab.record.spec.data_dir} -mindepth 1 -delete"), lab.hosts)
+def erase(lab: Lab, hosts: Sequence[Host]) -> None:
+    """Stop etcd and empty its data directory on these hosts."""
+    lab.break_hosts(hosts, "stopped")
+    in_parallel(lambda host: lab.run(host, f"find {lab.record.spec.data_dir} -mindepth 1 -delete"), hosts)
 
 
 def data_files(lab: Lab, directory: str = ".") -> list[str]:

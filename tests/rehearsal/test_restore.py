@@ -119,7 +119,7 @@ def test_restore_is_resumed_after_a_kill_in_each_stage(lab3: Lab, tmp_path: Path
     assert_restored(lab3, original)
     assert data_files(lab3, MOVED_ASIDE) == old_data
 
-    lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)
+    erase(lab3, lab3.hosts[1:])  # after a reboot, they would rejoin by themselves
     assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert_restored(lab3, original)
 
@@ -154,7 +154,7 @@ def test_backup_of_a_released_run_is_restored(lab3: Lab, released: Path) -> None
     assert recovered.returncode == 0, recovered.stdout
     [folder] = folders(lab3) - earlier
     between = ids_of(lab3, lab3.hosts)
-    erase(lab3)
+    erase(lab3, lab3.hosts)
     assert_succeeded(run(lab3, "--restore", str(folder / "backup")), "3 of 3 members")
     assert_restored(lab3, original)
     assert ids_of(lab3, lab3.hosts) & between == set()
@@ -199,7 +199,7 @@ def test_version_is_restored_in_mixed_layouts(labs: Labs, tmp_path: Path, versio
         corrupt(lab, lab.hosts)
     else:
         argument = str(shutil.copy(snapshot, tmp_path / "last night.db"))
-        erase(lab)
+        erase(lab, lab.hosts)
     assert_succeeded(run(lab, "--restore", argument), "3 of 3 members")
     assert_restored(lab, original)
     assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
@@ -232,7 +232,7 @@ def test_static_pods_are_restored_and_api_servers_restarted(labs: Labs, tmp_path
         "every API server has cached both ConfigMaps",
         within=15,
     )
-    erase(lab)
+    erase(lab, lab.hosts)
     assert_succeeded(run(lab, "--restore", str(backup)), "3 of 3 members")
     assert_restored(lab, original)
     assert_masters_serve(lab, list(lab.hosts), ["before"], "after")
