@@ -49,6 +49,8 @@ def _in_member_data(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
         yield "etcd keeps writing to its database, so it cannot be compared with the snapshot."
     elif data is not None and not data.error and (excess := _excess(data, snapshot, facts.matches_snapshot)):
         yield f"Its data {excess}."
+    if facts.has_v2_data:
+        yield "It has v2 data, which no snapshot contains. An ordinary recovery keeps it."
 
 
 def _elsewhere(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
@@ -82,6 +84,8 @@ def _excess(data: DataDir, snapshot: Snapshot, matches: bool | None) -> str:
         return f"is at revision {revision}, {_ahead(revision, snapshot)}"
     if data.error or data.log is None:
         return ""
+    if revision <= 1:
+        return "was written to, but not through the v3 API. No snapshot contains v2 data; an ordinary recovery keeps it"
     if not (snapshot.member_ids & {member.id for member in data.members} if matches is None else matches):
         return f"is at revision {revision}, but is not known to share a history with the snapshot, so it cannot be compared"
     last = data.log.last_index

@@ -14,22 +14,26 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import Range, read_db, read_record
 from requorum.etcd.storage.errors import DataError
+from requorum.facts.bump import v2_data_command
 from requorum.facts.host import HostFacts
-from requorum.remote import Remote, RemoteError
+from requorum.remote import Remote, RemoteError, harmless
 
 Value = TypeVar("Value")
 
 
 def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Survey:
-    """Return the survey with `matches_snapshot`, and with the data of healthy members that have no v3 writes."""
+    """Return the survey with `matches_snapshot` and `has_v2_data`, and with the data of healthy members that have no v3 writes."""
 
     def read(facts: HostFacts) -> HostFacts:
         data, status = facts.data, facts.api.status
         if facts.api.is_healthy and status is not None and status.revision <= 1 and facts.live_data is None:
             return replace(facts, live_data=surveyor.data(facts))
-        if data is None or data.error or data.db is None or not 1 < data.db.revision <= snapshot.revision:
+        if data is None or data.error or data.db is None or data.unwritten:
             return facts
         remote = surveyor.remotes[facts.name]
+        facts = replace(facts, has_v2_data=facts.enables_v2 and _has_v2_data(remote, facts))
+        if not 1 < data.db.revision <= snapshot.revision:
+            return facts
         return replace(facts, matches_snapshot=_has_record(remote, facts.conf.snap_dir, data.db.revision, snapshot))
 
     with ThreadPoolExecutor(max_workers=max(1, len(survey))) as pool:
@@ -39,6 +43,15 @@ def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Sur
 def read_users(snapshot: Snapshot) -> AuthStore | None:
     """Return the users and roles in a snapshot; None if it does not have authentication enabled."""
     return _read_file(snapshot.local_path, read_db()).auth if snapshot.auth_enabled else None
+
+
+def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:
+    """Return whether a member may have v2 keys or users; True if that is unknown."""
+    try:
+        result = remote.run(harmless(v2_data_command(facts.conf.snap_dir, facts.conf.wal_dir)), seconds=300)
+    except RemoteError:
+        return True
+    return result.stdout.strip() != "no"
 
 
 def _has_record(remote: Remote, snap: str, revision: int, snapshot: Snapshot) -> bool:

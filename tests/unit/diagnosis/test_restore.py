@@ -140,6 +140,8 @@ def test_a_serving_cluster_is_replaced_only_if_nothing_was_written_to_it() -> No
 @pytest.mark.parametrize(
     ("host", "text"),
     [
+        (replace(stopped(0, older(0)), has_v2_data=True), "An ordinary recovery keeps it"),
+        (stopped(0, replace(data(0, revision=1), unapplied_writes=0)), "not through the v3 API"),
         (healthy(0), "healthy at revision 50, which is 10 ahead"),
         (stopped(0), "Its data is at revision 50, which is 10 ahead"),
         (stopped(0, replace(data(0, revision=40), unapplied_writes=1)), "up to revision 41"),
