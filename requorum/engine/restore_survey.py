@@ -22,7 +22,7 @@ Value = TypeVar("Value")
 
 
 def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Survey:
-    """Return the survey with `matches_snapshot` and `has_v2_data`, and with the data of healthy members that have no v3 writes."""
+    """Return the survey with `matches_snapshot`, `has_v2_data`, and the data of healthy members without v3 writes."""
 
     def read(facts: HostFacts) -> HostFacts:
         data, status = facts.data, facts.api.status
