@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, LabError, wait, writer
+from lab import Lab, LabError, masters, wait, writer
 from requorum.etcd.bump import MARGIN
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited
@@ -24,6 +24,7 @@ from tests.rehearsal.runbook_runs import (
     written,
 )
 from tests.rehearsal.sabotage import sabotaged
+from tests.rehearsal.test_masters import assert_masters_serve, create_config_map
 
 pytestmark = pytest.mark.full
 
@@ -173,3 +174,17 @@ def test_watcher_is_told_after_a_restore(labs: Labs, tmp_path: Path) -> None:
     assert writer.read_all(lab, LOST[0])[POD].value == b"version 0"
     assert COMPACTED in watch(lab, LOST[0], seen)
     assert bumps_on(lab, SURVIVOR) == 1
+
+
+def test_static_pod_is_bumped_before_the_masters_restart(labs: Labs) -> None:
+    lab = labs(topology="static-pod", release="trixie")
+    masters.wait_ready(lab)
+    writes = written(lab, 20)
+    create_config_map(lab, lab.hosts[0], "before")
+    lab.break_hosts(lab.hosts[1:], "destroyed", reboot_survivor=True)
+    done = run(lab)
+    assert_recovered(done, "lost", "3 of 3 members", "The revision was bumped")
+    assert "may have missed events" not in done.flat
+    assert_cluster_complete(lab, writes)
+    assert_masters_serve(lab, list(lab.hosts), ["before"], "after")
+    assert (bumps_on(lab, lab.hosts[1].short), left_behind(lab)) == (1, [])
