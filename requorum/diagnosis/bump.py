@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.members import classify, classify_outage
@@ -10,6 +10,7 @@ from requorum.diagnosis.unreachable import Survey
 from requorum.etcd.versions import capabilities
 from requorum.facts.bump import is_swapping
 from requorum.facts.host import HostFacts
+from requorum.facts.marker import Marker, is_learner
 from requorum.inventory import Inventory
 
 
@@ -54,3 +55,18 @@ def find_interrupted_swap(reached: Sequence[HostFacts]) -> HostFacts | None:
     markers = [marker for f in reached for marker in (f.marker, f.forced_by, f.restored_by) if marker is not None]
     has_continued = any(f.api.is_healthy for f in reached) or any(marker.recovery > recovery for marker in markers)
     return None if has_continued else survivor
+
+
+def describe_second_cluster(marker: Marker, hosts: Sequence[str], reached: Collection[str]) -> str:
+    """Return the warning that the unreached hosts can form the old quorum; empty if they cannot.
+
+    After a plain forced start they exit once they learn of their removal. A cluster with a new ID does not tell them.
+    """
+    away = [name for name in hosts if name not in reached]
+    voters = min(len(hosts), sum(not is_learner(line) for line in marker.members) or len(hosts))
+    if not (marker.bump or marker.restore) or len(away) <= voters // 2:
+        return ""
+    return (
+        f"{', '.join(away)} will form a second, writable cluster if they start with their old data. "
+        "Keep etcd stopped there, or move its data aside, before they return."
+    )

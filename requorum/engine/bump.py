@@ -46,7 +46,7 @@ def _decide(run: Run) -> tuple[Bump | None, Restore | None]:
             return Bump(recorded.bump), recorded
         recorded = None
     if not is_new_force and not (survivor.needs_verification and (recorded or wanted)):
-        explanation = "An earlier run of this recovery went on without a bump."
+        explanation = "An earlier run went on without one. If it reported that no write is lost, restart no client."
         return Bump(0, Reason.EARLIER_RUN, explanation, is_kubernetes), None
 
     def decide(*, loses_v2: bool) -> Bump:

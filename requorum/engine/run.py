@@ -22,6 +22,7 @@ from requorum.audit.journal import Journal, utc_now
 from requorum.audit.records import INVENTORY_COPY, ChangeEnded, CommandRan, HostSurveyed, Mode, VerdictGiven
 from requorum.audit.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
+from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.certificates import CertificateOrder, certificate_orders
 from requorum.diagnosis.client_hosts import add_client_hosts, unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
@@ -396,8 +397,13 @@ class Run:
     def client_manual_tasks(self) -> list[str]:
         """Return what the operator has to do for the platforms after the recovery."""
         tasks, bump = [task for one in self.platforms for task in one.manual_tasks(self)], self.bump
-        # With masters, the platform lists the clients itself.
-        return [bump.result, *tasks] if bump and bump.clients_to_restart and not self.inventory.masters else tasks
+        if bump and bump.clients_to_restart and not self.inventory.masters:  # that platform lists the clients itself
+            tasks.insert(0, bump.result)
+        return [warning, *tasks] if (warning := self.second_cluster_warning()) else tasks
+
+    def second_cluster_warning(self) -> str:
+        """Return the warning that unreached hosts can form the old quorum next to a new cluster; empty if they cannot."""
+        return describe_second_cluster(self.marker, self.inventory.host_names, self.reached)
 
     def client_rollback_obstacles(self) -> list[Problem]:
         """Return what prevents the platforms' files on the control node from being restored."""

@@ -10,6 +10,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import move_data_aside
+from requorum.operations.restore import owner_of, separate_wal_dir
 from requorum.runtimes.registry import runtime_of
 
 
@@ -26,7 +27,7 @@ def stage(facts: HostFacts, recovery: str, bump: Restore) -> list[Change]:
             initial_cluster=bump.initial_cluster,
             token=bump.token,
             version=facts.machine.etcd_version,
-            user=facts.unit.user,
+            user=owner_of(facts),
             size=database_bytes(facts),
             bump=bump.bump,
             skip_hash_check=True,
@@ -43,7 +44,7 @@ def swap(facts: HostFacts, recovery: str) -> list[Change]:
     """Move the old data aside, and put the staged data in its place."""
     staging = _staging(facts, recovery)
     aside = [] if bump_stage(facts) is Stage.INSTALLED else move_data_aside(facts, aside_id(recovery))
-    return [*aside, InstallRestored(facts.name, staging, facts.conf.own_wal_dir), RemoveStaging(facts.name, staging)]
+    return [*aside, InstallRestored(facts.name, staging, separate_wal_dir(facts)), RemoveStaging(facts.name, staging)]
 
 
 def settle(facts: HostFacts) -> list[Change]:

@@ -94,6 +94,7 @@ def _restore(run: Run, restore: Restore) -> Iterator[Item]:
     yield "Data loss", diagnosis.loss
     yield "v2 data", restore_output.v2_loss(run)
     yield from restore_output.cluster_items(run, restore)
+    yield from _second_cluster(run)
     yield from _unreachable_client_hosts(run)
     yield from _moves(run)
     yield from _joins(run, diagnosis)
@@ -120,6 +121,7 @@ def _recovery(run: Run) -> Iterator[Item]:
         yield restore_output.REVISION, restore_output.bump_notice(diagnosis.bump)
     yield from _other_cluster(diagnosis)
     yield from _exclusions(run, diagnosis)
+    yield from _second_cluster(run)
     yield from _stale_members(run, diagnosis)
     yield from _moves(run)
     yield from _joins(run, diagnosis)
@@ -127,6 +129,13 @@ def _recovery(run: Run) -> Iterator[Item]:
     yield from run.planned_client_changes()
     yield from _site_steps(run)
     yield "", _point_of_no_return(run, diagnosis)
+
+
+def _second_cluster(run: Run) -> Iterator[Item]:
+    """Yield the warning about unreached hosts that a cluster with a new ID cannot stop."""
+    if warning := run.second_cluster_warning():
+        alternative = "\nWith `bump_revision: false` they would instead exit once they reach the survivor."
+        yield "Warning", warning + (alternative if run.hosts(Role.BUMPED) else "")
 
 
 def _site_steps(run: Run) -> Iterator[Item]:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from requorum import operations
+from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.engine.bump import add_forced_bump
 from requorum.engine.roles import Role
@@ -20,6 +21,7 @@ from requorum.facts.bump import v2_data_command
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker, line_of, parse
 from requorum.inventory import Inventory
+from requorum.plugin import confirm
 from tests.unit.builders import (
     STOPPED,
     THREE,
@@ -100,6 +102,33 @@ def test_bump_follows_the_possible_loss(
 def test_true_that_cannot_be_honoured_is_refused(tmp_path: Path, survivor: HostFacts) -> None:
     found = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), bump_revision=True).current_diagnosis
     assert (found.acts, [problem.code for problem in found.problems]) == (False, ["bump-impossible"])
+
+
+@pytest.mark.parametrize(
+    ("lost", "wanted", "warns"), [((1, 2), None, True), ((1, 2), False, False), ((2,), None, False)]
+)
+def test_unreached_majority_is_warned_about(
+    tmp_path: Path, lost: tuple[int, ...], wanted: bool | None, warns: bool
+) -> None:
+    others = [unreachable(n) if n in lost else emptied(n) for n in (1, 2)]
+    run = decided(tmp_path, inventory(lost=lost), current(stopped(0)), *others, bump_revision=wanted)
+    warning = f"{name(1)}, {name(2)} will form a second, writable cluster"
+    confirmation = " ".join(text for _, text in confirm._consequences(run))
+    assert (warning in confirmation, warning in " ".join(run.client_manual_tasks())) == (warns, warns)
+    assert ("With `bump_revision: false`" in confirmation) == warns
+
+
+def test_restore_is_warned_about_too(marker: Marker) -> None:
+    restoring = replace(marker, restore=marker.bump, bump=None, members=())
+    assert "second, writable cluster" in describe_second_cluster(restoring, names(*THREE), names(0))
+    assert describe_second_cluster(restoring, names(*THREE), names(0, 1)) == ""
+
+
+def test_staged_data_keeps_the_owner_of_the_data_directory_if_the_unit_runs_as_root(marker: Marker) -> None:
+    survivor = stopped(0)
+    assert marker.bump is not None
+    [change] = operations.bump.stage(replace(survivor, unit=replace(survivor.unit, user="root")), RECOVERY, marker.bump)
+    assert vars(change)["user"] == ""
 
 
 def test_staged_data_is_discarded_while_the_old_data_is_in_place(tmp_path: Path, marker: Marker) -> None:
