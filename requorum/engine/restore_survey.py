@@ -12,7 +12,8 @@ from requorum.engine.fetch import read_database
 from requorum.engine.survey import Surveyor
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore
-from requorum.etcd.storage.backend import Range, read_db, read_record
+from requorum.etcd.storage.backend import read_db, read_record
+from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import v2_data_command
 from requorum.facts.host import HostFacts

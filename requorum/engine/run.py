@@ -365,13 +365,14 @@ class Run:
             return diagnose(self.inventory, self.survey).refused(self.snapshot_problems, first=True)
         self.survey = compare_hosts(self.surveyor, self.survey, self.snapshot)
         found = diagnose(self.inventory, self.survey, self.snapshot)
-        if found.restore is None or found.restore.token:
+        restore = found.restore
+        if restore is None or restore.token:
             return found
         self.survey = without_markers(self.survey)
         found = found.refused(
             check_versions(self.snapshot, [f for f in self.reached.values() if f.name in found.members])
         )
-        bump = bump_for_restore(self.inventory, list(self.reached.values()), found.restore, self.snapshot)
+        bump = bump_for_restore(self.inventory, list(self.reached.values()), restore, self.snapshot)
         return found.refused(bump.problems)
 
     def _with_approved_survivor(self, found: Diagnosis) -> Diagnosis:
