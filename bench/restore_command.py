@@ -59,7 +59,7 @@ def _parser() -> argparse.ArgumentParser:
     text = (
         "Restore a snapshot on three hosts that have lost all their data, alternating between the bare commands over "
         "OpenSSH (copy, snapshot restore and start, on all hosts at once) and pytest runbook/ --restore. Each restore "
-        "is verified: the members form one new, healthy cluster, and each has the snapshot's revision and hash."
+        "is verified: the members form one new, healthy cluster, and each has the snapshot's keys and hash."
     )
     parser = argparse.ArgumentParser(prog="python bench/restore.py", description=text)
     parser.add_argument("--megabytes", type=positive, default=200, help="size of the snapshot (default: 200)")

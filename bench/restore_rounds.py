@@ -7,6 +7,7 @@ import os
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from bench import floor, runbook
 from bench.rounds import settle
@@ -53,6 +54,7 @@ class Bench:
         first = lab.hosts[0]
         lab.restore("whole")
         self.keys = self._fill(first, megabytes * 1_000_000)
+        self._revision = self._status(first)["header"]["revision"]
         self._cluster_id, self._content = self._inspect(first)
         lab.etcdctl(first, "snapshot save /snapshot.db", timeout=300)
         shutil.copy(lab.record.upper(first) / "snapshot.db", self.snapshot)
@@ -82,15 +84,18 @@ class Bench:
         """Write random values until the database has `size` bytes, and return the number of keys."""
         values = f"head -c {_BATCH * VALUE_BYTES * 3 // 4} /dev/urandom | base64 -w {VALUE_BYTES}"
         batches = 0
-        while (missing := size - self._database_size(host)) > 0:
+        while (missing := size - self._status(host)["dbSize"]) > 0:
             for _ in range(1 + missing // (2 * _BATCH * VALUE_BYTES)):  # a key takes less than twice its value's size
                 puts = f"""{values} | awk '{{print "put /bench/{batches:05}/" NR, $0}}'"""
                 self.lab.etcdctl(host, f"--command-timeout=25s txn < <(echo; {puts}; echo; echo)")
                 batches += 1
         return batches * _BATCH
 
-    def _database_size(self, host: Host) -> int:
-        return int(json.loads(self.lab.etcdctl(host, "endpoint status -w json").stdout)[0]["Status"]["dbSize"])
+    def _status(self, host: Host) -> Any:
+        return self._ask(host, "endpoint status")[0]["Status"]
+
+    def _ask(self, host: Host, arguments: str) -> Any:
+        return json.loads(self.lab.etcdctl(host, f"--command-timeout=60s {arguments} -w json", timeout=90).stdout)
 
     def _lose_all_data(self) -> float:
         """Leave every host with etcd stopped and an empty data directory. Return the load average."""
@@ -103,10 +108,13 @@ class Bench:
         return os.getloadavg()[0]
 
     def _inspect(self, host: Host) -> tuple[int, tuple[int, int]]:
-        """Return a member's cluster ID, with its revision and etcd's hash of all its keys and values."""
-        [found] = json.loads(self.lab.etcdctl(host, "--command-timeout=60s endpoint hashkv -w json", timeout=90).stdout)
-        header = found["HashKV"]["header"]
-        return header["cluster_id"], (header["revision"], found["HashKV"]["hash"])
+        """Return a member's cluster ID, with its number of keys and etcd's hash up to the snapshot's revision.
+
+        Requorum's test writes raise the revision further, but leave no key.
+        """
+        hashed = self._ask(host, f"endpoint hashkv --rev {self._revision}")[0]["HashKV"]
+        keys = self._ask(host, "get '' --from-key --keys-only --limit 1")["count"]
+        return hashed["header"]["cluster_id"], (keys, hashed["hash"])
 
     def _verify(self) -> None:
         """Require one new, healthy cluster in which every member has the snapshot's data."""
@@ -114,4 +122,4 @@ class Bench:
         found = in_parallel(self._inspect, self.lab.hosts)
         ids, contents = ({one[part] for one in found} for part in (0, 1))
         if len(ids) != 1 or self._cluster_id in ids or contents != {self._content}:
-            raise LabError(f"expected one new cluster with revision and hash {self._content}, found {found}")
+            raise LabError(f"expected one new cluster with key count and hash {self._content}, found {found}")
