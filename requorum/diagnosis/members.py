@@ -240,7 +240,7 @@ def classify(inventory: Inventory, survey: Survey, bootstrapped: Iterable[str] =
     unwritten = {f.name for f in current if f.data is not None and f.data.unwritten}
     ranked = candidates(current, keep_tail=inventory.etcd.keep_tail)
     restored = find_restored_cluster(reached)
-    since = restored.marker.recovery if restored else ""  # a restore has given up the writes of any earlier survivor
+    since = restored.marker.recovery if restored else ""  # a restore has discarded the writes of any earlier survivor
     lost_survivors = find_lost_survivors(inventory, survey, current)
     return Hosts(
         inventory=inventory,

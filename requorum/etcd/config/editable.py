@@ -1,4 +1,4 @@
-"""Which settings and files a recovery edits, and how its edits are told from those of others."""
+"""Which settings and files a recovery edits, and how to distinguish its edits from others."""
 
 from __future__ import annotations
 
