@@ -31,7 +31,7 @@ def serial(role: str) -> set[int]:
 
 def test_masters_are_restarted_one_at_a_time() -> None:
     """First every API server, then every controller manager, each in a step of its own."""
-    assert serial("masters") == {48, 49, 66, 67}
+    assert serial("masters") == {48, 49, 57, 57.5, 66, 67}
 
 
 def test_pods_joiners_and_flannel_hosts_are_handled_one_at_a_time() -> None:
