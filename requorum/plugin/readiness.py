@@ -42,7 +42,7 @@ def _outages(run: Run, step: Step) -> list[tuple[Diagnosis, tuple[str, ...]]]:
     """Return the outages in which a step runs, each with its hosts. Lost quorum asks the most, so it is preferred."""
     found = []
     for outage in assumed_outages(run.inventory, run.current_diagnosis, run.reached):
-        verdicts = {Verdict.LOST} if outage.verdict is Verdict.LOST else set(Verdict) - {Verdict.LOST}
+        verdicts = {Verdict.LOST} if outage.verdict is Verdict.LOST else set(Verdict) - {Verdict.LOST, Verdict.RESTORE}
         with run.assuming(outage):
             if step.when & verdicts and (names := run.hosts(step.on)):
                 found.append((outage, names))
