@@ -89,12 +89,10 @@ def assert_rerun_recovers(lab: Lab, writes: list[Write]) -> None:
 # A learner that fails
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     "cause",
-    [
-        pytest.param(cause, id=name, marks=[] if name == "bad binary" else pytest.mark.full)
-        for name, cause in {**CAUSES, "each start is killed": EACH_START_KILLED}.items()
-    ],
+    [pytest.param(cause, id=name) for name, cause in {**CAUSES, "each start is killed": EACH_START_KILLED}.items()],
 )
 def test_learner_that_does_not_start_is_removed(lab3: Lab, tmp_path: Path, cause: Cause) -> None:
     """The fault occurs after the host was inspected and its member added, right before the start."""

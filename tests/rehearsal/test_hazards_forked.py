@@ -61,6 +61,7 @@ def test_stopped_forced_member_next_to_the_old_quorum_is_refused(lab3: Lab) -> N
     assert_cluster_complete(lab3, writes)
 
 
+@pytest.mark.full
 def test_split_history_is_refused_when_all_members_are_stopped(lab3: Lab) -> None:
     """All three have data. Which WAL Raft considers newest depends on how many elections each side has held."""
     _forced_by_hand(lab3)

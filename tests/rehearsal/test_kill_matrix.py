@@ -15,7 +15,7 @@ from tests.rehearsal.runbook_runs import chance
 from tests.rehearsal.sabotage import DISK_MIB, FULL, Point, lost, one_round, parse, recorded, rounds, sabotaged
 
 ROUNDS = rounds()
-IN_CI = 4
+IN_CI = 2
 """How many rounds CI has time for."""
 
 

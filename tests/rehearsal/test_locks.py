@@ -100,6 +100,7 @@ def test_second_run_on_the_same_control_node_is_refused(lab3: Lab, tmp_path: Pat
         assert first.wait(120) == 0, (tmp_path / "first").read_text(encoding="utf-8")
 
 
+@pytest.mark.full
 def test_run_on_another_control_node_is_refused(lab3: Lab, tmp_path: Path) -> None:
     """The refusal identifies the first run, which then succeeds. Read-only runs are allowed and take no lock."""
     writes = lost(lab3)

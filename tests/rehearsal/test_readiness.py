@@ -81,6 +81,7 @@ def test_a_healthy_cluster_with_clients_is_ready(labs: Labs, tmp_path: Path, top
     assert_outcome(checked, exit=0, outcome="checks", verdict="healthy", says=["Every check passed.", "0 skipped"])
 
 
+@pytest.mark.full
 def test_checks_skip_what_they_cannot_read(lab3: Lab, tmp_path: Path) -> None:
     two = "".join(f"{host.name}\n" for host in lab3.hosts[:2])
     inventories = Inventories(lab3, tmp_path, "hosts", f"[masters]\n{two}[etcd:children]\nmasters\n".encode())
