@@ -100,7 +100,7 @@ def remove_staging(facts: HostFacts) -> list[Change]:
 
 
 def owner_of(facts: HostFacts) -> str:
-    """Return the user that must own etcd's files; empty if that is whoever owns the data directory.
+    """Return the user that must own etcd's files; empty to use the owner of the data directory.
 
     The user of a container's unit is the one that runs the Docker client, not etcd.
     """
