@@ -10,6 +10,7 @@ from typing import Literal
 
 from requorum.etcd.config.docker import SHORT_SWITCHES, SWITCHES
 from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
+from requorum.facts.pod_profile import OPENSHIFT, PodProfile
 
 Kind = Literal["service", "container", "static-pod"]
 
@@ -183,6 +184,8 @@ class RuntimeFacts:
     """The image in `docker run`."""
     manifest_missing: bool = False
     """This master should run etcd as a static pod, but the manifest is in none of the known places."""
+    profile: PodProfile = OPENSHIFT
+    """The installer of the static pod. It has no meaning for the other kinds."""
 
     @property
     def uses_image(self) -> bool:
