@@ -1,4 +1,4 @@
-"""Changes to etcd's static pod: move or edit its manifest, and wait for the node service to react."""
+"""Changes to OpenShift's etcd pod: move or edit its manifest, and wait for the node service to react."""
 
 from __future__ import annotations
 
@@ -8,13 +8,15 @@ from typing import ClassVar
 from requorum.changes.base import Change, atomic_copy, quote
 from requorum.changes.config import force_only_once
 from requorum.changes.files import EditFile
-from requorum.changes.service import CLOSE_STALLED, SERVES, started
+from requorum.changes.service import CLOSE_STALLED, SERVES
 from requorum.facts import manifest
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import SAVED_MANIFEST
+from requorum.facts.pod_profile import OPENSHIFT
 from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import ASIDE, FORCE_SHELL, LOG, MANIFEST, PARKED
+from requorum.facts.runtime import FORCE_SHELL, LOG, MANIFEST, PARKED
+from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
 
 EXIT_SECONDS = 120
 """The deadline for a pod to exit. The node service scans its directory every 20 s and gives a container 30 s."""
@@ -40,23 +42,7 @@ ready yet", Kubernetes issue 59275), and without a quorum no API server starts. 
 SETTLE_SECONDS = 5
 """How long a signalled etcd must stay gone. A container that the node service still manages is back within 2 s."""
 
-_MOVE = f"""
-move_manifest() {{  # renames the manifest to $1 from wherever it is, and never overwrites another
-  local from
-  for from in {MANIFEST} {PARKED} {ASIDE}; do
-    [ "$from" != "$1" ] && [ -f "$from" ] || continue
-    [ "$from" != {ASIDE} ] || [ ! -f "$1" ] || continue  # an old copy left by an operator
-    [ ! -e "$1" ] || {{
-      echo "There are two etcd manifests: $from and $1. Compare them and remove one." >&2; return 1; }}
-    mkdir -p "$(dirname "$1")" && [ "$(stat -c %d "$from")" = "$(stat -c %d "$(dirname "$1")")" ] || {{
-      echo "Cannot move $from atomically: $(dirname "$1") must be on the same file system." >&2; return 1; }}
-    mv -T "$from" "$1" && sync "$(dirname "$1")" "$(dirname "$from")" || return 1
-    [ "$from" = {MANIFEST} ] || rmdir "$(dirname "$from")" 2>/dev/null
-    return 0
-  done
-  [ -f "$1" ] || {{ echo "There is no etcd manifest at {MANIFEST} or $1." >&2; return 1; }}
-}}
-"""
+_MOVE = define_move(OPENSHIFT)
 
 
 def _require_node_service(node: str) -> str:
@@ -117,10 +103,7 @@ done"""
         return EXIT_SECONDS
 
     def after(self, facts: HostFacts) -> HostFacts:
-        runtime = replace(facts.unit.runtime, manifest=self.to)
-        sub = "manifest moved out"
-        parked = replace(facts.unit, active="inactive", sub=sub, file_state="disabled", runtime=runtime)
-        return replace(facts, unit=parked, processes=())
+        return after_move_out(facts, self.to)
 
 
 @dataclass(frozen=True)
@@ -171,10 +154,7 @@ done{force_only_once(self.host) if self.serves else ""}"""
         return self.patience
 
     def after(self, facts: HostFacts) -> HostFacts:
-        runtime = replace(facts.unit.runtime, manifest=MANIFEST)
-        state = "enabled" if runtime.node_at_boot else "disabled"
-        moved = replace(facts, unit=replace(facts.unit, file_state=state, runtime=runtime))
-        return started(moved) if self.serves else moved
+        return after_move_back(facts, serves=self.serves)
 
 
 @dataclass(frozen=True)
