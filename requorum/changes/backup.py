@@ -13,7 +13,9 @@ from typing import IO
 
 from requorum.changes.base import BACKUP_GLOB, Change, ChangeFailedError, Shell, quote
 from requorum.changes.sandbox import STOP
+from requorum.facts.config_files import location
 from requorum.facts.host import HostFacts
+from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import TOOL
 
 SUMS = "SHA256SUMS"
@@ -141,7 +143,9 @@ class CopyConfiguration(CopyTree):
         part = quote(self.to + ".part")
         return f"""add() {{
   local to={part}/{OTHER_FILES}$1
-  mkdir -p "${{to%/*}}" && cp -aL -T "$1" "$to" && cmp "$1" "$to" >&2
+  local from=$1
+  [ "$1" != {KUBEADM.manifest} ] || from={location(KUBEADM.manifest)}
+  mkdir -p "${{to%/*}}" && cp -aL -T "$from" "$to" && cmp "$from" "$to" >&2
 }}
 fill() {{
   local path

@@ -39,13 +39,14 @@ def new_file(target: str) -> str:
     return f"rm -f {target}{UNFINISHED}\nnew=$(mktemp {target}{UNFINISHED.replace('?', 'X')}) || return 1"
 
 
-def atomic_copy(source: str, to: str) -> str:
+def atomic_copy(source: str, to: str, beside: str = "") -> str:
     """Return shell code that copies a file with owner and mode, syncs it, and renames it into place. Both paths are quoted.
 
-    The copy gets the SELinux label of the file it replaces, because a backup on NFS has NFS's label.
+    The copy gets the SELinux label of the file it replaces, because a backup on NFS has NFS's label. `beside` is the path next to
+    which the temporary file is created, if not `to`.
     """
     return f"""mkdir -p "$(dirname {to})" || return 1
-{new_file(to)}
+{new_file(beside or to)}
 cp -a -L -T {source} "$new" && {{ ! {{ [ -e {to} ] && {LABELLED}; }} || chcon --reference={to} "$new" || true; }} &&
   sync "$new" && mv -fT "$new" {to} && sync "$(dirname {to})" || {{
   rm -f "$new"; return 1; }}"""

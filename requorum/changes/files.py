@@ -76,7 +76,15 @@ class WriteFile(ClientChange):
         return redact_yaml(text) if self.path.endswith((".yaml", ".yml", ".json")) else redact_env_file(text)
 
     def test(self) -> str:
-        return f'[ "$(sha256sum 2>/dev/null < {quote(self.path)})" = {quote(_sha(self.content) + "  -")} ]'
+        return f'[ "$(sha256sum 2>/dev/null < {self._target()})" = {quote(_sha(self.content) + "  -")} ]'
+
+    def _target(self) -> str:
+        """Return the shell word for the file to write."""
+        return quote(self.path)
+
+    def _beside(self) -> str:
+        """Return the shell word for the path next to which the temporary file is created."""
+        return self._BESIDE
 
     def act(self) -> str:
         guard = ""
@@ -84,7 +92,7 @@ class WriteFile(ClientChange):
             guard = f"""[ "$(sha256sum < "$path")" = {quote(_sha(self.before) + "  -")} ] || {{
   echo "$path has changed since it was read: it is being edited outside Requorum" >&2; return 1; }}
 """
-        return f"path={quote(self.path)}\n{guard}{atomic_write(self._written(), mode=self.mode, beside=self._BESIDE)}"
+        return f"path={self._target()}\n{guard}{atomic_write(self._written(), mode=self.mode, beside=self._beside())}"
 
     def _written(self) -> str:
         """Return a shell command that prints the content."""
@@ -154,7 +162,14 @@ return 0"""
 class RemoveUnfinished(ClientChange):
     """Remove the temporary files of interrupted writes. A resumed recovery replaces them anyway, but an abort does not."""
 
-    places: tuple[str, ...] = ("/etc/etcd", "/etc/origin", "/etc/sysconfig", "/etc/systemd/system", "/var/lib/requorum")
+    places: tuple[str, ...] = (
+        "/etc/etcd",
+        "/etc/kubernetes",
+        "/etc/origin",
+        "/etc/sysconfig",
+        "/etc/systemd/system",
+        "/var/lib/requorum",
+    )
     files: tuple[str, ...] = ()
     """Files that were written elsewhere. The temporary file of a symlink is next to its target."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from requorum.changes.base import Change, atomic_copy, quote
+from requorum.facts.config_files import beside, location
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import COMMITTED, RAN
 from requorum.facts.process import IS_RUNNING
@@ -103,18 +104,18 @@ class RestoreFile(Change):
         return f"cp -a {quote(self.backup)} {quote(self.path)}"
 
     def test(self) -> str:
-        path, backup = quote(self.path), quote(self.backup)
+        path, backup = location(self.path), quote(self.backup)
         return f"""[ "$(sha256sum 2>/dev/null < {path})" = {quote(self.sha256 + "  -")} ] &&
   [ "$(stat -L -c '%u:%g %a' {path})" = "$(stat -L -c '%u:%g %a' {backup})" ]"""
 
     def act(self) -> str:
-        return f"""path={quote(self.path)} backup={quote(self.backup)}
+        return f"""path={location(self.path)} backup={quote(self.backup)}
 has_sum() {{ [ "$(sha256sum < "$1")" = "$2  -" ]; }}
 has_sum "$backup" {self.sha256} || {{ echo "$backup has changed since the backup was made" >&2; return 1; }}
 has_sum "$path" {self.instead} || has_sum "$path" {self.sha256} || {{
   echo "$path was changed by something else after Requorum read it" >&2; return 1; }}
 [ -L "$path" ] && path=$(readlink -f "$path")
-{atomic_copy('"$backup"', '"$path"')}"""
+{atomic_copy('"$backup"', '"$path"', beside(self.path))}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts

@@ -6,6 +6,8 @@ from dataclasses import dataclass, replace
 
 from requorum.changes.base import Change, quote
 from requorum.changes.files import EditFile, WriteFile
+from requorum.etcd.config.manifest import ManifestSource
+from requorum.facts import config_files, manifest
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
 from requorum.parsing.file_secrets import redact_file
@@ -13,10 +15,16 @@ from requorum.parsing.file_secrets import redact_file
 
 @dataclass(frozen=True)
 class EditSettings(EditFile):
-    """Edit an environment file, a unit, a script or a YAML file of etcd. If `before` is None, create the file."""
+    """Edit an environment file, a unit, a script, a YAML file or a manifest. If `before` is None, create the file."""
 
     def _redact(self, text: str) -> str:
         return redact_file(self.path, text)
+
+    def _target(self) -> str:
+        return config_files.location(self.path)
+
+    def _beside(self) -> str:
+        return config_files.beside(self.path)
 
     def _written(self) -> str:
         return WriteFile._written(self) if self.before is None else super()._written()
@@ -32,7 +40,17 @@ umask 022  # for a new drop-in directory
     def after(self, facts: Facts) -> Facts:
         if not isinstance(facts, HostFacts):
             return facts
-        return replace(facts, conf=facts.conf.source.parse({**facts.conf.texts, self.path: self.content}))
+        facts = replace(facts, conf=facts.conf.source.parse({**facts.conf.texts, self.path: self.content}))
+        return with_manifest(facts, self.content)
+
+
+def with_manifest(facts: HostFacts, text: str) -> HostFacts:
+    """Return the facts with this text as the pod's manifest, if that is where the settings are."""
+    pod = facts.unit.pod
+    if pod is None or not isinstance(facts.conf.source, ManifestSource):
+        return facts
+    parsed = manifest.parse(text, facts.conf.path)
+    return replace(facts, unit=replace(facts.unit, pod=replace(pod, manifest=parsed), exec_start=parsed.command))
 
 
 @dataclass(frozen=True)

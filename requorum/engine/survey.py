@@ -25,6 +25,7 @@ from requorum.engine.fetch import read_data, read_database
 from requorum.engine.histories import read_histories
 from requorum.engine.platform import Platform
 from requorum.engine.shared_history import find_unrelated, have_common_record
+from requorum.etcd.config.manifest import ManifestSource
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.storage.backend import Db, read_db
@@ -475,6 +476,8 @@ def _parse_host(
     host = read("machine", lambda text: machine.parse(text, known.machine if known else None), lambda f: f.machine)
     if "versions" in outputs:
         host = _parse(name, "versions", outputs, lambda text: machine.parse_versions(text, host))
+    if "conf" in outputs and isinstance(source, ManifestSource):  # without the manifest, the unit cannot be read either
+        read("conf", lambda text: _require_manifest(name, text, source), lambda _: None)
     unit = read("unit", parse_unit, lambda facts: facts.unit)
     recovery_marker, forced_by, restored_by = read(
         "mark", marker.parse_all, lambda facts: (facts.marker, facts.forced_by, facts.restored_by)
@@ -503,13 +506,18 @@ def _parse_host(
     )
 
 
+def _require_manifest(name: str, output: str, source: ManifestSource) -> None:
+    if source.path in config_files.parse(output).missing:
+        raise ConfigMovedError(name, expected="etcd's settings", found=f"no {source.path}", advice=_RERUN)
+
+
 def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, version: str) -> EtcdConfig:
     """Return the settings in the output of the `conf` command. Raises ValueError or UnexpectedOutputError."""
     files = config_files.parse(output)
     for path, reason in files.unreadable.items():
         raise _as_remote_error(unreadable_file(name, path, reason))
     try:
-        if isinstance(source, UnitSource):
+        if isinstance(source, UnitSource | ManifestSource):
             return replace(source, version=version).parse(files.texts)
         if source.paths[0] not in files.texts:
             raise MissingFileError(source.paths[0], unit.runtime.unit)

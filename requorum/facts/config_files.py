@@ -8,17 +8,39 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from requorum.etcd.config.model import ConfigSource
+from requorum.facts.pod_profile import KUBEADM
 from requorum.parsing.file_secrets import redact_file
 from requorum.remote.recording import filtered, omitted
 
-PRINT_FILE = r"""
-print_file() {  # prints one line about file $1: its content, or why it cannot be read
-  local content
-  if content=$(base64 -w0 -- "$1" 2>&1); then echo "file=$content $1"
+
+def location(path: str) -> str:
+    """Return the shell word for where a file of etcd's settings is now.
+
+    kubeadm's manifest is known by its path in the manifest directory, but is elsewhere while the pod is stopped. Writing it
+    to that directory would start etcd.
+    """
+    if path != KUBEADM.manifest:
+        return shlex.quote(path)
+    return f'"$(for at in {" ".join(KUBEADM.places)} {path}; do [ ! -f $at ] || break; done; echo $at)"'
+
+
+def beside(path: str) -> str:
+    """Return the shell word for the stem of a temporary file that will replace `path`, whose location is in `$path`.
+
+    The kubelet runs every file in the manifest directory whose name does not start with a dot.
+    """
+    return '"${path%/*}/.etcd"' if path == KUBEADM.manifest else '"$path"'
+
+
+PRINT_FILE = f"""
+print_file() {{  # prints one line about file $1: its content, or why it cannot be read
+  local content path=$1
+  [ "$1" != {KUBEADM.manifest} ] || path={location(KUBEADM.manifest)}
+  if content=$(base64 -w0 -- "$path" 2>&1); then echo "file=$content $1"
   elif [[ $content == *': No such file or directory' ]]; then echo "missing=$1"
-  else echo "unreadable=$1: ${content##*: }"
+  else echo "unreadable=$1: ${{content##*: }}"
   fi
-}
+}}
 """
 """Shell: `print_file PATH` prints the line that `parse` reads."""
 

@@ -6,16 +6,26 @@ A unit is chosen only if the choice is clear. Picking the wrong one would stop, 
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from requorum.etcd.config import env_file
-from requorum.etcd.config.model import ConfigError, ConfigSource, EtcdConfig, MissingFileError, NotEtcdError
+from requorum.etcd.config.manifest import ManifestSource
+from requorum.etcd.config.model import (
+    URL_SETTINGS,
+    ConfigError,
+    ConfigSource,
+    EtcdConfig,
+    MissingFileError,
+    NotEtcdError,
+)
 from requorum.etcd.config.unit import UnitSource
 from requorum.facts.config_files import paths_of
-from requorum.facts.discovery import KUBEADM_MANIFEST, USUAL_DATA, Candidate, Discovered
-from requorum.facts.runtime import SERVICE
+from requorum.facts.discovery import USUAL_DATA, Candidate, Discovered
+from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.runtime import KUBELET, SERVICE
 from requorum.parsing.env_file import Dialect
 from requorum.problems import Problem
 
@@ -86,9 +96,15 @@ def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
 
     Raises DiscoveryError, or UnreadFileError, after which the caller adds that file to `found.files` and calls again.
     """
-    if found.kind != "service":
+    if found.kind != "service" and found.unit != KUBELET:
         return _usual_file(host, found, found.unit)
     readings = [reading for one in found.candidates if (reading := _read(one, found, unit))]
+    if found.unit == KUBELET:
+        if _is_pod_meant(host, readings, found, unit):
+            return _kubeadm(host, readings, found)
+        found = replace(found, kind="service", unit=SERVICE)
+    elif unit == KUBELET:
+        raise _without_manifest(host, found)
     chosen = _named(host, readings, unit) if unit else _choose(host, readings, found)
     has_usual_file = env_file.PATH not in found.files.missing
     if chosen is None or (chosen.unit.name == SERVICE and isinstance(chosen.error, NotEtcdError) and has_usual_file):
@@ -96,6 +112,47 @@ def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
     conf = _settings(host, chosen, found)
     others = [one for one in readings if one.conf and one.conf.data_dir != conf.data_dir and (unit or one.is_proxy)]
     return Deployment(chosen.unit.name, conf.source, conf, tuple(one.unit.name for one in others))
+
+
+def _is_pod_meant(host: str, readings: Sequence[_Reading], found: Discovered, named: str) -> bool:
+    """Return whether kubeadm's pod is the member, and not a unit. Raises DiscoveryError if both may be.
+
+    A unit without a member's settings does not count: it comes with the package that an operator installs for etcdctl.
+    """
+    if named:
+        return named == KUBELET
+    rivals = [one for one in readings if _is_rival(one, found)]
+    if rivals and not found.is_manifest_aside:
+        summary = f"etcd is both a static pod ({KUBEADM.manifest}) and a unit: {'; '.join(map(str, rivals))}."
+        remedy = f"Choose the one that belongs to this cluster; the pod's unit is {KUBELET}. {_SET_UNIT.format('NAME')}"
+        raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
+    return not rivals
+
+
+def _is_rival(reading: _Reading, found: Discovered) -> bool:
+    """Return whether a unit is in use and may run a member of a cluster."""
+    unit, conf = reading.unit, reading.conf
+    if unit.name == KUBELET or reading.is_proxy or isinstance(reading.error, NotEtcdError):
+        return False
+    is_member = conf is None or any(map(conf.get, URL_SETTINGS))
+    return is_member and (unit.is_in_use or found.runs_in(unit.name))
+
+
+def _kubeadm(host: str, readings: Sequence[_Reading], found: Discovered) -> Deployment:
+    """Return the deployment of kubeadm's static pod. Raises DiscoveryError."""
+    source = ManifestSource(KUBEADM.manifest)
+    _require_readable(host, found, source.paths)
+    try:
+        conf = source.parse(found.files.texts)
+    except ConfigError as error:
+        summary = f"The settings of etcd's static pod cannot be determined: {str(error).removesuffix('.')}."
+        remedy = (
+            f"Correct a copy outside {KUBEADM.directory}, then move it over the manifest. The manifest of a stopped pod "
+            f"is {KUBEADM.parked} or {KUBEADM.aside}."
+        )
+        raise DiscoveryError(Problem("config-unreadable", host, summary, remedy)) from None
+    others = [one for one in readings if one.conf and one.conf.data_dir != conf.data_dir and _is_rival(one, found)]
+    return Deployment(KUBELET, source, conf, tuple(one.unit.name for one in others))
 
 
 def _read(unit: Candidate, found: Discovered, named: str) -> _Reading | None:
@@ -203,10 +260,38 @@ def _unconfigured(host: str, found: Discovered, summary: str) -> DiscoveryError:
     return DiscoveryError(Problem("config-missing", host, summary, remedy), is_blank=is_blank)
 
 
+def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
+    """Return the error for a node of Kubernetes on which neither a unit nor a manifest runs etcd."""
+    summary = f"No unit runs etcd, and the manifest of its static pod is neither at {KUBEADM.manifest} nor at {KUBEADM.aside}."
+    if found.processes:
+        summary += f" etcd is still running as process {min(found.processes)}."
+    if found.data:
+        summary += f" There is etcd data in {', '.join(found.data)}."
+    # In the manifest directory, the manifest of a host without data would bootstrap an empty cluster.
+    to = KUBEADM.manifest if found.processes else KUBEADM.aside
+    if moved := found.moved_manifests:
+        summary += f" These files are manifests of etcd: {', '.join(moved)}."
+        is_clear = len(moved) == 1 and "/kubeadm-backup-" not in moved[0]
+        remedy = (
+            "Move the one that was last in use to where Requorum finds it. Those in kubeadm-backup-* are from before an "
+            f"upgrade, and name an older image.\n  mv {shlex.quote(moved[0]) if is_clear else 'FILE'} {to}"
+        )
+    else:
+        remedy = (
+            f"If it was moved elsewhere, move it to {to}. If it is lost, copy another member's to that path, and replace "
+            "that member's name and address in the copy by this host's.\n"
+            f"If this cluster's etcd is external, list its hosts under etcd.hosts instead. If a unit starts etcd here: "
+            f"{_SET_UNIT.format('NAME')}"
+        )
+    is_blank = not (found.processes or found.data)
+    if is_blank:
+        remedy += "\nOr set `lost: true` for this host under etcd.hosts to go on without it."
+    return DiscoveryError(Problem("manifest-missing", host, summary, remedy), is_blank=is_blank)
+
+
 def _without_unit(host: str, found: Discovered) -> DiscoveryError:
-    if found.has_kubeadm_manifest:
-        summary = f"etcd is a static pod of kubeadm ({KUBEADM_MANIFEST}), which Requorum does not support."
-        return DiscoveryError(Problem("runtime-unsupported", host, summary, "Recover this cluster by hand."))
+    if found.has_manifest_directory:
+        return _without_manifest(host, found)
     if found.processes:
         running = ", ".join(f"{pid} (in {group})" if group else str(pid) for pid, group in found.processes.items())
         summary = f"etcd is running as process {running}, but no systemd unit file was found that starts it."

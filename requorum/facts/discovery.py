@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from requorum.etcd.config.env_file import PATH
 from requorum.facts import config_files
 from requorum.facts.config_files import PRINT_FILE, Files
+from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import FIND, FIRST_ARGUMENT, PROXIES, SERVICE, Kind
 from requorum.remote.recording import filtered, omitted
 
@@ -23,7 +24,6 @@ UNIT_DIRECTORIES = (
 )
 """Where systemd looks for units, highest priority first; see systemd.unit(5). Transient units cannot be restarted."""
 
-KUBEADM_MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
 USUAL_DATA = "/var/lib/etcd"
 
 _PROCESSES = rf"""
@@ -141,6 +141,16 @@ while IFS= read -r line; do
 done <<< "$shown"$'\n'
 """
 
+_MOVED_MANIFESTS = rf"""
+if [ $kind = service ] && [ -d {KUBEADM.directory} ]; then
+  echo kubelet=yes
+  [ ! -f /etc/kubernetes/pki/etcd/server.crt ] && [ ! -d {USUAL_DATA}/member ] ||
+    timeout 2 find -H /etc/kubernetes /root /home /tmp -xdev -maxdepth 3 -type f -size -64k -iname '*etcd*' \
+      -exec grep -lsE '^ +component: "?etcd"?\s*$' {{}} + 2>/dev/null | head -n 20 | sed 's/^/moved=/'
+fi
+"""
+"""Looks for a manifest of kubeadm's etcd where operators usually move one."""
+
 _COMMAND = f"""{FIND}{FIRST_ARGUMENT}{PRINT_FILE}
 shopt -s nullglob
 unset etcd_unit
@@ -149,10 +159,13 @@ host= machine= folders='{UNIT_DIRECTORIES}'
 {{ read -r host < /proc/sys/kernel/hostname; read -r machine < /etc/machine-id; }} 2>/dev/null
 printf '%s\\n' "runtime=$kind $unit" "hostname=$host" "machine=$machine"
 for path in {USUAL_DATA}/member {USUAL_DATA}/*/member; do [ ! -e "$path" ] || echo "data=$path"; done
-[ ! -e {KUBEADM_MANIFEST} ] || echo kubeadm=yes
-print_file {PATH}
+if [ $profile = kubeadm ]; then
+  print_file $pod_manifest
+  [ -f $pod_manifest ] || [ -f $pod_parked ] || echo aside=yes
+fi
+{_MOVED_MANIFESTS}print_file {PATH}
 {_PROCESSES}
-[ $kind = service ] || {{ echo end=yes; exit; }}
+[ $kind = service ] || [ $profile = kubeadm ] || {{ echo end=yes; exit; }}
 {_CANDIDATES}{_PREFETCH}
 echo end=yes
 """
@@ -205,7 +218,12 @@ class Discovered:
     """systemd's specifiers that depend on the host, by letter."""
     data: tuple[str, ...] = ()
     """The `member` directories in the usual places."""
-    has_kubeadm_manifest: bool = False
+    is_manifest_aside: bool = False
+    """kubeadm's manifest is only where an operator has moved it, so it may be a leftover."""
+    has_manifest_directory: bool = False
+    """There is no static pod of etcd, but there is kubeadm's manifest directory."""
+    moved_manifests: tuple[str, ...] = ()
+    """The files that look like kubeadm's manifest of etcd, if it is in none of the known places."""
 
     def runs_in(self, unit: str) -> bool:
         """Return whether an etcd process runs in a unit."""
@@ -234,7 +252,9 @@ def parse(output: str) -> Discovered:
         processes={int(pid): group for pid, _, group in processes},
         specifiers={"H": values.get("hostname", ""), "m": values.get("machine", "")},
         data=tuple(value for key, value in lines if key == "data"),
-        has_kubeadm_manifest="kubeadm" in values,
+        is_manifest_aside="aside" in values,
+        has_manifest_directory="kubelet" in values,
+        moved_manifests=tuple(sorted(value for key, value in lines if key == "moved")),
     )
 
 

@@ -5,15 +5,17 @@ from __future__ import annotations
 import re
 from datetime import datetime
 
-from requorum.facts.runtime import FIND
+from requorum.facts.runtime import LOG
 
 LINES = 50_000
 """How many of the newest lines are searched. A member without a leader logs several lines per second."""
 
 _LEADER_EVENT = "raft.node: [0-9a-f]+ (lost|elected|changed) leader"
-COMMAND = f"""{FIND}
+COMMAND = f"""{LOG}
 find_runtime
-if [ $kind = static-pod ]; then
+if [ $profile = kubeadm ]; then
+  pod_log {LINES} | grep -E '{_LEADER_EVENT}' | tail -n 1
+elif [ $kind = static-pod ]; then
   timeout 5 master-logs etcd etcd --tail {LINES} --timestamps 2>&1 | grep -E '{_LEADER_EVENT}' | tail -n 1
 else
   timeout 5 journalctl -u "$unit" -o short-iso --no-pager -r -n {LINES} 2>/dev/null | grep -m 1 -E '{_LEADER_EVENT}'

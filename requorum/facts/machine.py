@@ -6,6 +6,7 @@ import shlex
 from dataclasses import dataclass, replace
 
 from requorum.facts.addresses import OWN_ADDRESSES, parse_addresses
+from requorum.facts.image_files import IMAGE_FILES
 from requorum.facts.nearby_data import NEARBY
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
@@ -35,10 +36,28 @@ def parse_ports(output: str) -> frozenset[int]:
     return frozenset(int(port, 16) for port in output.split())
 
 
+_IMAGE_VERSIONS = r"""
+print_versions() {  # of the programs in the image whose root is $1, in the form that `parse_versions` reads
+  local name path output
+  path=$(program_in "$1" etcd) && output=$(etcd_version "$path") && [ -n "$output" ] || return 1
+  printf '%s\n' "etcd=$output" etcd_from=
+  for name in etcdctl etcdutl; do
+    path=$(program_in "$1" $name) && output=$(ETCDCTL_API=3 "$path" version 2>/dev/null)
+    [[ $output =~ $name' version: '([^[:space:]]+) ]] && echo "$name=${BASH_REMATCH[1]}" || [ $name = etcdutl ] || echo $name=
+  done
+}
+"""
+
 _VERSIONS = (
-    r"""
+    IMAGE_FILES
+    + _IMAGE_VERSIONS
+    + r"""
 etcd= client= from= etcdctl=$(tool etcdctl)
 binary=$(etcd_binary "$shown") && etcd=$(etcd_version "$binary")
+if [ -n "$etcd" ] || [ $profile != kubeadm ] || ! with_image "$etcd_image" print_versions; then
+# A reinstalled host has not pulled the image yet. kubeadm's tags are etcd's version and a build number.
+[[ -n $etcd || $profile != kubeadm || ! ${etcd_image%@*} =~ :v?(3\.[0-9]+\.[0-9]+)(-[0-9]+)?$ ]] || {
+  etcd=${BASH_REMATCH[1]} etcdctl=; }
 if [ -z "$etcd" ] && of_image "$shown"; then  # no container is running, so read the version from the log
   etcd=$(etcd_log 20000 | sed -nE 's/.*("etcd-version":"|etcd Version: )([0-9][0-9A-Za-z.+~-]*).*/\2/p' | tail -n 1)
 """
@@ -57,6 +76,7 @@ etcdutl=$(tool etcdutl) && utility=$("$etcdutl" version 2>/dev/null)
 [[ $utility == *'etcdutl version: '* ]] || utility=
 utility=${utility#*'etcdutl version: '}; utility=${utility%%$'\n'*}
 printf '%s\n' "etcd=$etcd" "etcd_from=$from" "etcdctl=$client" ${utility:+"etcdutl=$utility"}
+fi
 """
 )
 
@@ -197,7 +217,7 @@ echo "led_away=$led_away"
 echo "near_by=$near_by"
 [ -s "$data/member/snap/db" ] && echo database=yes || echo database=
 unwritable= of_pods=
-[ $kind = static-pod ] && of_pods=/etc/origin/node
+[ $kind = static-pod ] && of_pods=${pod_dir%/*}
 mapfile -t config_files <<< "$etcd_config_files"
 config_places=()
 for file in "${config_files[@]}"; do  # a packaged unit is overridden by a drop-in, so /usr may be read-only

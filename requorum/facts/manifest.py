@@ -11,21 +11,18 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 
 import yaml
-from yaml.constructor import SafeConstructor
 
 from requorum.facts.mounts import Volumes
 from requorum.parsing import bounded_yaml
 from requorum.parsing.bounded_yaml import MAX_ALIASED_IN_CONFIG
+from requorum.parsing.pod_manifest import ManifestError as ManifestError
+from requorum.parsing.pod_manifest import child, etcd_container, root_of, volumes_of
 from requorum.parsing.tabs import without_tabs
-from requorum.parsing.yaml_errors import NO_YAML, locate_error
+from requorum.parsing.yaml_errors import locate_error
 
 SAVED_MANIFEST = "/var/lib/requorum/etcd.yaml"
 """Where a recovery saves the original manifest until the liveness probe is restored."""
 PROBE = "livenessProbe"
-
-
-class ManifestError(ValueError):
-    """The manifest contains something that Requorum cannot read or edit safely."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +38,10 @@ class Manifest:
     probes_cluster: bool = False
     """The probe checks the health of the whole cluster, not only of this member."""
     volumes: Volumes = ()
+    liveness_needs_quorum: bool = False
+    """The liveness probe fails without a quorum. Those of current kubeadm releases do not."""
+    startup_seconds: int = 0
+    """How long etcd has to become ready before the startup probe may kill it; 0 if there is no such probe."""
 
     @property
     def sha256(self) -> str:
@@ -52,7 +53,7 @@ class Manifest:
         """The text with only the liveness probe removed. Raises ManifestError if that is not possible."""
         if not self.probed:
             return self.text
-        text, container = self.text, _container(_root(self.text), "")
+        text, container = self.text, etcd_container(root_of(self.text), "")
         key, end = _probe_span(text, container)
         line, start = key.start_mark.line + 1, key.start_mark.index
         if container.flow_style or len(container.value) == 1:
@@ -71,7 +72,7 @@ class Manifest:
         """
         if self.text == original.without_probe:
             return original.text
-        old_container, container = _container(_root(original.text), ""), _container(_root(self.text), "")
+        old_container, container = etcd_container(root_of(original.text), ""), etcd_container(root_of(self.text), "")
         probe, end = _probe_span(original.text, old_container)
         lines = " " * probe.start_mark.column + original.text[probe.start_mark.index : end].rstrip() + "\n"
         names = [key.value for key, _ in old_container.value]
@@ -92,8 +93,8 @@ def parse(text: str, path: str) -> Manifest:
 
     The result is cached, because every survey reads the manifest and it seldom changes.
     """
-    root = _root(text, path)
-    container = _container(root, path)
+    root = root_of(text, path)
+    container = etcd_container(root, path)
     words = [
         item.value
         for key, value in container.value
@@ -101,9 +102,6 @@ def parse(text: str, path: str) -> Manifest:
         for item in sorted(value.value, key=lambda node: node.start_mark.index)
     ]
     keys = [str(key.value) for key, _ in container.value]
-    for key, _ in container.value:
-        if keys.count(key.value) > 1:
-            raise _error(path, key, f"{key.value} once", "it a second time")
     image = next((str(value.value) for key, value in container.value if key.value == "image"), "")
     probe_command = " ".join(word for key, value in container.value if key.value == PROBE for word in _scalars(value))
     command = " ".join(" ".join(map(str, words)).split())
@@ -113,23 +111,30 @@ def parse(text: str, path: str) -> Manifest:
         PROBE in keys,
         image,
         probes_cluster="cluster-health" in probe_command,
-        volumes=_volumes(root, container, path),
+        volumes=volumes_of(root, container, path),
+        liveness_needs_quorum=_needs_quorum(child(container, PROBE)),
+        startup_seconds=_patience(child(container, "startupProbe")),
     )
 
 
-def _volumes(root: yaml.Node, container: yaml.Node, path: str) -> Volumes:
-    """Return the host directories that are mounted in the container."""
-    try:
-        spec = SafeConstructor().construct_document(root)["spec"]
-        host_paths = {one["name"]: one["hostPath"]["path"] for one in spec.get("volumes") or () if one.get("hostPath")}
-        return tuple(
-            (f"{host_paths[one['name']]}/{one.get('subPath') or ''}", one["mountPath"])
-            for one in spec["containers"][0].get("volumeMounts") or ()
-            if one["name"] in host_paths
-        )
-    except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as error:
-        reason = repr(error) if isinstance(error, KeyError) else type(error).__name__  # the others may quote a value
-        raise _error(path, container, "valid Kubernetes volumes in this pod", f"an invalid one ({reason})") from None
+def _needs_quorum(probe: yaml.Node | None) -> bool:
+    """Return whether a probe fails on a running member that has no quorum. An unknown command is assumed to."""
+    if probe is None or child(probe, "tcpSocket") is not None:
+        return False
+    path = str(getattr(child(probe, "httpGet", "path"), "value", ""))
+    return not (path.startswith("/livez") or "serializable=true" in path)
+
+
+def _patience(probe: yaml.Node | None) -> int:
+    """Return after how many seconds a probe that always fails has the container killed, at the earliest; 0 without one."""
+
+    def number(key: str, default: int) -> int:
+        text = str(getattr(child(probe, key), "value", ""))
+        return (int(text) if text.isdecimal() else 0) or default
+
+    if not isinstance(probe, yaml.MappingNode):
+        return 0
+    return max(1, number("initialDelaySeconds", 0) + (number("failureThreshold", 3) - 1) * number("periodSeconds", 10))
 
 
 def is_of_etcd(text: str, path: str = "") -> bool:
@@ -150,8 +155,10 @@ def is_of_etcd(text: str, path: str = "") -> bool:
     if not isinstance(meta, dict):
         return False
     labels = meta.get("labels")
-    labelled = labels.get("openshift.io/component") if isinstance(labels, dict) else None
-    return labelled == "etcd" or meta.get("name") == "master-etcd"
+    components = (
+        [labels.get(key) for key in ("openshift.io/component", "component")] if isinstance(labels, dict) else []
+    )
+    return "etcd" in components or meta.get("name") in ("master-etcd", "etcd")
 
 
 def _scalars(node: yaml.Node) -> list[str]:
@@ -188,34 +195,3 @@ def _differ_only_by_probe(text: str, edited: str) -> bool:
     for one in before["spec"]["containers"]:
         one.pop(PROBE, None)
     return bool(before == after)
-
-
-def _root(text: str, path: str = "") -> yaml.Node:
-    try:
-        root = bounded_yaml.compose(without_tabs(text), max_aliased=MAX_ALIASED_IN_CONFIG)
-    except NO_YAML as error:
-        line, found = locate_error(text, error)
-        raise ManifestError(f"{path}, line {line}: expected YAML, found {found}") from None
-    if not isinstance(root, yaml.MappingNode):
-        raise ManifestError(f"{path}, line 1: expected a pod, found no mapping")
-    return root
-
-
-def _container(root: yaml.Node, path: str) -> yaml.MappingNode:
-    """Return the pod's only container."""
-    found: yaml.Node = root
-    for name in ("spec", "containers"):
-        values = [v for k, v in found.value if k.value == name] if isinstance(found, yaml.MappingNode) else []
-        if len(values) != 1:
-            raise _error(path, found, f"the field {name}", f"it {len(values)} times")
-        found = values[0]
-    if not isinstance(found, yaml.SequenceNode) or len(found.value) != 1:
-        raise _error(path, found, "one container, etcd", "none or several")
-    container = found.value[0]
-    if not isinstance(container, yaml.MappingNode):
-        raise _error(path, container, "a container with keys", "something else")
-    return container
-
-
-def _error(path: str, node: yaml.Node, expected: str, found: str) -> ManifestError:
-    return ManifestError(f"{path}, line {node.start_mark.line + 1}: expected {expected}, found {found}")

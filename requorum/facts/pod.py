@@ -9,12 +9,11 @@ from dataclasses import dataclass
 from requorum.etcd.config.env_file import PATH
 from requorum.facts import manifest
 from requorum.facts.manifest import SAVED_MANIFEST, Manifest
-from requorum.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 
 _MAYBE_ETCD = r"""
 maybe_etcd_pod() {  # YAML or JSON: keys and values may be quoted, in braces, or on separate lines
   local before="(^|[[:space:]{,\"'])" is="[\"']?[[:space:]]*:[[:space:]]*[\"']?"
-  sed '/^[[:space:]]*#/d' "$1" | tr '\n' ' ' | grep -qE "${before}(openshift\.io/component${is}etcd|name${is}master-etcd)"
+  sed '/^[[:space:]]*#/d' "$1" | tr '\n' ' ' | grep -qE "${before}((openshift\.io/)?component${is}etcd|name${is}(master-)?etcd)"
 }
 """
 """Shell: `maybe_etcd_pod FILE` succeeds if the name or label of etcd's pod appears anywhere in a manifest.
@@ -40,11 +39,11 @@ probe_etcdctl_version() {  # prints the version of the first etcdctl in a runnin
 FUNCTION = f"""{_MAYBE_ETCD}{_PROBE_ETCDCTL}
 static_pod() {{  # uses unit states: active, activating (starting or in back-off), inactive
   local at node active=inactive sub='manifest moved out' boot=disabled node_boot=disabled file
-  for at in {MANIFEST} {PARKED} {ASIDE}; do [ ! -f $at ] || break; done
+  for at in $pod_manifest $pod_parked $pod_aside; do [ ! -f $at ] || break; done
   node=$(systemctl show "$unit" -p ActiveState -p UnitFileState)
   [[ ! $node =~ UnitFileState=(enabled|static|indirect|alias|generated|transient) ]] || node_boot=enabled  # like `is-enabled`
   node=${{node#*ActiveState=}}; node=${{node%%$'\\n'*}}
-  if [ $at = {MANIFEST} ]; then
+  if [ $at = $pod_manifest ]; then
     boot=$node_boot sub='node service not running'
     [ "$node" != active ] || {{ active=activating sub='no process yet: starting, or in back-off'; }}
     ! etcd_lives || {{ active=active sub=running; }}
@@ -52,20 +51,22 @@ static_pod() {{  # uses unit states: active, activating (starting or in back-off
     active=deactivating sub='manifest moved out'
   fi
   printf '%s\\n' LoadState=loaded "ActiveState=$active" "SubState=$sub" "UnitFileState=$boot" "FragmentPath=$at" \\
-    DropInPaths= 'EnvironmentFiles={PATH} (ignore_errors=no)' "Manifest=$at" "Node=$node" "NodeBoot=$node_boot"
+    DropInPaths= "Profile=$profile" "Manifest=$at" "Node=$node" "NodeBoot=$node_boot"
   echo "Text=$(base64 -w0 < $at)"
   [ ! -f {SAVED_MANIFEST} ] || echo "Kept=$(base64 -w0 < {SAVED_MANIFEST})"
-  for file in {MANIFEST} {PARKED} {ASIDE}; do
+  for file in $pod_manifest $pod_parked $pod_aside; do
     [ "$file" = $at ] || [ ! -f "$file" ] || echo "Further=$file"
   done
-  for file in {PODS}/*; do
-    [ -f "$file" ] && [ "$file" != {MANIFEST} ] && maybe_etcd_pod "$file" && echo "Perhaps=$(base64 -w0 < "$file") $file"
+  for file in $pod_dir/*; do
+    [ -f "$file" ] && [ "$file" != $pod_manifest ] && maybe_etcd_pod "$file" && echo "Perhaps=$(base64 -w0 < "$file") $file"
   done
+  [ $profile = openshift ] || return 0  # kubeadm's settings are all in the manifest, which the control node parses
+  echo 'EnvironmentFiles={PATH} (ignore_errors=no)'
   inspect_files $at {PATH}
-  [ $at != {MANIFEST} ] || ! grep -q cluster-health $at || probe_etcdctl_version
+  [ $at != $pod_manifest ] || ! grep -q cluster-health $at || probe_etcdctl_version
 }}
 """
-"""Shell: `static_pod` prints the pod's state like `systemctl show`. Needs `inspect_files`, `etcd_lives` and `$unit`."""
+"""Shell: `static_pod` prints the pod's state like `systemctl show`. Needs `inspect_files`, `etcd_lives`, `find_runtime`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ import posixpath
 from collections.abc import Sequence
 
 from requorum.etcd.config.model import EtcdConfig, Launch
+from requorum.facts.runtime import KUBELET, TOOLS
 
 TLS_FILES = ("trusted-ca-file", "cert-file", "key-file", "peer-trusted-ca-file", "peer-cert-file", "peer-key-file")
 """The settings that name a certificate, key or CA bundle."""
@@ -37,6 +38,8 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
     """
     found = {"etcd_unit": unit, "etcd_neighbours": " ".join(neighbours)}
     found |= _programs(conf.launch if conf else None, bin_dir)
+    if unit == KUBELET and not bin_dir:  # keeps `ctl` from preferring the host's etcdctl to the image's
+        found["etcdctl_path"] = f"{TOOLS}/etcdctl"
     if conf is not None:
         force = conf.settings.get("force-new-cluster")
         found |= {

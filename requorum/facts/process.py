@@ -10,18 +10,20 @@ from requorum.etcd.config.model import EtcdConfig, variable_of
 from requorum.facts import open_files
 from requorum.facts.open_files import ONLY_OPEN, OpenFile
 from requorum.facts.preamble import TRUE as TRUE
-from requorum.facts.runtime import FIRST_ARGUMENT, PROXIES
+from requorum.facts.runtime import FIRST_ARGUMENT, PROXIES, is_workload
 from requorum.parsing.secrets import redact_arguments, redact_assignment
 from requorum.remote.recording import filtered, omitted
 
-_IS_OWN = """
-is_own_etcd() {  # succeeds if process $1 (/proc/PID) is an etcd, and not that of another cluster's unit
+_IS_OWN = (
+    """
+is_own_etcd() {  # succeeds if process $1 (/proc/PID) is an etcd, and not that of another cluster's unit or pod
   local name groups unit
   { read -r name < "$1/comm"; } 2>/dev/null && [[ $name == etcd || $name == "${etcd_comm:-etcd}" ]] || return 1
   [ -z "$etcd_neighbours" ] || { read -rd '' groups < "$1/cgroup"; } 2>/dev/null
   for unit in $etcd_neighbours; do [[ $groups$'\\n' != */"$unit"[/$'\\n']* ]] || return 1; done
-}
 """
+    + f"  ! {is_workload('$1')}\n}}\n"
+)
 
 _LIST = (
     f"""#: list the running etcd processes{ONLY_OPEN}{_IS_OWN}"""

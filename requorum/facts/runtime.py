@@ -1,6 +1,6 @@
 """Detect whether etcd runs as a systemd service, in a container started by a unit, or as a static pod.
 
-The paths and unit names come from openshift-ansible 3.11: roles/etcd and its template etcd.docker.service.
+OpenShift's paths and unit names come from openshift-ansible 3.11: roles/etcd and its template etcd.docker.service.
 """
 
 from __future__ import annotations
@@ -10,7 +10,9 @@ from typing import Literal
 
 from requorum.etcd.config.docker import SHORT_SWITCHES, SWITCHES
 from requorum.etcd.config.env_file import FORCE_LINES, FORCE_MARK, PATH
-from requorum.facts.pod_profile import OPENSHIFT, PodProfile
+from requorum.etcd.config.manifest import UNFORCE_SED
+from requorum.facts.config_files import location
+from requorum.facts.pod_profile import KUBEADM, OPENSHIFT, PodProfile
 
 Kind = Literal["service", "container", "static-pod"]
 
@@ -42,14 +44,31 @@ _UNIT_ROOTS = "/etc /run /usr/lib /lib"
 SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 """The default PATH of a service; see systemd.exec(5)."""
 
+KUBELET = KUBEADM.node_units[0]
+
+
+def _use_profile(profile: PodProfile) -> str:
+    return (
+        f"profile={profile.name} pod_dir={profile.directory} pod_manifest={profile.manifest} "
+        f"pod_parked={profile.parked} pod_aside={profile.aside}"
+    )
+
+
 FIND = f"""
-find_runtime() {{  # sets kind and unit, without starting a process
-  local folder
-  kind=service unit=$etcd_unit
+find_runtime() {{  # sets kind, unit, profile and the pod_* paths, without starting a process
+  local folder text=
+  kind=service unit=$etcd_unit {_use_profile(OPENSHIFT)}
   case $unit in ''|{CONTAINER}|{"|".join(NODE_UNITS)}) unit={SERVICE};; esac
   if [ -f {MANIFEST} ] || [ -f {PARKED} ] || [ -f {ASIDE} ]; then
     kind=static-pod unit={NODE_UNITS[1]}
     for folder in {_UNIT_ROOTS}; do [ ! -f $folder/systemd/system/{NODE_UNITS[0]} ] || unit={NODE_UNITS[0]}; done
+    return
+  fi
+  # Discovery binds etcd_unit: a host may have both kubeadm's etcd and a unit. A file set aside may be no manifest.
+  [ -n "$etcd_unit" ] || {{ IFS= read -rd '' text < {KUBEADM.aside}; }} 2>/dev/null
+  if [[ $etcd_unit == {KUBELET} || -z $etcd_unit && (-f {KUBEADM.manifest} || -f {KUBEADM.parked} ||
+    $text == *containers*hostPath*) ]]; then
+    kind=static-pod unit={KUBELET} {_use_profile(KUBEADM)}
     return
   fi
   for folder in {_UNIT_ROOTS}; do  # a masked unit is a link to /dev/null, so -f fails
@@ -57,7 +76,10 @@ find_runtime() {{  # sets kind and unit, without starting a process
   done
 }}
 """
-"""Shell: `find_runtime` sets `kind` and `unit`. For a static pod, the unit is the node service."""
+"""Shell: `find_runtime` sets `kind` and `unit`. For a static pod, the unit is the node service.
+
+It also sets `profile`, `pod_dir`, `pod_manifest`, `pod_parked` and `pod_aside` from the pod's `PodProfile`.
+"""
 
 PROXIES = "gateway|grpc-proxy"
 """Subcommands with which etcd only forwards connections. Such a process has no data and may run next to a member."""
@@ -69,12 +91,23 @@ asked_for() {  # sets `asked` to the first argument of the process whose `comm` 
 """
 """Shell: `asked_for /proc/PID/comm` sets `asked` to the first argument of that process."""
 
+
+def is_workload(process: str) -> str:
+    """Return a shell test for whether a process, given as a shell word for /proc/PID, belongs to an ordinary pod.
+
+    A node of kubeadm may run other etcd clusters as workloads. Unlike its own etcd, they have their own network.
+    """
+    own, hosts = f"{process}/ns/net", "/proc/1/ns/net"
+    return f"[[ $etcd_unit == {KUBELET} && ! {own} -ef {hosts} && -e {own} && -e {hosts} ]]"
+
+
 TOOL = f"""{FIRST_ARGUMENT}
 beside_etcd() {{  # prints the path of program $1 in the root of a running etcd; with $2, only in a container
   local comm name asked folder
   for comm in /proc/[0-9]*/comm; do
     {{ read -r name < "$comm"; }} 2>/dev/null && [ "$name" = etcd ] || continue
     [ -z "$2" ] || ! [ "${{comm%comm}}root" -ef / ] || continue
+    ! {is_workload("${comm%/comm}")} || continue
     asked_for "$comm"
     case ${{2:+$asked}} in {PROXIES}) continue;; esac  # a proxy may use another image
     for folder in {BIN_DIRECTORIES}; do
@@ -86,6 +119,10 @@ beside_etcd() {{  # prints the path of program $1 in the root of a running etcd;
 tool() {{  # prints the path of etcd, etcdctl or etcdutl: the host's, else the extracted one, else that of a running etcd
   local discovered=$1_path
   [ ! -x "${{!discovered}}" ] || {{ echo "${{!discovered}}"; return; }}
+  if [ "$etcd_unit" = {KUBELET} ]; then  # what the host's distribution packages may be years older than the image
+    [ ! -x {TOOLS}/"$1" ] || {{ echo {TOOLS}/"$1"; return; }}
+    beside_etcd "$1" apart && return
+  fi
   type -P "$1" && return
   if [ -L "$etcd_path" ]; then  # only etcd itself may have been linked into PATH
     discovered=$(readlink -f "$etcd_path"); discovered=${{discovered%/*}}/$1
@@ -109,14 +146,14 @@ extracted_is_current() {{  # succeeds if the extracted etcd is from the currentl
   local of at text="$1 $etcd_image" separators=$'["\\',{{}}[:space:]]'
   [ -x {TOOLS}/etcd ] && {{ read -r of < {TOOLS_IMAGE}; }} 2>/dev/null || return 1
   [ -n "$of" ] || return 0  # the image was unknown at extraction, so there is nothing to compare
-  for at in {MANIFEST} {PARKED} {ASIDE}; do
+  for at in $pod_manifest $pod_parked $pod_aside; do
     [ $kind != static-pod ] || [ ! -f $at ] || {{ text=$(sed -E 's/(^|[[:space:]])#.*//' $at); break; }}
   done
   text=${{text//$separators/ }}
   [[ " $text " == *" $of "* ]]
 }}
 etcd_binary() {{  # prints the path of the etcd that the next start runs; optional $1: the unit's ExecStart
-  local kind unit path shown=$1
+  local kind unit profile pod_dir pod_manifest pod_parked pod_aside path shown=$1
   find_runtime
   [ $# -gt 0 ] || shown=$(systemctl show "$unit" -p ExecStart 2>/dev/null)
   if of_image "$shown"; then  # the host may have installed another etcd just for its etcdctl
@@ -144,16 +181,32 @@ etcd_version() {{  # prints the version that binary $1 reports, or nothing
 It returns 1 if that binary is in an image and is not available on the host.
 """
 
+POD_LOGS = "/var/log/pods/kube-system_etcd-*/etcd"
+"""Where the kubelet has the logs of kubeadm's etcd written, under every container runtime."""
+KUBEADM_LOG_COMMAND = f"tail -n 50 {POD_LOGS}/*.log"
+"""The command with which an operator reads that log."""
+
 LOG = (
     FIND
-    + """
-etcd_log() {  # prints the last $1 lines; time-limited, as Docker may hang or read a large journal
+    + f"""
+pod_log() {{  # prints the last $1 lines of kubeadm's etcd, each after its time
+  local files id
+  mapfile -t files < <(ls -1trLd {POD_LOGS}/*.log {POD_LOGS}/*.log.*[0-9] 2>/dev/null)
+  if [ -f "${{files[0]}}" ]; then
+    tail -q -n "$1" "${{files[@]}}" 2>/dev/null | tail -n "$1" | sed -E 's/^([^ ]+) std(out|err) [FP] /\\1 /'
+  elif type -P crictl > /dev/null; then  # the kubelet's podLogsDir is elsewhere
+    id=$(timeout -k 1 5 crictl ps --all --latest --quiet --name '^etcd$' 2>/dev/null) && [ -n "$id" ] &&
+      timeout -k 1 5 crictl logs --timestamps --tail "$1" "$id" 2>&1
+  fi
+}}
+etcd_log() {{  # prints the last $1 lines; time-limited, as Docker may hang or read a large journal
   find_runtime
-  case $kind in
-    static-pod) timeout -k 1 5 master-logs etcd etcd --tail "$1" 2>&1;;
+  case $kind-$profile in
+    static-pod-kubeadm) pod_log "$1" | sed -E 's/^[0-9]{{4}}-[^ ]+ //';;
+    static-pod-*) timeout -k 1 5 master-logs etcd etcd --tail "$1" 2>&1;;
     *) timeout -k 1 5 journalctl -u "$unit" -n "$1" --no-pager -o cat;;
   esac
-}
+}}
 """
 )
 """Shell: `etcd_log LINES` prints the end of etcd's service log."""
@@ -171,7 +224,7 @@ class RuntimeFacts:
     manifest: str = ""
     """The current path of the static pod's manifest."""
     other_manifests: tuple[str, ...] = ()
-    """Which others of `MANIFEST`, `PARKED` and `ASIDE` also exist."""
+    """Which others of the profile's places also have a manifest."""
     node: str = ""
     """The ActiveState of the node service."""
     node_at_boot: bool = True
@@ -204,7 +257,7 @@ class RuntimeFacts:
     @property
     def over_fence(self) -> bool:
         """Whether the manifest was recreated while a recovery had it parked, so that neither copy can be moved."""
-        return self.manifest == MANIFEST and PARKED in self.other_manifests
+        return self.manifest == self.profile.manifest and self.profile.parked in self.other_manifests
 
     @property
     def short(self) -> str:
@@ -214,7 +267,9 @@ class RuntimeFacts:
     @property
     def fence(self) -> str:
         """The path of Requorum's fence: a persistent drop-in, or the parked manifest."""
-        return PARKED if self.kind == "static-pod" else f"/etc/systemd/system/{self.unit}.d/requorum-fence.conf"
+        if self.kind == "static-pod":
+            return self.profile.parked
+        return f"/etc/systemd/system/{self.unit}.d/requorum-fence.conf"
 
     @property
     def force(self) -> str:
@@ -229,11 +284,11 @@ class RuntimeFacts:
     @property
     def runs_at_boot(self) -> bool:
         """Whether a static pod's manifest is in the manifest directory. Always true for other runtimes."""
-        return self.manifest in ("", MANIFEST)
+        return self.manifest in ("", self.profile.manifest)
 
     def arguments(self, exec_start: str) -> str:
         """Return the part of ExecStart that reaches etcd. Options before the image are Docker's."""
-        return docker_run(exec_start)[2] if self.image else exec_start
+        return docker_run(exec_start)[2] if self.image and self.kind != "static-pod" else exec_start
 
 
 def docker_run(exec_start: str) -> tuple[str, str, str]:
@@ -265,6 +320,11 @@ def _is_run_command(word: str, following: str) -> bool:
 
 FORCE_SHELL = f"""
 force_lines() {{ printf '%s\\n' '{FORCE_MARK}' ETCD_FORCE_NEW_CLUSTER=true; }}
-forced_by_us() {{ cmp -s -n {len(FORCE_LINES)} <(force_lines) {PATH}; }}
+forced_by_us() {{
+  local path
+  [ "$etcd_unit" = {KUBELET} ] || {{ cmp -s -n {len(FORCE_LINES)} <(force_lines) {PATH}; return; }}
+  path={location(KUBEADM.manifest)}
+  [ -f "$path" ] && ! sed '{UNFORCE_SED}' "$path" | cmp -s - "$path"
+}}
 """
-"""Shell: `forced_by_us` succeeds if etcd.conf starts with Requorum's `--force-new-cluster` lines."""
+"""Shell: `forced_by_us` succeeds if etcd.conf, or kubeadm's manifest, has Requorum's `--force-new-cluster` lines."""

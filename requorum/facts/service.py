@@ -13,6 +13,7 @@ from requorum.facts.advisor import RuntimeAdvisor
 from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.mounts import Volumes
 from requorum.facts.pod import Pod
+from requorum.facts.pod_profile import KUBEADM, OPENSHIFT
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import (
     CONTAINER,
@@ -55,7 +56,7 @@ _READ = (
     + f"""
 find_runtime
 ours="{FORCE.replace(NAME, "$unit")} {FORCE_ENVIRONMENT}"
-in_conf=  # set if Requorum forces through etcd.conf, as it does for containers and pods
+in_conf=  # set if Requorum forces through etcd.conf or the manifest, as it does for containers and pods
 [ $kind = service ] || ! forced_by_us || in_conf=yes
 text() {{ if [ -n "$in_conf" ] && [ "$1" = {PATH} ]; then tail -c +{len(FORCE_LINES) + 1} "$1"; else cat "$1"; fi; }}
 echo "Runtime=$kind $unit"
@@ -81,7 +82,8 @@ other_units() {{  # prints other etcd units that are active or enabled; one syst
   while IFS= read -r line; do
     case $line in
       '') one=$((one + 1));;
-      ActiveState=active|ActiveState=activating|UnitFileState=enabled*) echo "Beside=${{units[one]}}";;
+      ActiveState=active|ActiveState=activating|UnitFileState=enabled*)
+        [[ " $etcd_neighbours " == *" ${{units[one]}} "* ]] || echo "Beside=${{units[one]}}";;
     esac
   done < <(systemctl show "${{units[@]}}" --no-pager -p ActiveState -p UnitFileState)
 }}
@@ -137,7 +139,7 @@ later environment files override the member's name, directories, URLs or certifi
 _RECORDED = frozenset({
     "LoadState", "ActiveState", "SubState", "UnitFileState", "MainPID", "Result", "FragmentPath", "DropInPaths", "User",
     "EnvironmentFile", "EnvironmentFiles", "BindPaths", "Runtime", "Forces", "ConfigFile", "Overrides", "Beside", "Astray",
-    "OurForce", "OurFence", "Manifest", "Node", "NodeBoot", "Further", "Probing", "Image", "Container",
+    "OurForce", "OurFence", "Manifest", "Node", "NodeBoot", "Further", "Probing", "Image", "Container", "Profile",
 })  # fmt: skip
 """The lines that contain only states and paths. The others contain a command line or a manifest."""
 
@@ -315,6 +317,7 @@ def _runtime(output: str) -> RuntimeFacts:
         container=container,
         image=image,
         manifest_missing="Astray=yes" in output.splitlines(),
+        profile=KUBEADM if KUBEADM.name in _values_of(output, "Profile") else OPENSHIFT,
     )
 
 

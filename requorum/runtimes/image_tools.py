@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 from requorum.changes.base import Change, quote
 from requorum.facts.host import HostFacts
-from requorum.facts.runtime import BIN_DIRECTORIES, MANIFEST, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
+from requorum.facts.image_files import IMAGE_FILES
+from requorum.facts.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
 
 _NAMES = ("etcd", "etcdctl")
 _OPTIONAL = "etcdutl"
@@ -18,7 +19,7 @@ CRASH_LOOP_SECONDS = 60
 
 @dataclass(frozen=True)
 class ExtractTools(Change):
-    """Copy an image's etcd and etcdctl to its host, from the running container or else through Docker.
+    """Copy an image's etcd and etcdctl to its host, from the running container or else through the container engine.
 
     They are used to read the backup of a stopped member and to try its WAL on a copy. On a host without data they reveal the
     version, because the kubelet removes a fenced pod's container and log after a minute.
@@ -53,7 +54,8 @@ for folder in {BIN_DIRECTORIES}; do
   docker cp -L {_CONTAINER}:/$folder/{_OPTIONAL} {TOOLS}/{_OPTIONAL}.part > /dev/null 2>&1 && break
 done
 exit 0"""
-        return f"""{TOOL}
+        return f"""{TOOL}{FIND}{IMAGE_FILES}
+find_runtime
 mkdir -p -m 0755 {TOOLS} && rm -f {TOOLS_IMAGE} {NO_TOOLS} {TOOLS}/{_OPTIONAL}{{,.part}} || return 1
 copy_from_running() {{  # copies from the running etcd's root
   local name from
@@ -63,9 +65,24 @@ copy_from_running() {{  # copies from the running etcd's root
   from=$(beside_etcd {_OPTIONAL} apart) && [ -s "$from" ] || return 0
   cp -L "$from" {TOOLS}/{_OPTIONAL}.part
 }}
+copy_from_root() {{  # copies from the mounted image $1
+  local name from
+  for name in {names}; do from=$(program_in "$1" $name) && cp -L "$from" {TOOLS}/$name.part || return 1; done
+  from=$(program_in "$1" {_OPTIONAL}) || return 0
+  cp -L "$from" {TOOLS}/{_OPTIONAL}.part
+}}
+copy_from_image() {{
+  local image={quote(self.image)}
+  if [ $profile = kubeadm ]; then
+    with_image "$image" copy_from_root || {{ pull_image "$image" && with_image "$image" copy_from_root; }} && return
+    type -P docker > /dev/null || return 1
+  fi
+  # Time-limited, so that a hanging Docker daemon leaves time for the fallbacks.
+  timeout -k 5 $((240 - SECONDS > 10 ? 240 - SECONDS : 10)) bash -c {quote(via_docker)}
+}}
 copy_from_crashing() {{  # the same for a crash-looping container; under CRI-O, Docker does not have its image
   local end=$((SECONDS + {CRASH_LOOP_SECONDS}))
-  [ -f {MANIFEST} ] || return 1
+  [ -f $pod_manifest ] || return 1
   until copy_from_running; do [ $SECONDS -lt $end ] || return 1; sleep 0.2; done
 }}
 use_host_binaries() {{  # $1: the error to print if the host has none
@@ -73,8 +90,7 @@ use_host_binaries() {{  # $1: the error to print if the host has none
   type -P etcd > /dev/null && type -P etcdctl > /dev/null && mkdir -p -m 0755 {TOOLS} && echo $$ > {NO_TOOLS} && return
   echo "$1" >&2; return 1
 }}
-# Time-limited, so that a hanging Docker daemon leaves time for the fallbacks.
-copy_from_running || timeout -k 5 240 bash -c {quote(via_docker)} || copy_from_crashing || {{
+copy_from_running || copy_from_image || copy_from_crashing || {{
   use_host_binaries "etcd and etcdctl are not in a running container, the image "{quote(self.image)}", or the host."
   return; }}
 for name in {names} $([ ! -s {TOOLS}/{_OPTIONAL}.part ] || echo {_OPTIONAL}); do

@@ -248,6 +248,22 @@ class EtcdConfig:
         return frozenset((self.name, url) for url in self.peer_urls)
 
 
+def defaults_of(config: EtcdConfig) -> dict[str, str]:
+    """Return etcd's defaults. The data directory is left out if it is unknown what it is relative to."""
+    peer, client = f"http://localhost:{PEER_PORT}", f"http://localhost:{CLIENT_PORT}"
+    advertised = split_urls(config.get("initial-advertise-peer-urls") or peer)
+    return {
+        "name": config.name,
+        **({"data-dir": f"{config.name}.etcd"} if config.working_directory else {}),
+        "listen-peer-urls": peer,
+        "listen-client-urls": client,
+        "initial-advertise-peer-urls": peer,
+        "advertise-client-urls": client,
+        "initial-cluster": ",".join(f"{config.name}={url}" for url in advertised),
+        "initial-cluster-state": "new",
+    }
+
+
 def host_path(path: str, volumes: Sequence[tuple[str, str]]) -> str:
     """Return where a container's path is on the host; empty if no volume contains it."""
     for source, target in sorted(volumes, key=lambda pair: -len(pair[1])):

@@ -11,15 +11,13 @@ from typing import Literal
 from requorum.etcd.config import traced, yaml_file
 from requorum.etcd.config.env_file import PATH, without_force
 from requorum.etcd.config.model import (
-    CLIENT_PORT,
-    PEER_PORT,
     URL_SETTINGS,
     EtcdConfig,
     Launch,
     Setting,
+    defaults_of,
     printable,
     require_valid_urls,
-    split_urls,
     variable_of,
 )
 from requorum.etcd.config.resolve import Resolution, resolve
@@ -103,7 +101,7 @@ class UnitSource:
             launch=self._launch(found),
         )
         require_valid_urls(config)
-        config = replace(config, defaults=_defaults(config))
+        config = replace(config, defaults=defaults_of(config))
         if UNKNOWN in "".join((config.data_dir, config.wal_dir, *config.referenced_files)):
             raise files.computed(found.command.words[0], "the host path of a volume")
         return config
@@ -170,19 +168,3 @@ def _main_file(found: Resolution, settings: Mapping[str, Setting]) -> str:
         return PATH
     counts = Counter(setting.path for setting in settings.values())
     return max(found.files.used, key=lambda path: counts[path])
-
-
-def _defaults(config: EtcdConfig) -> dict[str, str]:
-    """Return etcd's defaults. The data directory is left out if it is unknown what it is relative to."""
-    peer, client = f"http://localhost:{PEER_PORT}", f"http://localhost:{CLIENT_PORT}"
-    advertised = split_urls(config.get("initial-advertise-peer-urls") or peer)
-    return {
-        "name": config.name,
-        **({"data-dir": f"{config.name}.etcd"} if config.working_directory else {}),
-        "listen-peer-urls": peer,
-        "listen-client-urls": client,
-        "initial-advertise-peer-urls": peer,
-        "advertise-client-urls": client,
-        "initial-cluster": ",".join(f"{config.name}={url}" for url in advertised),
-        "initial-cluster-state": "new",
-    }

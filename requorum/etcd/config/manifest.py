@@ -1,0 +1,336 @@
+"""Settings in the manifest of a static pod whose container runs etcd directly, as kubeadm writes it.
+
+Edits use the positions of the YAML nodes, so every other byte stays. Each edit is verified by parsing its result.
+"""
+
+from __future__ import annotations
+
+import json
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+
+import yaml
+
+from requorum.etcd.config.env_file import FORCE_MARK
+from requorum.etcd.config.model import (
+    ConfigError,
+    EtcdConfig,
+    Launch,
+    MissingFileError,
+    Setting,
+    defaults_of,
+    require_plain,
+    require_valid_urls,
+    setting_of,
+    variable_of,
+)
+from requorum.etcd.versions import capabilities
+from requorum.parsing import pod_manifest
+from requorum.parsing.pod_manifest import ManifestError, child, items
+from requorum.parsing.secrets import HARMLESS_SETTINGS
+
+FORCE_ITEM = "- --force-new-cluster"
+"""The list item that follows `FORCE_MARK` while Requorum forces etcd."""
+UNFORCE_SED = f"/^ *{FORCE_MARK}/{{N;/\\n *{FORCE_ITEM}\\r\\?$/d}}"
+"""The sed script that does what `without_force` does."""
+
+_FORCE_LINES = re.compile(rf"^ *{re.escape(FORCE_MARK)}.*\n *{FORCE_ITEM}\r?\n", re.MULTILINE)
+_FLAG = re.compile(r"--?([a-z][\w-]*)(=?)")
+_ETCD = re.compile(r"etcd([-_]?v?[0-9][\w.-]*)?")
+_REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
+"""Kubernetes replaces `$(NAME)` by a variable of the container, and `$$` by `$`."""
+_UNKNOWN = "\0"
+"""Stands for a value that the kubelet supplies when the pod starts."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Written:
+    """One setting in the manifest."""
+
+    value: str
+    spelling: str
+    node: yaml.Node | None
+    """The scalar that contains the value; None for a variable without a literal value."""
+    line: int
+    prefix: str = ""
+    """What precedes the value in that scalar."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Container:
+    """What the manifest says about the start of etcd."""
+
+    node: yaml.MappingNode
+    program: str
+    arguments: tuple[yaml.Node, ...]
+    environment: Mapping[str, _Written]
+    flags: Mapping[str, _Written]
+    volumes: tuple[tuple[str, str], ...]
+
+    @property
+    def variables(self) -> dict[str, _Written]:
+        return {setting_of(key): one for key, one in self.environment.items() if setting_of(key)}
+
+    @property
+    def settings(self) -> dict[str, _Written]:
+        return self.variables | dict(self.flags)
+
+    @property
+    def values(self) -> dict[str, str]:
+        return {name: one.value for name, one in self.settings.items()}
+
+    def text_of(self, key: str) -> str:
+        found = child(self.node, key)
+        return found.value if isinstance(found, yaml.ScalarNode) else ""
+
+
+@dataclass(frozen=True, slots=True)
+class ManifestSource:
+    """A `ConfigSource`: the command, arguments and variables of a static pod's container."""
+
+    path: str
+    """The manifest's path in the manifest directory, even while the file is elsewhere because the pod is stopped."""
+    version: str = field(default="", compare=False)
+    """etcd's version; empty if it is unknown."""
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        """The one file."""
+        return (self.path,)
+
+    def spell(self, setting: str) -> str:
+        """Return the flag of a setting."""
+        return f"--{setting}"
+
+    def needs_reload(self, path: str) -> bool:
+        """Return False: systemd does not read the manifest."""
+        return False
+
+    def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
+        """Return the effective settings. Raises ConfigError."""
+        if self.path not in texts:
+            raise MissingFileError(self.path, "The kubelet")
+        text = without_force(texts[self.path])
+        found = _read(text, self.path)
+        shadowed = tuple(name for name in found.flags if name in found.variables)
+        launch = Launch(
+            found.program,
+            frozenset(found.flags),
+            image=found.text_of("image"),
+            container=found.text_of("name"),
+            volumes=found.volumes,
+            conflicts=shadowed if capabilities(self.version).refuses_flag_with_variable else (),
+        )
+        config = EtcdConfig(
+            self,
+            {self.path: text},
+            self._settings(found),
+            {key: one.value for key, one in found.environment.items() if _UNKNOWN not in one.value},
+            forced=text != texts[self.path],
+            working_directory=found.text_of("workingDir"),
+            launch=launch,
+        )
+        require_valid_urls(config)
+        return replace(config, defaults=defaults_of(config))
+
+    def _settings(self, found: _Container) -> dict[str, Setting]:
+        settings = {}
+        for name, one in found.settings.items():
+            where = f"{self.path}, line {one.line}"
+            if name == "config-file" and one.value:
+                raise ConfigError(
+                    f"{where}: {one.spelling} makes etcd ignore its flags. In a static pod, Requorum needs the settings "
+                    "as flags or variables."
+                )
+            if _UNKNOWN not in one.value:
+                settings[name] = Setting(one.value, self.path, one.line, one.spelling)
+            elif name in HARMLESS_SETTINGS:
+                raise ConfigError(
+                    f"{where}: the value of {one.spelling} comes from `valueFrom`, which only the kubelet can resolve. "
+                    "Write the value itself."
+                )
+        return settings
+
+    def edit(self, texts: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
+        """Change each setting where it is written, or add it as a flag. Raises ConfigError."""
+        text = texts[self.path]
+        for setting, value in settings.items():
+            require_plain(self.spell(setting), value)
+            text = _with_setting(text, self.path, setting, value)
+        return {**texts, self.path: text}
+
+
+def with_force(text: str, path: str = "The manifest") -> str:
+    """Return a manifest with `--force-new-cluster` as etcd's last argument, on lines of its own. Raises ConfigError."""
+    text = without_force(text)
+    found = _read(text, path)
+    last, newline = found.arguments[-1], _newline(text)
+    at, indent = text.find("\n", _end(text, last)) + 1, _item_indent(text, last)
+    forced = f"{text[:at]}{indent}{FORCE_MARK}{newline}{indent}{FORCE_ITEM}{newline}{text[at:]}"
+    if indent is None or not at or not _has_effect(text, forced, path, "force-new-cluster", "true"):
+        raise ConfigError(
+            f"{path}, line {last.start_mark.line + 1}: --force-new-cluster cannot be added. Write etcd's arguments as a "
+            "list with one `- ` item per line."
+        )
+    return forced
+
+
+def without_force(text: str) -> str:
+    """Undo `with_force`, if it was applied."""
+    return _FORCE_LINES.sub("", text)
+
+
+def unforce_command(path: str) -> str:
+    """Return the command that undoes `with_force` by hand. It is idempotent, and the kubelet ignores its temporary file."""
+    new = posixpath.join(posixpath.dirname(path), ".etcd.new")
+    return (
+        f"cp -p {path} {new} && sed '/# Requorum forces /d; /{FORCE_ITEM}\\r\\?$/d' {path} > {new} && mv {new} {path}"
+    )
+
+
+@lru_cache(maxsize=32)
+def _read(text: str, path: str) -> _Container:
+    try:
+        root = pod_manifest.root_of(text, path)
+        node = pod_manifest.etcd_container(root, path)
+        volumes = pod_manifest.volumes_of(root, node, path)
+    except ManifestError as error:
+        raise ConfigError(str(error)) from None
+    environment = _environment(node)
+    command, args = (items(child(node, key)) for key in ("command", "args"))
+    words = (*command, *args)
+    if odd := next((word for word in words if not isinstance(word, yaml.ScalarNode)), None):
+        raise ConfigError(f"{path}, line {odd.start_mark.line + 1}: expected an argument of etcd, found a collection.")
+    program = words[0].value if words and not words[0].value.startswith("-") else ""
+    flags = dict(_flags(words[bool(program) :], environment))
+    if not words or (program and not _ETCD.fullmatch(posixpath.basename(program))):
+        line = (words[0] if words else node).start_mark.line + 1
+        raise ConfigError(f"{path}, line {line}: expected a command that runs etcd directly, with a list of flags.")
+    normal = tuple((posixpath.normpath(source), posixpath.normpath(target)) for source, target in volumes)
+    return _Container(node, program, words, environment, flags, normal)
+
+
+def _environment(container: yaml.MappingNode) -> dict[str, _Written]:
+    found: dict[str, _Written] = {}
+    for entry in items(child(container, "env")):
+        name, node = child(entry, "name"), child(entry, "value")
+        if not isinstance(name, yaml.ScalarNode):
+            continue
+        literal = node if isinstance(node, yaml.ScalarNode) else None
+        value = _expand(literal.value, found) if literal else _UNKNOWN if child(entry, "valueFrom") else ""
+        if value or name.value in found or not setting_of(name.value):  # etcd ignores an empty variable
+            found[name.value] = _Written(value, name.value, literal, (literal or name).start_mark.line + 1)
+    return found
+
+
+def _expand(text: str, environment: Mapping[str, _Written]) -> str:
+    def value_of(found: re.Match[str]) -> str:
+        return "$" if found[0] == "$$" else environment[found[1]].value if found[1] in environment else found[0]
+
+    return _REFERENCE.sub(value_of, text)
+
+
+def _flags(words: tuple[yaml.Node, ...], environment: Mapping[str, _Written]) -> Iterator[tuple[str, _Written]]:
+    """Yield each flag. etcd refuses any other argument, so a flag that no value follows is a boolean one."""
+    for word, following in zip(words, (*words[1:], None), strict=False):
+        flag = _FLAG.match(word.value)
+        if flag is None:
+            continue
+        if flag[2]:
+            value, node, prefix = word.value[flag.end() :], word, flag[0]
+        elif following is not None and not _FLAG.match(following.value):
+            value, node, prefix = following.value, following, ""
+        else:
+            value, node, prefix = "true", word, f"{flag[0]}="
+        yield flag[1], _Written(_expand(value, environment), f"--{flag[1]}", node, node.start_mark.line + 1, prefix)
+
+
+def _with_setting(text: str, path: str, setting: str, value: str) -> str:
+    found = _read(text, path)
+    written = found.settings.get(setting)
+    if written is not None and written.value == value:
+        return text
+    if written is not None and written.node is not None:
+        edits = _replacements(text, written.node, written.prefix + value)
+    else:
+        edits = _insertions(text, found, setting, value)
+    for edited in edits:
+        if _has_effect(text, edited, path, setting, value):
+            return edited
+    line = written.line if written else found.arguments[-1].start_mark.line + 1
+    name = written.spelling if written else f"--{setting}"
+    raise ConfigError(f"{path}, line {line}: {name} cannot be set without changing other values. Set it by hand.")
+
+
+def _replacements(text: str, node: yaml.Node, new: str) -> Iterator[str]:
+    for form in _forms(new, like=node):
+        yield text[: node.start_mark.index] + form + text[_end(text, node) :]
+
+
+def _insertions(text: str, found: _Container, setting: str, value: str) -> Iterator[str]:
+    """Yield the text with a new flag: after the one that precedes it in kubeadm's alphabetical order, or else last."""
+    earlier = [one.node for name, one in sorted(found.flags.items()) if name < setting and one.node]
+    if variable_of(setting) in found.environment:  # etcd would refuse to start with both
+        return
+    for anchor in (*earlier[-1:], found.arguments[-1]):
+        end, indent = _end(text, anchor), _item_indent(text, anchor)
+        for form in _forms(f"--{setting}={value}", like=anchor):
+            if indent is None:
+                yield f"{text[:end]}, {form}{text[end:]}"
+            else:
+                at = end + len(re.split(r"\r?\n", text[end:], maxsplit=1)[0])
+                yield f"{text[:at]}{_newline(text)}{indent}- {form}{text[at:]}"
+
+
+def _forms(value: str, like: yaml.Node) -> list[str]:
+    """Return the ways to write a string, beginning with the style of another scalar."""
+    style = like.style if isinstance(like, yaml.ScalarNode) else None
+    resolved = yaml.resolver.Resolver().resolve(yaml.ScalarNode, value, (True, False))  # type: ignore[no-untyped-call]
+    if style == "'":
+        return [f"'{value}'"]
+    return [value, json.dumps(value)] if style != '"' and str(resolved).endswith(":str") else [json.dumps(value)]
+
+
+def _has_effect(text: str, edited: str, path: str, setting: str, value: str) -> bool:
+    """Return whether an edit has given a setting this value, and changed no other setting and nothing else in the pod."""
+    try:
+        before, after = _read(text, path), _read(edited, path)
+    except ConfigError:
+        return False
+    expected = {name: one for name, one in (before.values | {setting: value}).items() if one}
+    is_set = {name: one for name, one in after.values.items() if one} == expected
+    return is_set and _without_settings(text, path) == _without_settings(edited, path)
+
+
+@lru_cache(maxsize=32)
+def _without_settings(text: str, path: str) -> object:
+    """Return the content of a pod, apart from the command and the variables of etcd's container."""
+    root = pod_manifest.root_of(text, path)
+    container = pod_manifest.etcd_container(root, path)
+
+    def content(node: yaml.Node) -> object:
+        if isinstance(node, yaml.MappingNode):
+            left_out = ("command", "args", "env") if node is container else ()
+            return [(content(key), content(value)) for key, value in node.value if key.value not in left_out]
+        return [content(item) for item in node.value] if isinstance(node, yaml.SequenceNode) else node.value
+
+    return content(root)
+
+
+def _end(text: str, scalar: yaml.Node) -> int:
+    """Return the offset after a scalar's last character. The node of a block scalar includes its line ends."""
+    return len(text[: scalar.end_mark.index].rstrip())
+
+
+def _item_indent(text: str, item: yaml.Node) -> str | None:
+    """Return the blanks in front of a list item's dash; None if the list is not in block style."""
+    start = item.start_mark.index
+    found = re.fullmatch(r"( *)-[ \t]+", text[text.rfind("\n", 0, start) + 1 : start])
+    return found[1] if found else None
+
+
+def _newline(text: str) -> str:
+    return "\r\n" if "\r\n" in text else "\n"
