@@ -49,7 +49,7 @@ from requorum.diagnosis.preflight import (
     unknown_version_notes,
 )
 from requorum.diagnosis.restore_preflight import check_restorable
-from requorum.diagnosis.runtime import probe_needs_all_members
+from requorum.diagnosis.runtime import initial_cluster_tasks, probe_needs_all_members
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine import paths
 from requorum.engine.backup_store import inspect_newest_backup
@@ -185,6 +185,7 @@ __all__ = [
     "host_addresses",
     "host_binary_note",
     "inspect_newest_backup",
+    "initial_cluster_tasks",
     "inventory_cleanup_notes",
     "liveness_probe",
     "needs_lost_quorum",

@@ -73,6 +73,8 @@ def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
     backup = cluster.backup.configuration
     with copy_action("the configuration") as executor:
         executor.apply(operations.backup.back_up_configuration(host.facts, cluster.backup))
+        if error := executor.attempt(operations.pod_log.save(host.facts, cluster.backup, "before")):
+            note(f"The pod's log could not be saved: {error}")
     with postcondition("the copy is intact and belongs to this member"):
         # Do not compare with the current files: a resumed recovery has edited them since the copy was made.
         require(check_copy_intact(host, backup))
@@ -112,6 +114,17 @@ def test_remove_survivor_probe(host: Host, cluster: Cluster) -> None:
         assert not host.etcd.unit.probed
     with postcondition("the original manifest is saved"):
         assert host.file(paths.SAVED_MANIFEST).is_file, f"{paths.SAVED_MANIFEST} is missing."
+
+
+@step(23.5, "Stop the survivor before a probe kills it", on=Role.FAILING_SURVIVOR, when=LOST)
+def test_stop_failing_survivor(host: Host, cluster: Cluster) -> None:
+    """kubeadm's startup probe kills an etcd that has found no quorum after four minutes, even during the backup."""
+    with precondition("every reachable host without data is fenced", after=22):
+        assert not set(cluster.unfenced()) & set(cluster.run.hosts(Role.EMPTIED))
+    with action("stop etcd, which is not needed before the forced start") as executor:
+        executor.apply(operations.etcd.stop(host.facts))
+    with postcondition("etcd is stopped, and its manifest is moved out"):
+        wait_until(host.etcd.is_fenced, timeout=30)
 
 
 @step(24, "Back up the data", on=Role.AFFECTED, when=LOST, parallel=True)

@@ -61,7 +61,7 @@ def test_remove_failed(host: Host, cluster: Cluster) -> None:
         assert not {member.id for member in host.etcd.members.members} & {member.id for member in removals}
 
 
-@step(32, "Set initial-cluster to the survivor", on=Role.SURVIVOR, when=LOST)
+@step(32, "Set initial-cluster to the survivor", on=Role.EDITABLE_SURVIVOR, when=LOST)
 def test_list_only_survivor(host: Host) -> None:
     """Configure the survivor as the only member of an existing cluster. This needs no restart."""
     with action("edit initial-cluster") as executor:

@@ -64,9 +64,24 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
         wait_for(host.etcd.leftover_processes, [], timeout=30)
         runtime = host.facts.unit.runtime
         if runtime.kind == "static-pod":
-            assert not host.file(paths.MANIFEST).exists, f"{paths.MANIFEST} is back, so the pod will start."
+            manifest = runtime.profile.manifest
+            assert not host.file(manifest).exists, f"{manifest} is back, so the pod will start."
         else:
             assert not host.service(runtime.unit).is_running, f"{runtime.unit} is active."
+
+
+@step(40.5, "Set initial-cluster in the survivor's manifest", on=Role.KUBEADM_SURVIVOR, when=LOST)
+def test_list_only_survivor_in_manifest(host: Host) -> None:
+    """This is step 32 for kubeadm, where the edit would have restarted a running pod."""
+    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice(host)):
+        assert host.etcd.processes == ()
+    with action("edit initial-cluster and initial-cluster-state") as executor:
+        executor.apply(operations.etcd.clear_leftover_force(host.facts))
+        executor.apply(operations.etcd.list_only_itself(host.etcd.read_facts("conf")))
+    with postcondition("the survivor cannot bootstrap a cluster if it ever starts without its data"):
+        config = host.etcd.conf
+        assert set(config.initial_cluster) == config.single_member_cluster
+        assert config.get("initial-cluster-state") == "existing"
 
 
 @step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
@@ -119,6 +134,8 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
         facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that steps 32 and 36 have edited.
         executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts)))
+        if error := executor.attempt(operations.pod_log.save(facts, cluster.backup, "forced-start")):
+            note(f"The log of the forced start could not be saved: {error}")
     with postcondition(
         "etcd is running with --force-new-cluster",
         otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"

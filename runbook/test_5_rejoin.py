@@ -78,6 +78,8 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         if host.facts.machine.saved_segment:
             executor.apply(operations.etcd.restore_wal_for_rejoin(host.etcd.read_facts("machine")))
         executor.apply(operations.membership.add_learner(survivor.surveyed, host.facts, members))
+        if host.name not in cluster.diagnosis.others:
+            executor.apply(operations.etcd.stop_failing_pod(host.facts))
         executor.apply(operations.etcd.clear_leftover_force(host.facts))
         listed = survivor.read_facts("members")
         executor.apply(operations.etcd.list_members_for_joiner(host.etcd.read_facts("conf"), listed))
@@ -94,7 +96,7 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     with postcondition("the member's service or manifest is in place and starts it at boot", otherwise=otherwise):
         runtime = host.facts.unit.runtime
         if runtime.kind == "static-pod":
-            assert host.file(paths.MANIFEST).is_file, f"{paths.MANIFEST} is missing."
+            assert host.file(runtime.profile.manifest).is_file, f"{runtime.profile.manifest} is missing."
         else:
             assert host.service(runtime.unit).is_running, f"{runtime.unit} is not active."
             assert host.service(runtime.unit).is_enabled, f"{runtime.unit} is not enabled."

@@ -14,6 +14,7 @@ from requorum.api import (
     boot_state_note,
     check_starts_at_boot,
     check_unreachable_stopped,
+    initial_cluster_tasks,
     inventory_cleanup_notes,
     liveness_probe,
     note,
@@ -56,7 +57,7 @@ def test_restore_probe(host: Host, cluster: Cluster) -> None:
             assert not host.file(paths.SAVED_MANIFEST).exists, f"The original is still in {paths.SAVED_MANIFEST}."
 
 
-@step(60, "Set initial-cluster to all members", on=Role.FINAL_MEMBERS, when=ACTS - RESTORE, parallel=True)
+@step(60, "Set initial-cluster to all members", on=Role.EDITABLE_MEMBERS, when=ACTS - RESTORE, parallel=True)
 def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""
     with action("edit initial-cluster") as executor:
@@ -66,6 +67,14 @@ def test_list_all_members(host: Host, cluster: Cluster) -> None:
         assert {url for _, url in host.etcd.conf.initial_cluster} == {
             url for m in listed.members for url in m.peer_urls
         }
+
+
+@step(60.5, "Check initial-cluster in the manifest", on=Role.KUBEADM_MEMBERS, when=ACTS - RESTORE, parallel=True)
+def test_check_manifest_list(host: Host, cluster: Cluster) -> None:
+    """An edit would restart kubeadm's pod, so it is left to the operator. Steps 40.5 and 51 have edited the stopped pods."""
+    with postcondition("any setting that would harm a start without data is reported"):
+        tasks = initial_cluster_tasks(host.etcd.read_facts("conf"), cluster.survivor.members.members)
+        note_each(tasks, topic="manual-task")
 
 
 @step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True)

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.etcd.versions import capabilities
+from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.pod_profile import KUBEADM
 from requorum.problems import Problem
 
 
@@ -49,6 +51,41 @@ def duplicate_manifests(reached: Sequence[HostFacts]) -> list[Problem]:
 def runtime_obstacles(facts: HostFacts) -> list[Problem]:
     """Return what prevents Requorum from stopping, starting or forcing etcd on this host."""
     return facts.unit.advisor.obstacles(facts)
+
+
+def is_kubeadm_pod(facts: HostFacts) -> bool:
+    """Return whether etcd is kubeadm's static pod. Its settings are in its manifest, so editing them restarts it."""
+    return facts.unit.runtime.kind == "static-pod" and facts.unit.runtime.profile == KUBEADM
+
+
+def is_killed_without_quorum(facts: HostFacts) -> bool:
+    """Return whether a probe of kubeadm's pod will kill an etcd that has no quorum.
+
+    The startup probe does so to an etcd that has not served since its start. The liveness probe does so only in older
+    manifests, where it needs a quorum.
+    """
+    pod = facts.unit.pod
+    if pod is None or not is_kubeadm_pod(facts) or not facts.unit.runtime.runs_at_boot:
+        return False
+    return pod.manifest.liveness_needs_quorum or (bool(pod.manifest.startup_seconds) and facts.api.status is None)
+
+
+def initial_cluster_tasks(facts: HostFacts, members: Sequence[Member]) -> list[str]:
+    """Return what the operator should correct in the `initial-cluster` settings of a running kubeadm pod.
+
+    A list that lacks members is normal, because kubeadm writes it once. With the state `existing` it is also harmless.
+    """
+    conf, urls = facts.conf, {url for member in members for url in member.peer_urls}
+    faults = [f"lists {name}, which is not a member" for name, url in conf.initial_cluster if url not in urls]
+    if conf.get("initial-cluster-state") != "existing":
+        faults.append("makes etcd bootstrap an empty cluster if it ever starts without its data")
+    if not faults:
+        return []
+    listed = ",".join(f"{member.name}={url}" for member in members for url in member.peer_urls)
+    return [
+        f"{facts.name}: {conf.path} {' and '.join(faults)}. It was not edited, because that restarts a healthy member. "
+        f"At a quiet time, set --initial-cluster={listed} and --initial-cluster-state=existing there."
+    ]
 
 
 def pending_probes(reached: Sequence[HostFacts]) -> list[str]:

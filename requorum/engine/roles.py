@@ -9,7 +9,7 @@ from enum import Enum
 from requorum.diagnosis.certificates import CertificateOrder
 from requorum.diagnosis.preflight import manual_force_flags
 from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.runtime import probe_needs_all_members
+from requorum.diagnosis.runtime import is_killed_without_quorum, is_kubeadm_pod, probe_needs_all_members
 from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.facts.bump import is_bump_pending
@@ -92,7 +92,17 @@ class Role(str, Enum):
     PODS = "pods"
     """The affected hosts that run etcd as a static pod."""
     FINAL_PODS = "whole pods"
-    """The final members among `PODS`."""
+    """The final members among `PODS` whose liveness probe a recovery removes: OpenShift's."""
+    KUBEADM_SURVIVOR = "kubeadm survivor"
+    """The survivor, if it is kubeadm's pod, which an edit of its settings restarts."""
+    EDITABLE_SURVIVOR = "editable survivor"
+    """The survivor, unless it is `KUBEADM_SURVIVOR`."""
+    KUBEADM_MEMBERS = "kubeadm members"
+    """The final members that are kubeadm's pods."""
+    EDITABLE_MEMBERS = "editable members"
+    """The final members that are not `KUBEADM_MEMBERS`."""
+    FAILING_SURVIVOR = "failing survivor"
+    """Without quorum: the survivor, if it is kubeadm's pod and one of its probes is going to kill it."""
     PROBED_MEMBERS = "probed"
     """With quorum: the members whose liveness probe would kill them while another member joins."""
     PROBED_SURVIVOR = "killed"
@@ -147,6 +157,7 @@ class Roles:
         survivor, affected = {diagnosis.survivor}, self._affected()
         final = {diagnosis.survivor, *diagnosis.members, *diagnosis.joiners}
         pods = {name for name, facts in reached.items() if facts.unit.pod} & affected
+        kubeadm = {name for name, facts in reached.items() if is_kubeadm_pod(facts)}
         ordered = {order.host for order in self.orders}
         restored = set(diagnosis.members) if diagnosis.verdict is Verdict.RESTORE else set()
         marked = set(self.rollback_plan.hosts)
@@ -176,7 +187,12 @@ class Roles:
             Role.HAS_CERTIFICATE_REQUESTS: ordered | {name for name, facts in reached.items() if facts.issuing.there},
             Role.CA_HOSTS: {name for name, facts in reached.items() if facts.ca.has_key} - affected,
             Role.PODS: pods,
-            Role.FINAL_PODS: pods & final,
+            Role.FINAL_PODS: (pods & final) - kubeadm,
+            Role.KUBEADM_SURVIVOR: survivor & kubeadm,
+            Role.EDITABLE_SURVIVOR: survivor - kubeadm,
+            Role.KUBEADM_MEMBERS: final & kubeadm,
+            Role.EDITABLE_MEMBERS: final - kubeadm,
+            Role.FAILING_SURVIVOR: self._failing_survivor(),
             Role.PROBED_MEMBERS: self._probed_members(),
             Role.PROBED_SURVIVOR: self._probed_survivor(),
             Role.EMPTIED: self._emptied() | set(diagnosis.other_cluster),
@@ -220,6 +236,10 @@ class Roles:
         """Return the survivor if it is a pod with a liveness probe, which can never succeed without quorum."""
         pod = self._pod_without_quorum()
         return {pod.name} if pod and pod.unit.probed and pod.unit.runtime.runs_at_boot else set()
+
+    def _failing_survivor(self) -> set[str]:
+        pod = self._pod_without_quorum()
+        return {pod.name} if pod and is_killed_without_quorum(pod) else set()
 
     def _emptied(self) -> set[str]:
         """Return the hosts that would bootstrap a new cluster while the survivor's pod is down.

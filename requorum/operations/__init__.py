@@ -10,6 +10,7 @@ from requorum.operations import (
     image_tools,
     marker,
     membership,
+    pod_log,
     restore,
 )
 
@@ -23,5 +24,6 @@ __all__ = [
     "image_tools",
     "marker",
     "membership",
+    "pod_log",
     "restore",
 ]

@@ -19,6 +19,7 @@ from requorum.changes import (
     VerifyOnCopy,
 )
 from requorum.diagnosis.capacity import NOSPACE, has_alarm, seconds_to_load
+from requorum.diagnosis.runtime import is_kubeadm_pod
 from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir
@@ -34,6 +35,11 @@ from requorum.runtimes.registry import runtime_of
 def stop(facts: HostFacts) -> list[Change]:
     """Stop etcd cleanly, so that it writes its commit index."""
     return runtime_of(facts).stop(facts)
+
+
+def stop_failing_pod(facts: HostFacts) -> list[Change]:
+    """Stop kubeadm's pod unless it serves, so that its settings can be edited and its next start has no back-off."""
+    return stop(facts) if is_kubeadm_pod(facts) and not facts.api.is_healthy else []
 
 
 def start_without_quorum(facts: HostFacts) -> list[Change]:

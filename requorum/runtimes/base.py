@@ -99,12 +99,14 @@ def check_no_conflicts(facts: HostFacts) -> list[Problem]:
     if not conflicts:
         return []
     pairs = ", ".join(f"--{name} and {variable_of(name)}" for name in conflicts)
+    runtime = facts.unit.runtime
+    show = "" if runtime.manifest else f" This shows the unit's files:\n  systemctl cat {runtime.short}"
     return [
         Problem(
             "flag-and-variable",
             facts.name,
-            f"{facts.unit.runtime.unit} sets both {pairs}. From 3.4 on, etcd refuses to start with both.",
-            f"Remove one of each pair. This shows the unit's files:\n  systemctl cat {facts.unit.runtime.short}",
+            f"{runtime.manifest or runtime.unit} sets both {pairs}. From 3.4 on, etcd refuses to start with both.",
+            f"Remove one of each pair.{show}",
         )
     ]
 

@@ -7,10 +7,12 @@ from dataclasses import replace
 
 from requorum.facts import service
 from requorum.facts.host import HostFacts
+from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import Kind
 from requorum.facts.service import Unit
 from requorum.runtimes.base import Runtime
 from requorum.runtimes.container import Container
+from requorum.runtimes.static_pod.kubeadm import KubeadmPod
 from requorum.runtimes.static_pod.runtime import StaticPod
 from requorum.runtimes.systemd import Systemd
 
@@ -19,7 +21,8 @@ RUNTIMES: Mapping[Kind, Runtime] = {"service": Systemd(), "container": Container
 
 def runtime_for(unit: Unit) -> Runtime:
     """Return the runtime that was detected in a unit's facts."""
-    return RUNTIMES[unit.runtime.kind]
+    is_kubeadm = unit.runtime.kind == "static-pod" and unit.runtime.profile == KUBEADM
+    return KubeadmPod() if is_kubeadm else RUNTIMES[unit.runtime.kind]
 
 
 def runtime_of(facts: HostFacts) -> Runtime:
@@ -34,4 +37,4 @@ def with_advisor(unit: Unit) -> Unit:
 
 def parse_unit(output: str) -> Unit:
     """Parse the output of `requorum.facts.service.COMMAND` and attach the runtime. Raises ValueError."""
-    return service.parse(output, RUNTIMES)
+    return with_advisor(service.parse(output, RUNTIMES))

@@ -1,4 +1,4 @@
-"""Remove and restore the liveness probe of etcd's static pod.
+"""Remove and restore the liveness probe of OpenShift's etcd pod.
 
 The probe checks the health of the cluster. Without a quorum it fails, and the node service kills etcd repeatedly in the
 middle of the recovery.
@@ -40,7 +40,7 @@ def remove_probe_while_running(facts: HostFacts) -> list[Change]:
 
 def _remove_probe_at(facts: HostFacts, at: str) -> list[Change]:
     pod = facts.unit.pod
-    if pod is None or not pod.manifest.probed:
+    if pod is None or not facts.unit.probed:
         return []
     try:
         text = pod.manifest.without_probe

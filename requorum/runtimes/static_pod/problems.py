@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from requorum.diagnosis.runtime import is_kubeadm_pod
 from requorum.diagnosis.wording import etcdctl
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import ManifestError
-from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST, PARKED, PODS
+from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
 from requorum.problems import Problem
 
 
@@ -38,32 +39,39 @@ def manifest_missing(facts: HostFacts) -> Problem:
 def check_single_manifest(facts: HostFacts) -> list[Problem]:
     """Return a problem for each extra manifest, with which the pod could be neither stopped nor started.
 
-    A copy at `ASIDE` is harmless: nothing runs it, and no move touches it while another manifest exists.
+    A copy that an operator has set aside is harmless: nothing runs it, and no move touches it while another manifest exists.
     """
-    runtime = facts.unit.runtime
+    runtime, profile, node = facts.unit.runtime, facts.unit.runtime.profile, _node(facts)
     problems = [
         Problem(
             "manifest-duplicate",
             facts.name,
-            f"{path} is a second etcd manifest. The node service runs every file in that directory.",
-            f"If {path} is a copy of {MANIFEST}, move it out of {PODS}.",
+            f"{path} is a second etcd manifest. The {node} runs every file in that directory.",
+            f"If {path} is a copy of {profile.manifest}, move it out of {profile.directory}.",
         )
         for path in runtime.strays
     ]
     if runtime.over_fence:
         summary = (
-            f"There are two etcd manifests. A recovery moved one to {PARKED}, and the node service runs {MANIFEST}."
+            f"There are two etcd manifests. A recovery moved one to {profile.parked}, "
+            f"and the {node} runs {profile.manifest}."
         )
         problems.append(Problem("manifest-over-fence", facts.name, summary, _choose_manifest(facts)))
     return problems
 
 
+def _node(facts: HostFacts) -> str:
+    return "kubelet" if is_kubeadm_pod(facts) else "node service"
+
+
 def _choose_manifest(facts: HostFacts) -> str:
     """Return which of two manifests to remove. During a recovery, it is the one that the recovery did not move."""
+    profile = facts.unit.runtime.profile
+    installer = "kubeadm command" if is_kubeadm_pod(facts) else "playbook"
     remove_new = (
-        f"playbook has probably recreated {MANIFEST} despite the fence, and etcd is running with its old data. "
-        "Move that manifest away, and the node service stops etcd:\n"
-        f"  mv {MANIFEST} /root/"
+        f"{installer} has probably recreated {profile.manifest} despite the fence, and etcd is running with its old data. "
+        f"Move that manifest away, and the {_node(facts)} stops etcd:\n"
+        f"  mv {profile.manifest} /root/"
     )
     if facts.marker is not None:
         return f"A {remove_new}"
@@ -71,7 +79,7 @@ def _choose_manifest(facts: HostFacts) -> str:
         "List the members on the host of another member, with that member's endpoint:\n"
         f"{etcdctl(facts.conf, 'member list')}\n"
         "If this host is listed, remove the recovery's copy:\n"
-        f"  mv {PARKED} /root/\n"
+        f"  mv {profile.parked} /root/\n"
         f"If it is not listed, a {remove_new}"
     )
 

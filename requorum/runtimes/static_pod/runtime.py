@@ -19,7 +19,7 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import PROBE
-from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST, PARKED
+from requorum.facts.runtime import ASIDE, ASIDE_DIRECTORY, MANIFEST
 from requorum.facts.service import NOT_AT_BOOT
 from requorum.problems import Problem
 from requorum.runtimes.base import (
@@ -91,14 +91,15 @@ class StaticPod:
         return check_single_manifest(facts)
 
     def abort_obstacles(self, facts: HostFacts) -> list[Problem]:
-        if ASIDE not in facts.unit.runtime.other_manifests:
+        profile = facts.unit.runtime.profile
+        if profile.aside not in facts.unit.runtime.other_manifests:
             return []
         return [
             Problem(
                 "manifest-destination-exists",
                 facts.name,
-                f"The pod is to stay stopped, so its manifest would be moved to {ASIDE}. That file already exists.",
-                f"Compare it with {PARKED}. Then move it away and abort again:\n  mv {ASIDE} /root/",
+                f"The pod is to stay stopped, so its manifest would be moved to {profile.aside}. That file already exists.",
+                f"Compare it with {profile.parked}. Then move it away and abort again:\n  mv {profile.aside} /root/",
             )
         ]
 

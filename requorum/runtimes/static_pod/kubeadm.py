@@ -1,0 +1,143 @@
+"""etcd as the static pod that kubeadm writes: its settings are the manifest's arguments.
+
+An edit of the manifest replaces the pod, so settings are edited only while it is parked. The probes are never edited.
+"""
+
+# The methods are documented in `Runtime` and `RuntimeAdvisor`.
+# ruff: noqa: D102
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from requorum.changes import Change
+from requorum.changes.config import set_force
+from requorum.etcd.config.manifest import ManifestSource, unforce_command, with_force
+from requorum.etcd.config.model import ConfigError, EtcdConfig
+from requorum.facts.advisor import ManualStep
+from requorum.facts.host import HostFacts, MissingFactError
+from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.runtime import KUBEADM_LOG_COMMAND
+from requorum.problems import Problem
+from requorum.runtimes.base import FENCED, FORCE_LEFT, check_no_conflicts, format_steps
+from requorum.runtimes.static_pod.kubelet import RunPod, StopPod
+from requorum.runtimes.static_pod.runtime import StaticPod
+
+_END_ETCD = "{ pkill -x etcd --ns 1 --nslist net || true; }"
+"""Ends the etcd on the host's network, if one is running. The etcd of a workload has a network of its own."""
+
+
+@dataclass(frozen=True)
+class KubeadmPod(StaticPod):
+    """The `Runtime` for kubeadm's etcd, stacked or external."""
+
+    def parse_config(self, text: str) -> EtcdConfig:
+        return ManifestSource(KUBEADM.manifest).parse({KUBEADM.manifest: text})
+
+    def stop(self, facts: HostFacts) -> list[Change]:
+        return [_stop(facts, KUBEADM.parked)]
+
+    def start(self, facts: HostFacts, loading: int) -> list[Change]:
+        return [RunPod(facts.name, facts.unit.runtime.unit, patience=RunPod.patience + loading)]
+
+    def run(self, facts: HostFacts) -> list[Change]:
+        return [RunPod(facts.name, facts.unit.runtime.unit, serves=False)]
+
+    def force(self, facts: HostFacts) -> list[Change]:
+        """Add the flag to the manifest, which is parked at this point. Raises MissingFactError if it has no place."""
+        try:
+            return [set_force(facts, present=True)]
+        except ConfigError as error:
+            raise MissingFactError(facts.name, "a manifest that can be edited", str(error)) from None
+
+    def unforce(self, facts: HostFacts) -> list[Change]:
+        return [set_force(facts, present=False)]
+
+    def unfence_only(self, facts: HostFacts) -> list[Change]:
+        """Move the manifest next to the manifest directory, where it is neither run nor a fence."""
+        return [_stop(facts, KUBEADM.aside)] if facts.unit.fenced else []
+
+    def obstacles(self, facts: HostFacts) -> list[Problem]:
+        return [*_check_kubelet(facts), *_check_forcible(facts), *self.config_problems(facts)]
+
+    def config_problems(self, facts: HostFacts) -> list[Problem]:
+        return check_no_conflicts(facts)
+
+    def start_advice(self, facts: HostFacts, first: Sequence[ManualStep] = ()) -> str:
+        unit, runtime, steps = facts.unit, facts.unit.runtime, [*first]
+        if facts.conf.forced:
+            steps.append(ManualStep(unforce_command(runtime.manifest), FORCE_LEFT))
+        if not runtime.runs_at_boot:
+            reason = FENCED if unit.fenced else "etcd's manifest was moved out of the manifest directory."
+            steps.append(ManualStep(f"mv {runtime.manifest} {KUBEADM.manifest}", reason))
+        moved = [command for client in facts.clients.values() for command in client.restore_commands]
+        restart = f"systemctl restart {runtime.short}"
+        if runtime.node != "active":
+            steps.append(ManualStep(restart, f"{runtime.unit} is {runtime.node}, and only it runs static pods."))
+        elif steps:
+            steps.append(ManualStep(restart, "A kubelet without an API server may ignore that until it is restarted."))
+        elif facts.processes:
+            steps.append(ManualStep(KUBEADM_LOG_COMMAND, f"etcd is {unit.state}. Its log shows why it is not serving."))
+        else:
+            reason = (
+                "etcd is not running, and its log shows why. Once that is fixed, "
+                f"`{restart}` ends the kubelet's back-off of up to 5 minutes."
+            )
+            steps.append(ManualStep(KUBEADM_LOG_COMMAND, reason))
+        steps += [ManualStep(command, "The API server's manifest was moved out.") for command in moved]
+        return format_steps(steps)
+
+    def keep_stopped_command(self, facts: HostFacts) -> str:
+        runtime = facts.unit.runtime
+        move = f"mv --backup=numbered -T {runtime.manifest} {KUBEADM.aside} && " if runtime.runs_at_boot else ""
+        return f"{move}systemctl try-restart {runtime.short} && {_END_ETCD}"
+
+    def restart_command(self, facts: HostFacts) -> str:
+        short = facts.unit.runtime.short
+        return f"systemctl stop {short} && {_END_ETCD} && systemctl start {short}"
+
+    def log_command(self, facts: HostFacts) -> str:
+        return KUBEADM_LOG_COMMAND
+
+    def flag_removal_advice(self, facts: HostFacts, flag: str) -> str:
+        return (
+            f"Remove --{flag} from {facts.unit.runtime.manifest}, whatever its value. "
+            f"Leave no copy in {KUBEADM.directory}: the kubelet runs every file there."
+        )
+
+    def force_path(self, facts: HostFacts) -> str:
+        return facts.unit.runtime.manifest
+
+
+def _stop(facts: HostFacts, to: str) -> Change:
+    return StopPod(facts.name, facts.unit.runtime.unit, min(facts.conf.peer_ports, default=2380), to)
+
+
+def _check_kubelet(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the kubelet fails. One that is merely stopped is started together with etcd.
+
+    Asking the operator to start it would be harmful: it would run an emptied etcd, which may bootstrap a cluster.
+    """
+    runtime = facts.unit.runtime
+    if runtime.node in ("active", "inactive"):
+        return []
+    return [
+        Problem(
+            "node-service-inactive",
+            facts.name,
+            f"{runtime.unit} is {runtime.node}. Only this service starts static pods.",
+            f"Fix the fault that its log shows, and leave it stopped. Requorum starts it when etcd may run.\n"
+            f"  systemctl stop {runtime.short}; systemctl reset-failed {runtime.short}; journalctl -u {runtime.short}",
+        )
+    ]
+
+
+def _check_forcible(facts: HostFacts) -> list[Problem]:
+    """Return a problem if this host could be a survivor, but its manifest has no place for `--force-new-cluster`."""
+    try:
+        _ = facts.has_data and with_force(facts.conf.text, facts.conf.path)
+    except ConfigError as error:
+        remedy = f"Correct a copy outside {KUBEADM.directory}, then move it over the manifest."
+        return [Problem("manifest-not-editable", facts.name, str(error), remedy)]
+    return []

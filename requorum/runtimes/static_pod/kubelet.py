@@ -1,0 +1,174 @@
+"""Stop, start and force kubeadm's etcd pod without waiting for the kubelet.
+
+A kubelet that has reached no API server since its start does not stop a pod whose manifest is gone, and then starts no
+other pod of that name. One that has seen a container fail waits up to five minutes before the next attempt. Both states are
+only in its memory, as is its count of failed probes. So these changes restart the kubelet, which leaves containers running.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from requorum.changes.base import Change, quote
+from requorum.changes.config import SetManifestForce
+from requorum.changes.service import CLOSE_STALLED, SERVES
+from requorum.facts.host import HostFacts
+from requorum.facts.pod_profile import KUBEADM
+from requorum.facts.process import IS_RUNNING
+from requorum.facts.runtime import FORCE_SHELL, LOG, PROXIES
+from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
+
+TERM_SECONDS = 20
+"""How long etcd may take to exit before it is killed, as for a service."""
+EXIT_SECONDS = 60
+RETRY_SECONDS = 8
+"""When the kubelet is first restarted if etcd has no process. The interval then doubles, so that an image pull can finish."""
+PROBE_SECONDS = 60
+"""How often the kubelet is restarted while etcd runs but does not serve yet. kubeadm's probes kill after 80 s or more."""
+
+_HOME, _PARKED = KUBEADM.manifest, KUBEADM.parked
+_MOVE = define_move(KUBEADM)
+
+_POD_PROCESSES = f"""
+pod_processes() {{  # prints the etcd processes that run in a container on the host's network and use the peer port $1
+  local comm process asked urls
+  for comm in $(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null); do
+    process=${{comm%/comm}}
+    ! [ $process/root -ef / ] && [ $process/ns/net -ef /proc/self/ns/net ] || continue
+    asked_for $comm
+    case $asked in --version|{PROXIES}) continue;; esac
+    urls=$(grep -zs -e '^--listen-peer-urls=' $process/cmdline | tr -d '\\0')
+    [[ -n $urls && $urls, != *:$1,* ]] || echo ${{process#/proc/}}
+  done
+}}
+"""
+"""Shell: `pod_processes PORT`. Any other etcd is not Requorum's to stop. Needs `IS_RUNNING`."""
+
+
+@dataclass(frozen=True)
+class StopPod(Change):
+    """Move the manifest out of the manifest directory, end etcd, and restart the kubelet so that it forgets the pod.
+
+    Otherwise a start that the kubelet had already begun could bring etcd back. A stopped kubelet stays stopped.
+    """
+
+    node: str
+    """The kubelet's unit."""
+    peer_port: int
+    to: str = _PARKED
+
+    def describe(self) -> str:
+        return f"mv {_HOME} {quote(self.to)}, end etcd with SIGTERM, and systemctl try-restart {self.node}"
+
+    def test(self) -> str:
+        return f"{IS_RUNNING}\n[ ! -e {_HOME} ] && [ -f {quote(self.to)} ] && ! etcd_lives"
+
+    def act(self) -> str:
+        return f"""{_MOVE}{CLOSE_STALLED}{_POD_PROCESSES}
+trap '' PIPE  # the connection may be lost, and etcd must still end
+signal() {{ pods=$(pod_processes {self.peer_port}); [ -z "$pods" ] || kill -s $1 $pods 2>/dev/null; }}
+[ -f {_HOME} ] || etcd_lives && known=yes || known=
+move_manifest {quote(self.to)} || return 1
+[ -n "$known" ] || return 0
+signal TERM
+systemctl reset-failed {self.node} 2>/dev/null  # also resets the limit on starts
+systemctl try-restart {self.node} || return 1
+begun=$SECONDS gone=0 next=TERM
+while [ $gone -lt 4 ]; do  # the container runtime may still be finishing a start
+  sleep 0.05
+  if holds; then gone=$((gone + 1)); continue; fi
+  gone=0
+  if [ $((SECONDS - begun)) -gt {EXIT_SECONDS} ] || [ -e {_HOME} ]; then
+    [ ! -e {_HOME} ] || {{ echo "Something has recreated {_HOME}." >&2; return 1; }}
+    echo "etcd is still running {EXIT_SECONDS} s after its manifest was moved to {self.to}:" \\
+      "$(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null | tr '\\n' ' ')" >&2
+    echo "If it was started outside the pod, kill it by hand. Otherwise check whether its disk responds." >&2
+    return 1
+  elif [ $next = TERM ] && [ $((SECONDS - begun)) -gt {TERM_SECONDS} ]; then
+    echo "etcd is still running {TERM_SECONDS} s after SIGTERM. Sending SIGKILL."
+    next=KILL
+  fi
+  signal $next
+  close_stalled
+done"""
+
+    @property
+    def seconds(self) -> float:
+        return EXIT_SECONDS
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return after_move_out(facts, self.to)
+
+
+@dataclass(frozen=True)
+class RunPod(Change):
+    """Move the manifest back, start the kubelet if it is stopped, and wait until etcd serves.
+
+    A forced manifest stays in the manifest directory only until the process exists. The kubelet is then stopped, so that it
+    does not react while the manifest is parked again and loses the flag. The manifest returns once etcd serves, and the
+    kubelet with the next start. So neither a crash nor a reboot forces etcd a second time.
+    """
+
+    node: str
+    serves: bool = True
+    """If false, wait only until the process runs."""
+    patience: float = 120
+
+    def describe(self) -> str:
+        return f"mv {_PARKED} {_HOME} && systemctl start {self.node}"
+
+    def test(self) -> str:
+        return f"""{SERVES}{IS_RUNNING}{FORCE_SHELL}
+[ -f {_HOME} ] && etcd_lives && ! forced_by_us && {{ [ -n "$forced" ] || systemctl is-active -q {self.node}; }}\
+{" && serves" if self.serves else ""}"""
+
+    def act(self) -> str:
+        return f"""{_MOVE}{LOG}
+trap '' PIPE HUP  # the connection may be lost, and --force-new-cluster must still be removed
+kubelet() {{ systemctl reset-failed {self.node} 2>/dev/null; systemctl $1 {self.node}; }}
+remove_force() {{
+{self._unforce.act()}
+}}
+give_up() {{
+  etcd_log 400 2>&1 | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
+  etcd_log 8 >&2
+  if [ -n "$forced" ]; then move_manifest {_PARKED} && remove_force && kubelet restart; fi
+  echo "$1" >&2
+}}
+! forced_by_us || forced=yes
+move_manifest {_HOME} || return 1
+kubelet start || {{ give_up "{self.node} does not start. Run: journalctl -u {self.node}"; return 1; }}
+begun=$SECONDS restarted=$SECONDS interval={RETRY_SECONDS} held=
+until etcd_lives && {{ [ -z "$forced" ] || [ -n "$held" ]; }}{" && serves" if self.serves else ""}; do
+  if [ $((SECONDS - begun)) -ge {int(self.patience)} ]; then
+    give_up "etcd is not serving after {int(self.patience)} s. If it has no log, run: journalctl -u {self.node}"
+    return 1
+  elif [ -n "$held" ]; then
+    etcd_lives || {{ give_up "etcd has exited after its start with --force-new-cluster."; return 1; }}
+  elif etcd_lives; then
+    if [ -n "$forced" ]; then
+      kubelet stop && move_manifest {_PARKED} && remove_force || {{ give_up "The flag could not be removed."; return 1; }}
+      held=yes
+    elif [ $((SECONDS - restarted)) -ge {PROBE_SECONDS} ]; then
+      echo "etcd is still starting. Restarting {self.node}, so that no probe kills it."
+      kubelet restart; restarted=$SECONDS
+    fi
+  elif [ $((SECONDS - restarted)) -ge $interval ]; then
+    echo "etcd is not running after $((SECONDS - begun)) s. Restarting {self.node} to end any back-off."
+    kubelet restart; restarted=$SECONDS interval=$((interval * 2))
+  fi
+  sleep 0.1
+done
+move_manifest {_HOME}"""
+
+    @property
+    def seconds(self) -> float:
+        return self.patience
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        running = after_move_back(facts, serves=self.serves)
+        return self._unforce.after(running) if facts.unit.forced else running
+
+    @property
+    def _unforce(self) -> Change:
+        return SetManifestForce(self.host, present=False)
