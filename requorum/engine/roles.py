@@ -36,6 +36,8 @@ class Role(str, Enum):
     """The control node, if the inventory names an Ansible inventory."""
     ANY_UNREACHABLE = "lookout"
     """The control node, if the survey could not reach some etcd host."""
+    CONTROL_PLANE = "control plane"
+    """The control node, if any host has the role `KUBERNETES`. Such a step works on all of those hosts at once."""
 
     # Hosts as the survey found them
     INVENTORY = "inventory"
@@ -115,6 +117,8 @@ class Role(str, Enum):
     MASTERS = "masters"
     """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
     FLANNEL = "flannel"
+    """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
+    KUBERNETES = "kubernetes"
     """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
 
     # --abort
@@ -198,6 +202,8 @@ class Roles:
             Role.EMPTIED: self._emptied() | set(diagnosis.other_cluster),
             Role.MASTERS: self._with_client(Role.MASTERS),
             Role.FLANNEL: self._with_client(Role.FLANNEL),
+            Role.KUBERNETES: self._with_client(Role.KUBERNETES),
+            Role.CONTROL_PLANE: {CONTROL_NODE} if self._with_client(Role.KUBERNETES) else set(),
             Role.MARKED: marked,
             Role.ABORT_SURVIVOR: marked & {self.rollback_plan.survivor},
             Role.ABORT_OTHERS: marked - {self.rollback_plan.survivor},
