@@ -1,23 +1,38 @@
-"""Host files for the fake Docker (lab/standins/docker.py), and for a systemd unit that runs etcd in a container.
+"""Docker on lab hosts: Debian's docker.io for the `container` topology, and a fake for OpenShift's static pods.
 
-The unit follows OpenShift 3.9, roles/etcd/templates/etcd.docker.service. 3.11 no longer installs it, but upgraded
-clusters still have it.
+The unit that runs etcd follows OpenShift 3.9, roles/etcd/templates/etcd.docker.service. 3.11 no longer installs it, but
+upgraded clusters still have it.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 
 from lab import images, standins
+from lab.spec import Host
+from lab.state import Record
 
 UNIT = "docker.service"
 ETCD_UNIT = "etcd_container.service"
 ETCD_CONTAINER = "etcd_container"
 """The container's name."""
+ETCD_IMAGE = "registry.example.com/etcd"
 ETCD_WANTS = f"etc/systemd/system/{UNIT}.wants/{ETCD_UNIT}"
+DATA_ROOT = "var/lib/docker"
 
-_DOCKER_SERVICE = """\
+# Containers use the host's network. /proc/sys is read-only, and a host cannot load the kernel's netfilter modules.
+_DAEMON = {"bridge": "none", "iptables": False, "ip-forward": False, "ip-masq": False, "storage-driver": "overlay2"}
+
+_IMPORT = f"""\
+[Service]
+# The lab has no registry, so a new host imports the image at its first boot.
+ExecStartPost=/bin/sh -c '[ -e /{DATA_ROOT}/imported ] || {{ \
+docker import --change "CMD [\\"/usr/bin/etcd\\"]" /{images.ARCHIVE} {ETCD_IMAGE} && touch /{DATA_ROOT}/imported; }}'
+"""
+
+_FAKE_UNIT = """\
 [Unit]
 Description=Stand-in for Docker
 After=network.target
@@ -43,7 +58,7 @@ PartOf={UNIT}
 EnvironmentFile=/etc/etcd/etcd.conf
 ExecStartPre=-/usr/bin/docker rm -f {ETCD_CONTAINER}
 ExecStart=/usr/bin/docker run --name {ETCD_CONTAINER} --rm -v /var/lib/etcd/:/var/lib/etcd/:z -v /etc/etcd:/etc/etcd:ro \
---env-file=/etc/etcd/etcd.conf --net=host --entrypoint=/usr/bin/etcd registry.access.redhat.com/rhel7/etcd
+--env-file=/etc/etcd/etcd.conf --net=host --entrypoint=/usr/bin/etcd {ETCD_IMAGE}
 ExecStop=/usr/bin/docker stop {ETCD_CONTAINER}
 SyslogIdentifier=etcd_container
 Restart=always
@@ -71,20 +86,40 @@ class Link:
     points_at: str
 
 
-def files() -> Iterable[File | Link]:
+def fake_files() -> Iterable[File | Link]:
     """Yield the files of the fake Docker, and what its images need on the host."""
     for name in ("containers.py", "docker.py", "docker_show.py"):
         yield File(f"{standins.PLACE}/{name}", standins.text(name), 0o755)
     yield Link("usr/bin/docker", f"/{standins.PLACE}/docker.py")
-    yield File(f"etc/systemd/system/{UNIT}", _DOCKER_SERVICE, 0o644)
+    yield File(f"etc/systemd/system/{UNIT}", _FAKE_UNIT, 0o644)
     yield Link(f"etc/systemd/system/multi-user.target.wants/{UNIT}", f"/etc/systemd/system/{UNIT}")
     for image, repositories in images.REFERENCES.items():
         yield File(f"{images.PLACE}/{image}/references", "\n".join(repositories) + "\n", 0o644)
     yield File(f"{images.FIRST_IN_PATH}/etcdctl", standins.text("image-etcdctl"), 0o755)
 
 
-def etcd_files() -> Iterable[File | Link]:
-    """Yield the unit that runs etcd in a container, and mask the package's etcd.service."""
+def packages(release: str) -> tuple[str, ...]:
+    """Return Docker's packages in a Debian release."""
+    return ("docker.io",) if release in ("bullseye", "bookworm") else ("docker.io", "docker-cli")
+
+
+def nspawn_options(record: Record, host: Host) -> list[str]:
+    """Return the options that systemd-nspawn needs for a host that runs Docker. Other hosts need none."""
+    if record.spec.topology != "container":
+        return []
+    return [
+        # runc creates a session keyring, and restricts a container's devices with a BPF program.
+        "--system-call-filter=@keyring bpf",
+        # overlay2 cannot write to an overlay. Binding the directory from the host's own layer keeps it in saved states.
+        f"--bind={record.upper(host) / DATA_ROOT}:/{DATA_ROOT}",
+    ]
+
+
+def files() -> Iterable[File | Link]:
+    """Yield Docker's settings and the unit that runs etcd in a container, and mask the package's etcd.service."""
+    yield File("etc/docker/daemon.json", json.dumps(_DAEMON, indent=2) + "\n", 0o644)
+    yield File(f"etc/systemd/system/{UNIT}.d/image.conf", _IMPORT, 0o644)
+    yield File(f"{DATA_ROOT}/.keep", "", 0o600)  # the directory must exist before it is bound
     yield File(f"etc/systemd/system/{ETCD_UNIT}", _ETCD_UNIT, 0o644)
     yield Link(ETCD_WANTS, f"/etc/systemd/system/{ETCD_UNIT}")
     yield Link("etc/systemd/system/etcd.service", "/dev/null")

@@ -1,22 +1,30 @@
-"""Container images for the lab: directory trees on the shared root file system, hard-linked to its files.
+"""Container images for the lab, made from the files of the shared root file system.
 
-An image is the root directory that a container sees. `etcd` imitates rhel7/etcd: /bin/sh is bash, as on RHEL, and it
-has etcd and etcdctl even if the host does not. `control-plane` imitates OpenShift's image and has Python for the fakes.
-A host adds files to an image by writing them to the same path in its own layer.
+Real Docker imports a small archive with etcd's programs and a shell.
+
+For the fake Docker, an image is a tree of hard links: the root directory that a container sees. `etcd` imitates
+rhel7/etcd: /bin/sh is bash, as on RHEL, and it has etcd and etcdctl even if the host does not. `control-plane` imitates
+OpenShift's image and has Python for the fakes. A host adds files to such an image by writing them to the same path in
+its own layer.
 """
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
 from lab.shell import run
+from lab.spec import ALL_PROGRAMS
+
+ARCHIVE = "usr/share/etcd-image.tar"
+"""The archive that real Docker imports."""
 
 PLACE = "var/lib/openshift-images"
-"""The directory of the images on a host."""
+"""The directory of the fake Docker's images on a host."""
 
 REFERENCES = {
-    "etcd": ("registry.redhat.io/rhel7/etcd", "registry.access.redhat.com/rhel7/etcd"),
+    "etcd": ("registry.redhat.io/rhel7/etcd",),
     "control-plane": ("docker.io/openshift/origin-control-plane", "docker.io/openshift/origin-pod"),
 }
 """The repositories, without a tag, under which each image is found."""
@@ -34,8 +42,24 @@ _LINKED = ("bin", "sbin", "lib", "lib64", "usr/bin", "usr/sbin", "usr/lib", "usr
 _COPIED = ("passwd", "group", "nsswitch.conf", "ld.so.cache", "ssl")
 
 
-def make(root: Path) -> None:
-    """Create the images below `root`."""
+def make(root: Path, topology: str) -> None:
+    """Create a topology's images below `root`."""
+    if topology == "container":
+        _make_archive(root)
+    else:
+        _make_trees(root)
+
+
+def _make_archive(root: Path) -> None:
+    """Pack etcd, a shell and their libraries. It is kept small, because every saved state has a copy for each host."""
+    programs = [f"/usr/bin/{name}" for name in ALL_PROGRAMS if (root / "usr/bin" / name).exists()] + ["/bin/sh"]
+    libraries = run(["chroot", str(root), "ldd", *programs], check=False).stdout  # it fails for a static program
+    paths = sorted({*programs, *re.findall(r"(/\S+) \(0x", libraries)})
+    pack = ["tar", "--create", "--dereference", "--hard-dereference", f"--file=/{ARCHIVE}", *paths]
+    run(["chroot", str(root), *pack], timeout=120)
+
+
+def _make_trees(root: Path) -> None:
     for name in REFERENCES:
         image = root / PLACE / name
         image.mkdir(parents=True)

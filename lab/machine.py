@@ -9,7 +9,7 @@ import subprocess
 from datetime import datetime, timezone
 from pathlib import Path
 
-from lab import cgroups, inotify, mounts, network, wait
+from lab import cgroups, docker, inotify, mounts, network, wait
 from lab.errors import LabError
 from lab.shell import CLEAN_ENVIRONMENT, Completed, run
 from lab.spec import Host
@@ -111,6 +111,7 @@ def switch_on(record: Record, host: Host) -> None:
         f"--machine={network.namespace(record, host)}",
         f"--hostname={host.name}",
         f"--directory={directory / 'root'}",
+        *docker.nspawn_options(record, host),
     ]
     script = directory / "power.sh"
     text = _POWER.format(

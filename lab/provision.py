@@ -185,15 +185,14 @@ def _openshift(record: Record, host: Host, secrets: Path) -> Iterator[File | Lin
     if topology == "external":
         return
     yield File("etc/profile.d/etcdctl.sh", standins.text("etcdctl.sh"), 0o755)
-    if topology != "colocated":
-        yield from docker.files()
     if topology == "container":
-        yield from docker.etcd_files()
+        yield from docker.files()
         return
     yield from masters.files(record, host, secrets)
     if topology == "colocated":
         yield from masters.unit_files()
         return
+    yield from docker.fake_files()
     yield from pods.files(host, secrets)
     yield from masters.scripts()
 

@@ -6,7 +6,7 @@ import hashlib
 import shutil
 from pathlib import Path
 
-from lab import images, mounts, state
+from lab import docker, images, mounts, state
 from lab.errors import LabError
 from lab.shell import run
 from lab.spec import ALL_PROGRAMS
@@ -104,14 +104,16 @@ SUDOERS = "ops ALL=(ALL:ALL) NOPASSWD: ALL\n"
 RECIPE = 2
 
 
-def packages(topology: str, flannel: bool = False) -> tuple[str, ...]:
+def packages(topology: str, flannel: bool = False, release: str = "bookworm") -> tuple[str, ...]:
     """Return the packages to install for a topology, with or without Flannel."""
+    if topology == "container":
+        return (*PACKAGES, *docker.packages(release), *STANDIN_PACKAGES)
     return PACKAGES if topology == "external" and not flannel else (*PACKAGES, *STANDIN_PACKAGES)
 
 
 def path_of(release: str, topology: str = "external", flannel: bool = False, etcd: str = "") -> Path:
     """Return the path of a root file system, built or not. It includes a hash of the recipe and of any custom etcd."""
-    parts = (release, *packages(topology, flannel), *MASKED, *GENERATORS, SSHD, JOURNALD, SUDOERS)
+    parts = (release, *packages(topology, flannel, release), *MASKED, *GENERATORS, SSHD, JOURNALD, SUDOERS)
     recipe = "\n".join([str(RECIPE), *parts])
     for program in _programs_in(etcd):
         recipe += f"\n{hashlib.sha256(program.read_bytes()).hexdigest()}"
@@ -144,7 +146,7 @@ def build(release: str, topology: str = "external", flannel: bool = False, etcd:
         keyring = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
         if keyring.exists():
             command += [f"--keyring={keyring}"]
-        command += [*options, f"--include={','.join(packages(topology, flannel))}", release, str(part)]
+        command += [*options, f"--include={','.join(packages(topology, flannel, release))}", release, str(part)]
         # Run in a new PID namespace, so that the whole build ends if this process is killed, and holds the lock until
         # then. mmdebstrap ignores SIGTERM while apt is running.
         enclosed = ["setpriv", "--pdeathsig", "KILL", "unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -158,7 +160,7 @@ def build(release: str, topology: str = "external", flannel: bool = False, etcd:
             shutil.copyfile(program, installed)
             installed.chmod(0o755)
         if topology != "external":
-            images.make(part)
+            images.make(part, topology)
         part.rename(path)
     return path
 

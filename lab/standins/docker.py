@@ -1,103 +1,37 @@
 #!/usr/bin/python3
-"""A fake of docker 1.13, covering what OpenShift's scripts, an etcd container unit and an operator need.
+"""A fake of docker 1.13, for the containers of OpenShift's static pods.
 
-It supports ps, run, create, cp (out of an image), rm, stop, kill, wait, logs, exec and inspect, and rejects the rest.
-Like the real program, `--env-file` keeps quotes, errors have Docker's wording and exit codes, `exec` passes standard
-input only with `-i`, and nothing works unless docker.service is active.
+It supports ps, create, cp (out of an image), rm, stop, wait, logs, exec and inspect, and rejects the rest. Like the real
+program, errors have Docker's wording and exit codes, `exec` passes standard input only with `-i`, and nothing works
+unless docker.service is active.
 """
 
 from __future__ import annotations
 
-import os
-import re
 import shutil
-import signal
 import subprocess
 import sys
 import threading
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 import containers  # type: ignore[import-not-found]
-from containers import Container, ContainerError, Volume
+from containers import Container, ContainerError
 from docker_show import RefusedError, inspect, logs, options_of, ps  # type: ignore[import-not-found]
 
 
-def read_env_file(path: str) -> dict[str, str]:
-    """Parse an env file as Docker does: line by line, keeping quotes. Raises RefusedError."""
-    found: dict[str, str] = {}
+def create(words: list[str]) -> int:
+    """docker create. The container cannot be started."""
+    given, rest = options_of(words, "", "name", first_only=True)
+    if "name" not in given or len(rest) < 2:
+        raise RefusedError("docker: this fake needs --name, an image and a command.", 125)
     try:
-        text = Path(path).read_text(encoding="utf-8")
-    except OSError as error:
-        raise RefusedError(f"docker: open {path}: {(error.strerror or '').lower()}.", 125) from None
-    for raw in text.splitlines():
-        line = raw.lstrip(" \t")
-        if not line or line.startswith("#"):
-            continue
-        name, equals, value = line.partition("=")
-        if not name or re.search(r"[ \t]", name):
-            raise RefusedError(
-                f"docker: poorly formatted environment: variable '{name}' has white spaces.\nSee 'docker run --help'.",
-                125,
-            )
-        if equals:
-            found[name] = value
-        elif name in os.environ:
-            found[name] = os.environ[name]
-    return found
-
-
-def _volume(text: str) -> Volume:
-    parts = text.split(":")
-    if len(parts) not in (2, 3) or not all(part.startswith("/") for part in parts[:2]):
-        raise RefusedError(f"docker: Error response from daemon: invalid volume specification: '{text}'.", 125)
-    modes = parts[2].split(",") if len(parts) == 3 else []
-    if unknown := [mode for mode in modes if mode not in ("ro", "rw", "z", "Z", "rslave", "rshared")]:
-        raise RefusedError(f"docker: Error response from daemon: invalid mode: {','.join(unknown)}.", 125)
-    return Volume(parts[0], parts[1], "ro" in modes)
-
-
-def _create_container(words: list[str], *, start: bool) -> tuple[dict[str, list[str]], Container]:
-    """Create a container for docker run or docker create. Return the parsed options and the container."""
-    flags = "rm d,detach i,interactive t,tty privileged"
-    values = "name v,volume env-file e,env net,network entrypoint l,label w,workdir u,user"
-    given, rest = options_of(words, flags, values, first_only=True)
-    if not rest:
-        raise RefusedError("\"docker run\" requires at least 1 argument(s).\nSee 'docker run --help'.", 125)
-    if start and given.get("net", ["bridge"])[-1] != "host":
-        raise RefusedError("docker: Error response from daemon: this fake supports only --net=host.", 125)
-    environment: dict[str, str] = {}
-    for path in given.get("env-file", []):
-        environment |= read_env_file(path)
-    for text in given.get("e", []):
-        name, equals, value = text.partition("=")
-        environment |= {name: value} if equals else {name: os.environ[name]} if name in os.environ else {}
-    labels = dict(text.partition("=")[::2] for text in given.get("l", []))
-    command = [*given.get("entrypoint", [])[-1:], *rest[1:]]
-    if not command:
-        raise RefusedError("docker: Error response from daemon: No command specified.", 125)
-    try:
-        container = containers.create(
-            given.get("name", [f"standin_{os.getpid()}"])[-1],
-            rest[0],
-            command,
-            environment,
-            [_volume(text) for text in given.get("v", [])],
-            labels,
-            given.get("w", ["/"])[-1],
-            start=start,
-        )
+        print(containers.create(given["name"][-1], rest[0], rest[1:], {}, start=False).id)
     except ContainerError as error:
         if "manifest" in str(error):
             print(f"Unable to find image '{rest[0]}' locally", file=sys.stderr)
-        raise RefusedError(f"docker: Error response from daemon: {error}.\nSee 'docker run --help'.", 125) from None
-    return given, container
-
-
-def create(words: list[str]) -> int:
-    """docker create."""
-    print(_create_container(words, start=False)[1].id)
+        raise RefusedError(f"Error response from daemon: {error}") from None
     return 0
 
 
@@ -113,40 +47,10 @@ def copy(words: list[str]) -> int:
     return 0
 
 
-def run(words: list[str]) -> int:
-    """docker run. In the foreground it forwards SIGTERM and SIGINT, and returns the container's exit code."""
-    given, container = _create_container(words, start=True)
-    if "d" in given:
-        print(container.id)
-        return 0
-    for number, name in ((signal.SIGTERM, "TERM"), (signal.SIGINT, "INT")):
-        signal.signal(number, lambda *_, name=name: containers.send(container, name))
-    follower = threading.Thread(target=logs, args=(["-f", container.id],), daemon=True)
-    follower.start()
-    code = containers.wait(container)
-    follower.join(2)
-    if "rm" in given:
-        containers.remove(container)
-    return code or 0
-
-
 def stop(words: list[str]) -> int:
     """docker stop."""
     given, rest = options_of(words, "", "t,time")
     return _each("stop", rest, lambda one: containers.stop(one, float(given.get("t", ["10"])[-1])))
-
-
-def kill(words: list[str]) -> int:
-    """docker kill."""
-    given, rest = options_of(words, "", "s,signal")
-    name = given.get("s", ["KILL"])[-1].removeprefix("SIG")
-
-    def one(container: Container) -> None:
-        if not container.running:
-            raise ContainerError(f"Cannot kill container {container.name}: Container {container.id} is not running")
-        containers.send(container, name)
-
-    return _each("kill", rest, one)
 
 
 def rm(words: list[str]) -> int:
@@ -228,11 +132,9 @@ COMMANDS = {
     "ps": ps,
     "inspect": inspect,
     "logs": logs,
-    "run": run,
     "create": create,
     "cp": copy,
     "stop": stop,
-    "kill": kill,
     "rm": rm,
     "wait": wait,
     "exec": execute,
@@ -248,8 +150,7 @@ def main(words: list[str]) -> int:
             raise RefusedError(f"docker: '{' '.join(words[:1])}' is not a docker command.\nSee 'docker --help'.")
         if not containers.SOCKET.exists():
             raise RefusedError(
-                "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?",
-                125 if words[0] == "run" else 1,
+                "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?"
             )
         return int(COMMANDS[words[0]](words[1:]))
     except RefusedError as refused:
@@ -257,11 +158,5 @@ def main(words: list[str]) -> int:
         return int(refused.code)
 
 
-def _exit() -> NoReturn:
-    code = main(sys.argv[1:])
-    sys.stdout.flush()
-    os._exit(code)  # a thread may still be following the logs
-
-
 if __name__ == "__main__":
-    _exit()
+    sys.exit(main(sys.argv[1:]))

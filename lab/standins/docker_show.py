@@ -67,10 +67,6 @@ def _matches(container: Container, text: str) -> bool:
     if key == "label":
         name, equals, wanted = value.partition("=")
         return name in container.labels and (not equals or container.labels[name] == wanted)
-    if key == "name":
-        return re.search(value, f"/{container.name}") is not None
-    if key == "id":
-        return str(container.id).startswith(value)
     if key == "status":
         return value == ("running" if container.running else "exited")
     raise RefusedError(f"Error response from daemon: Invalid filter '{key}'")

@@ -1,4 +1,4 @@
-"""Verify that the fake Docker, and the systemd unit that runs etcd in a container, behave like the real ones."""
+"""etcd in a container of real Docker: the lab's unit, and what Docker does behind the back of systemd."""
 
 from __future__ import annotations
 
@@ -28,14 +28,13 @@ def test_unit_manages_the_container(lab: Lab) -> None:
     """etcd runs outside the unit's cgroup and stops cleanly. It is restarted when it exits, and when Docker restarts."""
     host = "etcd-1"
     groups = lab.run(host, "tail -n 1 /proc/$(pidof etcd)/cgroup").stdout.strip()
-    assert groups.endswith(f"/docker-{container_id(lab, host)}.service")
+    assert groups.endswith(f"/docker-{container_id(lab, host)}.scope")
     assert "ETCD_ELECTION_TIMEOUT=2500" in lab.run(host, "xargs -0n1 < /proc/$(pidof etcd)/environ").stdout.split()
     refused = lab.run(host, f"systemctl mask {docker.ETCD_UNIT}", check=False)
     assert refused.returncode == 1
     assert "already exists" in refused.stderr
     lab.run(host, f"systemctl stop {docker.ETCD_UNIT}")
-    assert unit_state(lab, host) == "inactive"
-    assert lab.run(host, "docker ps -aq; pidof etcd", check=False).stdout == ""
+    assert lab.run(host, "docker ps -q; pidof etcd", check=False).stdout == ""
     lab.run(host, f"systemctl start {docker.ETCD_UNIT}")
     lab.wait_healthy()
     before = container_id(lab, host)
@@ -56,38 +55,6 @@ def test_quotes_stay_in_the_environment(lab: Lab) -> None:
     wait.until(lambda: "invalid value" in lab.run(host, log).stdout, "etcd refuses the quotes", 30)
     lab.run(host, "sed -i 's/\"//g' /etc/etcd/etcd.conf")
     lab.run(host, f"systemctl restart {docker.ETCD_UNIT}")
-    lab.wait_healthy()
-
-
-@pytest.mark.full
-def test_output_and_exit_codes_match_real_docker(lab: Lab) -> None:
-    run = "docker run --net=host"
-    image = "registry.access.redhat.com/rhel7/etcd"
-    errors = {
-        "docker stop nobody": (1, "Error response from daemon: No such container: nobody\n"),
-        "docker exec nobody true": (1, "Error: No such container: nobody\n"),
-        "docker inspect nobody": (1, "Error: No such object: nobody\n"),
-        f"{run} --env-file=/nowhere {image} true": (125, "docker: open /nowhere: no such file or directory.\n"),
-        "docker exec -t etcd_container true": (1, "the input device is not a TTY\n"),
-        f"{run} --name etcd_container {image} true": (125, None),
-        f"{run} nothing true": (125, None),
-    }
-    for line, (code, stderr) in errors.items():
-        result = lab.run("etcd-0", line, check=False)
-        assert result.returncode == code, line
-        assert stderr in (None, result.stderr), line
-    assert lab.run("etcd-0", "docker exec etcd_container cat", stdin="x").stdout == ""
-    assert lab.run("etcd-0", "docker exec -i etcd_container cat", stdin="x").stdout == "x"
-    assert lab.run("etcd-0", "docker exec etcd_container sh -c 'exit 7'", check=False).returncode == 7
-    once = lab.run("etcd-0", f"{run} --rm --name once -e A=b {image} sh -c 'echo $A; echo $A >&2; exit 5'", check=False)
-    assert (once.returncode, once.stdout, once.stderr) == (5, "b\n", "b\n")
-    assert lab.run("etcd-0", "docker ps -a --format '{{.Names}}'").stdout == "etcd_container\n"
-    assert lab.run("etcd-0", "docker ps -q --filter name=^/etcd_container$ | wc -c").stdout == "13\n"
-    lab.run("etcd-0", f"systemctl stop {docker.UNIT}")
-    down = lab.run("etcd-0", "docker ps", check=False)
-    assert (down.returncode, down.stderr.split(" at ")[0]) == (1, "Cannot connect to the Docker daemon")
-    assert unit_state(lab, "etcd-0") == "inactive"
-    lab.run("etcd-0", f"systemctl start {docker.UNIT} {docker.ETCD_UNIT}")
     lab.wait_healthy()
 
 

@@ -18,7 +18,7 @@ import yaml
 
 from lab import LabError, Spec, etcd_files, inventory, pods, runtimes, state
 from lab.spec import hosts_of
-from lab.standins import containers, docker, docker_show, manifests, node_service
+from lab.standins import containers, docker_show, manifests, node_service
 
 HOSTS = hosts_of(Spec(topology="static-pod"), 3)
 
@@ -169,24 +169,6 @@ def test_a_rescan_notices_a_move_without_an_event(
     assert waited == [20 if api_responds else 2, 0.5]
 
 
-def test_an_env_file_is_read_as_docker_reads_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    path = tmp_path / "etcd.conf"
-    path.write_text('A="1"\n  B=2 # not a comment\n#C=3\n\nD=\nE\nF\nexport_G=a=b\n')
-    monkeypatch.setenv("E", "from outside")
-    monkeypatch.delenv("F", raising=False)
-    assert docker.read_env_file(str(path)) == {
-        "A": '"1"',
-        "B": "2 # not a comment",
-        "D": "",
-        "E": "from outside",
-        "export_G": "a=b",
-    }
-    path.write_text("export A=1\n")
-    with pytest.raises(docker.RefusedError, match="variable 'export A' has white spaces") as caught:
-        docker.read_env_file(str(path))
-    assert caught.value.code == 125
-
-
 def test_options_are_parsed_as_docker_does() -> None:
     flags, values = "a,all q,quiet", "f,filter n,last t,time"
     given, rest = docker_show.options_of(
@@ -209,7 +191,6 @@ def test_container_filters_and_templates(tmp_path: Path, monkeypatch: pytest.Mon
     assert docker_show._matches(one, "label=x/y")
     assert docker_show._matches(one, "label=x/y=1")
     assert not docker_show._matches(one, "label=x/y=2")
-    assert docker_show._matches(one, "name=^/etcd_container$")
     assert docker_show._render('{{.ID}} {{ .Label "x/y" }}|{{.Label "z"}}', one, False) == f"{'ab' * 6} 1|"
     (one.place / "ended").write_text("killed TERM\n")
     assert one.ended is not None
