@@ -25,6 +25,7 @@ from requorum.runtimes.base import (
     config_not_read,
     unforce_steps,
 )
+from requorum.runtimes.docker_daemon import DisableRestarts
 from requorum.runtimes.units import UnitRuntime
 
 ARMED = "/run/requorum-force"
@@ -41,6 +42,10 @@ class Container(UnitRuntime):
     def start(self, facts: HostFacts, loading: int) -> list[Change]:
         """Start the unit and poll etcd until it serves, because systemd only sees the Docker client."""
         return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, poll=True)]
+
+    def stop(self, facts: HostFacts) -> list[Change]:
+        name = _restarted_container(facts)
+        return [*super().stop(facts), *([DisableRestarts(facts.name, name)] if name else [])]
 
     def force(self, facts: HostFacts) -> list[Change]:
         """Set the variable in etcd.conf if Docker passes it on from there; otherwise extend the command under /run.
@@ -102,6 +107,15 @@ class Container(UnitRuntime):
             )
             for path, line, assignment in env_file.quoted_assignments(facts.conf)
         ]
+
+
+def _restarted_container(facts: HostFacts) -> str:
+    """Return the name of etcd's container if it has a restart policy; otherwise an empty string."""
+    source = facts.conf.source
+    if not isinstance(source, UnitSource) or facts.conf.launch is None:
+        return ""
+    container = source.resolve(facts.conf.texts).command.container
+    return container.name if container is not None and container.restarts else ""
 
 
 def _is_forced_by_conf(facts: HostFacts) -> bool:

@@ -7,6 +7,9 @@ from collections.abc import Callable
 import pytest
 
 from lab import Lab, LabError, docker, wait
+from requorum.runtimes.docker_daemon import START_ALONE
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, run, written
+from tests.rehearsal.sabotage import sabotaged
 
 Labs = Callable[..., Lab]
 
@@ -24,6 +27,7 @@ def container_id(lab: Lab, host: str) -> str:
     return lab.run(host, "docker inspect --format '{{.Id}}' etcd_container", check=False).stdout.strip()
 
 
+@pytest.mark.full
 def test_unit_manages_the_container(lab: Lab) -> None:
     """etcd runs outside the unit's cgroup and stops cleanly. It is restarted when it exits, and when Docker restarts."""
     host = "etcd-1"
@@ -44,6 +48,48 @@ def test_unit_manages_the_container(lab: Lab) -> None:
     lab.run(host, f"systemctl restart {docker.UNIT}")
     wait.until(lambda: container_id(lab, host) not in ("", before), "etcd is restarted with docker", 30)
     lab.wait_healthy()
+
+
+@pytest.mark.full
+def test_a_restart_policy_does_not_lift_the_fence(lab: Lab) -> None:
+    """At boot, Docker itself starts a container that has `--restart=always`, even one that was stopped."""
+    writes = written(lab, 20)
+    for host in lab.hosts:
+        edit = f"sed -i 's/ --rm / --restart=always /' /etc/systemd/system/{docker.ETCD_UNIT}"
+        lab.run(host, f"{edit} && systemctl daemon-reload && systemctl restart {docker.ETCD_UNIT}")
+    lab.wait_healthy()
+    lab.break_hosts(["etcd-1", "etcd-2"], "destroyed")
+    killed = sabotaged(lab, {"point": "test_force_new_cluster[etcd-0.example.com] change 1", "how": "before"})
+    assert killed.returncode == -9, killed.stdout
+    started = "docker inspect --format '{{.State.StartedAt}}' etcd_container || true"
+    before = [lab.run(host, started).stdout for host in lab.hosts]
+    assert before[0]
+    lab.reboot(*lab.hosts)
+    assert [lab.run(host, f"systemctl start docker; {started}").stdout for host in lab.hosts] == before
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
+    policy = "docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' etcd_container"
+    assert {lab.run(host, policy).stdout for host in lab.hosts} == {"always\n"}
+
+
+@pytest.mark.full
+def test_a_stopped_docker_is_not_started_through_its_socket(lab: Lab) -> None:
+    """That would start etcd before any backup or fence, and the emptied hosts would bootstrap a new cluster."""
+    writes = written(lab, 20)
+    lab.break_hosts(["etcd-1", "etcd-2"], "destroyed")
+    for host in reversed(lab.hosts):
+        lab.run(host, "systemctl stop docker && rm /usr/bin/etcd /usr/bin/etcdctl", timeout=120)
+    stopped = run(lab)
+    assert stopped.exit != 0
+    assert START_ALONE in stopped.flat, stopped.output
+    assert [unit_state(lab, host.short, docker.UNIT) for host in lab.hosts] == ["inactive"] * 3
+    lab.run("etcd-0", START_ALONE)
+    assert unit_state(lab, "etcd-0") in ("inactive", "failed")
+    done = run(lab)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    for host in lab.hosts:
+        lab.run(host, f"docker cp {docker.ETCD_CONTAINER}:/usr/bin/etcdctl /usr/bin/")
+    assert_cluster_complete(lab, writes)
 
 
 @pytest.mark.full

@@ -1,0 +1,54 @@
+"""The two ways in which Docker's daemon starts etcd by itself: socket activation and a restart policy."""
+
+# The methods are documented in `Change`.
+# ruff: noqa: D102
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from requorum.changes.base import Change, quote
+from requorum.facts.host import HostFacts
+
+IS_DORMANT = "{ systemctl is-active -q docker.socket && ! systemctl is-active -q docker.service; } 2> /dev/null"
+"""Shell condition: Docker is stopped, but any `docker` command would start it, and with it every unit that it wants."""
+
+START_ALONE = "systemctl start --job-mode=ignore-requirements docker.service"
+"""Starts a dormant Docker without the units that it wants, such as etcd's."""
+
+
+@dataclass(frozen=True)
+class DisableRestarts(Change):
+    """Remove a container's restart policy and stop it. Otherwise Docker starts it at boot, in spite of the unit's fence.
+
+    Nothing needs to be undone: each start of the unit creates a new container, with the policy. Podman has no daemon.
+    """
+
+    container: str
+
+    def describe(self) -> str:
+        return f"docker update --restart=no {quote(self.container)} && docker stop {quote(self.container)}"
+
+    def test(self) -> str:
+        return f"""[[ $(docker --version 2> /dev/null) == Docker* ]] || return 0
+! {IS_DORMANT} || return 1
+case $(timeout -k 1 10 docker container inspect \\
+  -f '{{{{.HostConfig.RestartPolicy.Name}}}} {{{{.State.Running}}}}' {quote(self.container)} 2>&1) in
+  'no false' | ' false' | *'No such container'*) ;;
+  *) return 1;;
+esac"""
+
+    def act(self) -> str:
+        name = quote(self.container)
+        advice = f"Docker is not responding, and may restart {self.container} later. Start Docker, then rerun:"
+        return f"""! {IS_DORMANT} && timeout -k 1 10 docker version > /dev/null || {{
+  printf '%s\\n  %s\\n' {quote(advice)} {quote(START_ALONE)} >&2; return 1; }}
+timeout -k 1 10 docker update --restart=no {name} && timeout -k 1 20 docker stop {name} || holds"""
+
+    @property
+    def seconds(self) -> float:
+        """The sum of the script's timeouts."""
+        return 50
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return facts
