@@ -40,7 +40,7 @@ def sandbox_programs(remote: Remote, facts: HostFacts) -> Iterator[tuple[HostFac
         if result.exit != 0:
             error = recorded_errors(result.stderr).strip()[-500:]
             summary = f"The snapshot cannot be tested, because the image's etcd is not available: {error}"
-            remedy = f"Make sure that Docker can run the image {facts.image}, then rerun."
+            remedy = f"Make sure that the container runtime can pull the image {facts.image}, then rerun."
             raise SnapshotError(Problem("etcd-missing", facts.name, summary, remedy))
         yield replace(facts, machine=machine.parse_versions(result.stdout, facts.machine)), _relocate
     finally:

@@ -37,6 +37,10 @@ _IF_REPROVISIONED = (
     "addresses. It will then join.\n"
     "Or set `lost: true` for it under etcd.hosts to go on without it. Any data left on its disks is then ignored and lost."
 )
+_IF_NODE_REINSTALLED = (
+    "If this kubeadm node was reinstalled, set `lost: true` for it under etcd.hosts and rerun. When the cluster is back, "
+    "delete its Node object and add it again with `kubeadm join --control-plane`."
+)
 _NAMES_ETCD = re.compile(r"""^\s*ExecStart\s*=(.*[\s/"'])?etcd([\s"'\\]|$)""", re.MULTILINE)
 _DIALECTS = {"service": Dialect.SYSTEMD, "container": Dialect.DOCKER, "static-pod": Dialect.SHELL}
 _MEMBER_SETTINGS = ("data-dir", "advertise-client-urls", "initial-advertise-peer-urls")
@@ -103,7 +107,7 @@ def interpret(host: str, found: Discovered, unit: str = "") -> Deployment:
         if _is_pod_meant(host, readings, found, unit):
             return _kubeadm(host, readings, found)
         found = replace(found, kind="service", unit=SERVICE)
-    elif unit == KUBELET:
+    elif unit == KUBELET or (found.moved_manifests and not unit and not any(_is_rival(r, found) for r in readings)):
         raise _without_manifest(host, found)
     chosen = _named(host, readings, unit) if unit else _choose(host, readings, found)
     has_usual_file = env_file.PATH not in found.files.missing
@@ -262,7 +266,7 @@ def _unconfigured(host: str, found: Discovered, summary: str) -> DiscoveryError:
 
 def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
     """Return the error for a node of Kubernetes on which neither a unit nor a manifest runs etcd."""
-    summary = f"No unit runs etcd, and the manifest of its static pod is neither at {KUBEADM.manifest} nor at {KUBEADM.aside}."
+    summary = f"The manifest of etcd's static pod is neither at {KUBEADM.manifest} nor at {KUBEADM.aside}."
     if found.processes:
         summary += f" etcd is still running as process {min(found.processes)}."
     if found.data:
@@ -278,14 +282,15 @@ def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
         )
     else:
         remedy = (
-            f"If it was moved elsewhere, move it to {to}. If it is lost, copy another member's to that path, and replace "
+            f"If the manifest was moved elsewhere, move it to {to}. If it is lost, copy another member's to that path, and replace "
             "that member's name and address in the copy by this host's.\n"
-            f"If this cluster's etcd is external, list its hosts under etcd.hosts instead. If a unit starts etcd here: "
-            f"{_SET_UNIT.format('NAME')}"
+            "If this cluster's etcd is external, list its hosts under etcd.hosts instead."
         )
     is_blank = not (found.processes or found.data)
     if is_blank:
-        remedy += "\nOr set `lost: true` for this host under etcd.hosts to go on without it."
+        lost = "Or set `lost: true` for this host under etcd.hosts to go on without it."
+        remedy = f"{remedy}\n{lost}" if moved else f"{_IF_NODE_REINSTALLED}\n{remedy}"
+    remedy += f"\nIf a unit starts etcd here: {_SET_UNIT.format('NAME')}"
     return DiscoveryError(Problem("manifest-missing", host, summary, remedy), is_blank=is_blank)
 
 
@@ -303,5 +308,9 @@ def _without_unit(host: str, found: Discovered) -> DiscoveryError:
     data = f"There is etcd data in {', '.join(found.data)}." if found.data else f"{USUAL_DATA} contains no data."
     summary = f"No systemd unit, container or static pod runs etcd, and no etcd process is running. {data}"
     remedy = f"Check the host's address. If a unit does start etcd here: {_SET_UNIT.format('NAME')}\n"
-    remedy += "Otherwise, restore etcd's unit and configuration." if found.data else _IF_REPROVISIONED
+    remedy += (
+        "Otherwise, restore etcd's unit and configuration."
+        if found.data
+        else f"{_IF_REPROVISIONED}\n{_IF_NODE_REINSTALLED}"
+    )
     return DiscoveryError(Problem("etcd-not-found", host, summary, remedy), is_blank=not found.data)

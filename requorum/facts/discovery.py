@@ -14,7 +14,7 @@ from requorum.etcd.config.env_file import PATH
 from requorum.facts import config_files
 from requorum.facts.config_files import PRINT_FILE, Files
 from requorum.facts.pod_profile import KUBEADM
-from requorum.facts.runtime import FIND, FIRST_ARGUMENT, PROXIES, SERVICE, Kind
+from requorum.facts.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
 from requorum.remote.recording import filtered, omitted
 
 UNIT_DIRECTORIES = (
@@ -173,7 +173,7 @@ echo end=yes
 
 def command(unit: str = "") -> str:
     """Return the command whose output `parse` reads. `unit` is a unit to print even if nothing points to it."""
-    names = shlex.join(filter(None, (SERVICE, unit)))
+    names = shlex.join(filter(None, (SERVICE, unit if unit != KUBELET else "")))
     return filtered(f"#: discover how etcd is deployed\nnames=({names}){_COMMAND}", recorded)
 
 

@@ -101,7 +101,7 @@ class Process:
 
     @property
     def forced_by_flag(self) -> bool:
-        """Whether it was forced by a flag, which Requorum never uses."""
+        """Whether it was forced by a flag, which Requorum uses only in kubeadm's manifest."""
         return self._force_flags()[-1:] == [True]
 
     @property

@@ -226,8 +226,8 @@ class Unit:
 
     @property
     def probed(self) -> bool:
-        """Whether this is a static pod with a liveness probe."""
-        return self.pod is not None and self.pod.manifest.probed
+        """Whether this is a static pod with a liveness probe that a recovery removes. kubeadm's probes stay."""
+        return self.pod is not None and self.pod.manifest.probed and self.runtime.profile != KUBEADM
 
     @property
     def probe_removed(self) -> bool:

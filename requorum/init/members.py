@@ -10,6 +10,7 @@ from requorum.engine.discovery import Hints
 from requorum.engine.survey import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import urls_of
+from requorum.facts.pod_profile import KUBEADM
 from requorum.init.draft import DraftHost
 from requorum.init.errors import MemberListError
 from requorum.inventory import Backup
@@ -107,6 +108,16 @@ def find_members(facts: HostFacts) -> Membership:
     if former := [one for one in initial if not any(_is_same(one, p) or one.name == p.name for p in peers)]:
         names = ", ".join(f"{one.name} ({', '.join(one.peer_hosts)})" for one in former)
         notes.append(f"{setting} also lists hosts that have no member: {names}. Add those that should join again.")
+    if facts.unit.pod and facts.unit.runtime.profile == KUBEADM:
+        if len(peers) == 1:
+            notes.append(
+                f"{facts.name} lists only itself. kubeadm's first node does that after it has lost its data. If the cluster "
+                "has more control-plane nodes, run the command with one of them."
+            )
+        notes.append(
+            "etcd is kubeadm's static pod. API servers on these hosts are found automatically. List any other "
+            "control-plane node, as with external etcd, under `masters`."
+        )
     return Membership(tuple(sorted(peers, key=lambda p: (not p.name, p.name, p.peer_hosts))), source, tuple(notes))
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import lru_cache
 
 import yaml
 
-from requorum.parsing.secrets import HARMLESS_SETTINGS, redact_value
+from requorum.parsing.secrets import HARMLESS_SETTINGS, redact_arguments, redact_value
 from requorum.parsing.tabs import without_tabs
 from requorum.parsing.urls import HIDDEN
 
@@ -17,6 +17,7 @@ _ENDPOINT_LISTS = (("etcdClientInfo", "urls"), ("apiServerArguments", "etcd-serv
 _TLS_SECTIONS = (("client-transport-security",), ("peer-transport-security",))
 _COMMENT = re.compile(r"#[^\r\n]*")
 _URL_LINE = re.compile(r"""["']?(?:[\w.-]+=)?https?://|[>|][+-]?$""")
+_LONG_FLAG = re.compile(r"""(["']?)(--[a-z][a-z0-9-]*(?:=\S*?)?)\1""")
 _TEXT_OF_LINE = re.compile(r"\S[^\r\n]*")
 
 
@@ -24,18 +25,28 @@ _TEXT_OF_LINE = re.compile(r"\S[^\r\n]*")
 def redact_yaml(text: str, *, shows_settings: bool = False) -> str:
     """Return YAML, line for line, with its keys, etcd's endpoints and a probe's timing. Invalid YAML is redacted whole.
 
-    With `shows_settings`, the harmless settings of etcd's configuration file are left too.
+    With `shows_settings`, the harmless settings of etcd's configuration file, or of its container, are left too.
     """
     parts, at = [], 0
     try:
-        for start, end, is_shown in _scalars(text, shows_settings=shows_settings):
+        for start, end, redact in _scalars(text, shows_settings=shows_settings):
             scalar = text[start:end]
             parts.append(_COMMENT.sub(f"# {HIDDEN}", text[at:start]))
-            parts.append(_redact_harmless(scalar) if is_shown else _TEXT_OF_LINE.sub(HIDDEN, scalar))
+            parts.append(redact(scalar))
             at = end
     except yaml.YAMLError:
         return _TEXT_OF_LINE.sub(HIDDEN, text)
     return "".join([*parts, _COMMENT.sub(f"# {HIDDEN}", text[at:])])
+
+
+def _redact_all(scalar: str) -> str:
+    return _TEXT_OF_LINE.sub(HIDDEN, scalar)
+
+
+def _redact_argument(scalar: str) -> str:
+    """Return an argument of a container if it is a long flag, with its value only if that is harmless."""
+    found = _LONG_FLAG.fullmatch(scalar)
+    return f"{found[1]}{redact_arguments([found[2]])}{found[1]}" if found else _redact_all(scalar)
 
 
 def _redact_harmless(scalar: str) -> str:
@@ -51,8 +62,8 @@ def is_yaml_mapping(text: str) -> bool:
     return bool(re.match(r"---|[%{]|[^\s\[=]+\s*:(\s|$)", first.removeprefix("\ufeff")))
 
 
-def _scalars(text: str, *, shows_settings: bool) -> Iterator[tuple[int, int, bool]]:
-    """Yield the start and end of each scalar or alias, and whether it may be shown."""
+def _scalars(text: str, *, shows_settings: bool) -> Iterator[tuple[int, int, Callable[[str], str]]]:
+    """Yield the start and end of each scalar or alias, and the function that redacts it."""
     # For each open mapping: its current key, or None if a key comes next. For a sequence: "".
     path: list[str | None] = []
     is_mapping: list[bool] = []
@@ -69,10 +80,13 @@ def _scalars(text: str, *, shows_settings: bool) -> Iterator[tuple[int, int, boo
             keys = tuple(key for key in path if key)
             is_timing = keys[-2:-1] == ("livenessProbe",) and value.isdigit()
             is_setting = bool(keys) and keys[-1] in HARMLESS_SETTINGS and keys[:-1] in ((), *_TLS_SECTIONS)
-            yield (
-                event.start_mark.index,
-                event.end_mark.index,
-                path[-1:] == [None] or is_timing or keys[-2:] in _ENDPOINT_LISTS or (shows_settings and is_setting),
+            is_shown = (
+                path[-1:] == [None] or is_timing or keys[-2:] in _ENDPOINT_LISTS or (shows_settings and is_setting)
             )
+            is_argument = (
+                shows_settings and keys[:2] == ("spec", "containers") and keys[2:] in (("command",), ("args",))
+            )
+            redact = _redact_harmless if is_shown else _redact_argument if is_argument else _redact_all
+            yield event.start_mark.index, event.end_mark.index, redact
         if path and is_mapping[-1]:
             path[-1] = value if path[-1] is None else None

@@ -75,10 +75,10 @@ copy_from_image() {{
   local image={quote(self.image)}
   if [ $profile = kubeadm ]; then
     with_image "$image" copy_from_root || {{ pull_image "$image" && with_image "$image" copy_from_root; }} && return
-    type -P docker > /dev/null || return 1
+    type -P docker > /dev/null && [ $SECONDS -lt 30 ] || return 1  # cri-dockerd; no time for a second pull
   fi
   # Time-limited, so that a hanging Docker daemon leaves time for the fallbacks.
-  timeout -k 5 $((240 - SECONDS > 10 ? 240 - SECONDS : 10)) bash -c {quote(via_docker)}
+  timeout -k 5 240 bash -c {quote(via_docker)}
 }}
 copy_from_crashing() {{  # the same for a crash-looping container; under CRI-O, Docker does not have its image
   local end=$((SECONDS + {CRASH_LOOP_SECONDS}))

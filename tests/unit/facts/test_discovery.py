@@ -183,11 +183,11 @@ def test_unknown_unit_in_the_inventory_lists_the_candidates(host: FakeSystemdHos
     assert (problem.code, "kv.service (inactive" in problem.summary) == ("unit-not-found", True)
 
 
-@pytest.mark.parametrize("has", ["nothing", "data", "process", "kubeadm"])
+@pytest.mark.parametrize("has", ["nothing", "data", "process"])
 def test_host_without_a_unit_is_described_truthfully(host: FakeSystemdHost, has: str) -> None:
     if has == "process":
         host.process(7, "/user.slice/session-3.scope")
-    files = {"data": "/var/lib/etcd/default/member/wal/0.wal", "kubeadm": discovery.KUBEADM_MANIFEST}
+    files = {"data": "/var/lib/etcd/default/member/wal/0.wal"}
     host.write({files[has]: ""} if has in files else {})
     host.process(8, "/system.slice/gateway.service", "gateway")
     error = error_on(host)
@@ -195,7 +195,6 @@ def test_host_without_a_unit_is_described_truthfully(host: FakeSystemdHost, has:
         "nothing": "no etcd process is running. /var/lib/etcd contains no data",
         "data": "There is etcd data in /var/lib/etcd/default/member",
         "process": "etcd is running as process 7 (in /user.slice/session-3.scope), but",
-        "kubeadm": "static pod of kubeadm",
     }
     assert expected[has] in error.problem.summary
     assert error.is_blank == (has == "nothing") == ("lost: true" in error.problem.remedy)
