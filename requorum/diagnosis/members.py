@@ -95,6 +95,8 @@ class Hosts:
     """A rollback of a join that an earlier run began and did not finish."""
     bootstrapped: frozenset[str] = frozenset()
     """The hosts that count as emptied, although they have bootstrapped another cluster since."""
+    rejoined: frozenset[str] = frozenset()
+    """The hosts that count as emptied, although they have rejoined under their old IDs since."""
 
     def having(self, *states: HostState) -> list[HostFacts]:
         """Return the facts of the reached hosts that are in one of these states."""

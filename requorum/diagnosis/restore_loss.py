@@ -21,7 +21,8 @@ def describe_losses(facts: HostFacts, snapshot: Snapshot, *, is_declared_lost: b
     Declaring a reachable host lost gives up what no member could start on, as it does for a forced start.
     """
     if facts.api.is_healthy:
-        return [] if is_never_written(facts) else [_describe_healthy(facts, snapshot)]
+        is_bare = facts.live_data is not None and facts.live_data.is_bare_control_plane
+        return [] if is_bare or is_never_written(facts) else [_describe_healthy(facts, snapshot)]
     found = list(_in_member_data(facts, snapshot))
     return found if is_declared_lost else [*found, *_elsewhere(facts, snapshot)]
 
@@ -77,7 +78,7 @@ def _excess(data: DataDir, snapshot: Snapshot, matches: bool | None) -> str:
 
     `matches` is `HostFacts.matches_snapshot`. Without it, a common member counts as a common history.
     """
-    if data.db is None or data.unwritten:
+    if data.db is None or data.unwritten or data.is_bare_control_plane:
         return ""
     revision = data.db.revision
     if revision > snapshot.revision:

@@ -1,11 +1,13 @@
 """Turn a survey into a verdict, a survivor and a role for each host.
 
 Invariant: a new cluster is forced only if no quorum responds, too few voters have their data to form one, and every
-host that might have newer data was either read or declared lost. Whatever cannot be established is refused.
+host that might have newer data was either read or declared lost. Whatever cannot be established is refused. A quorum
+that depends on an emptied voter does not count as one (`hazards.rejoined_voter`).
 
 The diagnosis does no I/O. `restore` decides first whether a snapshot is to be restored. Otherwise it runs in one direction:
 
 1. `hazards.other_cluster` finds emptied hosts that have bootstrapped again. If that loss is accepted, they count as empty.
+   So do the emptied voters that `hazards.rejoined_voter` finds.
 2. `members` classifies each host and each member once.
 3. `rules` applies ordered lists of rules, each of which may refuse.
 4. `survivor` chooses the member to force, if it comes to that.
@@ -22,7 +24,8 @@ from requorum.diagnosis.bump import find_interrupted_swap
 from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
 from requorum.diagnosis.endpoints import pending_client_work
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
-from requorum.diagnosis.hazards.other_cluster import OtherCluster, find_other_cluster
+from requorum.diagnosis.hazards.other_cluster import OtherCluster, find_empty_control_plane, find_other_cluster
+from requorum.diagnosis.hazards.rejoined_voter import find_rejoined_voters, is_about_to_rejoin
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.lineage import find_stale_members
 from requorum.diagnosis.members import (
@@ -42,7 +45,7 @@ from requorum.diagnosis.restored import without_empty_bootstraps
 from requorum.diagnosis.rules import all_objections, first_objection
 from requorum.diagnosis.runtime import pending_probes
 from requorum.diagnosis.survivor import UNKNOWN_LOSS, choose_survivor
-from requorum.diagnosis.unreachable import Survey, reached_hosts
+from requorum.diagnosis.unreachable import Survey, connection_problems, reached_hosts
 from requorum.diagnosis.wording import lines, member_name
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
@@ -114,9 +117,11 @@ class Diagnosis:
     unstarted: tuple[Member, ...] = ()
     """The members that were added, have never started and have no host. They are dropped, and are not missing."""
     other_cluster: tuple[str, ...] = ()
-    """Those of `others` that have bootstrapped another cluster, whose loss the inventory accepts."""
+    """Those of `others` that have bootstrapped another cluster, which may be given up."""
     other_cluster_contents: tuple[str, ...] = ()
     """What that cluster contains. The numbers change while clients write to it."""
+    rejoined: tuple[str, ...] = ()
+    """Those of `others` that were emptied and have restored a quorum, which is given up for a revision bump."""
     is_survivor_exposed: bool = False
     """The survivor is running, and the leader of that cluster can send it entries."""
     stopped_after_abort: tuple[str, ...] = ()
@@ -176,7 +181,9 @@ def _diagnose_without_snapshot(inventory: Inventory, survey: Survey) -> Diagnosi
     other = find_other_cluster(inventory, survey)
     if other is not None and other.is_accepted:
         return _diagnose_without_other_cluster(inventory, survey, other)
-    found = _diagnose(classify(inventory, without_empty_bootstraps(survey)))
+    if other is None and (problems := find_empty_control_plane(reached_hosts(survey))):
+        return _unproven((), [*problems, *connection_problems(survey)])
+    found = _diagnose_original(inventory, without_empty_bootstraps(survey))
     if other is None or not (other.is_serving or (other.is_written and not found.may_continue)):
         return found
     # Any other verdict mistakes the two clusters for one, and its advice would let them meet.
@@ -186,7 +193,7 @@ def _diagnose_without_snapshot(inventory: Inventory, survey: Survey) -> Diagnosi
 def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other: OtherCluster) -> Diagnosis:
     """Return the diagnosis of the original cluster, in which the hosts of `other` count as emptied."""
     names = tuple(facts.name for facts in other.hosts)
-    found = _diagnose(classify(inventory, other.disregarded_in(survey), names))
+    found = _diagnose_original(inventory, other.disregarded_in(survey), names)
     if found.members and not {facts.name for facts in other.originals} & set(found.members):
         return _unproven(other.describe(), [other.incomplete(found.members)])
     # A host that returns after its removal is fenced at once, like any other removed member.
@@ -204,6 +211,25 @@ def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other:
         is_survivor_exposed=any(facts.name == found.survivor for facts in other.exposed),
         stopped_after_abort=names if is_original_running else (),
     )
+
+
+def _diagnose_original(inventory: Inventory, survey: Survey, bootstrapped: Sequence[str] = ()) -> Diagnosis:
+    """Return the diagnosis of a survey without another cluster. Voters that rejoined without data may count as emptied."""
+    found = _diagnose(classify(inventory, survey, bootstrapped))
+    rejoined = find_rejoined_voters(survey)
+    if rejoined is None or found.verdict is Verdict.UNPROVEN:
+        return found
+    if rejoined.allows_bump(inventory):
+        hosts = classify(inventory, rejoined.disregarded_in(survey), bootstrapped)
+        forced = _diagnose(replace(hosts, rejoined=frozenset(facts.name for facts in rejoined.hosts)))
+        if forced.acts or not rejoined.survivor.api.is_healthy:
+            return replace(
+                forced,
+                proof=(rejoined.description, *(line for line in forced.proof if line != evidence.NO_QUORUM)),
+                rejoined=tuple(facts.name for facts in rejoined.hosts),
+                settling=rejoined.is_electing,
+            )
+    return replace(found, loss=rejoined.loss_without_bump if found.loss else "")
 
 
 def _diagnose(hosts: Hosts) -> Diagnosis:
@@ -300,7 +326,11 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
     has_read_all = all(v.state is MemberState.INTACT or v.member in outage.unstarted for v in outage.voters)
     if outage.unstarted and outage.has_every_commit and has_read_all:
         loss = loss.replace(UNKNOWN_LOSS, "No write is unaccounted for: the voters without data have never started.")
-    return replace(_roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof), unstarted=outage.hostless)
+    return replace(
+        _roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof),
+        unstarted=outage.hostless,
+        settling=any(is_about_to_rejoin(facts, len(outage.voters)) for facts in outage.emptied),
+    )
 
 
 def _add_moves(found: Diagnosis, hosts: Hosts) -> Diagnosis:

@@ -63,7 +63,7 @@ def _decide(run: Run) -> tuple[Bump | None, Restore | None]:
     may_have_lost = (
         not is_new_force
         or recorded is not None
-        or bool(diagnosis.other_cluster)
+        or bool(diagnosis.other_cluster or diagnosis.rejoined)
         or may_lose_writes(run.inventory, run.survey, survivor.name)
     )
     behind = recorded.bump - MARGIN if recorded else _lag(survivor, reached)

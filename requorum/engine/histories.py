@@ -13,6 +13,7 @@ from dataclasses import replace
 from itertools import combinations
 from mmap import ACCESS_READ, mmap
 
+from requorum.diagnosis.bump import is_kubeadm
 from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
 from requorum.engine.fetch import SEGMENTS, fetch_database
 from requorum.engine.shared_history import find_unrelated
@@ -59,13 +60,16 @@ def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
     """Return whether a member with data is outside the quorum, or the healthy members' responses do not fit together.
 
     Within one cluster an entry adds at most one revision. A member that is applying entries may also raise a doubt.
+    So does a kubeadm cluster with a failed voter or with only one, because an emptied node may have made its quorum.
     """
     healthy = [facts.api for facts in reached if facts.api.is_healthy]
     lists = {frozenset(m.id for m in api.members.members) for api in healthy if api.members is not None}
+    voters = [len(f.api.members.voters) for f in reached if is_kubeadm(f) and f.api.members is not None]
     pairs = combinations([api.status for api in healthy if api.status is not None], 2)
     return (
         any(facts.data is not None and facts.data.has_wal and not facts.data.error for facts in reached)
         or len(lists) > 1
+        or any(count == 1 or count > len(healthy) for count in voters)
         or any(abs(a.revision - b.revision) > abs(a.raft_index - b.raft_index) for a, b in pairs)
     )
 

@@ -119,6 +119,12 @@ def _recovery(run: Run) -> Iterator[Item]:
     yield "Data loss", diagnosis.loss
     if diagnosis.bump and (run.hosts(Role.BUMPED) or not diagnosis.bump.amount):  # not if it has been made already
         yield restore_output.REVISION, restore_output.bump_notice(diagnosis.bump)
+    yield from _about(
+        diagnosis.rejoined,
+        "Rejoined",
+        "It restored the quorum without its data, so clients may have seen writes that are lost. The cluster will be "
+        "stopped for the revision bump, and keeps every write made since. To leave it running, set `bump_revision: false`.",
+    )
     yield from _other_cluster(diagnosis)
     yield from _exclusions(run, diagnosis)
     yield from _second_cluster(run)

@@ -5,6 +5,7 @@ than the original cluster began, and that the two histories differ. `survivor` a
 host's data, so they are harmless if they were left in the inventory.
 
 Once the operator has accepted the loss, those hosts are diagnosed as if they were still empty, and every other rule applies.
+There is no loss to accept if their WALs contain only what an empty Kubernetes control plane writes by itself.
 """
 
 from __future__ import annotations
@@ -12,23 +13,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from requorum.diagnosis.bump import is_kubeadm
 from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
+from requorum.diagnosis.hazards.rejoined_voter import NO_DATA, NO_RESPONSE
 from requorum.diagnosis.keep_stopped import keep_stopped_command
 from requorum.diagnosis.lineage import first_difference
 from requorum.diagnosis.restored import find_superseded
 from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.unreachable import Survey, reached_hosts
-from requorum.diagnosis.wording import RERUN, command, lines, member_names, names_of
+from requorum.diagnosis.wording import RERUN, command, lines, member_names, names_of, restore_command
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.facts.api import Api
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import urls_of
 from requorum.facts.v2_api import NOT_QUERIED
 from requorum.inventory import Inventory
 from requorum.problems import Problem
-
-_NO_RESPONSE = Api(None, None, linear=False, error="")
-_NO_DATA = DataDir(None, None, "", unwritten=True)
 
 
 @dataclass(frozen=True)
@@ -39,8 +38,18 @@ class OtherCluster:
     originals: tuple[HostFacts, ...]
     survivor: HostFacts
     """The original that the inventory names, or else the one with the most data."""
-    is_accepted: bool
+    is_loss_accepted: bool
     """The inventory names that survivor and accepts the loss."""
+
+    @property
+    def is_bare(self) -> bool:
+        """Whether it contains nothing but what Kubernetes creates by itself."""
+        return all(map(_is_bare, self.hosts))
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether a recovery may give it up."""
+        return self.is_loss_accepted or (self.is_bare and not self.entangled)
 
     @property
     def is_serving(self) -> bool:
@@ -75,6 +84,11 @@ class OtherCluster:
     @property
     def loss(self) -> str:
         """What a recovery leaves behind. It contains no counts, since they change while clients write."""
+        if not self.is_loss_accepted:
+            return (
+                f"The other cluster on {names_of(self.hosts)} is given up. No user has written to it. "
+                "Its data is backed up and moved aside."
+            )
         mixed = names_of(self.entangled)
         return lines(
             f"Whatever was written to the other cluster on {names_of(self.hosts)} is lost, as `accept_loss: true` allows. "
@@ -92,14 +106,18 @@ class OtherCluster:
 
     def _describe_group(self, hosts: Sequence[HostFacts]) -> str:
         newest = max(hosts, key=_revision)
-        data, original = newest.on_disk or _NO_DATA, self.survivor.on_disk or _NO_DATA
+        data, original = newest.on_disk or NO_DATA, self.survivor.on_disk or NO_DATA
         ids = "the old cluster ID" if data.cluster_id == original.cluster_id else "a new cluster ID"
         state = "is serving" if any(facts.api.is_healthy for facts in hosts) else "is not serving"
         keys = "unknown" if newest.key_count is None else newest.key_count
-        return (
-            f"{names_of(hosts)} bootstrapped another cluster without data, under {ids}. It {state}.\n"
-            f"Members: {member_names(data.members)}. Revision: {_revision(newest)}. Keys: {keys}.\n"
-            f"The original cluster's data on {self.survivor.name} is at revision {_revision(self.survivor)}."
+        return lines(
+            f"{names_of(hosts)} bootstrapped another cluster without data, under {ids}. It {state}.",
+            f"Members: {member_names(data.members)}. Revision: {_revision(newest)}. Keys: {keys}.",
+            "It contains only what Kubernetes creates by itself." if all(map(_is_bare, hosts)) else "",
+            f"A user may have written to it: {', '.join(data.user_keys)}."
+            if data.is_kubernetes and data.user_keys
+            else "",
+            f"The original cluster's data on {self.survivor.name} is at revision {_revision(self.survivor)}.",
         )
 
     def problem(self) -> Problem:
@@ -132,10 +150,10 @@ class OtherCluster:
     def disregarded_in(self, survey: Survey) -> Survey:
         """Return the survey as it would be if these hosts had stayed empty."""
         emptied = {
-            facts.name: replace(facts, api=_NO_RESPONSE, v2=NOT_QUERIED, data=_NO_DATA, live_data=None)
+            facts.name: replace(facts, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None)
             for facts in self.hosts
         }
-        alone = {f.name: replace(f, api=_NO_RESPONSE, v2=NOT_QUERIED, data=f.on_disk) for f in self.entangled}
+        alone = {f.name: replace(f, api=NO_RESPONSE, v2=NOT_QUERIED, data=f.on_disk) for f in self.entangled}
         return {**survey, **emptied, **alone}
 
 
@@ -155,7 +173,7 @@ def find_other_cluster(inventory: Inventory, survey: Survey) -> OtherCluster | N
 
 
 def without_other_cluster(inventory: Inventory, survey: Survey) -> Survey:
-    """Return the survey on which a recovery acts: without the other cluster, if the inventory accepts its loss."""
+    """Return the survey on which a recovery acts: without the other cluster, if that may be given up."""
     other = find_other_cluster(inventory, survey)
     return other.disregarded_in(survey) if other is not None and other.is_accepted else survey
 
@@ -183,8 +201,36 @@ def is_founder(data: DataDir) -> bool:
     return data.node_id in data.initial_members
 
 
+def find_empty_control_plane(reached: Sequence[HostFacts]) -> list[Problem]:
+    """Find a kubeadm node that has bootstrapped a cluster, when no host has the original data to compare it with.
+
+    `kubeadm init` writes objects of its own, so a cluster without them was bootstrapped by etcd alone.
+    """
+    remedy = lines(
+        "Do not use this cluster. Bring up a host that has the original data and rerun, or restore a snapshot:",
+        restore_command("SNAPSHOT"),
+    )
+    summary = (
+        "It lost its data and has bootstrapped an empty cluster, which contains only what Kubernetes creates by itself. "
+        "No reached host is known to have the original data."
+    )
+    return [
+        Problem("empty-control-plane", facts.name, summary, remedy)
+        for facts in reached
+        if is_kubeadm(facts) and (data := facts.on_disk) is not None and data.is_bare_control_plane and is_founder(data)
+    ]
+
+
+def _is_bare(facts: HostFacts) -> bool:
+    """Return whether a host has the data of a control plane without any user's write, or of one that has yet to start."""
+    data = facts.on_disk
+    return data is not None and (data.is_bare_control_plane or (data.unwritten and is_kubeadm(facts)))
+
+
 def _began_later(facts: HostFacts, new: DataDir, original: HostFacts, old: DataDir) -> bool:
-    """Compare the start times in the WALs. A quorum without any write needs no clock, which may be wrong after a boot."""
+    """Compare the start times in the WALs. A cluster without users' writes needs no clock, which may be wrong after a boot."""
+    if new.is_bare_control_plane != old.is_bare_control_plane and not new.unwritten:
+        return new.is_bare_control_plane
     is_empty_quorum = new.unwritten and facts.api.is_healthy and not original.api.is_healthy
     return is_empty_quorum or new.first_start > old.first_start
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.bootstrap import BootstrapDetector
+from requorum.etcd.storage.control_plane import UserWrites
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.kubernetes import has_kubernetes_write
 from requorum.etcd.storage.membership import bootstrap_entries, membership, rejected
@@ -56,6 +57,10 @@ class DataDir:
     """How many entries above the consistent index may raise the revision; None if they were not counted."""
     is_kubernetes: bool = False
     """The WAL segments that were read have a write to a key of Kubernetes."""
+    user_keys: tuple[str, ...] = ()
+    """The first keys that a user may have written. They are searched only if the WAL was read from its first entry."""
+    is_bare_control_plane: bool = False
+    """The WAL accounts for all of the data, and contains only what an empty Kubernetes control plane writes by itself."""
 
     @property
     def has_wal(self) -> bool:
@@ -310,11 +315,18 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
     log: Log | None = None
     tail: Tail | None = None
     unapplied_writes: int | None = None
-    detector = BootstrapDetector()
+    detector, writes = BootstrapDetector(), UserWrites()
+    is_from_start = any(name.startswith(f"{0:016x}-") for name, _ in segments)
+
+    def visit(index: int, term: int, kind: int, data: bytes) -> None:
+        detector.visit(index, term, kind, data)
+        if is_from_start:
+            writes.visit(index, kind, data)
+
     try:
         if segments:
             applied = (db.consistent_index or 0) if isinstance(db, Db) else None
-            log, entries = read_entries(segments, applied, detector.visit)
+            log, entries = read_entries(segments, applied, visit)
             if applied is not None:
                 settled = max(log.commit, applied)
                 tail = read_tail(entries.above(settled), settled, log.last_index, log.conf_changes)
@@ -349,6 +361,9 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
     known = log is not None and (log.first_index == 1 or log.last_index == 0)
     fresh = not problems and known and db is not None and db.revision <= 1
     unwritten = fresh and not detector.wrote
+    is_all_in_wal = (
+        known and log is not None and db is not None and not log.is_restored and db.revision <= log.last_index
+    )
     return DataDir(
         log,
         db,
@@ -362,6 +377,8 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
         announced=frozenset(detector.announced),
         unapplied_writes=unapplied_writes,
         is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
+        user_keys=writes.keys,
+        is_bare_control_plane=not problems and is_all_in_wal and writes.has_own_objects and not writes.keys,
     )
 
 

@@ -38,6 +38,8 @@ def said(version: str, how: str) -> Any:
 def test_members_are_as_etcd_lists_them(version: str, how: str) -> None:
     data = read(version, how)
     assert data.error == ""
+    assert data.log is not None
+    assert data.log.is_restored
     found = {m.id: (list(m.peer_urls), m.is_learner) for m in data.members}
     assert found == {m["ID"]: (m["peerURLs"], False) for m in said(version, how)}
     assert data.eventual_members == data.members

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import TypeAlias
 
@@ -68,6 +68,10 @@ class Log:
     end: LogEnd
     unconfirmed: tuple[tuple[int, int], ...] = ()
     """The index and term of each snapshot above the commit index. etcd uses one once the commit index reaches it."""
+    empty_vote_term: int = 0
+    """The last term in which the member voted before it had any entry or snapshot; 0 if the segments show no such vote."""
+    is_restored: bool = False
+    """The segments have a snapshot of term 1, which only `snapshot restore` writes. The first leader's term is 2."""
 
     @property
     def tail(self) -> int:
@@ -133,6 +137,7 @@ def read_entries(
     first_name = _parse_name(ordered[0][0])
     replay = Replay(before=max(0, first_name[1] - 1), oldest=first_name[0] == 0, above=above)
     crc: int | None = None
+    is_empty, empty_vote_term, is_restored = first_name[0] == 0, 0, False
     for position, (name, content) in enumerate(ordered):
         found = records(name, content, crc, newest=position == len(ordered) - 1)
         while True:
@@ -143,27 +148,32 @@ def read_entries(
                 break
             at, kind, data = record
             if kind == ENTRY:
-                entry = read_entry(data)
+                entry, is_empty = read_entry(data), False
                 replay.entry(*entry, position << LOCATION_BITS | at)
                 if visit is not None:
                     visit(*entry)
             elif kind == STATE:
                 state = read_state(data)
                 replay.commit_to(state[2])
+                if is_empty and state[1] and not state[2]:
+                    empty_vote_term = state[0]
             elif kind == METADATA:
                 metadata = _same_member(name, metadata, parse(data))
             elif kind == SNAPSHOT:
                 message = parse(data)
                 replay.snapshot_at(message.number(1), message.number(2))
+                is_empty = is_empty and not message.number(1)
+                is_restored = is_restored or message.number(2) == 1
             else:
                 raise DataError(f"{name}: expected a record of type 1 to 5, found type {kind}")
         crc = segment_end.crc
     if not metadata.numbers:
         raise DataError(f"{ordered[-1][0]}: expected the member's identity in its first records, found none")
     end = LogEnd(ordered[-1][0], segment_end.end, segment_end.crc or 0, segment_end.size)
-    return _log(replay, state, metadata, segment_end.torn, end), Entries(
-        tuple(c for _, c in ordered), *replay.locations()
+    log = replace(
+        _log(replay, state, metadata, segment_end.torn, end), empty_vote_term=empty_vote_term, is_restored=is_restored
     )
+    return log, Entries(tuple(c for _, c in ordered), *replay.locations())
 
 
 def _same_member(name: str, known: Message, found: Message) -> Message:

@@ -1,0 +1,121 @@
+"""A quorum that has returned only because an emptied kubeadm node rejoined under its old ID.
+
+That node forgot what it had acknowledged, and elected the last member with data, which may have lagged. Kubernetes clients
+that saw the later revisions then miss events, and only a revision bump makes them list again. A bump needs a forced start.
+
+Invariant: such a quorum is given up only if every quorum since the election included the survivor, so that the forced start
+keeps every write that this quorum has acknowledged.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from requorum.diagnosis.bump import is_kubeadm, restore_tool_version
+from requorum.diagnosis.keep_stopped import stays_stopped
+from requorum.diagnosis.lineage import first_difference, is_half_forced
+from requorum.diagnosis.unreachable import Survey, reached_hosts
+from requorum.diagnosis.wording import lines, names_of
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.versions import capabilities
+from requorum.facts.api import Api
+from requorum.facts.host import HostFacts
+from requorum.facts.v2_api import NOT_QUERIED
+from requorum.inventory import Inventory
+
+NO_RESPONSE = Api(None, None, linear=False, error="")
+NO_DATA = DataDir(None, None, "", unwritten=True)
+
+
+@dataclass(frozen=True)
+class RejoinedVoters:
+    """The emptied hosts that have elected the only member that kept its data."""
+
+    hosts: tuple[HostFacts, ...]
+    survivor: HostFacts
+
+    @property
+    def description(self) -> str:
+        """What happened, for the evidence and the confirmation."""
+        return (
+            f"{names_of(self.hosts)} lost its data, rejoined under its old ID and elected {self.survivor.name}, "
+            "which may have lagged."
+        )
+
+    @property
+    def loss_without_bump(self) -> str:
+        """The loss if the quorum is left as it is."""
+        return lines(
+            f"Unknown. {self.description}",
+            "Any write that reached only the lost members is lost, and clients may still have it in their caches.",
+            "The revision is not bumped. Restart the API servers, the kubelets and every controller that watches them.",
+        )
+
+    @property
+    def is_electing(self) -> bool:
+        """Whether they are running but not serving yet, so that their WALs are about to change."""
+        return not self.survivor.api.is_healthy and all(facts.processes for facts in (self.survivor, *self.hosts))
+
+    def allows_bump(self, inventory: Inventory) -> bool:
+        """Return whether a forced start would be followed by a bump, which is its only purpose here."""
+        can_bump = capabilities(restore_tool_version(self.survivor)).bumps_revision
+        return self.survivor.own_marker is not None or (inventory.etcd.bump_revision is not False and can_bump)
+
+    def disregarded_in(self, survey: Survey) -> Survey:
+        """Return the survey as it would be if these hosts had stayed empty."""
+        emptied = {
+            f.name: replace(f, api=NO_RESPONSE, v2=NOT_QUERIED, data=NO_DATA, live_data=None) for f in self.hosts
+        }
+        alone = replace(self.survivor, api=NO_RESPONSE, v2=NOT_QUERIED, data=self.survivor.on_disk)
+        return {**survey, **emptied, alone.name: alone}
+
+
+def find_rejoined_voters(survey: Survey) -> RejoinedVoters | None:
+    """Return the voters that have restored the quorum without their data; None if the facts show none."""
+    with_data = [f for f in reached_hosts(survey) if f.has_data and not (f.data is not None and f.data.unwritten)]
+    rejoined = tuple(filter(_has_voted_without_data, with_data))
+    others = [facts for facts in with_data if facts not in rejoined]
+    if not rejoined or len(others) != 1 or not is_kubeadm(survivor := others[0]):
+        return None
+    data = survivor.on_disk
+    if data is None or data.error or (survivor.own_marker is not None and not survivor.own_marker.forces):
+        return None
+    return (
+        RejoinedVoters(rejoined, survivor)
+        if all(_depends_on(f, survivor, data, len(rejoined)) for f in rejoined)
+        else None
+    )
+
+
+def _has_voted_without_data(facts: HostFacts) -> bool:
+    """Return whether a member voted with an empty WAL, and the membership has not changed since.
+
+    The second member of a new cluster votes that way too, but a third is added after that vote.
+    """
+    log = facts.on_disk.log if facts.on_disk is not None else None
+    if log is None or not log.empty_vote_term:
+        return False
+    return all(change.term < log.empty_vote_term for change in log.conf_changes)
+
+
+def _depends_on(facts: HostFacts, survivor: HostFacts, data: DataDir, rejoined: int) -> bool:
+    """Return whether a rejoined voter needs the survivor for a quorum, and has committed nothing that the survivor lacks."""
+    own = facts.on_disk
+    if own is None or own.log is None or data.log is None or own.cluster_id != data.cluster_id:
+        return False
+    voters = {member.id for member in (own if is_half_forced(survivor) else data).members if not member.is_learner}
+    if len(voters) < 3 or rejoined > len(voters) // 2 or own.node_id not in voters:
+        return False
+    if first_difference((facts, own), (survivor, data)):
+        return False
+    # A member that serves a linearizable read has every committed entry. The two disks were read at different times.
+    has_all = own.last_committed <= data.log.last_index and (own.log.commit_term or 0) <= data.last_term
+    return survivor.api.is_healthy or has_all
+
+
+def is_about_to_rejoin(facts: HostFacts, voters: int) -> bool:
+    """Return whether an emptied kubeadm node lists every voter, and its pod is starting or has yet to make an attempt."""
+    if not is_kubeadm(facts) or facts.marker or stays_stopped(facts) or not facts.unit.runtime.runs_at_boot:
+        return False
+    lists_all = len({name for name, _ in facts.conf.initial_cluster}) == voters
+    return lists_all and (bool(facts.processes) or "member" not in facts.machine.data_entries)

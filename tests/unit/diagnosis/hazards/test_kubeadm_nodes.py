@@ -1,0 +1,184 @@
+"""Emptied kubeadm nodes that boot again: the first bootstraps a cluster, the second crashes and the last rejoins."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum.diagnosis.bump import may_lose_writes, uses_kubernetes
+from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.pod_profile import KUBEADM
+from requorum.inventory import Inventory
+from tests.unit.builders import (
+    conf,
+    data,
+    emptied,
+    inventory,
+    leaderless,
+    members,
+    name,
+    names,
+    node,
+    peer,
+    recovery_marker,
+    stopped,
+    survey,
+    unreachable,
+)
+from tests.unit.diagnosis.hazards.test_other_cluster import REFUSAL, bootstrap, new, serving
+from tests.unit.diagnosis.messages import advice, codes, proof
+from tests.unit.diagnosis.test_restore import SNAPSHOT
+from tests.unit.pods import pod_unit
+
+GROWN = (*bootstrap([0]), *(ConfChange(20 * n, "add", node(n), f"m{n}", (peer(n),), term=2) for n in (1, 2)))
+
+
+def kubeadm(facts: HostFacts, version: str = "3.5.16") -> HostFacts:
+    """Return the host as a kubeadm node, which lists the members that existed when it joined."""
+    n = names(0, 1, 2).index(facts.name)
+    unit = pod_unit(KUBEADM.manifest, state="active/running" if facts.processes else "failed/failed", profile=KUBEADM)
+    machine = replace(facts.machine, etcd_version=version, etcdctl_version=version)
+    return replace(facts, unit=unit, machine=machine, conf=conf(n, range(n + 1)))
+
+
+def diagnosed(*hosts: HostFacts | UnreachableHost, using: Inventory | None = None) -> Diagnosis:
+    return diagnose(using or inventory(), survey(*(kubeadm(f) if isinstance(f, HostFacts) else f for f in hosts)))
+
+
+def original(n: int, **more: object) -> DataDir:
+    found = data(n, **{"changes": GROWN, "samples": {5: (2, 111)}, **more})  # type: ignore[arg-type]
+    return replace(found, first_start=1000, user_keys=("/registry/configmaps/kube-system/kubeadm-config",))
+
+
+def bare(revision: int = 300) -> DataDir:
+    return replace(new(0, [0], revision=revision), is_kubernetes=True, is_bare_control_plane=True)
+
+
+def crashing(n: int) -> HostFacts:
+    """Return a node whose etcd has created a database, and has exited before it created a WAL."""
+    facts = emptied(n)
+    return replace(facts, machine=replace(facts.machine, data_entries=("member",)))
+
+
+def rejoined(**more: object) -> DataDir:
+    found = original(2, last=(3, 100), **more)
+    assert found.log is not None
+    return replace(found, log=replace(found.log, empty_vote_term=3))
+
+
+def elected() -> DataDir:
+    return original(0, last=(3, 100))
+
+
+@pytest.mark.parametrize("survivor", [1, 2])
+@pytest.mark.parametrize("first", [serving(0, bare()), stopped(0, bare()), serving(0, new(0, [0], revision=1))])
+def test_bare_cluster_on_the_first_node_needs_no_inventory_lines(first: HostFacts, survivor: int) -> None:
+    found = diagnosed(first, leaderless(survivor, original(survivor)), crashing(3 - survivor))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(survivor))
+    assert (found.other_cluster, found.joiners, found.settling) == (names(0), names(0, 3 - survivor), False)
+    assert "No user has written to it. Its data is backed up and moved aside." in found.loss
+    assert "accept_loss" not in found.loss
+
+
+def test_a_wrong_clock_does_not_make_it_the_original() -> None:
+    found = diagnosed(serving(0, replace(bare(), first_start=5)), leaderless(1, original(1)), crashing(2))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(1))
+
+
+def test_a_users_write_keeps_the_refusal() -> None:
+    written = replace(bare(), is_bare_control_plane=False, user_keys=("/registry/secrets/default/new",))
+    hosts = (serving(0, written), leaderless(1, original(1)), crashing(2))
+    found = diagnosed(*hosts)
+    assert (found.verdict, codes(found)[0]) == (Verdict.UNPROVEN, REFUSAL)
+    assert "A user may have written to it: /registry/secrets/default/new." in proof(found)
+    assert f"  survivor: {name(1)}\n  accept_loss: true" in advice(found)
+    assert diagnosed(*hosts, using=inventory(survivor=1, accept_loss=True)).acts
+
+
+def test_it_is_never_the_survivor_even_if_named() -> None:
+    named = inventory(survivor=0, accept_loss=True)
+    found = diagnosed(serving(0, bare()), leaderless(1, original(1)), crashing(2), using=named)
+    assert (found.may_continue, codes(found)) == (False, [("survivor-not-eligible", "")])
+
+
+@pytest.mark.parametrize("lost", [(), (1, 2)])
+def test_it_is_not_healthy_while_the_other_nodes_are_unreachable(lost: tuple[int, ...]) -> None:
+    found = diagnosed(serving(0, bare()), unreachable(1), unreachable(2), using=inventory(lost=lost))
+    assert (found.verdict, codes(found)[0]) == (Verdict.UNPROVEN, ("empty-control-plane", name(0)))
+
+
+@pytest.mark.parametrize("first", [serving(0, bare()), stopped(0, bare())])
+def test_emptied_nodes_do_not_join_it(first: HostFacts) -> None:
+    found = diagnosed(first, crashing(1), crashing(2))
+    assert (found.may_continue, codes(found)[0]) == (False, ("empty-control-plane", name(0)))
+    assert "--restore" in advice(found)
+
+
+@pytest.mark.parametrize("first", [serving(0, bare()), stopped(0, bare())])
+def test_a_restore_loses_nothing_with_it(first: HostFacts) -> None:
+    hosts = survey(*map(kubeadm, (first, crashing(1), crashing(2))))
+    found = diagnose(inventory(), hosts, SNAPSHOT)
+    assert (found.verdict, found.acts) == (Verdict.RESTORE, True)
+
+
+def test_next_to_the_original_quorum_it_is_replaced_without_forcing() -> None:
+    found = diagnosed(serving(0, bare()), serving(1, original(1)), serving(2, original(2)))
+    assert (found.verdict, found.acts, found.removals) == (Verdict.DEGRADED, True, members(0))
+
+
+def test_quorum_restored_by_the_last_node_is_given_up_for_a_bump() -> None:
+    found = diagnosed(serving(0, elected()), crashing(1), serving(2, rejoined()))
+    assert (found.verdict, found.acts, found.survivor, found.rejoined) == (Verdict.LOST, True, name(0), names(2))
+    assert (found.joiners, found.settling) == (names(1, 2), False)
+    assert "No member responds" not in proof(found)
+
+
+def test_that_verdict_outlasts_the_fences() -> None:
+    marker = recovery_marker()
+    found = diagnosed(stopped(0, elected(), marker=marker), crashing(1), stopped(2, rejoined(), marker=marker))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(0))
+
+
+def test_both_at_once() -> None:
+    found = diagnosed(serving(0, bare()), serving(1, original(1, last=(3, 100))), serving(2, rejoined()))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(1))
+    assert (found.other_cluster, found.rejoined) == (names(0), names(2))
+
+
+@pytest.mark.parametrize(("version", "bump"), [("3.5.6", None), ("3.5.16", False)])
+def test_without_a_bump_the_quorum_stays_and_the_loss_is_stated(version: str, bump: bool | None) -> None:
+    hosts = (kubeadm(f, version) for f in (serving(0, elected()), crashing(1), serving(2, rejoined())))
+    found = diagnose(replace(inventory(), etcd=replace(inventory().etcd, bump_revision=bump)), survey(*hosts))
+    assert (found.verdict, found.acts, found.removals) == (Verdict.DEGRADED, True, members(1))
+    assert "Restart the API servers" in found.loss
+
+
+def test_an_ordinary_quorum_is_never_forced() -> None:
+    added_since = (*GROWN[::2], ConfChange(90, "add", node(1), "m1", (peer(1),), term=3))
+    for last in (original(2, last=(3, 100)), rejoined(changes=added_since)):
+        found = diagnosed(serving(0, elected()), crashing(1), serving(2, last))
+        assert (found.verdict, found.rejoined) == (Verdict.DEGRADED, ())
+    assert not diagnosed(serving(0, elected()), stopped(1, original(1)), serving(2, rejoined())).acts
+    assert not diagnosed(serving(0, elected()), unreachable(1), serving(2, rejoined())).acts
+
+
+def test_a_rejoined_node_with_more_committed_entries_is_not_discarded() -> None:
+    behind = original(0, last=(3, 80), commit=80, consistent=80, revision=40)
+    assert diagnosed(stopped(0, behind), crashing(1), stopped(2, rejoined())).verdict is Verdict.RESTARTABLE
+
+
+def test_the_survey_waits_for_a_node_that_is_about_to_rejoin() -> None:
+    assert diagnosed(leaderless(0, original(0)), crashing(1), emptied(2)).settling
+    assert diagnosed(leaderless(0, elected()), crashing(1), leaderless(2, rejoined())).settling
+    assert not diagnosed(leaderless(0, original(0)), emptied(1), crashing(2)).settling
+
+
+def test_an_idle_kubeadm_cluster_is_bumped() -> None:
+    hosts = [leaderless(0, original(0)), crashing(1), crashing(2)]
+    assert not uses_kubernetes(inventory(), hosts)
+    assert uses_kubernetes(inventory(), [kubeadm(facts) for facts in hosts])
+    assert may_lose_writes(inventory(), survey(*map(kubeadm, hosts)), name(0))
