@@ -282,8 +282,8 @@ def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
         )
     else:
         remedy = (
-            f"If the manifest was moved elsewhere, move it to {to}. If it is lost, copy another member's to that path, and replace "
-            "that member's name and address in the copy by this host's.\n"
+            f"If the manifest was moved elsewhere, move it to {to}. If it is lost, copy another member's to that path, "
+            "and replace that member's name and address in the copy by this host's.\n"
             "If this cluster's etcd is external, list its hosts under etcd.hosts instead."
         )
     is_blank = not (found.processes or found.data)

@@ -21,6 +21,7 @@ from requorum.facts.clients import ClientState
 from requorum.facts.machine import Machine
 from requorum.facts.marker import Marker, Restore
 from requorum.facts.nearby_data import NearbyData
+from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.process import Process
 from requorum.facts.service import Unit
 from requorum.facts.v2_api import NOT_QUERIED, V2
@@ -208,6 +209,17 @@ class HostFacts:
     def forced(self) -> bool:
         """A running etcd was started with `--force-new-cluster`."""
         return any(p.forced for p in self.processes)
+
+    @property
+    def manually_forced(self) -> tuple[Process, ...]:
+        """The running processes that someone other than Requorum has forced.
+
+        Requorum forces only a host that has its marker, and uses the flag only in kubeadm's manifest.
+        """
+        uses_flag = self.unit.pod is not None and self.unit.runtime.profile == KUBEADM
+        return tuple(
+            p for p in self.processes if p.forced and (not self.marker or (p.forced_by_flag and not uses_flag))
+        )
 
     @property
     def fenced(self) -> bool:

@@ -8,6 +8,7 @@ from requorum.changes.base import Change, quote
 from requorum.facts.host import HostFacts
 from requorum.facts.image_files import IMAGE_FILES
 from requorum.facts.runtime import BIN_DIRECTORIES, FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE
+from requorum.runtimes.docker_daemon import IS_DORMANT, START_ALONE
 
 _NAMES = ("etcd", "etcdctl")
 _OPTIONAL = "etcdutl"
@@ -55,6 +56,7 @@ for folder in {BIN_DIRECTORIES}; do
 done
 exit 0"""
         return f"""{TOOL}{FIND}{IMAGE_FILES}
+local dormant=
 find_runtime
 mkdir -p -m 0755 {TOOLS} && rm -f {TOOLS_IMAGE} {NO_TOOLS} {TOOLS}/{_OPTIONAL}{{,.part}} || return 1
 copy_from_running() {{  # copies from the running etcd's root
@@ -77,6 +79,8 @@ copy_from_image() {{
     with_image "$image" copy_from_root || {{ pull_image "$image" && with_image "$image" copy_from_root; }} && return
     type -P docker > /dev/null && [ $SECONDS -lt 30 ] || return 1  # cri-dockerd; no time for a second pull
   fi
+  ! {IS_DORMANT} || {{
+    dormant=$'\\nDocker is stopped. Start it without starting the unit of etcd, then rerun:\\n  {START_ALONE}'; return 1; }}
   # Time-limited, so that a hanging Docker daemon leaves time for the fallbacks.
   timeout -k 5 240 bash -c {quote(via_docker)}
 }}
@@ -91,7 +95,7 @@ use_host_binaries() {{  # $1: the error to print if the host has none
   echo "$1" >&2; return 1
 }}
 copy_from_running || copy_from_image || copy_from_crashing || {{
-  use_host_binaries "etcd and etcdctl are not in a running container, the image "{quote(self.image)}", or the host."
+  use_host_binaries "etcd and etcdctl are not in a running container, the image "{quote(self.image)}", or the host.$dormant"
   return; }}
 for name in {names} $([ ! -s {TOOLS}/{_OPTIONAL}.part ] || echo {_OPTIONAL}); do
   chmod 0755 {TOOLS}/$name.part && sync {TOOLS}/$name.part && mv -fT {TOOLS}/$name.part {TOOLS}/$name || return 1

@@ -15,6 +15,7 @@ from tests.unit.etcd.units import LAYOUTS, parsed
 from tests.unit.local_shell import stand_in
 from tests.unit.pods import container_unit
 from tests.unit.runtimes.test_changes import HOST, Rooted
+from tests.unit.runtimes.test_image_tools import extract_script
 
 CHANGE = DisableRestarts(HOST, "kv")
 
@@ -60,4 +61,10 @@ def test_nothing_is_needed_without_the_container_or_with_podman(tmp_path: Path) 
 def test_a_dormant_docker_is_not_woken_to_remove_the_policy(tmp_path: Path) -> None:
     with pytest.raises(ChangeFailedError, match=START_ALONE):
         CHANGE.do(docker_host(tmp_path, "always false", dormant=True))
+    assert (tmp_path / "ran").read_text() == ""
+
+
+def test_a_dormant_docker_is_not_woken_to_extract_the_tools(tmp_path: Path) -> None:
+    result = docker_host(tmp_path, "", dormant=True).run(extract_script(), seconds=20)
+    assert (result.exit, f"\n  {START_ALONE}\n" in result.stderr) == (1, True), result.stderr
     assert (tmp_path / "ran").read_text() == ""
