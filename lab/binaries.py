@@ -53,16 +53,21 @@ def _keep(wanted: str, source: Path, target: Path) -> Path:
 
 
 def _from_conda_forge(version: str, work: Path) -> Path:
-    micromamba = shutil.which("micromamba")
-    if micromamba is None:
+    if shutil.which("micromamba") is None:
         raise LabError(
             f"etcd {version} comes from conda-forge, and micromamba is not installed here; "
             f"install it, or pass a directory with etcd {version} to --etcd"
         )
+    return unpack_conda_forge([f"etcd={version}"], work)
+
+
+def unpack_conda_forge(packages: list[str], work: Path) -> Path:
+    """Install conda-forge packages below `work` with micromamba, and return the directory of their programs."""
+    micromamba = shutil.which("micromamba") or "micromamba"
     variables = {name: os.environ[name] for name in _CERTIFICATE_VARIABLES if name in os.environ}
     places = ["--root-prefix", str(work / "cache"), "--prefix", str(work / "environment")]
     channel = ["--override-channels", "--channel", "conda-forge"]
-    command = [micromamba, "create", "--yes", "--quiet", *places, *channel, f"etcd={version}"]
+    command = [micromamba, "create", "--yes", "--quiet", *places, *channel, *packages]
     run(command, timeout=600, extra_environment={**variables, "HOME": str(work)})
     return work / "environment/bin"
 

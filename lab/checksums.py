@@ -114,7 +114,8 @@ def of_host(lab: LabHosts, host: Host) -> dict[str, str]:
     if "process etcd" in result:
         client = lab.client(host, timeout=1)
         try:
-            result["etcd revision"] = str(client.revision())
+            if not lab.record.spec.kubernetes:  # Kubernetes renews its leases all the time
+                result["etcd revision"] = str(client.revision())
             result["etcd members"] = " ".join(client.members())
         except LabError as error:
             result["etcd revision"] = f"no answer: {error}"

@@ -37,6 +37,7 @@ def _up(arguments: argparse.Namespace) -> None:
         nodes=arguments.nodes,
         etcd=_custom_etcd(arguments),
         layout=arguments.layout,
+        kubernetes=arguments.kubernetes,
     )
     lab = Lab.up(wanted, say=_print)
     _print(
@@ -206,7 +207,10 @@ def _parser() -> argparse.ArgumentParser:
     up.add_argument(
         "--flannel", action="store_true", help="run a fake flanneld on the client-only hosts, or else on every host"
     )
-    up.add_argument("--masters", type=int, default=0, help="number of separate hosts that run a fake OpenShift master")
+    separate = "number of separate masters: OpenShift fakes or, with --kubernetes, real control plane hosts"
+    up.add_argument("--masters", type=int, default=0, help=separate)
+    version = f"version for --topology kubeadm (default: {spec.KUBERNETES_VERSIONS[-1]}) or for --masters"
+    up.add_argument("--kubernetes", default="", choices=spec.KUBERNETES_VERSIONS, help=version)
     up.add_argument("--nodes", type=int, default=0, help="number of hosts that run only Flannel")
     command("status", _status, "show all labs on this machine", takes_name=False)
     ssh = command("ssh", _ssh, "log in to a host, or run a command there")

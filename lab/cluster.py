@@ -18,10 +18,14 @@ from lab import (
     flannel,
     inotify,
     inventory,
+    kubeadm,
+    kubernetes,
+    kubernetes_programs,
     machine,
     masters,
     network,
     pki,
+    prebuilt,
     provision,
     requirements,
     rootfs,
@@ -33,10 +37,9 @@ from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.power import PoweredHosts
 from lab.spec import Host, Spec
-from lab.state import Record
+from lab.state import WHOLE, Record
 
 HOWS = ("dead", "data", "destroyed", "stopped", "masked")
-WHOLE = "whole"
 
 
 class Lab(PoweredHosts):
@@ -78,39 +81,55 @@ class Lab(PoweredHosts):
                 lab._remove_all()  # left by an interrupted `up`
             with state.forgotten_if_refused(spec.name):
                 inotify.require(spec.members + spec.masters + spec.nodes)
-                wanted = (spec.release, spec.topology, spec.has_standins, binaries.directory(spec.etcd))
-                say(f"root file system ({spec.release}): {rootfs.path_of(*wanted)}")
-                root = rootfs.build(*wanted)
+                root = _build_root(spec, say)
             with state.locked(state.MACHINE_LOCK, "the list of networks"):
-                taken = state.networks()
-                record = Record(spec=spec, network=network.free_number(taken), root=str(root))
+                among = network.KUBERNETES_NETWORKS if spec.kubernetes else network.NETWORKS
+                record = Record(spec=spec, network=network.free_number(state.networks(), among), root=str(root))
                 record.save()
                 network.bridge_up(record)
             lab = cls(record)
-            pki.make_all(lab.secrets, lab.machines, spec.user, spec.ssh_port)
-            if record.masters:
-                masters.make_certificates(lab.secrets, record.masters)
-            flannel.make_certificates(lab.secrets, record.with_flannel)
             for host in lab.machines:
                 record.disk(host).mkdir(parents=True, exist_ok=True)
                 if spec.disk_mib:
                     disks.make(record.disk(host), spec.disk_mib)
-                provision.provision(record, host, lab.secrets)
-            say(f"booting {', '.join(host.name for host in lab.machines)}")
-            for host in lab.machines:
-                machine.switch_on(record, host)
-            in_parallel(lambda host: machine.wait_reachable(record, host), lab.machines)
-            say("waiting for etcd")
-            lab.wait_healthy()
-            if record.masters:
-                say("waiting for the masters")
-                masters.wait_ready(lab)
-            if spec.flannel:
-                say("waiting for Flannel")
-                flannel.begin(lab)
-            lab.save(WHOLE)
+            if spec.kubernetes and prebuilt.adopt(record):
+                say(f"booting the cluster that kubeadm built earlier: {prebuilt.path_of(record)}")
+                lab.restore(WHOLE)
+            else:
+                lab._install(say)
+                lab.save(WHOLE)
+                if spec.kubernetes:
+                    prebuilt.keep(record)
             state.write_atomically(lab.inventory_path, inventory.text(record))
         return lab
+
+    def _install(self, say: Callable[[str], None]) -> None:
+        """Provision and boot the hosts of a new lab, and wait until everything on them is ready."""
+        record, spec = self.record, self.record.spec
+        pki.make_all(self.secrets, self.machines, spec.user, spec.ssh_port)
+        if record.masters:
+            masters.make_certificates(self.secrets, record.masters)
+        flannel.make_certificates(self.secrets, record.with_flannel)
+        for host in self.machines:
+            provision.provision(record, host, self.secrets)
+        if spec.kubernetes:
+            kubeadm.install_images(self)
+        say(f"booting {', '.join(host.name for host in self.machines)}")
+        for host in self.machines:
+            machine.switch_on(record, host)
+        in_parallel(lambda host: machine.wait_reachable(record, host), self.machines)
+        if spec.topology != "kubeadm":
+            say("waiting for etcd")
+            self.wait_healthy()
+        if spec.kubernetes:
+            kubeadm.create(self, say)
+            self.wait_healthy()
+        if record.masters:
+            say("waiting for the masters")
+            masters.wait_ready(self)
+        if spec.flannel:
+            say("waiting for Flannel")
+            flannel.begin(self)
 
     @classmethod
     def attach(cls, name: str = "lab") -> Lab:
@@ -188,6 +207,7 @@ class Lab(PoweredHosts):
             return
         try:
             self.wait_healthy(within=20)
+            kubernetes.wait_ready(self, within=60)
         except LabError:
             self.restore(WHOLE)
 
@@ -223,6 +243,18 @@ class Lab(PoweredHosts):
     def data_directory(self, host: str | Host) -> Path:
         """Return the path on this machine of a host's etcd data directory. Use it while the host is powered off."""
         return self.record.upper(self.host(host)) / self.record.spec.data_dir.strip("/")
+
+
+def _build_root(spec: Spec, say: Callable[[str], None]) -> Path:
+    """Build what all labs of this kind share, unless it exists, and return the root file system."""
+    topology = "kubeadm" if spec.kubernetes else spec.topology
+    wanted = (spec.release, topology, spec.has_standins, binaries.directory(spec.etcd))
+    say(f"root file system ({spec.release}): {rootfs.path_of(*wanted)}")
+    root = rootfs.build(*wanted)
+    if spec.kubernetes:
+        say(f"Kubernetes {spec.kubernetes}: {kubernetes_programs.path_of(root, spec.kubernetes)}")
+        kubernetes_programs.build(root, spec.kubernetes)
+    return root
 
 
 def _try_remove(directory: Path) -> bool:

@@ -15,6 +15,7 @@ def text(record: Record) -> str:
     for section, clients in (("masters", record.beside[: spec.masters]), ("nodes", record.beside[spec.masters :])):
         lines = "".join(f"    {host.name}: {{address: {host.address}}}\n" for host in clients)
         masters += f"{section}:\n  hosts:\n{lines}" if clients else ""
+    etcd = f"  hosts:\n{hosts}" if spec.kubernetes else f"  runtime: auto\n  hosts:\n{hosts}  survivor: auto\n"
     return (
         f"# Inventory of the lab {spec.name!r}, written by `python -m lab up`.\n"
         f"cluster: {spec.name}\n"
@@ -25,10 +26,7 @@ def text(record: Record) -> str:
         f"  known_hosts: {directory / 'secrets/known_hosts'}\n"
         f"  sudo: {'false' if spec.user == 'root' else 'true'}\n"
         "etcd:\n"
-        "  runtime: auto\n"
-        "  hosts:\n"
-        f"{hosts}"
-        "  survivor: auto\n"
+        f"{etcd}"
         f"{masters}"
         "backup: {directory: /backup, fetch: true}\n"
         "confirm: false\n"

@@ -8,6 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 DEFAULT = "openshift"
+KUBEADM = "kubeadm"
+"""The layout of the hosts of the `kubeadm` topology, of which only the certificates and the user apply."""
 MIXED = "mixed"
 """A lab whose hosts have different layouts, in the order of `MIXED_HOSTS`."""
 MIXED_HOSTS = ("mixture", "yaml", "flags", "kubespray", "environment")
@@ -82,6 +84,7 @@ OF_HOST = {
     "environment": Layout(programs="/usr/local/bin", certificates=_certificates_in("/etc/pki/etcd")),
     "yaml": Layout(units=PACKAGE_UNITS, certificates=_certificates_in("/etc/etcd/pki")),
     "mixture": Layout(unit="etcd-member", units=PACKAGE_UNITS, certificates=_certificates_in("/srv/tls")),
+    KUBEADM: Layout(user="root", certificates=_certificates_in("/etc/kubernetes/pki/etcd")),
 }
 """The layouts of a single host, by name."""
 

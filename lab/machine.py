@@ -9,7 +9,7 @@ import subprocess
 from datetime import datetime, timezone
 from pathlib import Path
 
-from lab import cgroups, docker, inotify, mounts, network, wait
+from lab import cgroups, docker, inotify, kubernetes_programs, mounts, network, wait
 from lab.errors import LabError
 from lab.shell import CLEAN_ENVIRONMENT, Completed, run
 from lab.spec import Host
@@ -64,12 +64,30 @@ def group(record: Record, host: Host) -> str:
 
 def propagated(record: Record, host: Host) -> Path:
     """Return nspawn's directory for propagating mounts into the host. A killed nspawn leaves it behind."""
-    return Path("/run/systemd/nspawn/propagate") / network.namespace(record, host)
+    return Path("/run/systemd/nspawn/propagate") / network.machine_name(record, host)
 
 
 def power_group(record: Record, host: Host) -> str:
     """Return the control group of the script that restarts the host when it reboots."""
     return cgroups.group_of(record.spec.name, record.network, f"{host.short}.power")
+
+
+def _lower_layers(record: Record, host: Host) -> str:
+    if host not in record.control_planes:
+        return record.root
+    return f"{kubernetes_programs.path_of(record.root, record.spec.kubernetes)}/layer:{record.root}"
+
+
+def _kubernetes_options(record: Record, host: Host) -> list[str]:
+    if host not in record.control_planes:
+        return []
+    return [
+        # kubelet tolerates a missing /dev/kmsg and a read-only /proc/sys only in a user namespace.
+        "--private-users=identity",
+        "--private-users-ownership=off",
+        "--system-call-filter=@keyring",  # runc creates a session key
+        f"--bind={record.image_store(host)}:/var/lib/containerd",
+    ]
 
 
 def switch_on(record: Record, host: Host) -> None:
@@ -87,7 +105,7 @@ def switch_on(record: Record, host: Host) -> None:
     network.plug_in(record, host)
     options = ",".join(
         [
-            f"lowerdir={record.root}",
+            f"lowerdir={_lower_layers(record, host)}",
             f"upperdir={record.upper(host)}",
             f"workdir={work}",
             # A saved upper layer is restored as a copy, so nothing in it may refer to inodes.
@@ -107,8 +125,9 @@ def switch_on(record: Record, host: Host) -> None:
         "--timezone=off",
         "--console=pipe",
         "--capability=CAP_NET_ADMIN",
-        f"--network-namespace-path=/run/netns/{network.namespace(record, host)}",
-        f"--machine={network.namespace(record, host)}",
+        network.nspawn_option(record, host),
+        *_kubernetes_options(record, host),
+        f"--machine={network.machine_name(record, host)}",
         f"--hostname={host.name}",
         f"--directory={directory / 'root'}",
         *docker.nspawn_options(record, host),
@@ -242,6 +261,8 @@ def wait_reachable(record: Record, host: Host, within: float = 60) -> None:
             return False
 
     wait.until(has_banner, f"sshd of {host.name} ({host.address}:{record.spec.ssh_port}) responds", within)
+    if host in record.control_planes and (pid := init_pid(record, host)):
+        network.name_namespace(record, host, pid)
 
 
 def boot_id(record: Record, host: Host) -> str:

@@ -2,6 +2,9 @@
 
 The namespace is created at power-on and survives reboots. A power loss removes the cable first, so that the peers
 receive nothing more, as with a real power loss.
+
+A Kubernetes host has a user namespace, from which it cannot join such a namespace. There, systemd-nspawn creates both
+the namespace and the cable, and the host sets its own address.
 """
 
 from __future__ import annotations
@@ -15,13 +18,15 @@ from lab.spec import Host
 from lab.state import Record
 
 NETWORKS = range(1, 255)
+KUBERNETES_NETWORKS = range(101, 255)
+"""Other labs rarely get this far, so a prebuilt cluster usually finds its network free."""
 
 
-def free_number(taken: set[int]) -> int:
+def free_number(taken: set[int], among: range = NETWORKS) -> int:
     """Return the lowest N not in `taken` for which neither a bridge rqlabN nor a route into 10.213.N.0/24 exists."""
     listed = json.loads(run(["ip", "-4", "-j", "route", "show", "table", "all"]).stdout)
     routes = {str(route.get("dst", "")) for route in listed}
-    for number in NETWORKS:
+    for number in among:
         if number in taken or Path(f"/sys/class/net/rqlab{number}").exists():
             continue
         if not any(destination.startswith(f"10.213.{number}.") for destination in routes):
@@ -31,7 +36,26 @@ def free_number(taken: set[int]) -> int:
 
 def cable(record: Record, host: Host) -> str:
     """Return the name of this machine's end of the host's veth pair."""
-    return f"{record.bridge}p{host.index}"
+    name = f"{record.bridge}p{host.index}"
+    return f"vb-{name}" if host in record.control_planes else name
+
+
+def machine_name(record: Record, host: Host) -> str:
+    """Return the host's name for systemd-nspawn, which derives the name of a cable that it creates from it."""
+    return cable(record, host).removeprefix("vb-") if host in record.control_planes else namespace(record, host)
+
+
+def nspawn_option(record: Record, host: Host) -> str:
+    """Return the option that connects the host to the lab's network."""
+    if host in record.control_planes:
+        return f"--network-bridge={record.bridge}"
+    return f"--network-namespace-path=/run/netns/{namespace(record, host)}"
+
+
+def name_namespace(record: Record, host: Host, pid: int) -> None:
+    """Give the usual name to a namespace that systemd-nspawn has created. `pid` is a process in it."""
+    remove(record, host)
+    run(["ip", "netns", "attach", namespace(record, host), str(pid)])
 
 
 def namespace(record: Record, host: Host) -> str:
@@ -46,7 +70,7 @@ def bridge_up(record: Record) -> None:
     script = (
         f"link add name {record.bridge} type bridge forward_delay 0\n"
         f"link set {record.bridge} alias {_owner(record)}\n"
-        f"address add 10.213.{record.network}.1/24 dev {record.bridge}\nlink set {record.bridge} up\n"
+        f"address add {record.gateway}/24 dev {record.bridge}\nlink set {record.bridge} up\n"
     )
     run(["ip", "-batch", "-"], stdin=script)
 
@@ -67,17 +91,17 @@ def plug_in(record: Record, host: Host) -> None:
     name, inside, outside = namespace(record, host), "host0", cable(record, host)
     unplug(record, host)
     remove(record, host)
+    if host in record.control_planes:
+        return
     run(["ip", "netns", "add", name])
-    # Keep the MAC address across boots. With a new one, stale ARP entries make the host unreachable for some seconds.
-    mac = "02:00:" + ":".join(f"{int(part):02x}" for part in host.address.split("."))
     script = (
-        f"link add {outside} type veth peer name {inside} address {mac} netns {name}\n"
+        f"link add {outside} type veth peer name {inside} address {host.mac} netns {name}\n"
         f"link set {outside} master {record.bridge}\nlink set {outside} up\n"
     )
     run(["ip", "-batch", "-"], stdin=script)
     script = (
         f"link set lo up\naddress add {host.address}/24 dev {inside}\nlink set {inside} up\n"
-        f"route add default via 10.213.{record.network}.1\n"
+        f"route add default via {record.gateway}\n"
     )
     # `ip -n` would create a mount namespace, which fails in a plain chroot, where `/` is not a mount point.
     run(["nsenter", f"--net=/run/netns/{name}", "ip", "-batch", "-"], stdin=script)

@@ -34,7 +34,7 @@ class PoweredHosts(LabHosts):
             if self.is_on(host):
                 raise LabError(f"{host.name} is already switched on")
             if new:
-                provision.provision(self.record, host, self.secrets, certificates=certificates)
+                provision.reprovision(self.record, host, self.secrets, certificates=certificates)
             elif wipe and host in self.hosts:
                 provision.empty_data(self.record, host)
         for host in wanted:

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from lab import authority, docker, flannel, layout_files, layouts, masters, pods, runtimes, standins
+from lab import authority, copies, docker, flannel, kubelet, layout_files, layouts, masters, pods, runtimes, standins
 from lab.docker import File, Link
 from lab.errors import LabError
 from lab.spec import ALL_PROGRAMS, IN_CONTAINERS, Host
-from lab.state import Record
+from lab.state import WHOLE, Record
 
 PACKAGE_UNIT = f"{layouts.PACKAGE_UNITS}/etcd.service"
 
@@ -93,25 +93,45 @@ def provision(record: Record, host: Host, secrets: Path, *, certificates: bool =
     disk = Disk(Path(record.root), upper)
     disk.directory(".", 0o755, (0, 0))
     is_member = host in record.hosts
-    if not is_member:
+    is_control_plane = host in record.control_planes
+    if not is_member or is_control_plane:
         disk.hide(disk.resolve(PACKAGE_UNIT))
+    if spec.kubernetes and not is_control_plane:
+        disk.hide("etc/systemd/system/multi-user.target.wants/containerd.service")
     disk.write("etc/hostname", f"{host.name}\n")
     disk.write("etc/machine-id", f"{uuid.uuid4().hex}\n", 0o444)
     names = "".join(f"{one.address} {one.name} {one.short}\n" for one in record.machines)
+    if is_control_plane:
+        names += f"{record.control_planes[0].address} {kubelet.ENDPOINT}\n"
     disk.write("etc/hosts", f"127.0.0.1 localhost\n::1 localhost ip6-localhost\n{names}")
     _ssh(record, host, secrets, disk)
     if is_member:
+        disk.directory("backup", 0o700, (0, 0))
+    if is_member and is_control_plane:
+        disk.directory("var/lib/etcd", 0o700, (0, 0))
+    elif is_member:
         _install(record, host, disk)
         _etcd(record, host, secrets, disk, certificates=certificates)
-        disk.directory("backup", 0o700, (0, 0))
-    for one in _openshift(record, host, secrets):
+    for one in (kubelet.files if is_control_plane else _openshift)(record, host, secrets):
         if isinstance(one, Link):
             disk.link(one.path, one.points_at)
         else:
             disk.write(one.path, one.content, one.mode)
-    if spec.topology == "static-pod" or not is_member:  # a static pod's programs are in the image only
+    if spec.topology == "static-pod" or is_control_plane or not is_member:  # a pod's programs are in the image only
         for program in ALL_PROGRAMS:
             disk.hide(f"usr/bin/{program}")
+
+
+def reprovision(record: Record, host: Host, secrets: Path, *, certificates: bool = True) -> None:
+    """Like `provision`, for a lab that is up. A control plane host gets the files that kubeadm had given it."""
+    if host not in record.control_planes:
+        provision(record, host, secrets, certificates=certificates)
+        return
+    copies.restore_host(record, host, record.saved_state(WHOLE))
+    if host in record.hosts:
+        empty_data(record, host)
+        if not certificates:
+            shutil.rmtree(record.upper(host) / "etc/kubernetes/pki/etcd")
 
 
 def _ssh(record: Record, host: Host, secrets: Path, disk: Disk) -> None:

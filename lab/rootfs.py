@@ -30,6 +30,9 @@ PACKAGES = (
 # Additional packages for the fakes of OpenShift and Docker (lab/standins).
 STANDIN_PACKAGES = ("python3", "python3-yaml", "curl")
 
+# Additional packages for Kubernetes. Its own programs are in a layer above (lab.kubernetes_programs).
+KUBERNETES_PACKAGES = ("containerd", "runc", "curl")
+
 # These units are not needed, and each slows down every boot.
 MASKED = (
     "systemd-logind.service",
@@ -108,6 +111,8 @@ def packages(topology: str, flannel: bool = False, release: str = "bookworm") ->
     """Return the packages to install for a topology, with or without Flannel."""
     if topology == "container":
         return (*PACKAGES, *docker.packages(release), *STANDIN_PACKAGES)
+    if topology == "kubeadm":
+        return (*PACKAGES, *KUBERNETES_PACKAGES)
     return PACKAGES if topology == "external" and not flannel else (*PACKAGES, *STANDIN_PACKAGES)
 
 
@@ -117,7 +122,7 @@ def path_of(release: str, topology: str = "external", flannel: bool = False, etc
     recipe = "\n".join([str(RECIPE), *parts])
     for program in _programs_in(etcd):
         recipe += f"\n{hashlib.sha256(program.read_bytes()).hexdigest()}"
-    if topology != "external":
+    if topology not in ("external", "kubeadm"):
         recipe += f"\n{images.RECIPE}"
     return state.base() / f"rootfs-{release}-{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
 
@@ -159,7 +164,7 @@ def build(release: str, topology: str = "external", flannel: bool = False, etcd:
             installed = part / "usr/bin" / program.name
             shutil.copyfile(program, installed)
             installed.chmod(0o755)
-        if topology != "external":
+        if topology not in ("external", "kubeadm"):
             images.make(part, topology)
         part.rename(path)
     return path

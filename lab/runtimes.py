@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from lab import docker, images, layouts, pods
+from lab import docker, images, kubelet, kubernetes_programs, layouts, pods
 from lab.spec import Host, Spec
 
 _WAIT_FOR_EXIT = (
@@ -78,6 +78,14 @@ CONTAINER = Runtime(
 
 _MANIFEST, _PARKED = f"/{pods.FOLDER}/etcd.yaml", f"/{pods.STOPPED}/etcd.yaml"
 
+
+def _pod_state(manifest: str) -> str:
+    return (
+        f"if [ ! -e {manifest} ]; then pidof etcd > /dev/null && echo active without a manifest || echo inactive; "
+        "elif pidof etcd > /dev/null; then echo active; else echo activating; fi"
+    )
+
+
 STATIC_POD = Runtime(
     what=f"static pod {_MANIFEST}",
     # A move within one file system is a single event for the node service.
@@ -85,16 +93,31 @@ STATIC_POD = Runtime(
     mask="",
     start=f"if [ -e {_PARKED} ]; then mv {_PARKED} {_MANIFEST} && rmdir /{pods.STOPPED}; fi; "
     f"systemctl start docker {pods.UNIT}",
-    state=f"if [ ! -e {_MANIFEST} ]; then pidof etcd > /dev/null && echo active without a manifest || echo inactive; "
-    "elif pidof etcd > /dev/null; then echo active; else echo activating; fi",
+    state=_pod_state(_MANIFEST),
     wants="",
     wants_points_at="",
     # Use the image's etcdctl: the host has none, and the container may be restarting.
     etcdctl=f"env ETCDCTL_API=3 /{images.PLACE}/etcd/{images.ETCDCTL}",
 )
 
+_KUBEADM_MANIFEST, _KUBEADM_PARKED = f"{kubelet.MANIFESTS}/etcd.yaml", "/etc/kubernetes/etcd.yaml"
+
+# A kubelet that has reached no API server ignores changes to its manifests until it restarts.
+KUBEADM = Runtime(
+    what=f"static pod {_KUBEADM_MANIFEST}",
+    stop=f"if [ -e {_KUBEADM_MANIFEST} ]; then mv {_KUBEADM_MANIFEST} {_KUBEADM_PARKED}; fi; "
+    f"systemctl try-restart kubelet; pidof etcd | xargs -r kill; {_WAIT_FOR_EXIT}",
+    mask="",
+    start=f"if [ -e {_KUBEADM_PARKED} ]; then mv {_KUBEADM_PARKED} {_KUBEADM_MANIFEST}; fi; "
+    "if pidof etcd > /dev/null; then systemctl start kubelet; else systemctl restart kubelet; fi",
+    state=_pod_state(_KUBEADM_MANIFEST),
+    wants="",
+    wants_points_at="",
+    etcdctl=kubernetes_programs.ETCDCTL,
+)
+
 
 def of(spec: Spec, host: Host | None = None) -> Runtime:
     """Return the runtime of a lab's host, by default of its first."""
     layout = host.layout if host else layouts.OF_HOST[layouts.name_for_host(spec.layout, 0)]
-    return {"static-pod": STATIC_POD, "container": CONTAINER}.get(spec.topology) or _service(layout)
+    return {"static-pod": STATIC_POD, "container": CONTAINER, "kubeadm": KUBEADM}.get(spec.topology) or _service(layout)

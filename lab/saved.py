@@ -12,11 +12,10 @@ import shutil
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from lab import cgroups, inotify, machine, state
+from lab import cgroups, copies, inotify, kubernetes, machine, state
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.power import PoweredHosts
-from lab.shell import run
 from lab.spec import Host
 
 
@@ -29,19 +28,21 @@ class Saved:
         stopped: the host was on, and etcd was neither running nor starting.
         empty: its data directory had no WAL. Such a host boots after the others.
         healthy: its member served linearizable reads.
+        api_ready: its Kubernetes API server was ready.
     """
 
     powered: bool
     stopped: bool
     empty: bool
     healthy: bool
+    api_ready: bool = False
 
 
 def directory(lab: PoweredHosts, name: str) -> Path:
     """Return the directory of the saved state `name`."""
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]*", name):
         raise LabError(f"state {name!r}: letters, digits, dots, hyphens and underscores only")
-    return lab.record.directory / "states" / name
+    return lab.record.saved_state(name)
 
 
 def names(lab: PoweredHosts) -> list[str]:
@@ -64,7 +65,7 @@ def save(lab: PoweredHosts, name: str) -> None:
             if hosts[host].powered:
                 frozen.append(host)
                 cgroups.freeze(machine.group(record, host), True)
-        in_parallel(lambda host: _copy(record.upper(host), part / host.short), lab.machines)
+        in_parallel(lambda host: copies.save_host(record, host, part), lab.machines)
     finally:
         for host in frozen:
             cgroups.freeze(machine.group(record, host), False)
@@ -76,7 +77,7 @@ def save(lab: PoweredHosts, name: str) -> None:
 
 
 def restore(lab: PoweredHosts, name: str) -> None:
-    """Restore the state `name`. Return once its hosts are reachable and the members that were healthy are again.
+    """Restore the state `name`. Return once its hosts are reachable and all that was healthy or ready is again.
 
     Hosts with data boot first. An emptied host that boots while no survivor is listening bootstraps a new cluster with
     the same IDs.
@@ -91,14 +92,7 @@ def restore(lab: PoweredHosts, name: str) -> None:
     record = lab.record
     inotify.require(sum(one.powered for one in hosts.values()) - sum(map(lab.is_on, lab.machines)))
     machine.cut_power(record, lab.machines)
-
-    def restore_disk(host: Host) -> None:
-        upper = record.upper(host)
-        if upper.exists():
-            shutil.rmtree(upper)
-        _copy(source / host.short, upper)
-
-    in_parallel(restore_disk, lab.machines)
+    in_parallel(lambda host: copies.restore_host(record, host, source), lab.machines)
     first = [host for host, one in hosts.items() if one.powered and not one.empty]
     second = [host for host, one in hosts.items() if one.powered and one.empty]
     _boot(lab, first, hosts)
@@ -107,6 +101,7 @@ def restore(lab: PoweredHosts, name: str) -> None:
         lab.wait_peers_listen(running)
     _boot(lab, second, hosts)
     lab.wait_healthy([host for host, one in hosts.items() if one.healthy])
+    kubernetes.wait_ready(lab, [host for host, one in hosts.items() if one.api_ready])
 
 
 def _boot(lab: PoweredHosts, wanted: list[Host], hosts: dict[Host, Saved]) -> None:
@@ -130,20 +125,14 @@ def look(lab: PoweredHosts, host: Host) -> Saved:
     """Return the current state of a host, as `save` would record it."""
     if not lab.is_on(host):
         return Saved(powered=False, stopped=False, empty=False, healthy=False)
+    api_ready = host in lab.record.control_planes and kubernetes.ready(lab, host)
     if host not in lab.hosts:  # a client-only host runs no etcd
-        return Saved(powered=True, stopped=False, empty=False, healthy=False)
+        return Saved(powered=True, stopped=False, empty=False, healthy=False, api_ready=api_ready)
     active = (lab.run(host, lab.runtime_of(host).state).stdout.split() or ["unknown"])[0]
     healthy = active == "active" and lab.healthy(host)
     # A crash-looping emptied member is also briefly `inactive` or `failed`. Its data distinguishes it from a stopped
     # one.
     wal = lab.record.upper(host) / lab.record.spec.data_dir.strip("/") / "member/wal"
     empty = not any(wal.glob("*.wal")) if wal.is_dir() else True
-    return Saved(powered=True, stopped=active in ("inactive", "failed") and not empty, empty=empty, healthy=healthy)
-
-
-def _copy(source: Path, target: Path) -> None:
-    """Copy a layer with all its overlayfs metadata: owners, whiteouts and extended attributes.
-
-    The copy is sparse, because most of a layer is zeros in etcd's preallocated WAL segments.
-    """
-    run(["cp", "--archive", "--reflink=auto", "--sparse=always", str(source), str(target)], timeout=120)
+    stopped = active in ("inactive", "failed") and not empty
+    return Saved(powered=True, stopped=stopped, empty=empty, healthy=healthy, api_ready=api_ready)

@@ -11,11 +11,15 @@ from lab.errors import LabError
 
 DOMAIN = "example.com"
 RELEASES = ("bullseye", "bookworm", "trixie")
-TOPOLOGIES = ("external", "colocated", "static-pod", "container")
+TOPOLOGIES = ("external", "colocated", "static-pod", "container", "kubeadm")
 ON_MASTERS = ("colocated", "static-pod")
 """The topologies whose hosts are OpenShift masters."""
-IN_CONTAINERS = ("static-pod", "container")
+IN_CONTAINERS = ("static-pod", "container", "kubeadm")
 """The topologies whose etcd runs in a container."""
+KUBERNETES_VERSIONS = ("1.29", "1.34")
+KUBERNETES_RELEASE = "trixie"
+"""The only release whose etcd and containerd suit these versions."""
+KUBERNETES_PORTS = (2381, 6443, 10248, 10250, 10257, 10259)
 USERS = ("root", "ops")
 ETCD_NAMES = ("host", "short", "other")
 EXEC_STARTS = ("bash", "plain", "rhel")
@@ -52,18 +56,22 @@ class Spec:
             three flags that repeat variables, which etcd 3.4 and later reject.
         topology: how etcd runs. `external`: as a service on dedicated hosts. `colocated`: as a service on fake
             OpenShift masters (`lab.standins`), as up to 3.9. `static-pod`: as a static pod on such masters, as from
-            3.10. `container`: through a unit that calls `docker run`, on dedicated hosts.
+            3.10. `container`: through a unit that calls `docker run`, on dedicated hosts. `kubeadm`: as a static pod of
+            a real Kubernetes control plane.
         release: the Debian release, which determines the etcd version: bullseye 3.3.25, bookworm 3.4.23, trixie 3.5.16.
         disk_mib: the size of each host's disk. With 0, hosts share this machine's disk, which cannot be filled.
         flannel: run a fake flanneld and serve the v2 API to it. It runs on the client-only hosts if there are any, and
             otherwise on every host.
-        masters: the number of separate OpenShift masters. Requires the `external` topology.
+        masters: the number of separate masters: OpenShift fakes or, with `kubernetes`, real control plane hosts.
+            Requires the `external` topology.
         nodes: the number of hosts that run only Flannel. Requires the `external` topology.
         etcd: one of FETCHED_VERSIONS, or a directory on this machine with the `etcd`, `etcdctl` and, if there is one,
             `etcdutl` to install. If empty, those of the release are used.
         v2: enable the v2 API (`ETCD_ENABLE_V2`). etcd 3.3 serves it regardless.
         layout: how etcd is installed and configured (`lab.layouts`). With `debian`, the default of `data_dir` is the
             package's.
+        kubernetes: one of KUBERNETES_VERSIONS, or empty for none. The `kubeadm` topology defaults to the newest. With
+            Kubernetes, the default of `release` is KUBERNETES_RELEASE.
     """
 
     name: str = "lab"
@@ -83,16 +91,21 @@ class Spec:
     nodes: int = 0
     etcd: str = ""
     layout: str = layouts.DEFAULT
+    kubernetes: str = ""
 
     def __post_init__(self) -> None:
-        """Apply the layout's default data directory."""
+        """Apply the defaults that depend on other fields."""
+        if self.topology == "kubeadm" and not self.kubernetes:
+            object.__setattr__(self, "kubernetes", KUBERNETES_VERSIONS[-1])
+        if self.kubernetes and self.release == "bookworm":
+            object.__setattr__(self, "release", KUBERNETES_RELEASE)
         if self.layout == "debian" and self.data_dir == "/var/lib/etcd":
             object.__setattr__(self, "data_dir", layouts.DEBIAN_DATA_DIR)
 
     @property
     def has_standins(self) -> bool:
         """Whether the hosts need the fakes even in the `external` topology."""
-        return self.flannel or self.masters > 0
+        return self.flannel or (self.masters > 0 and not self.kubernetes)
 
     @property
     def has_own_etcd(self) -> bool:
@@ -140,6 +153,8 @@ class Spec:
                 f"layout {self.layout!r}: topology, masters, flannel, quoted and exec_start "
                 f"apply only to layout {layouts.DEFAULT!r}"
             )
+        if self.kubernetes:
+            errors += self._kubernetes_errors()
         if self.topology == "container" and self.quoted:
             errors.append("quoted: docker --env-file keeps quotes, so etcd would not start")
         if self.topology != "external" and (self.masters or self.nodes):
@@ -164,6 +179,24 @@ class Spec:
             )
         if errors:
             raise LabError("this lab cannot be built:\n  " + "\n  ".join(errors))
+
+    def _kubernetes_errors(self) -> list[str]:
+        errors = []
+        if self.kubernetes not in KUBERNETES_VERSIONS:
+            errors.append(f"kubernetes {self.kubernetes!r}: must be one of {', '.join(KUBERNETES_VERSIONS)}")
+        if self.topology != "kubeadm" and not (self.topology == "external" and self.masters):
+            errors.append(f"kubernetes {self.kubernetes!r}: requires topology 'kubeadm', or 'external' with masters")
+        if self.release != KUBERNETES_RELEASE:
+            errors.append(f"release {self.release!r}: Kubernetes requires {KUBERNETES_RELEASE}")
+        if self.etcd == "3.2":
+            errors.append("etcd '3.2': Kubernetes requires etcd 3.5 or later")
+        if self.flannel:
+            errors.append("flannel: the fake flanneld runs only without Kubernetes")
+        if self.topology == "kubeadm" and (self.quoted or self.v2):
+            errors.append("quoted, v2: kubeadm writes etcd's settings itself")
+        if self.ssh_port in KUBERNETES_PORTS:
+            errors.append(f"ssh_port {self.ssh_port}: Kubernetes uses this port")
+        return errors
 
 
 def _is_reserved(path: PurePosixPath) -> bool:
@@ -206,6 +239,11 @@ class Host:
         return paths and layouts.Certificates(*(path.format(host=self.short) for path in astuple(paths)))
 
     @property
+    def mac(self) -> str:
+        """The MAC address. It is the same at each boot: with a new one, stale ARP entries hide the host for seconds."""
+        return "02:00:" + ":".join(f"{int(part):02x}" for part in self.address.split("."))
+
+    @property
     def scheme(self) -> str:
         """The scheme of this member's URLs."""
         return "https" if self.layout.certificates else "http"
@@ -223,12 +261,13 @@ class Host:
 
 def hosts_of(spec: Spec, network: int) -> tuple[Host, ...]:
     """Return the etcd hosts of a lab on 10.213.<network>.0/24. Addresses start at .10."""
-    hosts, prefix = [], "master" if spec.topology in ON_MASTERS else "etcd"
+    is_stacked = spec.topology == "kubeadm"
+    hosts, prefix = [], "cp" if is_stacked else "master" if spec.topology in ON_MASTERS else "etcd"
     for index in range(spec.members):
         short = f"{prefix}-{index}"
         name = f"{short}.{DOMAIN}"
         etcd_name = {"host": name, "short": short, "other": f"m{index}"}[spec.etcd_names]
-        layout = layouts.name_for_host(spec.layout, index)
+        layout = layouts.KUBEADM if is_stacked else layouts.name_for_host(spec.layout, index)
         hosts.append(Host(index, name, short, f"10.213.{network}.{10 + index}", etcd_name, layout))
     return tuple(hosts)
 

@@ -20,6 +20,8 @@ from lab.spec import ON_MASTERS, Host, Spec, beside_of, hosts_of
 
 # This lock is machine-wide, so that two state directories cannot assign the same network.
 MACHINE_LOCK = Path("/run/lock/requorum-lab.lock")
+WHOLE = "whole"
+"""The name of the state that is saved when a lab is up."""
 
 
 def base() -> Path:
@@ -89,7 +91,16 @@ class Record:
     @property
     def masters(self) -> tuple[Host, ...]:
         """The hosts that are OpenShift masters."""
+        if self.spec.kubernetes:
+            return ()
         return self.hosts if self.spec.topology in ON_MASTERS else self.beside[: self.spec.masters]
+
+    @property
+    def control_planes(self) -> tuple[Host, ...]:
+        """The hosts that run a real Kubernetes control plane."""
+        if not self.spec.kubernetes:
+            return ()
+        return self.hosts if self.spec.topology == "kubeadm" else self.beside
 
     @property
     def with_flannel(self) -> tuple[Host, ...]:
@@ -100,6 +111,15 @@ class Record:
     def bridge(self) -> str:
         """The name of the lab's bridge."""
         return f"rqlab{self.network}"
+
+    @property
+    def gateway(self) -> str:
+        """This machine's address on the bridge."""
+        return f"10.213.{self.network}.1"
+
+    def saved_state(self, name: str) -> Path:
+        """Return the directory of a saved state."""
+        return self.directory / "states" / name
 
     def host_directory(self, host: Host) -> Path:
         """Return the host's directory, which contains its `disk` and its `console.log`."""
@@ -112,6 +132,10 @@ class Record:
     def upper(self, host: Host) -> Path:
         """Return the host's writable layer over the shared root file system."""
         return self.disk(host) / "upper"
+
+    def image_store(self, host: Host) -> Path:
+        """Return a control plane host's /var/lib/containerd. It is outside `upper`, because overlays do not nest."""
+        return self.host_directory(host) / "containerd"
 
     def save(self) -> None:
         """Write the record. Call this before creating anything that it describes."""
