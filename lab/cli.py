@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from lab import inotify, layouts, machine, rehearse, requirements, saved, spec, state, writer
+from lab import inotify, kubernetes, layouts, machine, rehearse, requirements, saved, spec, state, writer
 from lab.cluster import HOWS, Lab
 from lab.errors import LabError
 from lab.spec import Host, Spec
@@ -46,6 +46,16 @@ def _up(arguments: argparse.Namespace) -> None:
     _print(f"inventory: {lab.inventory_path}")
 
 
+def _kubectl(arguments: argparse.Namespace) -> int:
+    lab = Lab.attach(arguments.name)
+    if lab.host(arguments.host) not in lab.record.control_planes:
+        raise LabError(f"{arguments.host} runs no Kubernetes; build the lab with --topology kubeadm")
+    done = kubernetes.kubectl(lab, arguments.host, *arguments.arguments, check=False)
+    sys.stdout.write(done.stdout)
+    sys.stderr.write(done.stderr)
+    return done.returncode
+
+
 def _custom_etcd(arguments: argparse.Namespace) -> str:
     wanted: str = arguments.etcd
     return os.path.abspath(wanted) if Spec(etcd=wanted).has_own_etcd else wanted
@@ -71,8 +81,11 @@ def _status(arguments: argparse.Namespace) -> None:
 def _describe_host(lab: Lab, host: Host) -> str:
     """Describe one host for `status`. Another process may power it off or remove its lab meanwhile."""
     if lab.is_on(host):
+        api = ""
+        if host in lab.record.control_planes and (lab.secrets / kubernetes.CREDENTIALS / "admin.key").exists():
+            api = "; API server ready" if kubernetes.ready(lab, host) else "; API server not ready"
         if host not in lab.hosts:
-            return "on; client-only host"
+            return f"on; client-only host{api}"
         try:
             shown = lab.run(host, lab.runtime_of(host).state, check=False)
         except LabError as error:
@@ -83,7 +96,7 @@ def _describe_host(lab: Lab, host: Host) -> str:
         else:
             unit = "/".join(shown.stdout.split()) or "unknown"
             answers = "serves linearizable reads" if lab.healthy(host) else "does not serve linearizable reads"
-            return f"on; {lab.runtime_of(host).what} {unit}; {answers}"
+            return f"on; {lab.runtime_of(host).what} {unit}; {answers}{api}"
     since = machine.last_power(lab.record, host)
     return "without power" + (f" ({since})" if since else "")
 
@@ -164,7 +177,15 @@ def _install(arguments: argparse.Namespace) -> None:
 
 
 def _rehearse(arguments: argparse.Namespace) -> int:
-    return rehearse.rehearse(arguments.name, _print, _custom_etcd(arguments), arguments.layout)
+    wanted = Spec(
+        name=arguments.name,
+        etcd=_custom_etcd(arguments),
+        layout=arguments.layout,
+        topology=arguments.topology,
+        masters=arguments.masters,
+        kubernetes=arguments.kubernetes,
+    )
+    return rehearse.rehearse(wanted, _print)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -196,7 +217,8 @@ def _parser() -> argparse.ArgumentParser:
     up.add_argument("--quoted", action="store_true", help="put the values in etcd.conf in double quotes")
     up.add_argument("--exec-start", default="bash", choices=spec.EXEC_STARTS, help="form of the unit's ExecStart")
     up.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
-    etcd = "Debian release, which determines the etcd version: bullseye 3.3, bookworm 3.4 (default), trixie 3.5"
+    etcd = "Debian release, which determines the etcd version: bullseye 3.3, bookworm 3.4 (default), trixie 3.5; "
+    etcd += "with Kubernetes always trixie"
     up.add_argument("--release", default="bookworm", choices=spec.RELEASES, help=etcd)
     own = (
         f"etcd to use instead of the release's: {' or '.join(spec.FETCHED_VERSIONS)}, which is fetched, "
@@ -216,6 +238,9 @@ def _parser() -> argparse.ArgumentParser:
     ssh = command("ssh", _ssh, "log in to a host, or run a command there")
     ssh.add_argument("host")
     ssh.add_argument("command", nargs=argparse.REMAINDER)
+    kubectl = command("kubectl", _kubectl, "run kubectl on a control plane host, against its own API server")
+    kubectl.add_argument("host")
+    kubectl.add_argument("arguments", nargs=argparse.REMAINDER)
     broken = command("break", _break, "break hosts, abruptly and all at once")
     broken.add_argument("--hosts", required=True, help="comma-separated, for example etcd-1,etcd-2")
     broken.add_argument(
@@ -249,6 +274,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     rehearsal.add_argument("--etcd", default="", metavar="VERSION|DIRECTORY", help=own)
     rehearsal.add_argument("--layout", default=layouts.DEFAULT, choices=layouts.NAMES, help=layout)
+    rehearsal.add_argument("--topology", default="external", choices=spec.TOPOLOGIES, help="where etcd runs")
+    rehearsal.add_argument("--masters", type=int, default=0, help=separate)
+    rehearsal.add_argument("--kubernetes", default="", choices=spec.KUBERNETES_VERSIONS, help=version)
     command("check", _check, "check whether a lab can run on this machine", takes_name=False)
     command("install", _install, "install the Debian packages a lab needs", takes_name=False)
     return parser

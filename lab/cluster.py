@@ -249,6 +249,8 @@ def _build_root(spec: Spec, say: Callable[[str], None]) -> Path:
     """Build what all labs of this kind share, unless it exists, and return the root file system."""
     topology = "kubeadm" if spec.kubernetes else spec.topology
     wanted = (spec.release, topology, spec.has_standins, binaries.directory(spec.etcd))
+    if spec.kubernetes and not kubernetes_programs.path_of(rootfs.path_of(*wanted), spec.kubernetes).is_dir():
+        requirements.require_for_kubernetes(spec.kubernetes)
     say(f"root file system ({spec.release}): {rootfs.path_of(*wanted)}")
     root = rootfs.build(*wanted)
     if spec.kubernetes:

@@ -10,34 +10,37 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import FrameType
 
-from lab import inotify, layouts, requirements, state, wait, writer
+from lab import api_writer, inotify, requirements, state, wait, writer
 from lab.cluster import Lab
 from lab.errors import LabError
-from lab.spec import Spec
+from lab.spec import Host, Spec
 
 NAME = "rehearsal"
 """The default lab name. An existing lab with this name is treated as left over from a killed rehearsal."""
 KEYS = 200
+OBJECTS = 100
 PROJECT = Path(__file__).resolve().parents[1]
 
 
-def rehearse(name: str, say: Callable[[str], None], etcd: str = "", layout: str = layouts.DEFAULT) -> int:
+def rehearse(wanted: Spec, say: Callable[[str], None]) -> int:
     """Rehearse a recovery from quorum loss and return the runbook's exit code.
 
-    `etcd` and `layout` are as in `Spec`. The lab is always taken down afterwards, even after Ctrl-C, SIGTERM or a closed
-    terminal, which all raise KeyboardInterrupt.
+    `wanted` has three members. The lab is always taken down afterwards, even after Ctrl-C, SIGTERM or a closed terminal,
+    which all raise KeyboardInterrupt.
 
     Raises:
         LabError: no lab can run here, or the recovered members differ or lack acknowledged writes.
     """
-    wanted = Spec(name=name, etcd=etcd, layout=layout)
+    name = wanted.name
     wanted.validate()
     with _signals(_interrupt), contextlib.ExitStack() as locks:
         if reason := requirements.impossible():
             raise LabError(reason)
         if name not in state.all_names():  # otherwise removing the leftover lab frees enough
-            inotify.require(wanted.members)
+            inotify.require(wanted.members + wanted.masters)
         requirements.install()
+        if wanted.kubernetes:
+            requirements.install_micromamba()
         requirements.require()
         if name != NAME and name in state.all_names():
             raise LabError(
@@ -46,6 +49,8 @@ def rehearse(name: str, say: Callable[[str], None], etcd: str = "", layout: str 
         locks.enter_context(state.locked(state.base() / f"{name}.lock", f"the rehearsal {name!r}", wait=False))
         _down(name)  # left over from a killed rehearsal
         say("Building a three-member cluster on three hosts with systemd, sshd and etcd.")
+        if wanted.kubernetes:
+            say(f"kubeadm sets up Kubernetes {wanted.kubernetes}. The first time, this takes several minutes.")
         try:
             return _break_and_recover(Lab.up(wanted, say=say), say)
         finally:
@@ -96,7 +101,10 @@ def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
     wait.until(lambda: not writer.differences(lab), "every member has the written keys", within=30)
     say(f"\n{len(acknowledged)} of {KEYS} writes were acknowledged.")
 
-    survivor, *lost = lab.hosts
+    # kubeadm's last host lists all members. Emptied, it would rejoin the first and bring the quorum back.
+    survivor = lab.hosts[-1 if lab.record.spec.topology == "kubeadm" else 0]
+    lost = [host for host in lab.hosts if host != survivor]
+    objects = _write_objects(lab, lost, say) if lab.record.spec.kubernetes else {}
     lab.break_hosts(lost, "destroyed")
     names = " and ".join(host.short for host in lost)
     say(f"{names} lost power and their data, and have rebooted. Quorum is lost: {survivor.short} cannot accept writes.")
@@ -115,8 +123,25 @@ def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
         wrong += [f"{host.short}: {one}" for one in writer.missing(writer.read(record), writer.read_all(lab, host))]
     if wrong:
         raise LabError("the members differ or lack acknowledged writes:\n  " + "\n  ".join(wrong[:50]))
+    if wrong := api_writer.faults(lab, objects):
+        raise LabError("Kubernetes has not recovered:\n  " + "\n  ".join(wrong[:50]))
     say(
         f"\nAll three members are back with identical data. None of the {len(acknowledged)} acknowledged writes is "
-        "missing.\nThe `report` line above has the path of the audit report. Open it in a browser."
+        "missing."
     )
+    if objects:
+        say(f"Every API server is ready, accepts a write, and lists the {len(objects)} acknowledged ConfigMaps.")
+    say("The `report` line above has the path of the audit report. Open it in a browser.")
     return 0
+
+
+def _write_objects(lab: Lab, lost: list[Host], say: Callable[[str], None]) -> api_writer.Objects:
+    """Create ConfigMaps and return them. With stacked etcd, `lost` lose power under this load."""
+    host = lab.record.control_planes[-1]
+    with api_writer.load(lab, host, OBJECTS) as objects:
+        if host in lab.hosts:  # its API server uses only its own member, the survivor
+            lab.power_off(*lost)
+    if host not in lab.hosts:  # any member may have acknowledged these writes, so let the survivor catch up
+        wait.until(lambda: not writer.differences(lab), "every member has the ConfigMaps", within=30)
+    say(f"{len(objects)} ConfigMaps were created through the API server on {host.short}.")
+    return objects

@@ -98,11 +98,33 @@ def install() -> list[str]:
     if reason:
         raise LabError(reason)
     if packages:
-        quiet = {"DEBIAN_FRONTEND": "noninteractive"}
-        run(["apt-get", "update", "-q"], timeout=600, extra_environment=quiet)
-        command = ["apt-get", "install", "-q", "-y", "--no-install-recommends", *packages]
-        run(command, timeout=900, extra_environment=quiet)
+        _apt_install(packages)
     return packages
+
+
+def install_micromamba() -> None:
+    """Install micromamba if it is missing and this machine's apt sources have it. Debian 12's do not."""
+    if shutil.which("micromamba") or not _can_install():
+        return
+    if run(["apt-cache", "show", "micromamba"], check=False).stdout:
+        _apt_install(["micromamba"])
+
+
+def require_for_kubernetes(version: str) -> None:
+    """Raise LabError unless this machine can fetch Kubernetes and build its images."""
+    if platform.machine() != "x86_64":
+        raise LabError(f"the lab builds Kubernetes' images only for x86_64; this machine is {platform.machine()}")
+    if shutil.which("micromamba") is None:
+        raise LabError(
+            f"Kubernetes {version} comes from conda-forge, and micromamba is not installed here; nothing was built.\n"
+            "Put micromamba in PATH (https://mamba.readthedocs.io has the instructions), then repeat the command."
+        )
+
+
+def _apt_install(packages: list[str]) -> None:
+    quiet = {"DEBIAN_FRONTEND": "noninteractive"}
+    run(["apt-get", "update", "-q"], timeout=600, extra_environment=quiet)
+    run(["apt-get", "install", "-q", "-y", "--no-install-recommends", *packages], timeout=900, extra_environment=quiet)
 
 
 _OVERLAY = """\

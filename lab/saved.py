@@ -125,7 +125,9 @@ def look(lab: PoweredHosts, host: Host) -> Saved:
     """Return the current state of a host, as `save` would record it."""
     if not lab.is_on(host):
         return Saved(powered=False, stopped=False, empty=False, healthy=False)
-    api_ready = host in lab.record.control_planes and kubernetes.ready(lab, host)
+    # An API server stays ready for a moment after etcd has failed, but would not become ready again.
+    members = [host] if host in lab.hosts else lab.hosts
+    api_ready = host in lab.record.control_planes and any(map(lab.healthy, members)) and kubernetes.ready(lab, host)
     if host not in lab.hosts:  # a client-only host runs no etcd
         return Saved(powered=True, stopped=False, empty=False, healthy=False, api_ready=api_ready)
     active = (lab.run(host, lab.runtime_of(host).state).stdout.split() or ["unknown"])[0]
