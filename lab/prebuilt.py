@@ -35,7 +35,7 @@ def keep(record: Record) -> None:
         shutil.rmtree(stale, ignore_errors=True)
     copies.linked(record.saved_state(WHOLE), part / WHOLE)  # a saved state is replaced, never modified
     shutil.copytree(record.directory / "secrets", part / "secrets")
-    state.write_atomically(part / "built", f"{time.time():.0f}\n")
+    state.write_atomically(part / "built", f"{int(time.time())}\n")
     part.rename(target)
 
 
@@ -46,7 +46,7 @@ def adopt(record: Record) -> bool:
         age = time.time() - int((source / "built").read_text(encoding="utf-8"))
     except FileNotFoundError:
         return False
-    if not 0 <= age + 1 < MAX_AGE:
+    if not 0 <= age < MAX_AGE:
         return False
     copies.linked(source / WHOLE, record.saved_state(WHOLE))
     shutil.copytree(source / "secrets", record.directory / "secrets")
