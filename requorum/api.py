@@ -83,6 +83,7 @@ from requorum.facts.host import HostFacts, MissingFactError
 from requorum.invocation import command as command_for
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
+from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin import (
     ABORT,
@@ -125,6 +126,7 @@ __all__ = [
     "ClientBaselines",
     "ClientHost",
     "Cluster",
+    "ControlPlane",
     "Diagnosis",
     "EtcdMember",
     "Executor",

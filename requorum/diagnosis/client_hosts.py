@@ -113,6 +113,8 @@ def client_differences(before: AnyFacts, now: AnyFacts) -> list[Problem]:
     """Return what a rollback has not restored for the clients on a host. `before` is the survey that preceded it."""
     summaries = []
     for name, client in now.clients.items():
+        if client.has_own_rollback:
+            continue
         original = before.clients[name].original if name in before.clients else None
         if client.original is not None:
             summaries.append(f"The saved copy {client.original_path} is still there.")

@@ -129,6 +129,19 @@ def names_used_by_clients(known: HostAddresses, all_hosts: Iterable[AnyFacts]) -
     return {host: frozenset(used - {*THIS_MACHINE}) for host, used in names.items() if host}
 
 
+def uses_own_member(name: str, client: ClientState, known: HostAddresses) -> bool:
+    """Return whether a client on host `name` is meant to use only that host's member, as with kubeadm's stacked etcd."""
+    urls = (client.original or client.config).urls
+    return client.may_have_one_endpoint and {host_of_url(url, name, known) for url in urls} == {name}
+
+
+def follows_members(name: str, client: ClientState, known: HostAddresses) -> bool:
+    """Return whether a client on host `name` has to list the members, rather than its own member or a proxy."""
+    urls = (client.original or client.config).urls
+    uses_proxy = client.may_have_one_endpoint and len(urls) == 1 and list(urls) == unknown_urls(name, client, known)
+    return not uses_proxy and not uses_own_member(name, client, known)
+
+
 def unknown_urls(name: str, client: ClientState, known: HostAddresses) -> list[str]:
     """Return the endpoints of a client on host `name` that neither refer nor used to refer to a host of the inventory."""
     return [url for url in client.config.urls if not host_of_url(url, name, known) and host_of(url) not in known]
@@ -152,7 +165,7 @@ def check_endpoints_known(name: str, client: ClientState, known: HostAddresses) 
 def disagreements(name: str, client: ClientState, wanted: frozenset[str], known: HostAddresses) -> list[Problem]:
     """Return how each endpoint list of a client on host `name` differs from `wanted`, the members' hosts."""
     summaries = []
-    for one in client.config.lists:
+    for one in client.config.lists if follows_members(name, client, known) else ():
         listed = {host_of_url(url, name, known) or url for url in one.urls}
         summaries += [f"{one.field} lists {other}, which is not a member." for other in sorted(listed - wanted)]
         summaries += [f"{one.field} does not list the member on {other}." for other in sorted(wanted - listed)]
@@ -198,6 +211,8 @@ def pending_on_clients(
     pending: list[str] = []
     for facts in reached:
         for client in (one for one in facts.clients.values() if one.in_use):
+            if facts.name not in wanted and uses_own_member(facts.name, client, known):
+                continue  # it stays stopped until its host is a member
             pending += [problem.headline for problem in disagreements(facts.name, client, wanted, known)]
             pending += [
                 f"{facts.name}: A restart of {client.describe_process(process)} is pending."

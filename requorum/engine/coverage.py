@@ -27,7 +27,10 @@ def unreadable_hosts(run: Run, role: str) -> dict[str, str]:
         masters = [name for name, facts in run.reached.items() if facts.machine.is_master]
         unlisted = [name for name in masters if name not in inventory.master_names]
         reasons = dict.fromkeys(unlisted, "this master is not listed under `masters:` in the inventory")
-        meant, reason = inventory.master_names, "no master was found on the host"
+        meant = [name for name in inventory.master_names if name not in run.hosts(Role.KUBERNETES)]
+        reason = "no master was found on the host"
+    elif role == Role.KUBERNETES and present:
+        meant = [name for name in inventory.master_names or inventory.host_names if name not in run.all_reached]
     elif role == Role.FLANNEL:
         nodes = [host.name for host in inventory.nodes.hosts] if inventory.nodes else []
         meant = [name for name in (inventory.all_names if present else nodes) if name not in run.all_reached]

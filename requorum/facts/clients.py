@@ -73,6 +73,10 @@ class ClientState(ABC):
     """For each process, in restart order, the file that records a pending restart. It is executable once that has begun."""
     needs_names_in_certificate: ClassVar[bool] = False
     """A new member's certificate must contain the names by which this client addresses its host."""
+    may_have_one_endpoint: ClassVar[bool] = False
+    """The client may use only its own host's member, or a proxy. Such an endpoint does not follow the member list."""
+    has_own_rollback: ClassVar[bool] = False
+    """The platform has its own step for an abort, so the generic steps neither restore nor verify this client."""
 
     config: EndpointConfig
     original: EndpointConfig | None = None
@@ -129,12 +133,12 @@ class ClientState(ABC):
 
     @property
     def is_edited(self) -> bool:
-        """The configuration differs from the saved original."""
-        return self.original is not None and self.original.text != self.config.text
+        """The configuration differs from the saved original, which a rollback has to restore."""
+        return not self.has_own_rollback and self.original is not None and self.original.text != self.config.text
 
     def may_have_restarted(self, process: str) -> bool:
-        """Return whether a process may have been restarted since the configuration was edited."""
-        return process in self.began or process not in self.pending_restarts
+        """Return whether a process may have been restarted since an edit that a rollback undoes."""
+        return not self.has_own_rollback and (process in self.began or process not in self.pending_restarts)
 
     def with_pending_restart(self: State, process: str) -> State:
         """Return this state with a restart of `process` pending."""

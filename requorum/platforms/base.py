@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Collection
-from typing import ClassVar, Generic
+from collections.abc import Callable, Collection
+from typing import ClassVar, Generic, TypeVar
 
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import (
@@ -19,10 +19,13 @@ from requorum.diagnosis.endpoints import (
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import Cluster
 from requorum.engine.run import Run
+from requorum.engine.survey import UnexpectedOutputError
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.clients import State
 from requorum.platforms.endpoint_list import remove_saved_original
 from requorum.problems import Problem
+
+Parsed = TypeVar("Parsed")
 
 
 class ClientFixture(ABC, Generic[State]):
@@ -113,3 +116,15 @@ class ClientFixture(ABC, Generic[State]):
         """Return the change that removes the saved original, provided that the cluster is at full membership."""
         state = self.now(client)
         return remove_saved_original(client.name, state) if complete else []
+
+    def _query(
+        self, name: str, script: str, parse: Callable[[str], Parsed], expected: str, advice: str, seconds: float = 30
+    ) -> Parsed:
+        """Run a script on a host and parse its output. Raises UnexpectedOutputError if either fails."""
+        result = self._run.remotes[name].run(script, seconds=seconds)
+        try:
+            if result.exit != 0:
+                raise ValueError(result.stderr.strip() or f"exit {result.exit}")
+            return parse(result.stdout)
+        except ValueError as error:
+            raise UnexpectedOutputError(name, expected=expected, found=str(error), advice=advice) from None

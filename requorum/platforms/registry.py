@@ -6,9 +6,11 @@ from requorum.engine.platform import Platform
 from requorum.inventory import Inventory
 from requorum.platforms.ansible.platform import AnsiblePlatform
 from requorum.platforms.flannel.platform import FlannelPlatform
+from requorum.platforms.kubernetes.platform import KubernetesPlatform
 from requorum.platforms.openshift.platform import OpenShiftPlatform
 
 
 def platforms_for(inventory: Inventory) -> tuple[Platform, ...]:
     """Return the platforms for a run, in the order in which they are reported and rolled back."""
-    return OpenShiftPlatform(frozenset(inventory.master_names)), FlannelPlatform(), AnsiblePlatform()
+    masters = frozenset(inventory.master_names)
+    return OpenShiftPlatform(masters), KubernetesPlatform(masters), FlannelPlatform(), AnsiblePlatform()

@@ -20,6 +20,7 @@ from requorum.engine.v2_store import V2Store
 from requorum.inventory import Inventory
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
+from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin import (
     alluredir,
@@ -193,6 +194,12 @@ def authority(request: pytest.FixtureRequest) -> Authority:
 def masters(request: pytest.FixtureRequest) -> Masters:
     """The OpenShift masters that use this etcd."""
     return Masters(run_of(request.config))
+
+
+@pytest.fixture
+def control_plane(request: pytest.FixtureRequest) -> ControlPlane:
+    """The Kubernetes API servers, controller managers and schedulers that use this etcd."""
+    return ControlPlane(run_of(request.config))
 
 
 @pytest.fixture

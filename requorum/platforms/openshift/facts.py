@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timezone
+from posixpath import dirname
 from typing import ClassVar, Literal
-
-from cryptography import x509
 
 from requorum.changes.base import Change
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.facts.host import HostFacts, MissingFactError
+from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import PODS
 from requorum.facts.shell import is_begun
 from requorum.parsing import utf8
+from requorum.platforms.certificates import describe_expired
 from requorum.platforms.openshift import config as master_config
 from requorum.platforms.openshift import serving_certificate
 from requorum.platforms.openshift.config import MasterConfig
@@ -58,7 +59,11 @@ moved_out() {{  # print the command that moves a component's manifest back; fail
 
 _NOTES, _SUM, _CONFIG, _ORIGINAL = map(_part, ("notes", "sum", "config", "found"))
 
+NOT_OPENSHIFT = "kubernetes"
+"""The only output of COMMAND on a Kubernetes master, which another platform reads."""
+
 _BEGIN = f"""#: read the OpenShift master
+[ -d {dirname(master_config.PATH)} ] || [ ! -d {KUBEADM.directory} ] || {{ echo {NOT_OPENSHIFT}; exit 0; }}
 [ -f {master_config.PATH} ] && [ -r {master_config.PATH} ] || {{
   [ $EUID -eq 0 ] && said='no such file' || said='Permission denied'  # only root can be sure that it is missing
   echo "{master_config.PATH}: $said" >&2; exit 1; }}
@@ -258,18 +263,5 @@ def _parse_static(config: MasterConfig, lines: Sequence[tuple[str, str, str]]) -
         addresses=tuple(one for kind, _, rest in lines if kind == "addresses" for one in rest.split()),
         units=tuple(rest for kind, _, rest in lines if kind == "unit"),
         moved=tuple(rest for kind, _, rest in lines if kind == "moved"),
-        expired=_describe_expired(((path, pem) for _, pem, path in certificates), now),
+        expired=describe_expired(((path, pem) for _, pem, path in certificates), now),
     )
-
-
-def _describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> tuple[str, ...]:
-    """Describe the files in which every certificate has expired. A kubeconfig may keep an old user after a renewal."""
-    expiries: dict[str, list[datetime]] = {}
-    for path, pem in certificates:
-        try:
-            leaf = x509.load_pem_x509_certificate(base64.b64decode(pem, validate=True))
-        except ValueError:
-            continue  # unreadable is not expired; the API server will report it more precisely
-        expiries.setdefault(path, []).append(leaf.not_valid_after_utc)
-    latest = {path: max(times) for path, times in expiries.items()}
-    return tuple(f"{path} expired on {end:%Y-%m-%d %H:%M} UTC" for path, end in latest.items() if end < now)

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from pathlib import PurePosixPath
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from requorum import bundle
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import check_endpoints_known
 from requorum.diagnosis.verdict import Verdict
 from requorum.engine.client_host import ClientHost
-from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.expected_state import mod_revisions
 from requorum.facts.bump import has_bumped_data
 from requorum.facts.certificates import RENEWAL
@@ -26,8 +25,6 @@ from requorum.platforms.openshift.facts import COMPONENTS, ENVIRONMENT, Componen
 from requorum.platforms.openshift.snapshot import FALLBACK
 from requorum.problems import Problem
 from requorum.remote import RemoteError
-
-Parsed = TypeVar("Parsed")
 
 _INSPECT = (
     "Check the API server and the controllers on that master. If they are static pods:\n"
@@ -97,7 +94,7 @@ class Masters(ClientFixture[Master]):
     def unreachable_notes(self) -> list[str]:
         """A note for each unreachable master that is also an etcd host. The verdict reports client-only hosts."""
         return [
-            f"The master {name} is unreachable. Rerun this command when it is back, to update its master-config.yaml."
+            f"The master {name} is unreachable. Rerun this command when it is back, to update its API server."
             for name in self._run.inventory.master_names
             if isinstance(self._run.survey.get(name), UnreachableHost)
         ]
@@ -324,13 +321,3 @@ class Masters(ClientFixture[Master]):
         script = f"{CTL}ctl get {shlex.quote(prefix)} --prefix --keys-only -w json"
         found = self._query(self._cluster.survivor.name, script, mod_revisions, "keys in JSON", "Check etcd's health.")
         return {key.decode(errors="replace").removeprefix(prefix): revision for key, revision in found.items()}
-
-    def _query(self, name: str, script: str, parse: Callable[[str], Parsed], expected: str, advice: str) -> Parsed:
-        """Run a script on a host and parse its output. Raises UnexpectedOutputError if either fails."""
-        result = self._run.remotes[name].run(script, seconds=30)
-        try:
-            if result.exit != 0:
-                raise ValueError(result.stderr.strip() or f"exit {result.exit}")
-            return parse(result.stdout)
-        except ValueError as error:
-            raise UnexpectedOutputError(name, expected=expected, found=str(error), advice=advice) from None

@@ -17,7 +17,7 @@ from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.facts.deployment import NEEDS_ROOT
 from requorum.platforms.openshift import operations
-from requorum.platforms.openshift.facts import AGAIN, COMMAND, Master, master_of, parse
+from requorum.platforms.openshift.facts import AGAIN, COMMAND, NOT_OPENSHIFT, Master, master_of, parse
 from requorum.platforms.openshift.fixture import NO_OC, Masters, uses_oc
 from requorum.remote import Output
 
@@ -53,8 +53,10 @@ class OpenShiftPlatform(Platform):
             host, expected="the configuration of an OpenShift master", found=found, advice=advice
         )
 
-    def parse(self, output: str, known: ClientState | None) -> Master:
-        """Parse the command's output, taking the static facts from `known`."""
+    def parse(self, output: str, known: ClientState | None) -> Master | None:
+        """Parse the command's output, taking the static facts from `known`; None on a Kubernetes master."""
+        if output.strip() == NOT_OPENSHIFT:
+            return None
         return parse(output, known if isinstance(known, Master) else None)
 
     def notes(self, run: Run) -> list[str]:

@@ -40,7 +40,7 @@ def test_one_batch_reads_a_client_host() -> None:
     assert surveyed(NODE, remote) == ClientHostFacts(
         NODE, ClientMachine(0, "n", "m", "b", ("10.0.0.30", "10.1.5.1"), ("/etc/sysconfig",))
     )
-    assert remote.batches == [["machine", "lock", "flannel"]]
+    assert remote.batches == [["machine", "lock", "kubernetes", "flannel"]]
     assert surveyed(
         NODE, FakeRemote(UnreachableError(NODE, expected="a connection", found="no route to host", advice="is it on?"))
     ) == UnreachableHost(NODE, "no route to host", "is it on?")

@@ -140,4 +140,4 @@ def test_workers_get_the_platforms_and_make_their_own_surveyors(tmp_path: Path) 
     run = Run("recovery", inventory(), tmp_path, "r3", "eve@desk", 1, (), platforms=platforms_for(inventory()))
     copy = pickle.loads(pickle.dumps(run))
     for surveyor in (copy.surveyor, copy.client_host_surveyor):
-        assert [platform.name for platform in surveyor.platforms] == ["master", "flannel", "ansible"]
+        assert [platform.name for platform in surveyor.platforms] == ["master", "kubernetes", "flannel", "ansible"]

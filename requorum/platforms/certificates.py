@@ -1,0 +1,25 @@
+"""Find the expired certificates of an API server."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterable
+from datetime import datetime
+
+from cryptography import x509
+
+
+def describe_expired(certificates: Iterable[tuple[str, str]], now: datetime) -> tuple[str, ...]:
+    """Describe the files in which every certificate has expired. A kubeconfig may keep an old user after a renewal.
+
+    `certificates` has pairs of a path and a PEM file in base64.
+    """
+    expiries: dict[str, list[datetime]] = {}
+    for path, pem in certificates:
+        try:
+            leaf = x509.load_pem_x509_certificate(base64.b64decode(pem, validate=True))
+        except ValueError:
+            continue  # unreadable is not expired; the API server will report it more precisely
+        expiries.setdefault(path, []).append(leaf.not_valid_after_utc)
+    latest = {path: max(times) for path, times in expiries.items()}
+    return tuple(f"{path} expired on {end:%Y-%m-%d %H:%M} UTC" for path, end in latest.items() if end < now)

@@ -1,0 +1,1 @@
+"""Kubernetes control planes whose components are static pods, as kubeadm installs them."""

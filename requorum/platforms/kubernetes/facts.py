@@ -1,0 +1,212 @@
+"""The facts of a control plane host: its manifests, its processes, and a recovery's files on it.
+
+A parked manifest is the record of a pending restart. So a component is never stopped without a trace, and an edit of the
+parked manifest takes effect exactly when the record disappears.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime, timezone
+from typing import ClassVar
+from urllib.parse import urlsplit
+
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.clients import ClientState
+from requorum.facts.host import MissingFactError
+from requorum.facts.pod_profile import KUBEADM
+from requorum.parsing import utf8
+from requorum.parsing.urls import THIS_MACHINE, host_of
+from requorum.platforms.certificates import describe_expired
+from requorum.platforms.kubernetes import manifest
+from requorum.platforms.kubernetes.components import (
+    API,
+    COMPONENTS,
+    KUBECONFIG,
+    PIDS,
+    manifest_path,
+    parked_path,
+)
+from requorum.platforms.kubernetes.manifest import ApiManifest
+from requorum.remote.recording import filtered, omitted
+
+ORIGINAL = f"/var/lib/requorum/{API}.yaml"
+"""The manifest with the original `--etcd-servers`, saved until every member is listed again."""
+
+_MANIFEST, _ORIGINAL = "--- requorum: manifest ---", "--- requorum: original ---"
+
+_READ = rf"""#: read the Kubernetes control plane
+[ -d {KUBEADM.directory} ] || exit 0
+file=
+for path in {parked_path(API)} {manifest_path(API)}; do [ ! -e $path ] || file=$path; done
+[[ -x {KUBEADM.directory} && ( -z $file || -r $file ) ]] || {{ echo "{manifest_path(API)}: Permission denied" >&2; exit 1; }}
+[ -n "$file" ] || exit 0
+{PIDS}
+for name in {" ".join(COMPONENTS)}; do
+  [ ! -e {manifest_path("$name")} ] || echo "active $name"
+  [ ! -e {parked_path("$name")} ] || echo "parked $name"
+  [ -z "$(pids_of $name)" ] || echo "running $name"
+  grep -lsE "^[^#]*\bname\"?: *[\"']?$name[\"']?,?[[:space:]]*$" {KUBEADM.directory}/* |
+    grep -vxF {manifest_path("$name")} | sed 's/^/copy /'
+done
+command -v curl > /dev/null || echo 'missing curl'
+grep -qs client-key-data: {KUBECONFIG} || echo 'missing {KUBECONFIG}'
+echo "clock $(date +%s)"
+echo "own $(uname -n) $(hostname -I 2>/dev/null)"
+echo "member ${{etcd_client_urls//,/ }}"
+sed -n 's,^[ -]*client-certificate-data: *\([^ ]*\),certificate \1 {KUBECONFIG},p' {KUBECONFIG} 2>/dev/null
+for path in $(sed -nE 's/^[^#]*--(etcd-certfile|tls-cert-file)=([^ "'\'']*).*/\2/p' $file); do
+  [ ! -r "$path" ] || echo "certificate $(base64 -w0 < "$path") $path"
+done
+echo "sum $(sha256sum < $file)"
+echo '{_MANIFEST}'; cat $file || exit 1
+printf '\n%s\n' '{_ORIGINAL}'; cat {ORIGINAL} 2>/dev/null || true"""
+_RECORDED_NOTES = ("active", "parked", "running", "copy", "missing", "clock", "own")
+
+
+def _recorded(output: str) -> str:
+    """Return the notes. The survey's own record has the endpoints."""
+    notes, _, files = output.partition(f"{_MANIFEST}\n")
+    return "\n".join([*(one for one in notes.splitlines() if one.partition(" ")[0] in _RECORDED_NOTES), omitted(files)])
+
+
+COMMAND = filtered(_READ, _recorded)
+LISTED_COMMAND = filtered(_READ.replace("\n", "\necho listed\n", 1), _recorded)
+"""COMMAND for a host that the inventory lists under `masters`."""
+
+
+@dataclass(frozen=True)
+class ControlPlaneHost(ClientState):
+    """The state of the control plane on one host. `pending_restarts` has the components whose manifests are parked."""
+
+    name: ClassVar[str] = "kubernetes"
+    role: ClassVar[str] = "kubernetes"
+    path: ClassVar[str] = manifest_path(API)
+    original_path: ClassVar[str] = ORIGINAL
+    restart_files: ClassVar[Mapping[str, str]] = {one: parked_path(one) for one in COMPONENTS}
+    needs_names_in_certificate: ClassVar[bool] = True
+    may_have_one_endpoint: ClassVar[bool] = True
+    has_own_rollback: ClassVar[bool] = True
+
+    config: ApiManifest
+    original: ApiManifest | None = None
+    active: tuple[str, ...] = COMPONENTS
+    """The components whose manifests are in the kubelet's directory."""
+    running: tuple[str, ...] = COMPONENTS
+    """The components that have a process."""
+    copies: tuple[str, ...] = ()
+    """Further files in the kubelet's directory that define one of the pods."""
+    missing: tuple[str, ...] = ()
+    """What the host lacks for querying its API server."""
+    expired: tuple[str, ...] = ()
+    """Descriptions of the expired certificates that the API server or a query needs."""
+    is_client: bool = True
+    """The inventory lists the host under `masters`, or the API server uses the host's member."""
+
+    @staticmethod
+    def parse_config(text: str) -> ApiManifest | None:
+        """Parse kube-apiserver.yaml."""
+        return manifest.parse(text)
+
+    @property
+    def in_use(self) -> bool:
+        """The API server uses this etcd cluster."""
+        return self.is_client
+
+    @property
+    def components(self) -> tuple[str, ...]:
+        """The components that the host has, whether or not they are stopped."""
+        return tuple(one for one in COMPONENTS if one in (*self.active, *self.pending_restarts))
+
+    @property
+    def summary(self) -> tuple[str, str]:
+        """The state of the API server and its endpoints."""
+        state = "is running" if API in self.running else "is not running"
+        state = "was stopped by a recovery" if API in self.pending_restarts and API not in self.running else state
+        unused = "" if self.in_use else "; that is not this host's member, so it is left as it is"
+        return "Kubernetes", f"{API} {state} and lists {', '.join(self.config.urls)}{unused}"
+
+    @property
+    def restart_advice(self) -> str:
+        """What follows an edit of the manifest."""
+        return f"The kubelet then restarts the API server. Keep no copy of the file in {KUBEADM.directory}."
+
+    def describe_process(self, process: str) -> str:
+        """Return the component's name."""
+        return process
+
+    def with_file(self, path: str, text: str | None) -> ControlPlaneHost:
+        """Return the state after a file is written or removed. The API server's manifest is edited while it is parked."""
+        return super().with_file(self.path if path == parked_path(API) else path, text)
+
+    def stopped(self, components: tuple[str, ...]) -> ControlPlaneHost:
+        """Return the state after these components are stopped."""
+        return replace(
+            self,
+            active=tuple(one for one in self.active if one not in components),
+            running=tuple(one for one in self.running if one not in components),
+            pending_restarts=tuple(one for one in COMPONENTS if one in (*self.pending_restarts, *components)),
+        )
+
+    def started(self, components: tuple[str, ...]) -> ControlPlaneHost:
+        """Return the state after these components are started."""
+        return replace(
+            self,
+            active=tuple(one for one in COMPONENTS if one in (*self.active, *components)),
+            running=tuple(one for one in COMPONENTS if one in (*self.running, *components)),
+            pending_restarts=tuple(one for one in self.pending_restarts if one not in components),
+        )
+
+
+def control_plane_of(facts: AnyFacts) -> ControlPlaneHost:
+    """Return the control plane on a host. Raises MissingFactError if the host has none."""
+    state = ControlPlaneHost.of(facts)
+    if state is None:
+        raise MissingFactError(facts.name, "a Kubernetes API server", f"a host without {manifest_path(API)}")
+    return state
+
+
+def parse(output: str) -> ControlPlaneHost | None:
+    """Parse the output of COMMAND; return None if the host has no API server. Raises ValueError."""
+    notes, has_manifest, rest = output.partition(f"{_MANIFEST}\n")
+    if not has_manifest:
+        return None
+    text, is_complete, saved = rest.partition(f"\n{_ORIGINAL}\n")
+    if not is_complete:
+        raise ValueError(f"expected the API server's manifest in {manifest_path(API)}, found only a part of it")
+    lines = [line.partition(" ") for line in notes.splitlines()]
+
+    def values(kind: str) -> tuple[str, ...]:
+        return tuple(value for found, _, value in lines if found == kind)
+
+    config = manifest.parse(utf8.verified_text(text, "".join(values("sum")), manifest_path(API)))
+    if config is None:
+        return None
+    original = manifest.parse(saved)
+    own, member = (" ".join(values(kind)).lower().split() for kind in ("own", "member"))
+    certificates = [(path, pem) for pem, _, path in (one.partition(" ") for one in values("certificate"))]
+    return ControlPlaneHost(
+        config=config,
+        original=original,
+        pending_restarts=values("parked"),
+        active=values("active"),
+        running=values("running"),
+        copies=values("copy"),
+        missing=values("missing"),
+        expired=describe_expired(certificates, datetime.fromtimestamp(int("".join(values("clock"))), timezone.utc)),
+        is_client=bool(values("listed") or values("parked") or original) or _uses_member(config, member, own),
+    )
+
+
+def _uses_member(config: ApiManifest, member_urls: list[str], own_names: list[str]) -> bool:
+    """Return whether an endpoint is this host's member. A control plane host may also run a second etcd, on other ports."""
+    names, ports = {*THIS_MACHINE, *own_names, *map(host_of, member_urls)}, set(map(_port_of, member_urls))
+    return any(host_of(url) in names and _port_of(url) in ports for url in config.urls)
+
+
+def _port_of(url: str) -> int | None:
+    try:
+        return urlsplit(url).port
+    except ValueError:
+        return None

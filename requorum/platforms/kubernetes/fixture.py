@@ -1,0 +1,223 @@
+"""The object behind the `control_plane` fixture: which hosts are stopped and started when, and the changes for that.
+
+An API server's watch cache is never newer than its process. So every API server that may have seen lost writes is stopped
+before etcd is, and is started only once its endpoints serve the recovered data.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Collection, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import ClassVar
+
+from requorum.changes import Change
+from requorum.diagnosis.endpoints import check_endpoints_known, follows_members, host_of_url, uses_own_member
+from requorum.engine.client_host import ClientHost
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.pod_profile import KUBEADM
+from requorum.platforms.base import ClientFixture
+from requorum.platforms.kubernetes import operations
+from requorum.platforms.kubernetes.components import API, COMPONENTS, manifest_path
+from requorum.platforms.kubernetes.facts import ControlPlaneHost, control_plane_of
+from requorum.platforms.kubernetes.verify import Verifier
+from requorum.problems import Problem
+
+RENEW = "Renew the certificates on that host:\n  kubeadm certs renew all"
+
+
+class ControlPlane(ClientFixture[ControlPlaneHost]):
+    """The Kubernetes control plane on the reachable hosts.
+
+    Example:
+        executor.apply_concurrently(control_plane.start(control_plane.serving_at_end))
+    """
+
+    fact: ClassVar[str] = ControlPlaneHost.name
+
+    def __init__(self, run: Run) -> None:
+        super().__init__(run)
+        self.hosts = run.hosts(Role.KUBERNETES)
+        """The hosts with an API server that uses this etcd."""
+
+    def __repr__(self) -> str:
+        return f"the control plane of {self._cluster}"
+
+    def _state(self, facts: AnyFacts) -> ControlPlaneHost:
+        return control_plane_of(facts)
+
+    # Which hosts
+
+    def is_stacked(self, name: str) -> bool:
+        """Return whether a host's API server uses only that host's member."""
+        return uses_own_member(name, self.surveyed(name), self.addresses)
+
+    def follows_members(self, name: str) -> bool:
+        """Return whether a host's API server has to list the members."""
+        return follows_members(name, self.surveyed(name), self.addresses)
+
+    @property
+    def to_stop(self) -> list[str]:
+        """The hosts whose components may have cached lost objects, or are about to lose their member."""
+        found, reached = self._cluster.diagnosis, self._cluster.reached
+        if self._cluster.is_replaced or any(facts.forced for facts in reached if facts.name == found.survivor):
+            return list(self.hosts)
+        was_replaced = bool(found.stale_members) or any(facts.forced_by or facts.restored_by for facts in reached)
+        return [
+            name
+            for name in self.hosts
+            if ClientHost(self._run, name).was_unreachable
+            or (name in (*found.others, *found.joiners) and (was_replaced or self.is_stacked(name)))
+        ]
+
+    @property
+    def serving_before_joins(self) -> list[str]:
+        """The hosts whose API servers have a working member before any host has joined."""
+        found = self._cluster.diagnosis
+        return self._served_by({found.survivor, *found.members} - {*found.others, *found.joiners})
+
+    @property
+    def serving_at_end(self) -> list[str]:
+        """The hosts whose API servers have a working member when this run has finished."""
+        return self._served_by(self._run.hosts(Role.FINAL_MEMBERS))
+
+    def _served_by(self, members: Collection[str]) -> list[str]:
+        return [name for name in self.hosts if name in members or not self.is_stacked(name)]
+
+    @property
+    def to_resume_on_abort(self) -> list[str]:
+        """The hosts whose components an abort starts again: all but those whose only member stays fenced."""
+        stopped = [name for name in self.hosts if self.surveyed(name).pending_restarts]
+        fenced = [n for n in stopped if self.is_stacked(n) and self._cluster.member(n).read_facts("unit").unit.fenced]
+        return [name for name in stopped if name not in fenced]
+
+    # Before the recovery
+
+    def problems(self, name: str) -> list[Problem]:
+        """Return what prevents the components on a host from being stopped, edited and started safely."""
+        state = self.surveyed(name)
+        problems = [*ClientHost(self._run, name).problems]
+        if name in self.to_stop or self.follows_members(name) or self._run.mode == "checks":
+            problems += [
+                Problem(
+                    "kubernetes-manifest-copy",
+                    name,
+                    f"{path} also defines a control plane pod. The kubelet runs it, so the pod could not be stopped.",
+                    f"Move the copy out of the kubelet's directory:\n  mv {shlex.quote(path)} {KUBEADM.aside_directory}/",
+                )
+                for path in state.copies
+            ]
+        if self.follows_members(name):
+            problems += check_endpoints_known(name, state, self.addresses)
+            if reason := state.config.uneditable:
+                remedy = f"List all endpoints in one flag in {state.path}, separated by commas."
+                problems.append(Problem("kubernetes-manifest-not-editable", name, reason, remedy))
+        return problems
+
+    def obstacles(self, name: str) -> list[Problem]:
+        """Return why a host's control plane may not come back or cannot be verified. etcd is recovered regardless."""
+        state = self.surveyed(name)
+        problems = [
+            Problem("kubernetes-certificate-expired", name, f"{expired}. The API server cannot work without it.", RENEW)
+            for expired in state.expired
+        ]
+        problems += [
+            Problem(
+                "kubernetes-cannot-verify",
+                name,
+                f"The host lacks {what}, so its API server cannot be verified.",
+                "Install curl on that host." if what == "curl" else "Create it:\n  kubeadm init phase kubeconfig admin",
+            )
+            for what in state.missing
+        ]
+        return problems + [
+            Problem(
+                "kubernetes-manifest-missing",
+                name,
+                f"{manifest_path(component)} is missing, so {component} does not run on this host.",
+                "If the manifest was moved away, move it back once etcd is recovered.",
+            )
+            for component in COMPONENTS
+            if component not in state.components
+        ]
+
+    def notes(self, name: str) -> list[str]:
+        """Return what the operator should know about a host, although it does not block the recovery."""
+        state, known = self.surveyed(name), self.addresses
+        notes = [f"{problem.summary}\n{problem.remedy}" for problem in (*self.obstacles(name), *self.unserved(name))]
+        if not self.follows_members(name) and not self.is_stacked(name):
+            notes.append(
+                f"The API server uses {state.config.urls[0]}, which is no host of the inventory. Requorum takes it for a "
+                "proxy or load balancer, and does not edit it. Its backends must be the members."
+            )
+        return notes + [
+            f"--etcd-servers-overrides has {entry}. Requorum does not edit it. Remove former members from it by hand."
+            for entry in state.config.overrides
+            if any(host_of_url(url, name, known) not in ("", name) for url in entry.partition("#")[2].split(";"))
+        ]
+
+    # Changes
+
+    def _on_each(self, names: Iterable[str], operation: Callable[[AnyFacts], list[Change]]) -> list[Change]:
+        """Read these hosts again, all at once, and return the changes of an operation for each."""
+        clients = [ClientHost(self._run, name) for name in names]
+        with ThreadPoolExecutor(max_workers=max(1, len(clients))) as pool:
+            return [change for facts in pool.map(self.facts, clients) for change in operation(facts)]
+
+    def _set_endpoints(self, facts: AnyFacts, hosts: Collection[str], *, restart: bool) -> list[Change]:
+        return operations.start(facts, operations.set_endpoints(facts, hosts, self.urls, self.addresses))
+
+    def stop(self, names: Iterable[str]) -> list[Change]:
+        """Return the changes that stop the components on these hosts."""
+        return [change for name in names for change in operations.stop(self._run.all_reached[name])]
+
+    def start(self, names: Iterable[str]) -> list[Change]:
+        """Return the changes that start whatever is not running on these hosts.
+
+        An API server that is stopped anyway gets the final members as its endpoints, which saves it a second restart. Those
+        that have yet to join are fenced, so they cannot serve it old data.
+        """
+        final = self._run.hosts(Role.FINAL_MEMBERS)
+
+        def operation(facts: AnyFacts) -> list[Change]:
+            is_stopped = API not in control_plane_of(facts).active
+            return self._set_endpoints(facts, final, restart=False) if is_stopped else operations.start(facts, [])
+
+        return self._on_each(names, operation)
+
+    def follow_members(self, client: ClientHost) -> list[Change]:
+        """Return the changes that restart an API server with the current members, if it lists others."""
+        return self.set_all_endpoints(client) if self.follows_members(client.name) else []
+
+    def release_leases(self, names: Iterable[str]) -> list[Change]:
+        """Return the changes that release the leases of the processes that were stopped on these hosts."""
+        reached = [self._run.all_reached[name] for name in names if not self.surveyed(name).missing]
+        return [change for facts in reached for change in operations.release_leases(facts)]
+
+    def remove_originals(self) -> list[Change]:
+        """Return the changes that remove the saved manifests, provided that the cluster is at full membership."""
+        listing = [ClientHost(self._run, name) for name in self.hosts if self.follows_members(name)]
+        return [one for client in listing for one in self.remove_original(client, complete=self._cluster.ends_complete)]
+
+    def roll_back(self, names: Iterable[str]) -> list[Change]:
+        """Return the changes that put the parked manifests back on these hosts."""
+        return self._on_each(names, operations.roll_back)
+
+    # Verifying
+
+    def still_parked(self, names: Iterable[str]) -> list[str]:
+        """Return those of these hosts on which a manifest is parked now."""
+        return [name for name in names if self.now(ClientHost(self._run, name)).pending_restarts]
+
+    def edited_endpoints(self) -> tuple[str, ...]:
+        """Return the endpoints of the first API server that lists others than it did originally; empty if none does."""
+        states = (self.now(ClientHost(self._run, name)) for name in self.hosts if self.follows_members(name))
+        return next((one.config.urls for one in states if one.original and one.original.urls != one.config.urls), ())
+
+    def verifier(self, names: Iterable[str]) -> Verifier:
+        """Return the checks of the API servers on those of these hosts that can be queried."""
+        states = {name: self.surveyed(name) for name in names}
+        usable = {name: state for name, state in states.items() if not state.missing}
+        return Verifier(self._run, usable, self._cluster.diagnosis.survivor)

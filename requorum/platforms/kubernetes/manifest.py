@@ -1,0 +1,106 @@
+"""Read the flags in a control plane manifest, and edit `--etcd-servers` without touching any other byte."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+
+SERVERS = "--etcd-servers"
+
+_COMMENT = re.compile(r"(?:^|(?<=\s))#.*", re.MULTILINE)
+_BEFORE_VALUE = r"""(?:=|["']?\s*(?:,|\n\s*-)\s*|[ \t]+(?=[^\s-]))["']?"""
+"""What separates a flag from its value: `=`, the start of the next list item, or a space in a shell command."""
+
+
+class ManifestError(ValueError):
+    """A manifest contains something that Requorum cannot edit safely."""
+
+
+def _occurrences(text: str, flag: str) -> list[re.Match[str]]:
+    """Return the occurrences of a flag outside comments. Group 1 is the value, at its position in `text`."""
+    code = _COMMENT.sub(lambda comment: " " * len(comment[0]), text)
+    return list(re.finditer(rf"""(?<![\w-]){re.escape(flag)}{_BEFORE_VALUE}([^\s"'\\]*[^\s"'\\,])""", code))
+
+
+def flag_value(text: str, flag: str, default: str = "") -> str:
+    """Return the value of a flag. The last occurrence counts."""
+    found = _occurrences(text, flag)
+    return found[-1][1] if found else default
+
+
+@dataclass(frozen=True, slots=True)
+class ServerList:
+    """The value of `--etcd-servers`."""
+
+    field: str
+    urls: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ApiManifest:
+    """The content of kube-apiserver.yaml and its etcd settings."""
+
+    text: str = dataclasses.field(repr=False)
+    urls: tuple[str, ...]
+    spans: tuple[tuple[int, int], ...]
+    """The position of each value of `--etcd-servers`. The API server adds up repeated flags."""
+
+    @property
+    def lists(self) -> tuple[ServerList, ...]:
+        """The one list of endpoints."""
+        return (ServerList(SERVERS, self.urls),)
+
+    @property
+    def prefix(self) -> str:
+        """The prefix of the API server's keys in etcd, without a slash at its end."""
+        return f"/{flag_value(self.text, '--etcd-prefix', '/registry').strip('/')}".rstrip("/")
+
+    @property
+    def port(self) -> int:
+        """The API server's port."""
+        port = flag_value(self.text, "--secure-port")
+        return int(port) if port.isdigit() else 6443
+
+    @property
+    def address(self) -> str:
+        """An address at which the API server accepts connections from its own host."""
+        bound = flag_value(self.text, "--bind-address")
+        return "127.0.0.1" if bound in ("", "0.0.0.0", "::") else bound
+
+    @property
+    def overrides(self) -> tuple[str, ...]:
+        """The entries of `--etcd-servers-overrides`, each as GROUP/RESOURCE#URLS. They are never edited."""
+        return tuple(one for found in _occurrences(self.text, f"{SERVERS}-overrides") for one in found[1].split(","))
+
+    @property
+    def uneditable(self) -> str:
+        """Why the list cannot be edited; empty if it can."""
+        return f"{SERVERS} is given {len(self.spans)} times." if len(self.spans) > 1 else ""
+
+    def line_of(self, url: str) -> int:
+        """Return the line on which an endpoint is written. Raises StopIteration if it is not listed."""
+        at = next(start for start, end in self.spans if url in self.text[start:end].split(","))
+        return self.text.count("\n", 0, at) + 1
+
+    def edited(self, keep: Callable[[str], bool], added: Callable[[Collection[str]], Sequence[str]]) -> str:
+        """Return the text with only the endpoints that `keep` accepts, followed by those that `added` returns for them.
+
+        Raises ManifestError if the list would be empty or cannot be edited.
+        """
+        kept = [url for url in self.urls if keep(url)]
+        urls = (*kept, *added(kept))
+        if urls == self.urls:
+            return self.text
+        if self.uneditable or not urls:
+            raise ManifestError(self.uneditable or f"{SERVERS} would have no endpoints.")
+        start, end = self.spans[0]
+        return self.text[:start] + ",".join(urls) + self.text[end:]
+
+
+def parse(text: str) -> ApiManifest | None:
+    """Parse kube-apiserver.yaml; return None if it has no `--etcd-servers`."""
+    found = _occurrences(text, SERVERS)
+    urls = tuple(dict.fromkeys(url for one in found for url in one[1].split(",") if url))
+    return ApiManifest(text, urls, tuple(one.span(1) for one in found)) if urls else None

@@ -1,0 +1,84 @@
+"""Operations on the control plane of one host."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from requorum.changes import Change, EditFile
+from requorum.diagnosis.endpoints import HostAddresses, follows_members
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.host import MissingFactError
+from requorum.platforms.endpoint_list import text_with_endpoints
+from requorum.platforms.kubernetes.changes import (
+    ReleaseLeases,
+    RestoreManifests,
+    SaveOriginal,
+    StartComponents,
+    StopComponents,
+)
+from requorum.platforms.kubernetes.components import API, CONTROLLERS, parked_path
+from requorum.platforms.kubernetes.facts import control_plane_of
+from requorum.platforms.kubernetes.manifest import ManifestError
+
+GRACE_SECONDS = 5
+"""The time that a working API server gets to finish its requests."""
+
+
+def stop(facts: AnyFacts) -> list[Change]:
+    """Stop every component on a host, and keep it stopped across reboots."""
+    return [StopComponents(facts.name, control_plane_of(facts).components)]
+
+
+def set_endpoints(
+    facts: AnyFacts, wanted: Collection[str], urls: Mapping[str, str], known: HostAddresses
+) -> list[Change]:
+    """Make `--etcd-servers` list exactly the hosts `wanted`. If that takes an edit, the API server is left stopped.
+
+    An API server that uses its own host's member or a proxy is left alone. `urls` has the endpoint for a host that the
+    manifest has never listed. Raises MissingFactError if the manifest cannot be edited.
+    """
+    state = control_plane_of(facts)
+    if not follows_members(facts.name, state, known):
+        return []
+    try:
+        text = text_with_endpoints(facts.name, state, wanted, urls, known)
+    except ManifestError as error:
+        raise MissingFactError(facts.name, f"a list of endpoints in {state.path} to edit", str(error)) from None
+    if text == state.config.text:
+        return []
+    return [
+        StopComponents(facts.name, (API,), GRACE_SECONDS),
+        *([] if state.original else [SaveOriginal(facts.name)]),
+        EditFile(facts.name, parked_path(API), text, state.config.text),
+    ]
+
+
+def start(facts: AnyFacts, edits: list[Change]) -> list[Change]:
+    """Apply the result of `set_endpoints`, and start every component that is stopped or in a back-off.
+
+    A process whose manifest is parked has outlived an interrupted stop, and is ended first.
+    """
+    state = control_plane_of(facts)
+    parked = tuple(one for one in state.components if one in state.pending_restarts or (edits and one == API))
+    outlived = tuple(one for one in state.pending_restarts if one in state.running and one not in state.active)
+    changes: list[Change] = [StopComponents(facts.name, outlived)] if outlived else []
+    changes += [*edits, RestoreManifests(facts.name, parked)] if parked else []
+    if parked or set(state.components) - set(state.running):
+        changes.append(StartComponents(facts.name, state.components))
+    return changes
+
+
+def release_leases(facts: AnyFacts) -> list[Change]:
+    """Release the leader leases that ended processes of this host still hold."""
+    state = control_plane_of(facts)
+    elected = tuple(one for one in state.components if one in CONTROLLERS)
+    return [ReleaseLeases(facts.name, elected, state.config.address, state.config.port)] if elected else []
+
+
+def roll_back(facts: AnyFacts) -> list[Change]:
+    """Undo `stop`. Without quorum the components may not stay up, so this does not wait for them.
+
+    `--etcd-servers` is edited only to follow the member list, which a rollback does not change.
+    """
+    parked = control_plane_of(facts).pending_restarts
+    return [RestoreManifests(facts.name, parked)] if parked else []

@@ -1,0 +1,115 @@
+"""A Kubernetes control plane as a `Platform`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import ClassVar
+
+from requorum.engine.platform import Platform
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.engine.survey import UnexpectedOutputError
+from requorum.facts.clients import ClientState
+from requorum.facts.deployment import NEEDS_ROOT
+from requorum.facts.host import HostFacts
+from requorum.platforms.kubernetes.components import API, manifest_path
+from requorum.platforms.kubernetes.facts import COMMAND, LISTED_COMMAND, ControlPlaneHost, parse
+from requorum.platforms.kubernetes.fixture import ControlPlane
+from requorum.remote import Output
+
+_RESTART_WATCHERS = (
+    "Requorum has restarted the control plane, but no other client of the API. On every other node, run:\n"
+    "  systemctl restart kubelet\n"
+    "Then restart kube-proxy, the network plugin and CoreDNS, and likewise any ingress controller and operator:\n"
+    "  kubectl -n kube-system rollout restart daemonset,deployment"
+)
+_KUBEADM_CONFIG = (
+    "The API servers list other etcd endpoints than before. kubeadm would write the old ones at the next upgrade or join. "
+    "If the change is to last, set etcd.external.endpoints to {urls}:\n"
+    "  kubectl -n kube-system edit configmap kubeadm-config"
+)
+
+
+@dataclass(frozen=True)
+class KubernetesPlatform(Platform):
+    """The API servers that use their own host's member, and those on the hosts under `masters`."""
+
+    name: ClassVar[str] = ControlPlaneHost.name
+    is_quick: ClassVar[bool] = True
+
+    masters: frozenset[str]
+
+    def command(self, host: str, *, again: bool) -> str:
+        """Return the command that reads a host. It prints no manifest if there is no API server."""
+        return LISTED_COMMAND if host in self.masters else COMMAND
+
+    def check_output(self, host: str, output: Output) -> None:
+        """Raise UnexpectedOutputError if the API server's manifest may not be read on a master."""
+        if host in self.masters and output.exit != 0 and "Permission denied" in output.stderr:
+            expected = "the manifest of a Kubernetes API server"
+            raise UnexpectedOutputError(host, expected=expected, found=output.stderr.strip(), advice=NEEDS_ROOT)
+
+    def parse(self, output: str, known: ClientState | None) -> ControlPlaneHost | None:
+        """Parse the command's output. It is always complete, so `known` is not needed."""
+        return parse(output)
+
+    def notes(self, run: Run) -> list[str]:
+        """Return a note on the hosts that should have an API server, but have no manifest for one."""
+        names = _hosts_without_manifest(run)
+        text = (
+            f"{', '.join(names)}: There is no {manifest_path(API)} with --etcd-servers, so no API server is started or "
+            "verified there. If the manifests were moved away, move them back once etcd is recovered."
+        )
+        return [text] if names else []
+
+    def planned_changes(self, run: Run) -> list[tuple[str, str]]:
+        """Return the hosts on which the control plane is stopped, started or edited."""
+        plane = ControlPlane(run)
+        stopped = [name for name in plane.hosts if plane.surveyed(name).pending_restarts]
+        if run.mode == "abort":
+            text = f"{', '.join(stopped)}: The control plane will be started again, unless its member stays fenced."
+            return [("Kubernetes", text)] if stopped else []
+        lines = []
+        if names := plane.to_stop:
+            lines.append(
+                f"{', '.join(names)}: The API server, controller manager and scheduler will be stopped, and started "
+                "again as soon as their etcd serves."
+            )
+        if names := [name for name in stopped if name not in plane.to_stop and name in plane.serving_at_end]:
+            lines.append(f"{', '.join(names)}: The control plane, which an earlier run stopped, will be started.")
+        if names := [name for name in plane.hosts if plane.follows_members(name)]:
+            lines.append(
+                f"{', '.join(names)}: If --etcd-servers differs from the members, it will be edited. "
+                "Running API servers restart one at a time."
+            )
+        return [("Kubernetes", line) for line in lines]
+
+    def manual_tasks(self, run: Run) -> list[str]:
+        """Return which clients the operator has to restart, and what is left of the hosts that are not members."""
+        plane, bump, tasks = ControlPlane(run), run.bump, self.notes(run)
+        if not plane.hosts:
+            return tasks
+        if bump and bump.clients_to_restart:  # without `masters`, the run itself reports the result of the bump
+            tasks.append(f"{bump.result}\n{_RESTART_WATCHERS}" if run.inventory.masters else _RESTART_WATCHERS)
+        tasks += [str(problem) for name in plane.serving_at_end for problem in plane.obstacles(name)]
+        final = run.hosts(Role.FINAL_MEMBERS)
+        absent = [name for name in run.inventory.host_names if name not in final]
+        if absent and any(map(plane.is_stacked, plane.hosts)):
+            tasks.append(
+                f"These hosts have no member, and so no working API server: {', '.join(absent)}. Take them out of the load "
+                "balancer until they have rejoined. If one is gone for good, delete its node:\n  kubectl delete node NAME"
+            )
+        if edited := plane.edited_endpoints():
+            tasks.append(_KUBEADM_CONFIG.format(urls=", ".join(edited)))
+        return tasks
+
+
+def _hosts_without_manifest(run: Run) -> list[str]:
+    """Return the masters, and the hosts of a stacked control plane, on which no API server of any platform was found."""
+    is_stacked = any(name in run.reached for name in run.hosts(Role.KUBERNETES))
+    return [
+        name
+        for name, facts in run.all_reached.items()
+        if ControlPlaneHost.of(facts) is None and name not in run.hosts(Role.MASTERS)
+        if name in run.inventory.master_names or (is_stacked and isinstance(facts, HostFacts) and facts.unit.pod)
+    ]

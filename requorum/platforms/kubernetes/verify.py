@@ -1,0 +1,169 @@
+"""Verify a control plane through its API servers. Mirror pods are never read: those of dead hosts still say Running."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+from requorum.engine.run import Run
+from requorum.platforms.kubernetes import api, objects
+from requorum.platforms.kubernetes.api import Lease
+from requorum.platforms.kubernetes.components import API, COMPONENTS, CONTROLLERS, log_command, restart_command
+from requorum.platforms.kubernetes.facts import ControlPlaneHost
+from requorum.platforms.kubernetes.objects import RESOURCES, Listing, Resource
+from requorum.problems import Problem
+from requorum.remote import harmless
+
+Parsed = TypeVar("Parsed")
+
+_INSPECT = f"Read the API server's log on that host, correct the fault, and rerun:\n  {log_command(API)}"
+_RESTART = "Restart the control plane on that host, then rerun:\n  " + "\n  ".join(map(restart_command, COMPONENTS))
+_LIST_SECONDS = 600
+
+
+class _QueryError(Exception):
+    """A query has failed. The message is the host's."""
+
+
+class Verifier:
+    """Checks of some API servers. Each queries all hosts at once, and can be repeated until it finds no problem.
+
+    Example:
+        wait_for(verifier.check_ready, [], timeout=120)
+    """
+
+    def __init__(self, run: Run, hosts: Mapping[str, ControlPlaneHost], member: str) -> None:
+        """`member` is the etcd host with which the caches are compared."""
+        self._run, self._hosts, self._member = run, hosts, member
+        self._passed: set[tuple[str, str]] = set()
+        self._first_leases: dict[str, Lease] = {}
+
+    @property
+    def hosts(self) -> list[str]:
+        """The hosts that are checked."""
+        return list(self._hosts)
+
+    def check_ready(self) -> list[Problem]:
+        """Return a problem for each API server that is not ready."""
+        return self._check_script(api.READY, "kubernetes-not-ready", "The API server is not ready:")
+
+    def check_writes(self) -> list[Problem]:
+        """Create a ConfigMap through each API server, find it in that server's watch cache, and delete it.
+
+        These writes bypass the executor, so this raises RuntimeError in any mode other than a recovery.
+        """
+        if self._run.mode != "recovery":
+            raise RuntimeError(f"a write was attempted in a run that must change nothing ({self._run.mode})")
+        return self._check_script(api.WRITE, "kubernetes-write-failed", "The API server")
+
+    def check_objects(self) -> list[Problem]:
+        """Return a problem for each API server whose watch cache differs from etcd."""
+        stored: dict[str, dict[str, Listing]] = {}
+        try:
+            for prefix in {self._hosts[name].config.prefix for name in self._pending("objects")}:
+                stored[prefix] = self._stored(prefix, [(one, 0) for one in RESOURCES])
+        except _QueryError as error:
+            summary = f"The keys in etcd cannot be listed: {error}"
+            return [Problem("kubernetes-cache-differs", self._member, summary, "Check etcd's health, then rerun.")]
+        return self._check_each("objects", lambda name: self._compare(name, stored[self._hosts[name].config.prefix]))
+
+    def check_leaders(self) -> list[Problem]:
+        """Return a problem for each component whose lease has not been renewed since the first call.
+
+        Only a running leader renews a lease, which it does every two seconds. No clocks are compared.
+        """
+        problems = []
+        for name, components in self._electing().items():
+            try:
+                leases = self._ask(name, api.leases_command(components), api.parse_leases)
+            except _QueryError as error:
+                return [Problem("kubernetes-no-leader", name, f"The leases cannot be read: {error}", _INSPECT)]
+            for component, lease in leases.items():
+                first = self._first_leases.setdefault(component, lease) if lease.renewed else lease
+                if not lease.holder or lease.renewed == first.renewed:
+                    problems.append(_no_leader(component, lease))
+        return problems
+
+    def repeat(self, check: Callable[[], list[Problem]], seconds: float) -> list[Problem]:
+        """Repeat a check until it finds no problem or time is up. In a read-only run, `wait_for` tries only once."""
+        deadline = time.monotonic() + seconds
+        while (problems := check()) and time.monotonic() < deadline:
+            time.sleep(0.5)
+        return problems
+
+    def _electing(self) -> dict[str, list[str]]:
+        """Return, by host, the components whose lease is read there: on the first host that has the component."""
+        found: dict[str, list[str]] = {}
+        for component in CONTROLLERS:
+            if name := next((name for name, state in self._hosts.items() if component in state.components), ""):
+                found.setdefault(name, []).append(component)
+        return found
+
+    def _compare(self, name: str, stored: Mapping[str, Listing]) -> list[Problem]:
+        """Compare one cache with etcd. `stored` was read first, so a cache that is not newer must have the same objects."""
+        config = self._hosts[name].config
+        elsewhere = {entry.partition("#")[0].rpartition("/")[2] for entry in config.overrides}
+        resources = [one for one in RESOURCES if one.name not in elsewhere]
+        try:
+            cached = self._ask(name, objects.cached_command(resources), objects.parse, _LIST_SECONDS)
+            differing = [one for one in resources if not cached[one.name].has_same_objects(stored[one.name])]
+            newer = [(one, at) for one in differing if (at := cached[one.name].revision) > stored[one.name].revision]
+            stored = {**stored, **(self._stored(config.prefix, newer) if newer else {})}
+        except _QueryError as error:
+            summary = f"The API server's watch cache cannot be compared with etcd: {error}"
+            return [Problem("kubernetes-cache-differs", name, summary, _RESTART)]
+        differences = [
+            f"{one.name}: {cache.count} in the cache at revision {cache.revision}, {etcd.count} in etcd at "
+            f"{etcd.revision}{', with other names or versions' if cache.count == etcd.count else ''}"
+            for one in differing
+            if not (cache := cached[one.name]).has_same_objects(etcd := stored[one.name])
+        ]
+        summary = "\n".join(["The API server's watch cache differs from etcd.", *differences])
+        return [Problem("kubernetes-cache-differs", name, summary, _RESTART)] if differences else []
+
+    def _stored(self, prefix: str, wanted: list[tuple[Resource, int]]) -> dict[str, Listing]:
+        return self._query(self._member, objects.stored_command(prefix, wanted), objects.parse, _LIST_SECONDS)
+
+    def _check_script(self, script: str, code: str, summary: str) -> list[Problem]:
+        def check(name: str) -> list[Problem]:
+            try:
+                self._ask(name, script, str)
+            except _QueryError as error:
+                return [Problem(code, name, f"{summary} {error}", _INSPECT)]
+            return []
+
+        return self._check_each(code, check)
+
+    def _pending(self, kind: str) -> list[str]:
+        return [name for name in self._hosts if (kind, name) not in self._passed]
+
+    def _check_each(self, kind: str, check: Callable[[str], list[Problem]]) -> list[Problem]:
+        """Run a check on the hosts that have not passed it yet."""
+        names = self._pending(kind)
+        with ThreadPoolExecutor(max_workers=max(1, len(names))) as pool:
+            found = dict(zip(names, pool.map(check, names), strict=True))
+        self._passed |= {(kind, name) for name, problems in found.items() if not problems}
+        return [problem for problems in found.values() for problem in problems]
+
+    def _ask(self, name: str, script: str, parse: Callable[[str], Parsed], seconds: float = 60) -> Parsed:
+        config = self._hosts[name].config
+        return self._query(name, api.client(config.address, config.port) + script, parse, seconds)
+
+    def _query(self, name: str, script: str, parse: Callable[[str], Parsed], seconds: float) -> Parsed:
+        result = self._run.remotes[name].run(harmless(script), seconds=seconds)
+        try:
+            if result.exit != 0:
+                raise ValueError(result.stderr.strip().rpartition("\nError: ")[2] or f"exit {result.exit}")
+            return parse(result.stdout)
+        except ValueError as error:
+            raise _QueryError(str(error)) from None
+
+
+def _no_leader(component: str, lease: Lease) -> Problem:
+    holder = lease.holder.rpartition("_")[0] or lease.holder
+    state = f"Its lease belongs to {holder}, which last renewed it at {lease.renewed}."
+    summary = f"{component} has no leader. {state if holder else 'Its lease is free, or cannot be read.'}"
+    remedy = f"Read its log on the control plane hosts, correct the fault, and rerun:\n  {log_command(component)}"
+    return Problem("kubernetes-no-leader", "", summary, remedy)
