@@ -295,7 +295,7 @@ def _without_manifest(host: str, found: Discovered) -> DiscoveryError:
 
 
 def _without_unit(host: str, found: Discovered) -> DiscoveryError:
-    if found.has_manifest_directory:
+    if found.is_kubeadm_node:
         return _without_manifest(host, found)
     if found.processes:
         running = ", ".join(f"{pid} (in {group})" if group else str(pid) for pid, group in found.processes.items())

@@ -141,15 +141,16 @@ while IFS= read -r line; do
 done <<< "$shown"$'\n'
 """
 
+_KUBEADM_CERTIFICATE = "/etc/kubernetes/pki/etcd/server.crt"
 _MOVED_MANIFESTS = rf"""
-if [ $kind = service ] && [ -d {KUBEADM.directory} ]; then
+if [ $kind = service ] && [[ -d {KUBEADM.directory} || -f {_KUBEADM_CERTIFICATE} ]]; then
   echo kubelet=yes
-  [ ! -f /etc/kubernetes/pki/etcd/server.crt ] && [ ! -d {USUAL_DATA}/member ] ||
-    timeout 2 find -H /etc/kubernetes /root /home /tmp -xdev -maxdepth 3 -type f -size -64k -iname '*etcd*' \
+  [ ! -f {_KUBEADM_CERTIFICATE} ] && [ ! -d {USUAL_DATA}/member ] ||
+    timeout 2 find -H /etc/kubernetes /root /home /tmp -xdev -maxdepth 3 -type f -uid $EUID -size -64k -iname '*etcd*' \
       -exec grep -lsE '^ +component: "?etcd"?\s*$' {{}} + 2>/dev/null | head -n 20 | sed 's/^/moved=/'
 fi
 """
-"""Looks for a manifest of kubeadm's etcd where operators usually move one."""
+"""Looks for a manifest of kubeadm's etcd where operators usually move one. Other users' files are never suggested."""
 
 _COMMAND = f"""{FIND}{FIRST_ARGUMENT}{PRINT_FILE}
 shopt -s nullglob
@@ -220,8 +221,8 @@ class Discovered:
     """The `member` directories in the usual places."""
     is_manifest_aside: bool = False
     """kubeadm's manifest is only where an operator has moved it, so it may be a leftover."""
-    has_manifest_directory: bool = False
-    """There is no static pod of etcd, but there is kubeadm's manifest directory."""
+    is_kubeadm_node: bool = False
+    """There is no static pod of etcd, but there is kubeadm's manifest directory or its certificate for etcd."""
     moved_manifests: tuple[str, ...] = ()
     """The files that look like kubeadm's manifest of etcd, if it is in none of the known places."""
 
@@ -253,7 +254,7 @@ def parse(output: str) -> Discovered:
         specifiers={"H": values.get("hostname", ""), "m": values.get("machine", "")},
         data=tuple(value for key, value in lines if key == "data"),
         is_manifest_aside="aside" in values,
-        has_manifest_directory="kubelet" in values,
+        is_kubeadm_node="kubelet" in values,
         moved_manifests=tuple(sorted(value for key, value in lines if key == "moved")),
     )
 

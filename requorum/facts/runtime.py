@@ -195,7 +195,8 @@ pod_log() {{  # prints the last $1 lines of kubeadm's etcd, each after its time
   if [ -f "${{files[0]}}" ]; then
     tail -q -n "$1" "${{files[@]}}" 2>/dev/null | tail -n "$1" | sed -E 's/^([^ ]+) std(out|err) [FP] /\\1 /'
   elif type -P crictl > /dev/null; then  # the kubelet's podLogsDir is elsewhere
-    id=$(timeout -k 1 5 crictl ps --all --latest --quiet --name '^etcd$' 2>/dev/null) && [ -n "$id" ] &&
+    id=$(timeout -k 1 5 crictl ps --all --latest --quiet --name '^etcd$' --label io.kubernetes.pod.namespace=kube-system \\
+      2>/dev/null) && [ -n "$id" ] &&
       timeout -k 1 5 crictl logs --timestamps --tail "$1" "$id" 2>&1
   fi
 }}

@@ -11,7 +11,7 @@ from pathlib import Path
 from requorum.remote import Output
 from tests.unit.local_shell import LocalShell, stand_in
 
-_TOP = re.compile(r"(?<![\w./}$*])/(?=(etc|lib|usr|opt|run|srv|var|proc)/)")
+_TOP = re.compile(r"(?<![\w./}$*])/(?=(etc|lib|usr|opt|run|srv|var|proc)/|(root|home|tmp) )")
 _SYSTEMCTL = """
 case $1 in
   list-units) exit 0;;
