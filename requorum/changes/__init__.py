@@ -9,6 +9,7 @@ from requorum.changes.certificates import (
     RemoveCertificateRequests,
     RestoreCertificates,
     SignRequest,
+    SignWithKubeadmCa,
 )
 from requorum.changes.config import SetForce
 from requorum.changes.data_dir import CreateDataDir, MoveAside, MoveBack
@@ -63,6 +64,7 @@ __all__ = [
     "SetForce",
     "Shell",
     "SignRequest",
+    "SignWithKubeadmCa",
     "StartEtcd",
     "StopEtcd",
     "UpdatePeerUrls",

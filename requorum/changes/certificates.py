@@ -1,11 +1,12 @@
 """Issue and install a host's certificates. A private key is created on its host, and never appears in a command.
 
 The certificates match those of the Ansible installer (roles/etcd/tasks/certificates/fetch_server_certificates_from_ca.yml),
-which however creates the keys on the CA's host and copies them.
+which however creates the keys on the CA's host and copies them. On a kubeadm node they match kubeadm's.
 """
 
 from __future__ import annotations
 
+import hashlib
 from dataclasses import dataclass, replace
 
 from requorum.changes.base import LABELLED, UNFINISHED, Change, new_file, quote
@@ -46,6 +47,22 @@ Of two CAs with the same name and key, openssl 1.0.2 (CentOS 7) uses the first, 
 _FREE_KIB = 1024
 """The free space required before signing. openssl rewrites its database without noticing a full disk."""
 
+SIGNED = "/run/requorum-certificates"
+"""Where kubeadm's CA, which has no database, leaves what it has signed. A reboot clears it."""
+
+
+def signed_path(request: str) -> str:
+    """Return the path of the certificate that kubeadm's CA has signed for a request."""
+    return f"{SIGNED}/{hashlib.sha256(request.encode()).hexdigest()[:32]}.crt"
+
+
+def _alternative_names(names: tuple[str, ...]) -> str:
+    return f"subjectAltName = {','.join(names)}\n" if names else ""
+
+
+def _describe_subject(common_name: str, names: tuple[str, ...]) -> str:
+    return f"CN={common_name}, {','.join(names)}" if names else f"CN={common_name}"
+
 
 @dataclass(frozen=True)
 class MakeRequest(Change):
@@ -61,13 +78,13 @@ class MakeRequest(Change):
             "[req]\ndistinguished_name = name\nreq_extensions = etcd_v3_req\nprompt = no\n"
             f"[name]\nCN = {self.common_name}\n"
             "[etcd_v3_req]\nbasicConstraints = critical,CA:FALSE\nkeyUsage = digitalSignature,keyEncipherment\n"
-            f"subjectAltName = {','.join(self.names)}\n"
+            f"{_alternative_names(self.names)}"
         )
 
     def describe(self) -> str:
         return (
             f"openssl req -new -newkey rsa:2048 -nodes -keyout {FOLDER}/{self.kind}.key -out {FOLDER}/{self.kind}.csr    "
-            f"(CN={self.common_name}, {','.join(self.names)})"
+            f"({_describe_subject(self.common_name, self.names)})"
         )
 
     def test(self) -> str:
@@ -155,6 +172,56 @@ rm -rf "$work"
 sync {ca.SERIAL} {ca.DATABASE} {ca.ISSUED}/* {ca.ISSUED} {ca.FOLDER} || return 1
 cmp -s -n "$(stat -c %s {ca.DATABASE}.old)" {ca.DATABASE}.old {ca.DATABASE} || {{
   echo "{ca.DATABASE} has lost entries. Compare it with {ca.DATABASE}.old, and restore that file." >&2; return 1; }}"""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return facts
+
+
+@dataclass(frozen=True)
+class SignWithKubeadmCa(Change):
+    """Sign a request as kubeadm does: for a year, from five minutes ago, with a random serial. The CA's files do not change.
+
+    `openssl ca` runs on a temporary database, because `openssl x509` cannot backdate a certificate before release 3.4.
+    """
+
+    directory: str
+    """The directory of ca.crt and ca.key."""
+    common_name: str
+    names: tuple[str, ...]
+    """The SAN entries. A certificate without any is for a client only."""
+    request: str
+
+    @property
+    def _config(self) -> str:
+        return (
+            "[ca]\ndefault_ca = own\n[own]\ndatabase = index\nserial = serial\nnew_certs_dir = .\npolicy = policy\n"
+            "default_md = sha256\nx509_extensions = leaf\n[policy]\ncommonName = supplied\n"
+            "[leaf]\nkeyUsage = critical,digitalSignature,keyEncipherment\n"
+            f"extendedKeyUsage = {'serverAuth,' if self.names else ''}clientAuth\n"
+            f"basicConstraints = critical,CA:FALSE\nauthorityKeyIdentifier = keyid\n{_alternative_names(self.names)}"
+        )
+
+    def describe(self) -> str:
+        subject = _describe_subject(self.common_name, self.names)
+        return f"openssl ca -keyfile {quote(f'{self.directory}/ca.key')} -days 365 -batch    ({subject})"
+
+    def test(self) -> str:
+        return f"[ -s {signed_path(self.request)} ]"
+
+    def act(self) -> str:
+        pki = quote(self.directory)
+        return f"""mkdir -p {SIGNED} && work=$(mktemp -d {SIGNED}/work.XXXXXX) || return 1
+(
+  cd "$work" && : > index && printf %s {quote(self._config)} > config && printf %s {quote(self.request)} > request &&
+    echo "4$(openssl rand -hex 8 | cut -c 2-)" > serial &&
+    openssl ca -config config -cert {pki}/ca.crt -keyfile {pki}/ca.key -passin pass: -batch -notext -days 365 \
+      -startdate "$(date -u -d '5 minutes ago' +%y%m%d%H%M%SZ)" -in request -out certificate &&
+    mv -fT certificate {signed_path(self.request)}
+) > "$work/output" 2>&1
+code=$?
+[ $code -eq 0 ] || tail -n 20 "$work/output" >&2
+rm -rf "$work"
+return $code"""
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts

@@ -1,7 +1,8 @@
 """Decide which hosts need new certificates, which host can sign them, and what prevents that.
 
 New certificates match those of the installer that created the CA (see `requorum.facts.ca`). The CN is the host's name and
-the SAN lists its addresses and names. Usages and lifetime come from the CA's openssl.cnf.
+the SAN lists its addresses and names. Usages and lifetime come from the CA's openssl.cnf. On a kubeadm node the CN is
+the member's name, and the node's client certificates are issued too.
 """
 
 from __future__ import annotations
@@ -12,10 +13,14 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from urllib.parse import urlsplit
 
+from cryptography import x509
+
+from requorum.diagnosis.kubeadm_certificates import LOOPBACK, clients_to_issue, signing_certificate, signing_faults
 from requorum.diagnosis.preflight import MAX_CLOCK_SKEW_SECONDS
 from requorum.facts import ca
 from requorum.facts.certificates import PAIRS, CertificateFile, is_address, matches_name, names_in, trust_mismatch
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.kubeadm_pki import CLIENTS
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -32,7 +37,7 @@ class CertificateOrder:
 
     host: str
     kinds: tuple[str, ...]
-    """`server`, `peer` or both."""
+    """`server`, `peer`, and the kinds of `kubeadm_pki.CLIENTS`."""
     files: tuple[tuple[str, str, str], ...]
     """The configured paths of the certificate, key and CA bundle, for each kind."""
     trusted: tuple[tuple[str, str], ...]
@@ -44,6 +49,12 @@ class CertificateOrder:
     """The SAN entries, in openssl's syntax."""
     problems: tuple[Problem, ...] = ()
     """Why the certificates cannot be issued."""
+    kubeadm_ca: str = ""
+    """The directory of kubeadm's CA on the host that signs; empty for openshift-ansible's CA."""
+
+    def subject(self, kind: str) -> tuple[str, tuple[str, ...]]:
+        """Return the common name and the SAN entries of one certificate."""
+        return (CLIENTS[kind], ()) if kind in CLIENTS else (self.common_name, self.names)
 
 
 def certificate_orders(
@@ -77,7 +88,7 @@ def certificate_orders(
 def reissue_advice(reached: Mapping[str, HostFacts], survivor: str, host: str) -> list[Problem]:
     """Offer to replace a host's unusable certificates. Returns nothing if they are usable or no host can sign."""
     order = _order(reached, reached[survivor], reached[host], (), reissue=True)
-    if order is None or order.problems:
+    if order is None or order.problems or not PAIRS.keys() & set(order.kinds):
         return []
     summary = f"Its certificates are unusable. The CA on {order.authority} can sign new ones."
     return [Problem("certificate-reissue-possible", host, summary, _reissue_remedy(host))]
@@ -97,14 +108,24 @@ def _order(
 ) -> CertificateOrder | None:
     needed = {*(host.move.certificates if host.move else ())}
     needed |= {*(_kinds_to_issue(host, survivor, reissue=reissue) if host.name != survivor.name else ())}
-    kinds = tuple(kind for kind in PAIRS if kind in needed)
+    signer, faults = _find_signer(reached, survivor)
+    if signer and host.name != survivor.name and host.certificates.file(PAIRS["server"].ca):
+        # etcd itself needs no client certificate, so a node joins without them if no host can sign.
+        needed |= {*clients_to_issue(host, survivor.certificates.certificates_in(PAIRS["server"].ca), reissue=reissue)}
+        needed |= _begun_kinds(host) & CLIENTS.keys()
+    kinds = tuple(kind for kind in (*PAIRS, *CLIENTS) if kind in needed)
     if not kinds:
         return None
-    signer, faults = _find_signer(reached, survivor)
-    bundles, problems = _ca_bundles(host, survivor, reached[signer].ca if signer else None, kinds, reissue=reissue)
+    own_kinds, pki = [kind for kind in kinds if kind in PAIRS], reached[signer].ca.kubeadm if signer else None
+    bundles, problems = _ca_bundles(
+        host, survivor, _ca_of(reached[signer]) if signer else None, own_kinds, reissue=reissue
+    )
+    if host.ca.kubeadm and not host.ca.kubeadm.has_openssl:
+        summary = f"It needs new certificates ({', '.join(kinds)}), but has no openssl command to create their keys."
+        problems.append(Problem("openssl-missing", host.name, summary, "Install the openssl package, then rerun."))
     names, common_name = _san_entries(host, {*client_names, *_names_to_keep(host)}), _common_name(host)
     if not signer:
-        problems = [_no_signer_problem(host.name, kinds, faults), *problems]
+        problems = [_no_signer_problem(host, kinds, faults), *problems]
     elif (ahead := reached[signer].machine.clock - host.machine.clock) and abs(ahead) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"The clock of {signer}, which signs its certificates, differs from its own by {ahead:+.0f} s."
         problems.append(Problem("ca-clock-skew", host.name, summary, "Synchronize the two clocks."))
@@ -126,6 +147,7 @@ def _order(
         common_name=common_name,
         names=names,
         problems=tuple(problems),
+        kubeadm_ca=pki.directory if pki else "",
     )
 
 
@@ -137,13 +159,16 @@ def host_time(facts: HostFacts) -> datetime:
 def _kinds_to_issue(host: HostFacts, survivor: HostFacts, *, reissue: bool) -> tuple[str, ...]:
     """Return the kinds whose certificate and key are both missing, or that an interrupted run began to issue.
 
-    With `reissue`, return every configured kind if the host's certificates have any problem.
+    With `reissue`, return every configured kind if the host's certificates have any problem. A kubeadm node that
+    lacks the CA's certificate gets them all too.
     """
     files, conf = host.certificates, host.conf
     configured = _configured_kinds(host)
     if reissue and (
         files.problems(conf, host_time(host)) or trust_mismatch(files, host.name, survivor.certificates, survivor.name)
     ):
+        return tuple(configured)
+    if host.ca.kubeadm and not all(_file(host, PAIRS[kind].ca).there for kind in configured):
         return tuple(configured)
     begun = _begun_kinds(host)
     return tuple(
@@ -187,12 +212,17 @@ def _file(host: HostFacts, setting: str) -> CertificateFile:
 
 
 def _paths(host: HostFacts, kind: str) -> tuple[str, str, str]:
+    if host.ca.kubeadm and kind in CLIENTS:
+        stem = host.ca.kubeadm.stem(kind)
+        return f"{stem}.crt", f"{stem}.key", _file(host, PAIRS["server"].ca).path
     pair = PAIRS[kind]
     return _file(host, pair.cert).path, _file(host, pair.key).path, _file(host, pair.ca).path
 
 
 def _common_name(host: HostFacts) -> str:
     """Return the host's name as `hostname -f` would. The inventory or the member's name may supply the domain."""
+    if host.ca.kubeadm:
+        return host.conf.name
     own = host.machine.hostname
     return next((full for full in (host.name, _member_fqdn(host)) if full.startswith(f"{own}.")), own)
 
@@ -205,7 +235,8 @@ def _member_fqdn(host: HostFacts) -> str:
 def _san_entries(host: HostFacts, client_names: Collection[str]) -> tuple[str, ...]:
     """Return every address and then every name of a host, such as `IP:192.0.2.1` and `DNS:etcd-1.example.com`."""
     advertised = [urlsplit(url).hostname or "" for url in (*host.conf.peer_urls, *host.conf.client_urls)]
-    unique = dict.fromkeys([*advertised, host.name, host.machine.hostname, _member_fqdn(host), *sorted(client_names)])
+    own = (host.conf.name, *LOOPBACK) if host.ca.kubeadm else (host.name, host.machine.hostname, _member_fqdn(host))
+    unique = dict.fromkeys([*advertised, *own, *sorted(client_names)])
     addresses = [f"IP:{name}" for name in unique if is_address(name)]
     return (*addresses, *(f"DNS:{name}" for name in unique if name and not is_address(name)))
 
@@ -225,13 +256,14 @@ def _find_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple
     trusted = survivor.certificates.certificates_in(PAIRS["peer"].ca)
     all_faults = []
     for facts in reached.values():
-        if not facts.ca.has_key:
+        pki = facts.ca.kubeadm
+        if not (pki or facts.ca).has_key:
             continue
-        faults = facts.ca.faults(host_time(facts))
+        faults = signing_faults(pki, host_time(facts)) if pki else facts.ca.faults(host_time(facts))
         if not trusted:
             setting = survivor.conf.spell(PAIRS["peer"].ca)
             faults += (f"The CA that {survivor.name} trusts is unknown, because its {setting} is unset or unreadable.",)
-        elif not faults and facts.ca.own not in trusted:
+        elif not faults and _ca_of(facts) not in trusted:
             faults = (f"This CA is not the one that {survivor.name} trusts.",)
         if not faults:
             return facts.name, []
@@ -239,18 +271,23 @@ def _find_signer(reached: Mapping[str, HostFacts], survivor: HostFacts) -> tuple
     return "", all_faults
 
 
-def _explain_no_signer(faults: list[str]) -> tuple[str, str]:
+def _ca_of(signer: HostFacts) -> x509.Certificate | None:
+    return signing_certificate(signer.ca.kubeadm) if signer.ca.kubeadm else signer.ca.own
+
+
+def _explain_no_signer(faults: list[str], directory: str = ca.FOLDER) -> tuple[str, str]:
     """Return why no host can sign, and the remedy."""
     if faults:
         return "\n".join(["The CA cannot sign.", *faults]), "Repair the CA."
     return (
-        f"No reachable host has the CA's key, {ca.KEY}.",
-        f"Bring the CA's host back, or restore {ca.FOLDER} from a backup to a reachable host, with its owners and modes.",
+        f"No reachable host has the CA's key, {directory}/ca.key.",
+        f"Bring the CA's host back, or restore {directory} from a backup to a reachable host, with its owners and modes.",
     )
 
 
-def _no_signer_problem(host: str, kinds: Iterable[str], faults: list[str]) -> Problem:
-    reason, remedy = _explain_no_signer(faults)
+def _no_signer_problem(facts: HostFacts, kinds: Iterable[str], faults: list[str]) -> Problem:
+    host = facts.name
+    reason, remedy = _explain_no_signer(faults, facts.ca.kubeadm.directory if facts.ca.kubeadm else ca.FOLDER)
     return Problem(
         "ca-unavailable",
         host,
@@ -260,13 +297,13 @@ def _no_signer_problem(host: str, kinds: Iterable[str], faults: list[str]) -> Pr
 
 
 def _ca_bundles(
-    host: HostFacts, survivor: HostFacts, signer: ca.Ca | None, kinds: Iterable[str], *, reissue: bool
+    host: HostFacts, survivor: HostFacts, signer: x509.Certificate | None, kinds: Iterable[str], *, reissue: bool
 ) -> tuple[dict[str, str], list[Problem]]:
     """Return the CA bundles to copy from the survivor, by path, and the problems of those that stay in place."""
     bundles, problems = dict[str, str](), list[Problem]()
     for kind in kinds:
         file = _file(host, PAIRS[kind].ca)
-        trusts_signer = signer is not None and signer.own in host.certificates.certificates_in(PAIRS[kind].ca)
+        trusts_signer = signer is not None and signer in host.certificates.certificates_in(PAIRS[kind].ca)
         if file.there and (trusts_signer or signer is None):
             continue
         if file.there and not reissue:

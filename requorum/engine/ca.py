@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from requorum import bundle
-from requorum.changes.certificates import ISSUED, VALID
+from requorum.changes.certificates import ISSUED, VALID, signed_path
 from requorum.diagnosis.certificates import CertificateOrder, describe_missing_ca, host_time, reissue_advice
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.health import CERTIFICATE_DAYS
@@ -45,16 +45,17 @@ class Authority:
     def kinds(self, etcd: EtcdMember) -> tuple[str, ...]:
         """Return which certificates (`server`, `peer`) will be issued for a host; none if it keeps its own."""
         order = self._orders.get(etcd.name)
-        return order.kinds if order else ()
+        return tuple(kind for kind in order.kinds if kind in PAIRS) if order else ()
 
     def problems(self, etcd: EtcdMember) -> list[Problem]:
         """Return what is wrong with the certificates that a host keeps, and why the others cannot be issued."""
         order, facts = self._orders.get(etcd.name), etcd.surveyed
         existing = facts.certificates.problems(facts.conf, host_time(facts), but=self.kinds(etcd), host=etcd.name)
         exposed = facts.certificates.exposed_keys(etcd.name)
-        if order:
+        if order and self.kinds(etcd):
             return [*order.problems, *existing, *exposed]
         return [
+            *(order.problems if order else ()),
             *existing,
             *reissue_advice(self._run.reached, self._run.current_diagnosis.survivor, etcd.name),
             *exposed,
@@ -102,6 +103,8 @@ class Authority:
         certificates = {}
         for kind in order.kinds:
             script = f"{ISSUED}\nissued {shlex.quote(order.common_name)} {shlex.quote(requests.request(kind))}"
+            if order.kubeadm_ca:
+                script = harmless(f"cat {signed_path(requests.request(kind))}")
             result = self._run.remotes[order.authority].run(script, seconds=30)
             if result.exit != 0 or "BEGIN CERTIFICATE" not in result.stdout:
                 raise MissingFactError(

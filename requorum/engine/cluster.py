@@ -17,6 +17,7 @@ from typing import TypeVar
 
 from requorum.changes.backup import SUMS, snapshot_status
 from requorum.changes.rollback import wal_written_since
+from requorum.diagnosis.kubeadm_certificates import check_client_certificates
 from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.authentication import is_auth_enabled
@@ -355,7 +356,8 @@ ctl del "$key" >&2
         """Return a problem for each configured certificate that expires within `days`, by this host's clock."""
         facts = self.surveyed
         now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
-        return facts.certificates.expiring(now, now + timedelta(days=days), host=self.name)
+        own = facts.certificates.expiring(now, now + timedelta(days=days), host=self.name)
+        return own + check_client_certificates(facts, days)
 
 
 class Cluster:

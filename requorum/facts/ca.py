@@ -12,6 +12,9 @@ from datetime import datetime
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from requorum.facts import kubeadm_pki
+from requorum.facts.kubeadm_pki import KubeadmPki
+
 FOLDER = "/etc/etcd/ca"
 CERTIFICATE, KEY, CONFIG = f"{FOLDER}/ca.crt", f"{FOLDER}/ca.key", f"{FOLDER}/openssl.cnf"
 DATABASE, SERIAL, ISSUED = f"{FOLDER}/index.txt", f"{FOLDER}/serial", f"{FOLDER}/certs"
@@ -25,6 +28,7 @@ _EXPECTED_PATHS = {
 }  # fmt: skip
 
 COMMAND = rf"""#: the CA
+{kubeadm_pki.COMMAND}
 [ -d {FOLDER} ] || exit 0
 echo folder
 [ ! -s {KEY} ] || echo "key $(openssl pkey -in {KEY} -pubout 2>/dev/null | base64 -w0)"
@@ -61,6 +65,8 @@ class Ca:
     """The settings in the section NAME."""
     locked: bool = False
     """ca.key exists, but openssl cannot read it unattended."""
+    kubeadm: KubeadmPki | None = None
+    """kubeadm's CA, on a kubeadm node. The other fields do not describe it."""
 
     @property
     def has_key(self) -> bool:
@@ -116,7 +122,8 @@ def parse(output: str) -> Ca:
     lines: dict[str, list[str]] = {
         name: [] for name in ("folder", "key", "certificate", "missing", "section", "setting")
     }
-    for line in output.splitlines():
+    of_kubeadm = [line for line in output.splitlines() if line.startswith(kubeadm_pki.PREFIX)]
+    for line in (line for line in output.splitlines() if line not in of_kubeadm):
         name, _, rest = line.partition(" ")
         if name not in lines:
             raise ValueError(f"expected a line about the CA ({', '.join(lines)}), found {line[:200]!r}")
@@ -133,6 +140,7 @@ def parse(output: str) -> Ca:
         sections=frozenset(lines["section"]),
         settings=tuple((name, value) for name, _, value in (one.partition(" ") for one in lines["setting"])),
         locked=bool(lines["key"]) and not public,
+        kubeadm=kubeadm_pki.parse(of_kubeadm),
     )
 
 

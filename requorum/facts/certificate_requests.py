@@ -5,9 +5,11 @@ from __future__ import annotations
 import base64
 from dataclasses import dataclass
 
+from requorum.facts.kubeadm_pki import CLIENTS
+
 FOLDER = "/var/lib/requorum/certificates"
-KINDS = ("server", "peer")
-"""The certificate presented to clients, and the one presented to other members."""
+KINDS = ("server", "peer", *CLIENTS)
+"""The certificate presented to clients, the one presented to other members, and a kubeadm node's client certificates."""
 
 PLACED = f"{FOLDER}/placed"
 """This file exists once all new files are installed at their configured paths."""

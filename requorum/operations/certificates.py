@@ -11,6 +11,7 @@ from requorum.changes import (
     RemoveCertificateRequests,
     RestoreCertificates,
     SignRequest,
+    SignWithKubeadmCa,
     WriteFile,
 )
 from requorum.diagnosis.certificates import CertificateOrder
@@ -20,11 +21,16 @@ from requorum.facts.host import HostFacts
 
 def request(facts: HostFacts, order: CertificateOrder) -> list[Change]:
     """Create a key and a signing request for each certificate, on the host that needs it. The key never leaves that host."""
-    return [MakeRequest(facts.name, kind, order.common_name, order.names) for kind in order.kinds]
+    return [MakeRequest(facts.name, kind, *order.subject(kind)) for kind in order.kinds]
 
 
 def sign(authority: HostFacts, joiner: HostFacts, order: CertificateOrder) -> list[Change]:
     """Have the CA sign the joiner's requests. A request that is already signed is not signed again."""
+    if order.kubeadm_ca:
+        return [
+            SignWithKubeadmCa(authority.name, order.kubeadm_ca, *order.subject(kind), joiner.issuing.request(kind))
+            for kind in order.kinds
+        ]
     return [
         SignRequest(authority.name, kind, order.common_name, order.names, joiner.issuing.request(kind))
         for kind in order.kinds
@@ -52,7 +58,7 @@ def install(facts: HostFacts, order: CertificateOrder, recovery: str) -> list[Ch
         issuers.append((kind, f"{FOLDER}/{ca_files[trusted]}" if trusted in ca_files else trusted))
     pairs += [(name, path) for path, name in ca_files.items()]
     owner = facts.unit.user or "root"
-    return [InstallCertificates(facts.name, tuple(pairs), tuple(issuers), owner, replaced_directory(recovery))]
+    return [InstallCertificates(facts.name, tuple(pairs), tuple(issuers), owner, replaced_directory(recovery, facts))]
 
 
 def roll_back(facts: HostFacts) -> list[Change]:
@@ -60,7 +66,7 @@ def roll_back(facts: HostFacts) -> list[Change]:
     if not facts.issuing.there or facts.marker is None:
         return []
     return [
-        RestoreCertificates(facts.name, replaced_directory(facts.marker.recovery)),
+        RestoreCertificates(facts.name, replaced_directory(facts.marker.recovery, facts)),
         RemoveCertificateRequests(facts.name),
     ]
 
@@ -70,9 +76,9 @@ def remove_requests(facts: HostFacts) -> list[Change]:
     return [RemoveCertificateRequests(facts.name)]
 
 
-def replaced_directory(recovery: str) -> str:
+def replaced_directory(recovery: str, facts: HostFacts) -> str:
     """Return the directory in which replaced certificates are saved."""
-    return f"/etc/etcd/replaced-by-requorum-{recovery}"
+    return f"{'/etc/kubernetes' if facts.ca.kubeadm else '/etc/etcd'}/replaced-by-requorum-{recovery}"
 
 
 def _ca_name(number: int) -> str:

@@ -1,0 +1,166 @@
+"""A kubeadm node's certificates, from the facts to the installed files. openssl really runs, in a temporary directory."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from lab import pki
+from requorum import operations
+from requorum.changes import Change
+from requorum.changes.certificates import SIGNED, signed_path
+from requorum.diagnosis.certificates import CertificateOrder, certificate_orders, host_time
+from requorum.diagnosis.kubeadm_certificates import check_client_certificates
+from requorum.facts import ca, certificate_requests, certificates, preamble
+from requorum.facts.host import HostFacts
+from requorum.facts.pod_profile import KUBEADM
+from tests.unit.builders import conf, facts, inventory, machine, name, recovery_marker, unit
+from tests.unit.ca_folder import ME, RelocatedShell
+
+PKI = "/etc/kubernetes/pki"
+SETTINGS = {
+    f"ETCD_{prefix}{key}_FILE": f"{PKI}/etcd/{file}"
+    for prefix, kind in (("", "server"), ("PEER_", "peer"))
+    for key, file in (("CERT", f"{kind}.crt"), ("KEY", f"{kind}.key"), ("TRUSTED_CA", "ca.crt"))
+}
+
+
+@dataclass
+class Node(RelocatedShell):
+    n: int = 0
+
+    def moved(self, text: str) -> str:
+        for path in ("/etc/kubernetes", SIGNED):
+            text = text.replace(path, f"{self.root}{path}")
+        return super().moved(text)
+
+    def path(self, path: str) -> Path:
+        return Path(f"{self.root}{path}")
+
+    def read(self, command: str) -> str:
+        return self.moved_back(self.run(command, seconds=30).stdout)
+
+    def apply(self, changes: list[Change]) -> None:
+        for change in changes:
+            change.do(self)
+
+    def leaf(self, stem: str) -> x509.Certificate:
+        return x509.load_pem_x509_certificate(self.path(f"{PKI}/{stem}.crt").read_bytes())
+
+    @property
+    def facts(self) -> HostFacts:
+        settings = conf(self.n, **SETTINGS)
+        self.variables = {k: self.moved(v) for k, v in preamble.variables(settings, "kubelet.service").items()}
+        return replace(
+            facts(self.n, conf=settings, unit=replace(unit(), user=ME), machine=machine(self.n, clock=time.time())),
+            ca=ca.parse(self.read(ca.COMMAND)),
+            certificates=certificates.parse(self.read(certificates.COMMAND)),
+            issuing=certificate_requests.parse(self.read(certificate_requests.COMMAND)),
+            marker=recovery_marker(),
+        )
+
+
+@pytest.fixture
+def signer(tmp_path: Path) -> Node:
+    node = Node(root=tmp_path / "signer")
+    pki.make_ca(node.path(f"{PKI}/etcd"))
+    return node
+
+
+@pytest.fixture
+def joiner(tmp_path: Path) -> Node:
+    node = Node(root=tmp_path / "joiner", n=2)
+    node.path(KUBEADM.parked_directory).mkdir(parents=True)
+    node.path(f"{KUBEADM.parked_directory}/kube-apiserver.yaml").touch()
+    return node
+
+
+def orders(signer: HostFacts, joiner: HostFacts) -> list[CertificateOrder]:
+    return certificate_orders(inventory(), {f.name: f for f in (signer, joiner)}, signer.name, [joiner.name], {})
+
+
+def issue(signer: Node, joiner: Node) -> CertificateOrder:
+    authority, before = signer.facts, joiner.facts
+    (order,) = orders(authority, before)
+    assert not order.problems
+    joiner.apply(operations.certificates.request(before, order))
+    requested = joiner.facts
+    signer.apply(operations.certificates.sign(authority, requested, order))
+    signed = {kind: signer.path(signed_path(requested.issuing.request(kind))).read_text() for kind in order.kinds}
+    joiner.apply(operations.certificates.deliver(before, order, signed))
+    joiner.apply(operations.certificates.install(before, order, recovery_marker().recovery))
+    return order
+
+
+def test_a_node_without_any_file_gets_kubeadms_certificates(signer: Node, joiner: Node) -> None:
+    ca_files = sorted(signer.path(f"{PKI}/etcd").iterdir())
+    issue(signer, joiner)
+    after = joiner.facts
+    assert after.certificates.problems(after.conf, host_time(after)) == check_client_certificates(after, 30) == []
+    assert orders(signer.facts, after) == []
+    client, both = [ExtendedKeyUsageOID.CLIENT_AUTH], [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    names = {"m2", "localhost", "10.0.0.12", "127.0.0.1", "::1"}
+    for stem, subject, usages, san in (
+        ("etcd/server", "m2", both, names),
+        ("etcd/peer", "m2", both, names),
+        ("etcd/healthcheck-client", "kube-etcd-healthcheck-client", client, set()),
+        ("apiserver-etcd-client", "kube-apiserver-etcd-client", client, set()),
+    ):
+        leaf = joiner.leaf(stem)
+        assert (leaf.subject.rfc4514_string(), certificates.names_in(leaf)) == (f"CN={subject}", san)
+        assert list(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == usages
+        assert leaf.not_valid_before_utc < datetime.now(timezone.utc) - timedelta(minutes=4)
+        assert certificates.has_issued(signer.leaf("etcd/ca"), leaf)
+    assert not joiner.path(f"{PKI}/etcd/ca.key").exists()
+    assert sorted(signer.path(f"{PKI}/etcd").iterdir()) == ca_files
+    assert not any("PRIVATE" in script for script in (*signer.asked, *joiner.asked))
+
+    expiring = check_client_certificates(after, 366)
+    assert [problem.code for problem in expiring] == ["certificate-expiring"] * 2
+    assert expiring[1].remedy.endswith("kubeadm certs renew apiserver-etcd-client")
+    later = replace(after, machine=machine(2, clock=time.time() + 400 * 86400))
+    assert {problem.code for problem in check_client_certificates(later, 30)} == {"certificate-expired"}
+
+    joiner.apply(operations.certificates.roll_back(after))
+    assert [path for path in joiner.path(PKI).rglob("*") if path.is_file()] == []
+
+
+def test_only_what_is_missing_is_issued(signer: Node, joiner: Node) -> None:
+    issue(signer, joiner)
+    joiner.apply(operations.certificates.remove_requests(joiner.facts))
+    peer = joiner.leaf("etcd/peer")
+    joiner.path(f"{PKI}/apiserver-etcd-client.key").unlink()
+    assert [problem.code for problem in check_client_certificates(joiner.facts, 30)] == ["certificate-unreadable"]
+    assert issue(signer, joiner).kinds == ("apiserver-etcd-client",)
+    assert (joiner.leaf("etcd/peer"), check_client_certificates(joiner.facts, 30)) == (peer, [])
+    joiner.path(f"{PKI}/etcd/ca.crt").unlink()
+    assert [path for path, _ in orders(signer.facts, joiner.facts)[0].trusted] == [f"{PKI}/etcd/ca.crt"]
+
+
+def test_a_node_without_an_api_server_needs_no_certificate_for_one(signer: Node, joiner: Node) -> None:
+    shutil.rmtree(joiner.path(KUBEADM.parked_directory))
+    assert orders(signer.facts, joiner.facts)[0].kinds == ("server", "peer", "healthcheck-client")
+
+
+def test_refusals(signer: Node, joiner: Node, tmp_path: Path) -> None:
+    def refusal(host: HostFacts) -> str:
+        (problem,) = orders(signer.facts, host)[0].problems
+        assert problem.host == name(2)
+        return f"{problem.code}: {problem.summary}"
+
+    host = joiner.facts
+    assert host.ca.kubeadm is not None
+    without = replace(host, ca=replace(host.ca, kubeadm=replace(host.ca.kubeadm, has_openssl=False)))
+    assert refusal(without).startswith("openssl-missing")
+    pki.make_ca(tmp_path / "other")
+    shutil.copy(tmp_path / "other/ca.key", signer.path(f"{PKI}/etcd/ca.key"))
+    assert f"is not the certificate of {PKI}/etcd/ca.key" in refusal(host)
+    signer.path(f"{PKI}/etcd/ca.key").unlink()
+    assert f"No reachable host has the CA's key, {PKI}/etcd/ca.key" in refusal(host)
