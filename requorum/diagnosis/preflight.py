@@ -368,9 +368,11 @@ def unknown_version_notes(facts: HostFacts) -> list[str]:
     if not facts.version_unconfirmed:
         return []
     fallback = f"The host's own etcd is {facts.machine.etcd_version}. " if facts.machine.uses_host_binary else ""
+    is_pod = facts.unit.runtime.kind == "static-pod"
+    why = "the kubelet removes both a minute after a pod exits" if is_pod else "no container of etcd is running"
     return [
         f"The etcd version in the image {facts.image} is not known yet. Neither its binary nor its log is available on "
-        f"{facts.name}: the kubelet removes both a minute after a pod exits. {fallback}This is not a fault. "
+        f"{facts.name}: {why}. {fallback}This is not a fault. "
         "A recovery extracts etcd from the image before it stops anything, and continues only with a suitable version."
     ]
 
@@ -412,9 +414,9 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) ->
 def manual_force_flags(facts: HostFacts) -> list[str]:
     """Return the files and running processes in which someone other than Requorum forces a new cluster.
 
-    Requorum uses a variable in a file of its own, and only on a host that has its recovery marker.
+    Requorum forces only a host that has its recovery marker.
     """
-    return _force_places(facts, (p for p in facts.processes if p.forced_by_flag or not facts.marker))
+    return _force_places(facts, facts.manually_forced)
 
 
 def force_flags(facts: HostFacts) -> list[str]:

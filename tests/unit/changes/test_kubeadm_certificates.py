@@ -56,7 +56,9 @@ class Node(RelocatedShell):
 
     @property
     def facts(self) -> HostFacts:
-        settings = conf(self.n, **SETTINGS)
+        at = f"https://10.0.0.{10 + self.n}"
+        urls = {"ETCD_INITIAL_ADVERTISE_PEER_URLS": f"{at}:2380", "ETCD_ADVERTISE_CLIENT_URLS": f"{at}:2379"}
+        settings = conf(self.n, **SETTINGS, **urls)
         self.variables = {k: self.moved(v) for k, v in preamble.variables(settings, "kubelet.service").items()}
         return replace(
             facts(self.n, conf=settings, unit=replace(unit(), user=ME), machine=machine(self.n, clock=time.time())),

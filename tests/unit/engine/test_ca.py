@@ -13,7 +13,7 @@ from typing import cast
 import pytest
 
 from requorum.diagnosis.certificates import CertificateOrder
-from requorum.engine.ca import Authority
+from requorum.engine.ca import Authority, _handshake_script
 from requorum.engine.cluster import EtcdMember
 from requorum.engine.run import Run
 from requorum.facts.certificates import PAIRS, CertificateFile, Certificates
@@ -76,6 +76,19 @@ def test_an_expired_ca_is_not_passed_to_openssl(tmp_path: Path) -> None:
 while [ "$1" != -CAfile ]; do shift; done
 [ "$(grep -c BEGIN "$2")" = 1 ] && echo etcdserver"""
     assert handshake_error(tmp_path, given, ca=str(bundle)) == ""
+
+
+@pytest.mark.parametrize(
+    ("curl", "error"),
+    [("echo '{}'", ""), ("echo 'curl: (60) bad certificate' >&2; exit 60", "curl: (60) bad certificate"), (None, "")],
+)
+def test_without_openssl_curl_is_used_if_it_is_there(tmp_path: Path, curl: str | None, error: str) -> None:
+    directory = stand_in(tmp_path / "bin", "head", f'exec {which("head")} "$@"')
+    if curl is not None:
+        stand_in(directory, "curl", curl)
+    files = tuple(CertificateFile(setting, "/file", True, b"") for setting in (PEER.cert, PEER.key, PEER.ca))
+    script = _handshake_script("https://10.0.0.10:2380", Certificates(files))
+    assert LocalShell().run(f"PATH={directory}\n{script}", seconds=20).stdout.strip() == error
 
 
 def test_a_missing_response_is_reported(tmp_path: Path) -> None:
