@@ -1,0 +1,204 @@
+"""Recover a real control plane built by kubeadm. REQUORUM_KUBERNETES selects its version.
+
+The last host survives. Emptied, the first host bootstraps a cluster of one with the old IDs, and the second keeps crashing.
+"""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+
+from lab import Lab, checksums, kubernetes, wait
+from lab.kubelet import MANIFESTS
+from requorum.etcd.bump import MARGIN
+from requorum.inventory import load
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.kubeadm_clusters import (
+    VERSION,
+    ApiLoad,
+    KubectlWatch,
+    Objects,
+    assert_control_plane,
+    create,
+    isolate,
+    names_in_wal,
+    process_ids,
+    resume_watch,
+)
+from tests.rehearsal.power_loss import without_leader
+from tests.rehearsal.restores import assert_succeeded, back_up, corrupt, kill_after, run_unchanged
+from tests.rehearsal.runbook_runs import Done, assert_outcome, declared_lost, not_undone, run
+from tests.rehearsal.test_init import init_and_check
+
+LOST, SURVIVOR = ["cp-0", "cp-1"], "cp-2"
+MANIFEST = f"{MANIFESTS}/etcd.yaml"
+RELIST = [("ERROR", 410)]
+
+
+@pytest.fixture
+def lab(labs: Labs) -> Lab:
+    return labs(topology="kubeadm", kubernetes=VERSION)
+
+
+def assert_recovered(done: Done, verdict: str, *says: str) -> None:
+    print(done.output)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+
+
+def newest(objects: Objects) -> int:
+    return max(version for _, version in objects.values())
+
+
+def boot_emptied(lab: Lab) -> None:
+    """Boot the lost hosts without data, and wait until the first one looks healthy and the survivor does not."""
+    lab.boot(*LOST, wipe=True)
+    kubernetes.wait_ready(lab, LOST[:1])
+    without_leader(lab, [lab.host(SURVIVOR)])
+
+
+def test_two_of_three_nodes_lose_power_and_data_under_load(lab: Lab) -> None:
+    watch = KubectlWatch(lab, SURVIVOR)
+    with ApiLoad(lab) as writes:
+        writes.wait_for(100)
+        wait.until(lambda: "load-0-10" in watch.names(), "kubectl prints the new objects", 30, 0.2)
+        assert watch.is_running()
+        isolate(lab, SURVIVOR)
+        writes.wait_for(40)
+        lab.power_off(*LOST)
+        lost_at = time.monotonic()
+        boot_emptied(lab)
+        in_wal = names_in_wal(lab, SURVIVOR)
+        done = run(lab)
+        assert_recovered(done, "lost", "3 of 3 members", "The revision was bumped")
+        writes.wait_for(10)
+
+    before = {one.name: (one.value, one.version) for one in writes.acknowledged if one.began < lost_at}
+    after = {one.name: (one.value, one.version) for one in writes.acknowledged if one.began >= lost_at}
+    kept = {name: one for name, one in before.items() if name in in_wal}
+    lost = before.keys() - in_wal
+    print(
+        f"Kubernetes {VERSION}: {len(before)} objects acknowledged until the loss, of which {len(kept)} in the "
+        f"survivor's WAL; {len(after)} acknowledged after it; {done.seconds:.0f} s"
+    )
+    assert len(kept) >= 90, "the decoder finds the load's objects"
+    assert lost, "the survivor lagged"
+    assert done.summary["survivor"] == lab.host(SURVIVOR).name
+    assert_control_plane(lab, kept | after, lost)
+    assert newest(after) > MARGIN
+    assert not watch.is_running() or after.keys() <= watch.names(), "kubectl's watch is stale"
+    for host in lab.hosts:
+        assert resume_watch(lab, host, newest(before)) == RELIST, host.short
+
+
+@pytest.mark.full
+def test_healthy_cluster_is_only_read_and_a_failed_member_is_replaced(lab: Lab, tmp_path: Path) -> None:
+    objects, before = create(lab, SURVIVOR, "before"), lab.checksums()
+    processes = [process_ids(lab, program, lab.hosts) for program in ("kube-apiserver", "kubelet")]
+    # The first host's --initial-cluster lists only itself.
+    keys = ("--identity-file", str(lab.secrets / "id_ed25519"), "--known-hosts", str(lab.secrets / "known_hosts"))
+    checked = init_and_check(tmp_path, "--from-host", f"root@{lab.hosts[0].address}", *keys, "-o", "found.yaml")
+    assert (checked.returncode, "verdict   healthy" in checked.stdout) == (0, True), checked.stdout
+    assert {host.address for host in load(tmp_path / "found.yaml").etcd.hosts} == {host.address for host in lab.hosts}
+    assert_outcome(run(lab, "--preconditions"), exit=0, outcome="preconditions", verdict="healthy")
+    assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy")
+    assert checksums.changes(before, lab.checksums()) == []
+    assert [process_ids(lab, program, lab.hosts) for program in ("kube-apiserver", "kubelet")] == processes
+
+    failed, healthy = lab.hosts[1], [lab.hosts[0], lab.hosts[2]]
+    lab.break_hosts([failed], "destroyed")
+    lab.wait_healthy(healthy)
+    serving = [process_ids(lab, program, healthy) for program in ("etcd", "kube-apiserver")]
+    assert_outcome(run_unchanged(lab, "--plan"), exit=0, outcome="plan", verdict="degraded")
+    with ApiLoad(lab) as writes:
+        done = run(lab)
+    assert_recovered(done, "degraded", "3 of 3 members")
+    assert [process_ids(lab, program, healthy) for program in ("etcd", "kube-apiserver")] == serving
+    assert writes.acknowledged
+    assert_control_plane(lab, objects | {one.name: (one.value, one.version) for one in writes.acknowledged})
+
+
+@pytest.mark.full
+def test_backup_and_restore(lab: Lab, tmp_path: Path) -> None:
+    objects = create(lab, SURVIVOR, "before")
+    backup = back_up(lab, tmp_path / "backups")
+    later = create(lab, SURVIVOR, "later")
+    corrupt(lab, lab.hosts)
+    done = run(lab, "--restore", str(backup))
+    print(done.output)
+    assert_succeeded(done, "3 of 3 members")
+    assert_control_plane(lab, objects, later)
+    assert newest(create(lab, SURVIVOR, "after", 1)) > MARGIN
+    assert resume_watch(lab, lab.hosts[0], newest(later)) == RELIST
+
+
+@pytest.mark.full
+def test_survivor_restarts_without_quorum_and_the_others_return_later(lab: Lab, tmp_path: Path) -> None:
+    """The survivor's kubelet has reached no API server, and the startup probe has killed its etcd."""
+    objects = create(lab, SURVIVOR, "before")
+    lab.power_off(*lab.hosts)
+    manifest = lab.record.upper(lab.host(SURVIVOR)) / MANIFEST.lstrip("/")
+    original = manifest.read_text(encoding="utf-8")
+    assert original.count("failureThreshold: 24") == 1
+    manifest.write_text(original.replace("failureThreshold: 24", "failureThreshold: 2"))  # 24 take four minutes
+    lab.boot(SURVIVOR)
+    lab.wait_peers_listen([SURVIVOR])
+    first = process_ids(lab, "etcd", [SURVIVOR])
+    wait.until(lambda: process_ids(lab, "etcd", [SURVIVOR]) != first, "the startup probe kills etcd", 120, 1)
+
+    assert_recovered(run(lab, inventory=declared_lost(lab, LOST, tmp_path / "lost.yaml")), "lost")
+    assert_control_plane(lab, objects, hosts=[SURVIVOR])
+    objects |= create(lab, SURVIVOR, "meanwhile")
+
+    lab.boot(*LOST)
+    kubernetes.wait_ready(lab, LOST)  # after the bump they are a cluster of their own
+    stale = create(lab, LOST[0], "stale")
+    assert_recovered(run(lab), "unfinished", "3 of 3 members")
+    assert_control_plane(lab, objects, stale)
+
+
+@pytest.mark.full
+def test_copy_of_the_manifest_is_refused_and_an_abort_restores_every_file(lab: Lab) -> None:
+    objects = create(lab, SURVIVOR, "before")
+    lab.power_off(*LOST)
+    boot_emptied(lab)
+
+    lab.run(SURVIVOR, f"cp {MANIFEST} {MANIFEST}.bak")
+    refused = run_unchanged(lab)
+    assert_outcome(refused, exit=6, outcome="refused", verdict=str(refused.summary["verdict"]), says=["etcd.yaml.bak"])
+    lab.run(SURVIVOR, f"rm {MANIFEST}.bak")
+
+    before = lab.checksums()
+    kill_after(lab, "test_stop_survivor[cp-2.example.com] change 1")
+    assert process_ids(lab, "etcd", lab.hosts) == process_ids(lab, "kube-apiserver", lab.hosts) == [""] * 3
+    aborted = run(lab, "--abort")
+    print(aborted.output)
+    assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
+    assert not_undone(before, lab.checksums(), ran_on=True) == []
+    lab.wait_peers_listen([SURVIVOR])
+
+    assert_recovered(run(lab), "lost", "3 of 3 members")
+    assert_control_plane(lab, objects)
+
+
+@pytest.mark.full
+def test_killed_runs_are_resumed(lab: Lab) -> None:
+    objects = create(lab, SURVIVOR, "before")
+    lab.power_off(*LOST)
+    boot_emptied(lab)
+
+    kill_after(lab, "SetManifestForce")
+    assert "--force-new-cluster" in lab.run(SURVIVOR, "cat /etc/kubernetes/manifests*/etcd.yaml").stdout
+    lab.power_off(SURVIVOR)
+    lab.boot(SURVIVOR)
+    for where in ("RunPod", "InstallRestored", "AddMember", "test_join[cp-1.example.com] change 2"):
+        kill_after(lab, where)
+    assert_recovered(run(lab), "unfinished", "3 of 3 members")
+    assert_control_plane(lab, objects)
+
+    # Each manifest must now start its member as part of this cluster.
+    lab.power_off(*lab.hosts)
+    lab.boot(*lab.hosts)
+    kubernetes.wait_ready(lab)
+    assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy")
