@@ -1,4 +1,4 @@
-"""Reach the files of a kubelet's image while no container runs, through containerd or, under CRI-O, Podman.
+"""Reach the files of a kubelet's image while no container runs, through containerd or in CRI-O's store.
 
 Nothing is run in a container: etcd's official images have no shell.
 """
@@ -10,6 +10,7 @@ from requorum.facts.runtime import BIN_DIRECTORIES
 MOUNT_STEM = "/run/requorum-image."
 """Followed by a process ID, the directory on which that process has an image mounted."""
 CONTAINERD_CONFIG = "/etc/containerd/config.toml"
+STORAGE_CONFIG = "/etc/containers/storage.conf"
 KUBELET_FILES = "/var/lib/kubelet/config.yaml /var/lib/kubelet/instance-config.yaml /var/lib/kubelet/kubeadm-flags.env"
 """The files in which kubeadm records the container runtime's socket."""
 
@@ -47,14 +48,19 @@ with_containerd() (
   mkdir -p -m 0700 "$root" &&
     k8s_ctr images mount --snapshotter "$(snapshotter)" "$(full_name "$1")" "$root" > /dev/null 2>&1 && "$2" "$root"
 )
-with_podman() (  # CRI-O and Podman share their images
-  image=$1
-  type -P podman > /dev/null && root=$(timeout -k 1 10 podman image mount "$image" 2>/dev/null) || exit 1
-  trap 'timeout -k 1 10 podman image unmount "$image" > /dev/null 2>&1' EXIT
-  "$2" "$root"
-)
-with_image() {{  # calls function $2 with the root of image $1, which is mounted read-only meanwhile
-  [ -n "$1" ] && {{ with_containerd "$@" || with_podman "$@"; }}
+with_crio() {{  # reads the layers where they are in the store, as crictl cannot mount an image
+  local store layer lower= layers
+  store=$(sed -nE 's/^ *graphroot *= *"([^"]+)".*/\1/p' {STORAGE_CONFIG} 2>/dev/null)
+  store=${{store:-/var/lib/containers/storage}}
+  layer=$(sed 's/{{"id":/\n/g' "$store/overlay-images/images.json" 2>/dev/null | sed -E 's/"names-history":\[[^]]*\]//' |
+    grep -F "\"$(full_name "$1")\"" | sed -nE 's/.*"layer":"([0-9a-f]+)".*/\1/p' | head -n 1)
+  [ -n "$layer" ] || return 1
+  {{ read -r lower < "$store/overlay/$layer/lower"; }} 2>/dev/null
+  layers=$layer/diff${{lower:+:$lower}}
+  "$2" "$store/overlay/${{layers//:/:$store/overlay/}}"
+}}
+with_image() {{  # calls function $2 with the root of image $1: one directory, or its layers from the top, joined by colons
+  [ -n "$1" ] && {{ with_containerd "$@" || with_crio "$@"; }}
 }}
 pull_image() {{  # pulls image $1, unless containerd has it. crictl uses the runtime's mirrors and credentials.
   local name
@@ -64,11 +70,16 @@ pull_image() {{  # pulls image $1, unless containerd has it. crictl uses the run
     ctr_seconds=120 k8s_ctr images pull --snapshotter "$(snapshotter)" --hosts-dir /etc/containerd/certs.d "$name" > /dev/null
 }}
 program_in() {{  # prints the path of program $2 in the image whose root is $1
-  local folder path target
+  local folder name layers layer target hop
+  IFS=: read -ra layers <<< "$1"
   for folder in {BIN_DIRECTORIES}; do
-    path=$1/$folder/$2
-    target=$(readlink "$path") && [[ $target == /* ]] && path=$1$target  # it would lead to the host's file
-    [[ -f $path && -x $path && $(readlink -f "$path") == "$(readlink -f "$1")"/* ]] && echo "$path" && return
+    name=/$folder/$2
+    for hop in 1 2 3 4; do  # links are followed within the image, never to the host's files
+      for layer in "${{layers[@]}}"; do [[ ! -e $layer$name && ! -L $layer$name ]] || break; done
+      target=$(readlink "$layer$name") || break
+      [[ $target == /* ]] && name=$target || name=${{name%/*}}/$target
+    done
+    [[ -f $layer$name && $(readlink -f "$layer$name") == "$(readlink -f "$layer")"/* ]] && echo "$layer$name" && return
   done
   return 1
 }}

@@ -67,7 +67,7 @@ copy_from_running() {{  # copies from the running etcd's root
   from=$(beside_etcd {_OPTIONAL} apart) && [ -s "$from" ] || return 0
   cp -L "$from" {TOOLS}/{_OPTIONAL}.part
 }}
-copy_from_root() {{  # copies from the mounted image $1
+copy_from_root() {{  # copies from the image whose root is $1
   local name from
   for name in {names}; do from=$(program_in "$1" $name) && cp -L "$from" {TOOLS}/$name.part || return 1; done
   from=$(program_in "$1" {_OPTIONAL}) || return 0

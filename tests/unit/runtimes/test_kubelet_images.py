@@ -1,7 +1,8 @@
-"""The programs of kubeadm's image are reached while no container runs. ctr, crictl and podman are strict fakes here."""
+"""The programs of kubeadm's image are reached while no container runs. ctr and crictl are strict fakes here."""
 
 from __future__ import annotations
 
+import json
 import shutil
 from dataclasses import replace
 
@@ -26,11 +27,6 @@ FAKES = {
   *) exit 64;;
 esac""",
     "crictl": f"[ \"$*\" = 'pull {IMAGE}' ] && echo crictl > pulled",
-    "podman": f"""case $* in
-  'image mount {IMAGE}') [ -e pulled ] && touch mounted && echo "$PWD/image";;
-  'image unmount {IMAGE}') rm mounted;;
-  *) exit 64;;
-esac""",
 }
 
 
@@ -64,9 +60,8 @@ def leftovers(host: FakeSystemdHost) -> list[str]:
     return [path.name for path in (*host.root.glob("run/*"), *host.root.glob("mounted"))]
 
 
-@pytest.mark.parametrize("engine", ["ctr", "podman"])
-def test_survey_reads_the_versions_from_the_image_and_leaves_nothing(host: FakeSystemdHost, engine: str) -> None:
-    install(host, engine, is_pulled=True)
+def test_survey_reads_the_versions_from_the_image_and_leaves_nothing(host: FakeSystemdHost) -> None:
+    install(host, "ctr", is_pulled=True)
     found = machine.parse_versions(run(host, machine.VERSIONS_COMMAND), b.machine(0))
     assert found == replace(b.machine(0), etcd_version="3.5.21", etcdctl_version="3.5.21", etcdutl_version="3.5.21")
     assert (leftovers(host), (host.root / "var").exists()) == ([], False)
@@ -81,7 +76,7 @@ def test_survey_pulls_nothing_and_takes_the_tag(host: FakeSystemdHost) -> None:
 
 @pytest.mark.parametrize(
     ("programs", "pulled_by"),
-    [(("ctr",), ""), (("ctr",), "ctr"), (("ctr", "crictl"), "crictl"), (("podman", "crictl"), "crictl")],
+    [(("ctr",), ""), (("ctr",), "ctr"), (("ctr", "crictl"), "crictl")],
 )
 def test_tools_are_extracted(host: FakeSystemdHost, programs: tuple[str, ...], pulled_by: str) -> None:
     install(host, *programs, is_pulled=not pulled_by)
@@ -89,6 +84,21 @@ def test_tools_are_extracted(host: FakeSystemdHost, programs: tuple[str, ...], p
     extracted = sorted(path.name for path in (host.root / TOOLS.lstrip("/")).iterdir())
     assert (extracted, leftovers(host)) == (["etcd", "etcdctl", "etcdutl", "image"], [])
     assert (host.root / "pulled").read_text().strip() == pulled_by
+
+
+def test_tools_are_read_from_the_layers_of_cri_o(host: FakeSystemdHost) -> None:
+    """The upper layer replaces etcd by a link to a file of the lower one. Another image once had this name."""
+    store = "/var/lib/containers/storage"
+    images = [{"id": "1", "names-history": [IMAGE], "layer": "0f"}, {"id": "2", "names": [IMAGE], "layer": "b2"}]
+    index = json.dumps(images, separators=(",", ":"))
+    host.write({f"{store}/overlay-images/images.json": index, f"{store}/overlay/b2/lower": "l/A"})
+    shutil.copytree(host.root / "image", host.root / store[1:] / "overlay/a1/diff")
+    stand_in(host.root / store[1:] / "overlay/a1/diff/usr/local/bin", "etcd-new", "echo 'etcd Version: 3.5.22'")
+    host.link(f"{store}/overlay/l/A", "../a1/diff")
+    host.link(f"{store}/overlay/b2/diff/usr/local/bin/etcd", "etcd-new")
+    found = machine.parse_versions(run(host, machine.VERSIONS_COMMAND, "ctr"), b.machine(0))
+    assert (found.etcd_version, found.etcdctl_version) == ("3.5.22", "3.5.21")
+    assert run(host, ExtractTools("h", IMAGE).script(), "ctr") == "requorum: done\n"
 
 
 def test_mount_of_a_killed_survey_is_released(host: FakeSystemdHost) -> None:
