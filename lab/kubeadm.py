@@ -22,10 +22,6 @@ _CONFIG = "/run/kubeadm.yaml"
 _DISCOVERY = "/run/discovery.conf"
 _IGNORED_CHECKS = ("SystemVerification", "FileContent--proc-sys-net-ipv4-ip_forward", "NumCPU", "Swap")
 """These describe this machine, not the host."""
-_IGNORED_CHECKS_OF_1_29 = (
-    "FileContent--proc-sys-net-bridge-bridge-nf-call-iptables",
-    *(f"FileExisting-{program}" for program in ("conntrack", "crictl", "iptables")),
-)
 
 Document = dict[str, Any]
 
@@ -39,15 +35,17 @@ def _document(record: Record, kind: str, **fields: object) -> Document:
     return {"apiVersion": f"kubeadm.k8s.io/{version}", "kind": kind, **fields}
 
 
-def _registration(record: Record, host: Host) -> Document:
+def _skipped_phases(record: Record) -> list[str]:
+    # The checks of 1.29 need crictl, which neither Debian nor conda-forge has.
+    return ["preflight"] if record.spec.kubernetes == "1.29" else []
+
+
+def _registration(host: Host) -> Document:
     return {
         "name": host.etcd_name or host.name,
         "criSocket": "unix:///run/containerd/containerd.sock",
         "imagePullPolicy": "Never",
-        "ignorePreflightErrors": [
-            *_IGNORED_CHECKS,
-            *(_IGNORED_CHECKS_OF_1_29 if record.spec.kubernetes == "1.29" else ()),
-        ],
+        "ignorePreflightErrors": list(_IGNORED_CHECKS),
     }
 
 
@@ -66,8 +64,8 @@ def init_config(record: Record, tags: dict[str, str], token: str, key: str) -> l
             bootstrapTokens=[{"token": token}],
             certificateKey=key,
             localAPIEndpoint={"advertiseAddress": first.address},
-            nodeRegistration=_registration(record, first),
-            skipPhases=["addon"],
+            nodeRegistration=_registration(first),
+            skipPhases=["addon", *_skipped_phases(record)],
         ),
         _document(
             record,
@@ -89,7 +87,8 @@ def join_config(record: Record, host: Host, token: str, key: str) -> list[Docume
             "JoinConfiguration",
             discovery={"file": {"kubeConfigPath": _DISCOVERY}, "tlsBootstrapToken": token},
             controlPlane={"certificateKey": key, "localAPIEndpoint": {"advertiseAddress": host.address}},
-            nodeRegistration=_registration(record, host),
+            nodeRegistration=_registration(host),
+            skipPhases=_skipped_phases(record),
         )
     ]
 
