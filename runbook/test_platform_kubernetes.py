@@ -15,6 +15,7 @@ from requorum.api import (
     postcondition,
     precondition,
     require,
+    skip,
     step,
     wait_for,
 )
@@ -23,6 +24,7 @@ INSPECT = (
     "Read the logs on that host, correct the fault, and rerun:\n"
     "journalctl -u kubelet\ntail /var/log/pods/kube-system_kube-*/*/*.log"
 )
+NOT_VERIFIED = "no API server can be queried"
 READY_SECONDS = 240
 """As long as kubeadm's startup probe gives an API server, which first loads every object into its cache."""
 
@@ -83,9 +85,10 @@ def test_api_servers_ready(control_plane: ControlPlane) -> None:
         executor.apply_concurrently(control_plane.start(hosts))
     with postcondition("every API server is ready"):
         verifier = control_plane.verifier(hosts)
+        if not verifier.hosts:
+            skip(NOT_VERIFIED)
         wait_for(verifier.check_ready, [], timeout=READY_SECONDS)
-        if verifier.hosts:
-            note(f"The API server is ready on {', '.join(verifier.hosts)}.")
+        note(f"The API server is ready on {', '.join(verifier.hosts)}.")
 
 
 @step(69.4, "Verify Kubernetes", on=Role.CONTROL_PLANE, when=ACTS)
@@ -98,6 +101,8 @@ def test_verify_kubernetes(control_plane: ControlPlane) -> None:
         executor.apply_concurrently([*control_plane.release_leases(hosts), *control_plane.remove_originals()])
     verifier = control_plane.verifier(hosts)
     with postcondition("every API server accepts a write, and its watch cache receives it"):
+        if not verifier.hosts:
+            skip(NOT_VERIFIED)
         verifier.check_leaders()  # The first reading, with which the last postcondition compares.
         wait_for(verifier.check_writes, [], timeout=30)
     with postcondition("every API server lists the same objects as etcd has"):

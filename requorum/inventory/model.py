@@ -107,7 +107,7 @@ class Etcd:
 
 @dataclass(frozen=True, slots=True)
 class Masters:
-    """The OpenShift masters that use this etcd cluster, in file order."""
+    """The Kubernetes or OpenShift masters that use this etcd cluster, in file order."""
 
     hosts: tuple[MasterHost, ...]
 

@@ -12,7 +12,13 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import ClassVar
 
 from requorum.changes import Change
-from requorum.diagnosis.endpoints import check_endpoints_known, follows_members, host_of_url, uses_own_member
+from requorum.diagnosis.endpoints import (
+    check_endpoints_known,
+    disagreements,
+    follows_members,
+    host_of_url,
+    uses_own_member,
+)
 from requorum.engine.client_host import ClientHost
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -114,10 +120,18 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
             if reason := state.config.uneditable:
                 remedy = f"List all endpoints in one flag in {state.path}, separated by commas."
                 problems.append(Problem("kubernetes-manifest-not-editable", name, reason, remedy))
+            if self._restarts_while_serving(name):  # the next host must wait until this one is known to be back
+                problems += [one for one in self.obstacles(name) if one.code != "kubernetes-manifest-missing"]
         return problems
 
+    def _restarts_while_serving(self, name: str) -> bool:
+        """Return whether a host's API server may be working, and has to be restarted for other endpoints."""
+        state, final = self.surveyed(name), frozenset(self._run.hosts(Role.FINAL_MEMBERS))
+        is_serving = API in state.running and name not in self.to_stop and self._run.mode != "checks"
+        return is_serving and bool(disagreements(name, state, final, self.addresses))
+
     def obstacles(self, name: str) -> list[Problem]:
-        """Return why a host's control plane may not come back or cannot be verified. etcd is recovered regardless."""
+        """Return why a host's control plane may not come back or cannot be verified. That does not block a forced start."""
         state = self.surveyed(name)
         problems = [
             Problem("kubernetes-certificate-expired", name, f"{expired}. The API server cannot work without it.", RENEW)

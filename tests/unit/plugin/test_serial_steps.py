@@ -39,3 +39,7 @@ def test_pods_joiners_and_flannel_hosts_are_handled_one_at_a_time() -> None:
     assert serial("joiners") == {51}
     assert serial("whole pods") == {59}
     assert serial("flannel") == {71}
+
+
+def test_running_kubernetes_api_servers_are_restarted_one_at_a_time() -> None:
+    assert serial("kubernetes") == {69}

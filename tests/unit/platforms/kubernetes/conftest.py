@@ -1,0 +1,17 @@
+"""The fake control plane host, as a fixture."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.unit.platforms.kubernetes.hosts import FakeHost
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[FakeHost]:
+    host = FakeHost.create(tmp_path)
+    yield host
+    host.end()
