@@ -15,6 +15,7 @@ from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import FORCE
 from requorum.facts.advisor import ManualStep
 from requorum.facts.host import HostFacts
+from requorum.facts.runtime import docker_options
 from requorum.parsing.secrets import redact_assignment
 from requorum.problems import Problem
 from requorum.runtimes import transient_force
@@ -112,8 +113,9 @@ class Container(UnitRuntime):
 def _restarted_container(facts: HostFacts) -> str:
     """Return the name of etcd's container if it has a restart policy; otherwise an empty string."""
     source = facts.conf.source
-    if not isinstance(source, UnitSource) or facts.conf.launch is None:
-        return ""
+    if not isinstance(source, UnitSource) or facts.conf.launch is None:  # OpenShift's unit
+        options = dict(docker_options(facts.unit.exec_start)[0])
+        return facts.unit.runtime.container if options.get("--restart", "no") != "no" else ""
     container = source.resolve(facts.conf.texts).command.container
     return container.name if container is not None and container.restarts else ""
 

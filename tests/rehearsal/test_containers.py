@@ -59,7 +59,8 @@ def test_a_restart_policy_does_not_lift_the_fence(lab: Lab) -> None:
         lab.run(host, f"{edit} && systemctl daemon-reload && systemctl restart {docker.ETCD_UNIT}")
     lab.wait_healthy()
     lab.break_hosts(["etcd-1", "etcd-2"], "destroyed")
-    killed = sabotaged(lab, {"point": "test_force_new_cluster[etcd-0.example.com] change 1", "how": "before"})
+    # The first four changes fence the survivor. The others were fenced earlier.
+    killed = sabotaged(lab, {"point": "test_force_new_cluster[etcd-0.example.com] change 4", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     started = "docker inspect --format '{{.State.StartedAt}}' etcd_container || true"
     before = [lab.run(host, started).stdout for host in lab.hosts]
@@ -83,8 +84,9 @@ def test_a_stopped_docker_is_not_started_through_its_socket(lab: Lab) -> None:
     assert stopped.exit != 0
     assert START_ALONE in stopped.flat, stopped.output
     assert [unit_state(lab, host.short, docker.UNIT) for host in lab.hosts] == ["inactive"] * 3
-    lab.run("etcd-0", START_ALONE)
-    assert unit_state(lab, "etcd-0") in ("inactive", "failed")
+    for host in lab.hosts:
+        lab.run(host, START_ALONE)
+        assert unit_state(lab, host.short) in ("inactive", "failed")
     done = run(lab)
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     for host in lab.hosts:
