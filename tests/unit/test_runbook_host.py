@@ -22,7 +22,7 @@ from runbook import test_2_backup, test_5_rejoin
 
 MODULES = [import_module(f"runbook.{path.stem}") for path in Path(test_2_backup.__file__).parent.glob("test_*.py")]
 STEPS = [one for module in MODULES for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
-ON_CONTROL_NODE = (Role.CONTROL_NODE, Role.ANSIBLE, Role.ANY_UNREACHABLE)
+ON_CONTROL_NODE = (Role.CONTROL_NODE, Role.ANSIBLE, Role.ANY_UNREACHABLE, Role.CONTROL_PLANE)
 
 
 def test_every_step_on_a_host_takes_host() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from typing import TypeVar
 
 from requorum.engine.run import Run
@@ -47,7 +48,9 @@ class Verifier:
 
     def check_ready(self) -> list[Problem]:
         """Return a problem for each API server that is not ready."""
-        return self._check_script(api.READY, "kubernetes-not-ready", "The API server is not ready:")
+        return self._check_script(
+            api.READY, Problem("kubernetes-not-ready", "", "The API server is not ready:", _INSPECT)
+        )
 
     def check_writes(self) -> list[Problem]:
         """Create a ConfigMap through each API server, find it in that server's watch cache, and delete it.
@@ -56,7 +59,7 @@ class Verifier:
         """
         if self._run.mode != "recovery":
             raise RuntimeError(f"a write was attempted in a run that must change nothing ({self._run.mode})")
-        return self._check_script(api.WRITE, "kubernetes-write-failed", "The API server")
+        return self._check_script(api.WRITE, Problem("kubernetes-write-failed", "", "The API server", _INSPECT))
 
     def check_objects(self) -> list[Problem]:
         """Return a problem for each API server whose watch cache differs from etcd."""
@@ -126,15 +129,17 @@ class Verifier:
     def _stored(self, prefix: str, wanted: list[tuple[Resource, int]]) -> dict[str, Listing]:
         return self._query(self._member, objects.stored_command(prefix, wanted), objects.parse, _LIST_SECONDS)
 
-    def _check_script(self, script: str, code: str, summary: str) -> list[Problem]:
+    def _check_script(self, script: str, failure: Problem) -> list[Problem]:
+        """Run a script on each host. Where it fails, its error continues the summary of `failure`."""
+
         def check(name: str) -> list[Problem]:
             try:
                 self._ask(name, script, str)
             except _QueryError as error:
-                return [Problem(code, name, f"{summary} {error}", _INSPECT)]
+                return [replace(failure, host=name, summary=f"{failure.summary} {error}")]
             return []
 
-        return self._check_each(code, check)
+        return self._check_each(failure.code, check)
 
     def _pending(self, kind: str) -> list[str]:
         return [name for name in self._hosts if (kind, name) not in self._passed]
