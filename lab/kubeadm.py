@@ -20,8 +20,14 @@ from lab.state import Record
 
 _CONFIG = "/run/kubeadm.yaml"
 _DISCOVERY = "/run/discovery.conf"
-_IGNORED_CHECKS = ("SystemVerification", "FileContent--proc-sys-net-ipv4-ip_forward", "NumCPU", "Swap")
-"""These describe this machine, not the host."""
+_IGNORED_CHECKS = (
+    "SystemVerification",
+    "FileContent--proc-sys-net-ipv4-ip_forward",
+    "NumCPU",
+    "Swap",
+    "ExternalEtcdVersion",
+)
+"""These describe this machine, not the host. The last one wants a newer patch release of etcd 3.5 than Debian has."""
 
 Document = dict[str, Any]
 

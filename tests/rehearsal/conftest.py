@@ -13,6 +13,7 @@ import os
 import re
 import warnings
 from collections.abc import Callable, Generator, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -105,7 +106,12 @@ def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
                 _built[shape].restore("whole")
             return _built[shape]
         name = f"test-{os.getpid()}-{len(_built)}"
-        _built[shape] = Lab.up(Spec(**{**fields, "name": name}))  # type: ignore[arg-type]
+        try:
+            _built[shape] = Lab.up(replace(shape, name=name))
+        except LabError:
+            if name in state.all_names():  # its hosts would keep running after the session
+                Lab.attach(name).down()
+            raise
         return _built[shape]
 
     return get_lab
