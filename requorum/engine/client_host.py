@@ -67,6 +67,10 @@ class ClientHost:
         known = host_addresses(run.inventory, run.survey)
         return check_not_edited_externally(self.surveyed, advertised_urls(run.reached.values()), known)
 
+    def after_join(self) -> list[Change]:
+        """Return the changes that let the clients of this host's member start, now that it serves."""
+        return [change for platform in self._run.platforms for change in platform.after_join(self._run, self.name)]
+
     def roll_back(self) -> list[Change]:
         """Return the changes that restore every client on this host to its state before the recovery."""
         facts, restarts = self.surveyed, self._run.rollback_plan.restarts

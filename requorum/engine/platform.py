@@ -77,6 +77,12 @@ class Platform:
         """Return what the operator has to do after the recovery."""
         return []
 
+    # Joining
+
+    def after_join(self, run: Run, host: str) -> list[Change]:
+        """Return quick changes that let a host's client start while the other hosts join. A later step must repeat them."""
+        return []
+
     # Rollback
 
     def rollback_obstacles(self, run: Run) -> list[Problem]:

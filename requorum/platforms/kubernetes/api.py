@@ -52,10 +52,16 @@ reason() {  # prints the message of a Status object, or else the whole response
 }
 """
 
-READY = rf"""{_REASON}
-response=$(api GET /readyz) || {{ reason "$(grep -F '[-]' <<< "$response" || echo "$response")" >&2; exit 1; }}
+
+def ready_command(seconds: int) -> str:
+    """Return a command that fails, with the checks that fail, unless the API server is ready within this time."""
+    return rf"""{_REASON}
+until response=$(api GET /readyz); do
+  [ $SECONDS -lt {seconds} ] || {{ reason "$(grep -F '[-]' <<< "$response" || echo "$response")" >&2; exit 1; }}
+  sleep 0.4
+done
 """
-"""Fails, with the checks that fail, unless the API server is ready."""
+
 
 _CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar
 
+from requorum.changes import Change
 from requorum.engine.platform import Platform
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -12,6 +13,7 @@ from requorum.engine.survey import UnexpectedOutputError
 from requorum.facts.clients import ClientState
 from requorum.facts.deployment import NEEDS_ROOT
 from requorum.facts.host import HostFacts
+from requorum.platforms.kubernetes.changes import StartComponents
 from requorum.platforms.kubernetes.components import API, manifest_path
 from requorum.platforms.kubernetes.facts import COMMAND, LISTED_COMMAND, ControlPlaneHost, parse
 from requorum.platforms.kubernetes.fixture import ControlPlane
@@ -68,7 +70,7 @@ class KubernetesPlatform(Platform):
         stopped = [name for name in plane.hosts if plane.surveyed(name).pending_restarts]
         if run.mode == "abort":
             text = f"{', '.join(stopped)}: The control plane will be started again, unless its member stays fenced."
-            return [("Kubernetes", text)] if stopped else []
+            return [("API", text)] if stopped else []
         lines = []
         if names := plane.to_stop:
             lines.append(
@@ -82,7 +84,13 @@ class KubernetesPlatform(Platform):
                 f"{', '.join(names)}: If --etcd-servers differs from the members, it will be edited. "
                 "Running API servers restart one at a time."
             )
-        return [("Kubernetes", line) for line in lines]
+        return [("API", line) for line in lines]
+
+    def after_join(self, run: Run, host: str) -> list[Change]:
+        """Return the changes that put a stacked control plane's manifests back, without waiting for its processes."""
+        plane = ControlPlane(run)
+        changes = plane.start([host]) if host in plane.hosts and plane.is_stacked(host) else []
+        return [change for change in changes if not isinstance(change, StartComponents)]
 
     def manual_tasks(self, run: Run) -> list[str]:
         """Return which clients the operator has to restart, and what is left of the hosts that are not members."""

@@ -48,8 +48,10 @@ class Verifier:
 
     def check_ready(self) -> list[Problem]:
         """Return a problem for each API server that is not ready."""
+        # Polling on the host takes less of the CPU time that a starting API server needs.
+        command = api.ready_command(5 if self._run.mode == "recovery" else 0)
         return self._check_script(
-            api.READY, Problem("kubernetes-not-ready", "", "The API server is not ready:", _INSPECT)
+            command, Problem("kubernetes-not-ready", "", "The API server is not ready:", _INSPECT)
         )
 
     def check_writes(self) -> list[Problem]:

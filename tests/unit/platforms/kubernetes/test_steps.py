@@ -87,6 +87,13 @@ def test_lost_stops_all_and_starts_the_survivor_first(tmp_path: Path) -> None:
     assert plan.state(name(0)).config.urls == (LOOPBACK,)
 
 
+def test_joiner_gets_its_manifests_back_without_a_wait(tmp_path: Path) -> None:
+    plan = Plan(tmp_path, (stacked(leaderless(0)), stacked(emptied(1)), emptied(2)))
+    plan.apply(plan.plane.stop(plan.plane.to_stop))
+    assert plan.apply(ClientHost(plan.run, name(1)).after_join()) == ["RestoreManifests"]
+    assert ClientHost(plan.run, name(2)).after_join() == []
+
+
 def test_with_quorum_only_the_joiner_is_stopped(tmp_path: Path) -> None:
     plan = Plan(tmp_path, map(stacked, (healthy(0), healthy(1), emptied(2))))
     assert (plan.verdict, plan.plane.to_stop) == (Verdict.DEGRADED, [name(2)])

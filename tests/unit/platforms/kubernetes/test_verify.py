@@ -104,7 +104,7 @@ def test_failed_list_is_not_an_empty_one(node: FakeHost, tmp_path: Path) -> None
 
 def test_not_ready_shows_the_failed_check(node: FakeHost) -> None:
     fake_curl(node, r"printf '[+]ping ok\n[-]etcd failed\n\n500'")
-    (problem,) = verifier(node).check_ready()
+    (problem,) = verifier(node, "checks").check_ready()
     assert problem.summary == "The API server is not ready: [-]etcd failed"
 
 

@@ -1,0 +1,74 @@
+"""The shipped steps for Kubernetes under the real plugin, in the modes that contact no host."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.records import ChangeEnded
+from requorum.plugin.layout import flatten
+from tests.plugin.small_project import Project
+
+STEPS = Path(__file__).parents[2] / "runbook/test_platform_kubernetes.py"
+SURVEY = """
+from requorum.engine.host import Host
+from requorum.remote import Remote, Result
+from tests.unit import builders
+from tests.unit.platforms.kubernetes.test_steps import stacked
+
+
+def kubernetes_survey(run, breaking=""):
+    fake_survey(run)
+    copies = {"b": os.environ["FAULTS"].count("copy") * ("/etc/kubernetes/manifests/api.bak",)}
+    run.survey = {
+        name: replace(stacked(builders.healthy(number), copies=copies.get(name, ())), name=name)
+        for number, name in enumerate("abc")
+    }
+    if run.diagnosis.verdict is Verdict.HEALTHY:
+        run.diagnosis = replace(run.diagnosis, members=("a", "b", "c"), others=(), joiners=())
+    if run.mode == "plan":
+        run._make_model()
+
+
+def never_connect(remote):
+    raise SystemExit("a made-up host was contacted")
+
+
+Run.inspect_hosts, Remote._connected = kubernetes_survey, never_connect
+Remote.run = lambda remote, script, **options: Result(script, 0, "", "", 0)  # no earlier snapshots, and no full disk
+
+
+@pytest.fixture
+def host(request, target):
+    return Host(run_of(request.config), target)
+"""
+
+
+@pytest.fixture
+def kubernetes(project: Project) -> Project:
+    with (project.folder / "conftest.py").open("a") as file:
+        file.write(SURVEY)
+    (project.folder / "runbook" / STEPS.name).write_text(STEPS.read_text(encoding="utf-8"))
+    return project
+
+
+def test_plan_stops_before_the_force_and_starts_the_survivor_first(kubernetes: Project) -> None:
+    result = kubernetes.run("--plan")
+    result.assert_output(0, "PLANNED")
+    changes = [(one.step.partition("[")[0], one.host) for one in kubernetes.records(ChangeEnded)]
+    wanted = [
+        *(("test_stop_control_plane", host) for host in "abc"),
+        ("test_survivor", "a"),
+        ("test_start_control_plane", "a"),
+        *(("test_start_remaining_control_plane", host) for host in "bc"),
+    ]
+    assert [one for one in dict.fromkeys(changes) if one[0] in dict(wanted)] == wanted
+    assert "test_api_servers_ready" not in dict(changes)
+
+
+def test_preconditions_find_a_copy_of_a_manifest(kubernetes: Project) -> None:
+    kubernetes.run("--preconditions", verdict="healthy").assert_output(0, "READY")
+    result = kubernetes.run("--preconditions", verdict="healthy", faults={"copy": "yes"})
+    assert result.exit == 6, result.output
+    assert "mv /etc/kubernetes/manifests/api.bak /etc/kubernetes/" in flatten(result.output)
