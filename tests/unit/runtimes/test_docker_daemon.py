@@ -45,6 +45,11 @@ def test_only_a_container_with_a_restart_policy_needs_the_change(layout: str, mo
     assert operations.fence.fence_host(host)[3:] == more
 
 
+def test_a_restart_policy_in_the_unit_of_openshift_is_found() -> None:
+    unit = replace(container_unit(), exec_start="/usr/bin/docker run --name etcd_container --restart always IMAGE")
+    assert operations.etcd.stop(facts(0, unit=unit))[1:] == [DisableRestarts(HOST, "etcd_container")]
+
+
 @pytest.mark.parametrize("state", ["always false", "on-failure true", "no true"])
 def test_the_policy_is_removed_and_the_container_stopped(tmp_path: Path, state: str) -> None:
     host = docker_host(tmp_path, state)
