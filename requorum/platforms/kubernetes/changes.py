@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from requorum.changes.base import ClientChange, atomic_copy
+from requorum.changes.files import EditFile
 from requorum.facts.client_host import Facts, with_clients
 from requorum.facts.pod_profile import KUBEADM
-from requorum.platforms.kubernetes import api
+from requorum.parsing.urls import without_credentials
+from requorum.platforms.kubernetes import api, manifest
 from requorum.platforms.kubernetes.components import API, KUBELET, PIDS, manifest_path, parked_path
 from requorum.platforms.kubernetes.facts import ORIGINAL, ControlPlaneHost
 
@@ -143,6 +145,17 @@ class SaveOriginal(ClientChange):
     def after(self, facts: Facts) -> Facts:
         state = ControlPlaneHost.of(facts)
         return with_clients(facts, replace(state, original=state.config)) if state and not state.original else facts
+
+
+@dataclass(frozen=True)
+class EditServers(EditFile):
+    """Edit `--etcd-servers` in the API server's parked manifest."""
+
+    def describe(self) -> str:
+        """Return a diff of that flag alone. Its neighbours may contain secrets."""
+        old, new = (manifest.parse(text) for text in (self.before or "", self.content))
+        flags = [f"{sign} {manifest.SERVERS}={','.join(one.urls)}" for sign, one in (("-", old), ("+", new)) if one]
+        return without_credentials("\n".join([f"--- {self.path}", f"+++ {self.path}", *flags]))
 
 
 @dataclass(frozen=True)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from requorum.changes import Change, EditFile
+from requorum.changes import Change
 from requorum.diagnosis.endpoints import HostAddresses, follows_members
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.host import MissingFactError
 from requorum.platforms.endpoint_list import text_with_endpoints
 from requorum.platforms.kubernetes.changes import (
+    EditServers,
     ReleaseLeases,
     RestoreManifests,
     SaveOriginal,
@@ -49,7 +50,7 @@ def set_endpoints(
     return [
         StopComponents(facts.name, (API,), GRACE_SECONDS),
         *([] if state.original else [SaveOriginal(facts.name)]),
-        EditFile(facts.name, parked_path(API), text, state.config.text),
+        EditServers(facts.name, parked_path(API), text, state.config.text),
     ]
 
 

@@ -10,7 +10,13 @@ import pytest
 
 from requorum.changes import ChangeFailedError
 from requorum.platforms.kubernetes import facts
-from requorum.platforms.kubernetes.changes import ReleaseLeases, RestoreManifests, StartComponents, StopComponents
+from requorum.platforms.kubernetes.changes import (
+    EditServers,
+    ReleaseLeases,
+    RestoreManifests,
+    StartComponents,
+    StopComponents,
+)
 from requorum.platforms.kubernetes.components import API, COMPONENTS
 from requorum.platforms.openshift.facts import COMMAND as OPENSHIFT
 from requorum.platforms.openshift.platform import OpenShiftPlatform
@@ -85,6 +91,12 @@ def test_manifest_written_since_the_stop_is_kept(node: FakeHost) -> None:
     found = read(node)
     assert (found.config.urls, found.pending_restarts) == (("https://new.example.com:2379",), ())
     assert node.files(PARKED) == [f"{API}.yaml.replaced"]
+
+
+def test_edit_shows_only_the_endpoints() -> None:
+    old, new = (manifest_text(url, flags=("--token=hunter2",)) for url in (LOOPBACK, "https://a:2379"))
+    shown = EditServers("a", "/api.yaml", new, old).describe().splitlines()
+    assert shown[2:] == [f"- --etcd-servers={LOOPBACK}", "+ --etcd-servers=https://a:2379"]
 
 
 def test_start_restarts_the_kubelet_only_for_a_missing_process(node: FakeHost) -> None:

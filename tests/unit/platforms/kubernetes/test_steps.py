@@ -151,7 +151,7 @@ def test_external_list_shrinks_and_is_restored(tmp_path: Path) -> None:
     later = Plan(tmp_path, THREE.values(), masters(shrunk))
     assert (later.verdict, later.plane.to_stop) == (Verdict.UNFINISHED, [])
     applied = later.apply(later.plane.follow_members(ClientHost(later.run, M0)))
-    assert applied == ["StopComponents", "EditFile", "RestoreManifests", "StartComponents"]
+    assert applied == ["StopComponents", "EditServers", "RestoreManifests", "StartComponents"]
     assert later.state(M0).config.text == manifest_text(*ALL)
     assert later.apply(later.plane.remove_originals()) == ["RemoveFile"] * 2
 
