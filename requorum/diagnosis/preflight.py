@@ -313,7 +313,7 @@ def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], ba
 
 def check_forceable(facts: HostFacts) -> list[Problem]:
     """Return a problem if the survivor's etcd would crash under `--force-new-cluster` (etcd issue 12285)."""
-    version, log = facts.machine.etcd_version, facts.data.log if facts.data else None
+    version, log = facts.machine.etcd_version, facts.on_disk.log if facts.on_disk else None
     can = capabilities(version)
     if log is None or not can.has_learners or can.forces_with_learner:
         return []

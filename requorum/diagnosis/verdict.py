@@ -25,7 +25,7 @@ from requorum.diagnosis.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORC
 from requorum.diagnosis.endpoints import pending_client_work
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.hazards.other_cluster import OtherCluster, find_empty_control_plane, find_other_cluster
-from requorum.diagnosis.hazards.rejoined_voter import find_rejoined_voters, is_about_to_rejoin
+from requorum.diagnosis.hazards.rejoined_voter import find_rejoined_voters, is_about_to_serve
 from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
 from requorum.diagnosis.lineage import find_stale_members
 from requorum.diagnosis.members import (
@@ -329,7 +329,9 @@ def _diagnose_force(outage: Outage) -> Diagnosis:
     return replace(
         _roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof),
         unstarted=outage.hostless,
-        settling=any(is_about_to_rejoin(facts, len(outage.voters)) for facts in outage.emptied),
+        settling=any(
+            is_about_to_serve(f, len(outage.voters)) for f in outage.emptied if f.name not in hosts.bootstrapped
+        ),
     )
 
 

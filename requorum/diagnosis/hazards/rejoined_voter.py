@@ -113,9 +113,12 @@ def _depends_on(facts: HostFacts, survivor: HostFacts, data: DataDir, rejoined: 
     return survivor.api.is_healthy or has_all
 
 
-def is_about_to_rejoin(facts: HostFacts, voters: int) -> bool:
-    """Return whether an emptied kubeadm node lists every voter, and its pod is starting or has yet to make an attempt."""
+def is_about_to_serve(facts: HostFacts, voters: int) -> bool:
+    """Return whether an emptied kubeadm node is starting, or has yet to try, and will then rejoin or bootstrap a cluster.
+
+    It does so if it lists every voter, or only itself. With any other list etcd exits.
+    """
     if not is_kubeadm(facts) or facts.marker or stays_stopped(facts) or not facts.unit.runtime.runs_at_boot:
         return False
-    lists_all = len({name for name, _ in facts.conf.initial_cluster}) == voters
-    return lists_all and (bool(facts.processes) or "member" not in facts.machine.data_entries)
+    can_start = len({name for name, _ in facts.conf.initial_cluster}) in (1, voters)
+    return can_start and (bool(facts.processes) or "member" not in facts.machine.data_entries)

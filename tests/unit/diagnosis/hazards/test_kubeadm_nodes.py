@@ -171,7 +171,8 @@ def test_a_rejoined_node_with_more_committed_entries_is_not_discarded() -> None:
     assert diagnosed(stopped(0, behind), crashing(1), stopped(2, rejoined())).verdict is Verdict.RESTARTABLE
 
 
-def test_the_survey_waits_for_a_node_that_is_about_to_rejoin() -> None:
+def test_the_survey_waits_for_a_node_that_is_about_to_rejoin_or_bootstrap() -> None:
+    assert diagnosed(emptied(0), crashing(1), leaderless(2, original(2))).settling
     assert diagnosed(leaderless(0, original(0)), crashing(1), emptied(2)).settling
     assert diagnosed(leaderless(0, elected()), crashing(1), leaderless(2, rejoined())).settling
     assert not diagnosed(leaderless(0, original(0)), emptied(1), crashing(2)).settling
