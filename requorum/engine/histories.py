@@ -15,14 +15,14 @@ from mmap import ACCESS_READ, mmap
 
 from requorum.diagnosis.bump import is_kubeadm
 from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
-from requorum.engine.fetch import SEGMENTS, fetch_database
+from requorum.engine.fetch import SEGMENTS, fetch_database, read_data
 from requorum.engine.shared_history import find_unrelated
-from requorum.etcd.storage.backend import keys_at
-from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.backend import Db, DbMember, keys_at
+from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
-from requorum.remote import Remote, RemoteError, harmless, temp_directory
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 
 _COUNT_KEYS = harmless(
     f"{CTL}listed=$(ctl get '' --prefix --keys-only --limit=1 -w json) || exit\n"
@@ -46,14 +46,46 @@ def read_histories(
         with ThreadPoolExecutor(max_workers=len(healthy)) as pool:
             has_founder = any(facts.data is not None and is_founder(facts.data) for facts in found.values())
             if has_founder or any(pool.map(lambda facts: _has_short_wal(remotes[facts.name], facts), healthy)):
-                found |= {
-                    f.name: replace(f, live_data=d) for f, d in zip(healthy, pool.map(read, healthy), strict=True)
-                }
+                live = pool.map(lambda f: _read_busy(remotes[f.name], f) if is_kubeadm(f) else read(f), healthy)
+                found |= {f.name: replace(f, live_data=data) for f, data in zip(healthy, live, strict=True)}
                 unrelated = find_unrelated(remotes, [replace(f, data=f.on_disk) for f in found.values()])
                 found |= {name: replace(found[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
     hosts = list(found.values())
     others = {other.name: other for facts in hosts for other in bootstrapped_since(facts, hosts)}
     return found | {name: replace(f, key_count=_count_keys(remotes[name], f)) for name, f in others.items()}
+
+
+def _read_busy(remote: Remote, facts: HostFacts) -> DataDir:
+    """Return a healthy member's WAL, with its own responses in place of its database.
+
+    Kubernetes writes all the time, and a database that changes cannot be read in several round trips.
+    """
+    status = facts.api.status
+    if status is None or facts.api.members is None:
+        return unreadable("the member did not report its status", unread=True)
+    listed = tuple(DbMember(m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in facts.members)
+    db = Db(
+        page_size=0,
+        txid=0,
+        consistent_index=status.raft_index,
+        term=status.raft_term,
+        revision=status.revision,
+        compact_revision=0,
+        members=listed,
+        removed=(),
+        learners=None,
+        auth_enabled=False,
+        alarms=(),
+        size=status.db_bytes,
+    )
+    try:
+        data = read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db)
+        # A record that is read while etcd writes it looks damaged.
+        return read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db) if data.error else data
+    except LocalDiskFullError:
+        raise
+    except RemoteError as error:
+        return unreadable(str(error), unread=True)
 
 
 def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:

@@ -242,6 +242,8 @@ def _has_other_history(facts: HostFacts, new: DataDir, original: HostFacts, old:
         return bool(urls & set(facts.conf.peer_urls))
     if first_difference((facts, new), (original, old)) or original.name in facts.unrelated_to:
         return True
+    if new.is_bare_control_plane and not new.samples.keys() & old.samples.keys():
+        return True  # The original's WAL has moved on, and a member that had followed it would have users' writes.
     # The WALs have no index in common. A member of the same cluster could not serve without any of those entries.
     return new.unwritten and facts.api.is_healthy and not new.samples.keys() & old.samples.keys()
 

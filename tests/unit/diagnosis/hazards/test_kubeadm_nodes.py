@@ -84,6 +84,12 @@ def test_bare_cluster_on_the_first_node_needs_no_inventory_lines(first: HostFact
     assert "accept_loss" not in found.loss
 
 
+def test_it_is_recognized_next_to_a_wal_that_has_moved_on() -> None:
+    long_lived = original(1, changes=(), samples={9000: (7, 1)}, last=(7, 9000), commit=9000, consistent=9000)
+    found = diagnosed(serving(0, bare()), leaderless(1, long_lived), crashing(2))
+    assert (found.verdict, found.acts, found.other_cluster) == (Verdict.LOST, True, names(0))
+
+
 def test_a_wrong_clock_does_not_make_it_the_original() -> None:
     found = diagnosed(serving(0, replace(bare(), first_start=5)), leaderless(1, original(1)), crashing(2))
     assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(1))
