@@ -30,6 +30,8 @@ FRESH_SECONDS = 5.0
 
 _OTHER_CLUSTER = "Discard"
 """The label of what another cluster contains. Its clients may keep writing, which does not void a confirmation."""
+_PROTECTION = "Protect"
+"""The label of what keeps that cluster away from the survivor. It depends on which of them is running at the moment."""
 
 Item = tuple[str, str]
 """A label and its text. An item without a label is a paragraph of its own."""
@@ -72,7 +74,7 @@ def _binding_consequences(run: Run) -> list[Item]:
     return [
         item
         for item in _consequences(run)
-        if item[0] not in (_OTHER_CLUSTER, restore_output.TAKEN, restore_output.REVISION)
+        if item[0] not in (_OTHER_CLUSTER, _PROTECTION, restore_output.TAKEN, restore_output.REVISION)
     ]
 
 
@@ -164,10 +166,10 @@ def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
         diagnosis.other_cluster, "Backup", "The other cluster will be stopped first, and its data backed up."
     )
     if diagnosis.is_survivor_exposed:
-        yield _OTHER_CLUSTER, f"etcd on {diagnosis.survivor} will be stopped even before that, to protect its data."
+        yield _PROTECTION, f"etcd on {diagnosis.survivor} will be stopped even before that, to protect its data."
     if diagnosis.stopped_after_abort:
         yield (
-            _OTHER_CLUSTER,
+            _PROTECTION,
             f"{invocation.name('abort')} will not start the other cluster again. It could overwrite the running survivor.",
         )
 

@@ -196,9 +196,12 @@ def note(text: str, topic: NoteTopic = "") -> None:
 
 
 def _replaces_cluster(run: Run) -> bool:
-    """Return whether a restore stops the running cluster, so that its quorum before the run does not count."""
+    """Return whether the run stops the cluster that was serving, so that its quorum before the run does not count."""
     found = run.diagnosis
-    return found is not None and found.verdict is Verdict.RESTORE and found.survivor in found.others
+    if found is None:
+        return False
+    is_given_up = found.verdict is Verdict.LOST and bool(found.other_cluster or found.rejoined)
+    return is_given_up or (found.verdict is Verdict.RESTORE and found.survivor in found.others)
 
 
 def skip(reason: str) -> NoReturn:

@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from requorum.diagnosis.hazards.other_cluster import find_other_cluster
 from requorum.diagnosis.verdict import Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -84,6 +85,8 @@ def describe_survey(run: Run, shown_later: Sequence[Problem] = ()) -> list[tuple
     meaning = (
         "It could not be established that a restore is safe." if is_refused_restore else _MEANINGS[diagnosis.verdict]
     )
+    if diagnosis.rejoined and diagnosis.verdict is Verdict.LOST:
+        meaning = "Quorum was lost, and has returned only through a member that lost its data."
     heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.verdict.value}", meaning)
     parts = [(f"\n{heading}", "bold"), (f"\n{members_table(run)}", "")]
     if run.snapshot:
@@ -108,6 +111,8 @@ def describe_abort(run: Run) -> str:
 def members_table(run: Run) -> str:
     """Return a table with one row per host of the inventory. A dash stands for a value that was not read."""
     rows = [("host", "reachable", "etcd state", "data", "last index")]
+    other = find_other_cluster(run.inventory, run.survey)
+    bootstrapped = {facts.name for facts in other.hosts} if other else set()
     for name, facts in run.all_hosts.items():
         if isinstance(facts, UnreachableHost):
             reachable = "SSH error" if facts.alive and not facts.jump else "no"
@@ -115,8 +120,11 @@ def members_table(run: Run) -> str:
         elif isinstance(facts, HostFacts):
             diagnosis = run.current_diagnosis
             is_stale = name in diagnosis.stale_members
-            data = "other cluster" if name in diagnosis.other_cluster else _data_state(facts, is_stale)
-            rows.append((name, "yes", _etcd_state(facts), data, _last_index(facts)))
+            state, data = _etcd_state(facts), _data_state(facts, is_stale)
+            is_bare = facts.on_disk is not None and facts.on_disk.is_bare_control_plane
+            if name in diagnosis.other_cluster or is_bare or (name in bootstrapped and facts.api.is_healthy):
+                state, data = "serving" if facts.api.is_healthy else state, "other cluster"
+            rows.append((name, "yes", state, data, _last_index(facts)))
         else:
             rows.append((name, "yes", "client only", "-", "-"))
     return table(rows)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tarfile
 from pathlib import Path
 
@@ -59,6 +60,8 @@ def test_second_node_survives_and_the_first_bootstraps_a_cluster(lab: Lab) -> No
     done = run(lab)
     _assert_recovered(done, "lost", "only what Kubernetes creates by itself", "The revision was bumped")
     assert done.summary["survivor"] == lab.host(SECOND).name
+    assert re.search(r"cp-0\S+ +yes +serving +other cluster", done.output)
+    assert done.summary["writable_at"]
     assert_control_plane(lab, objects)
     keys = _backed_up_keys(done, FIRST)
     assert b"/registry/namespaces/kube-system" in keys

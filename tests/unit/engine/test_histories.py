@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from requorum.engine.histories import read_histories
+from requorum.etcd.storage.backend import Db
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.host import HostFacts
 from tests.unit.builders import data, emptied, healthy, members, name, stopped
+from tests.unit.diagnosis.hazards.test_kubeadm_nodes import kubeadm
 
 FIRST, LATER = f"{0:016x}-{0:016x}.wal", f"{7:016x}-{900:016x}.wal"
 
@@ -38,3 +41,18 @@ def test_nothing_is_read_without_a_doubt() -> None:
 def test_only_a_short_wal_is_read(third: HostFacts) -> None:
     assert read_hosts(FIRST, healthy(0), healthy(1), third)[:2] == [name(0), name(1)]
     assert read_hosts(LATER, healthy(0), healthy(1), third) == []
+
+
+def test_a_kubeadm_member_is_read_without_its_changing_database(monkeypatch: pytest.MonkeyPatch) -> None:
+    def read_wal(remote: object, wal: str, snap: str, db: Db) -> DataDir:
+        return replace(data(0, samples={1: (1, 1)}), db=db)
+
+    monkeypatch.setattr("requorum.engine.histories.read_data", read_wal)
+    hosts = [kubeadm(facts) for facts in (healthy(0), emptied(1), healthy(2))]
+    remotes: Any = {f.name: SimpleNamespace(run=lambda *_, **__: SimpleNamespace(stdout=FIRST)) for f in hosts}
+    found = read_histories(remotes, {f.name: f for f in hosts}, lambda _: pytest.fail("its database was read"))[name(0)]
+    assert found.live_data is not None
+    assert found.api.status is not None
+    assert found.live_data.revision == found.api.status.revision
+    assert [member.id for member in found.live_data.members] == [member.id for member in found.members]
+    assert read_hosts(FIRST, *(kubeadm(healthy(n)) for n in range(3))) == []
