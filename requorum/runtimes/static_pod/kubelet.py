@@ -32,7 +32,7 @@ PROBE_SECONDS = 60
 _HOME, _PARKED = KUBEADM.manifest, KUBEADM.parked
 _MOVE = define_move(KUBEADM)
 
-_POD_PROCESSES = f"""
+POD_PROCESSES = f"""
 pod_processes() {{  # prints the etcd processes that run in a container on the host's network and use the peer port $1
   local comm process asked urls
   for comm in $(grep -lx etcd /proc/[0-9]*/comm 2>/dev/null); do
@@ -46,6 +46,19 @@ pod_processes() {{  # prints the etcd processes that run in a container on the h
 }}
 """
 """Shell: `pod_processes PORT`. Any other etcd is not Requorum's to stop. Needs `IS_RUNNING`."""
+
+_AWAIT_PORT = """
+await_port() {  # waits briefly for the client port, once: etcdctl pauses for a second after a refused connection
+  local at=${etcd_client_urls%%,*} try
+  at=${at#*://}
+  [ -z "$awaited" ] && [[ $at == *:* ]] && awaited=yes || return 0
+  for try in {1..20}; do
+    timeout 1 bash -c ': < "/dev/tcp/${0//[][]/}/$1"' "${at%:*}" "${at##*:}" 2>/dev/null && break
+    sleep 0.05
+  done
+  return 0
+}
+"""
 
 
 @dataclass(frozen=True)
@@ -67,7 +80,7 @@ class StopPod(Change):
         return f"{IS_RUNNING}\n[ ! -e {_HOME} ] && [ -f {quote(self.to)} ] && ! etcd_lives"
 
     def act(self) -> str:
-        return f"""{_MOVE}{CLOSE_STALLED}{_POD_PROCESSES}
+        return f"""{_MOVE}{CLOSE_STALLED}{POD_PROCESSES}
 trap '' PIPE  # the connection may be lost, and etcd must still end
 signal() {{ pods=$(pod_processes {self.peer_port}); [ -z "$pods" ] || kill -s $1 $pods 2>/dev/null; }}
 [ -f {_HOME} ] || etcd_lives && known=yes || known=
@@ -126,7 +139,7 @@ class RunPod(Change):
 {" && serves" if self.serves else ""}"""
 
     def act(self) -> str:
-        return f"""{_MOVE}{LOG}
+        return f"""{_MOVE}{LOG}{_AWAIT_PORT}
 trap '' PIPE HUP  # the connection may be lost, and --force-new-cluster must still be removed
 kubelet() {{ systemctl reset-failed {self.node} 2>/dev/null; systemctl $1 {self.node}; }}
 remove_force() {{
@@ -142,7 +155,7 @@ give_up() {{
 move_manifest {_HOME} || return 1
 kubelet start || {{ give_up "{self.node} does not start. Run: journalctl -u {self.node}"; return 1; }}
 begun=$SECONDS restarted=$SECONDS interval={RETRY_SECONDS} held=
-until etcd_lives && {{ [ -z "$forced" ] || [ -n "$held" ]; }}{" && serves" if self.serves else ""}; do
+until etcd_lives && {{ [ -z "$forced" ] || [ -n "$held" ]; }}{" && await_port && serves" if self.serves else ""}; do
   if [ $((SECONDS - begun)) -ge {int(self.patience)} ]; then
     give_up "etcd is not serving after {int(self.patience)} s. If it has no log, run: journalctl -u {self.node}"
     return 1
