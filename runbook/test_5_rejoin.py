@@ -91,6 +91,7 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         # Some services count as started before etcd is serving.
         wait_for(learner.check_ready, [], timeout=30 + seconds_to_load(survivor.surveyed))
         executor.apply(operations.membership.promote(survivor.surveyed, host.facts, members))
+        executor.attempt(host.client.after_join())  # Such as its API server. If this fails, step 56.5 tries again.
     with postcondition("the member serves a linearizable read", otherwise=otherwise):
         wait_until(host.etcd.is_healthy, timeout=60)
     with postcondition("the member's service or manifest is in place and starts it at boot", otherwise=otherwise):
