@@ -8,6 +8,12 @@ from lab.hosts import LabHosts
 from lab.parallel import in_parallel
 from lab.spec import Host
 
+# Pods outlive containerd, and the lab's sandbox process ignores SIGTERM. systemd would wait 90 seconds to kill it.
+_SHORT_SHUTDOWN = (
+    "mkdir -p /run/systemd/system.conf.d && "
+    r"printf '[Manager]\nDefaultTimeoutStopSec=5s\n' > /run/systemd/system.conf.d/lab.conf && systemctl daemon-reload"
+)
+
 
 class PoweredHosts(LabHosts):
     """Add power control to `LabHosts`.
@@ -53,6 +59,8 @@ class PoweredHosts(LabHosts):
         wanted = list(map(self.host, hosts))
         before = {host: machine.boot_id(self.record, host) for host in wanted}
         for host in wanted:
+            if host in self.record.control_planes:
+                self.run(host, _SHORT_SHUTDOWN)
             self.run(host, "systemctl reboot", check=False)
 
         def back(host: Host) -> bool:
