@@ -21,7 +21,7 @@ from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import KUBEADM_LOG_COMMAND
 from requorum.problems import Problem
 from requorum.runtimes.base import FENCED, FORCE_LEFT, check_no_conflicts, format_steps
-from requorum.runtimes.static_pod.kubelet import RunPod, StopPod
+from requorum.runtimes.static_pod.kubelet import ReturnManifest, RunPod, StopPod
 from requorum.runtimes.static_pod.runtime import StaticPod
 
 _END_ETCD = "{ pkill -x etcd --ns 1 --nslist net || true; }"
@@ -55,8 +55,16 @@ class KubeadmPod(StaticPod):
         return [set_force(facts, present=False)]
 
     def unfence_only(self, facts: HostFacts) -> list[Change]:
-        """Move the manifest next to the manifest directory, where it is neither run nor a fence."""
-        return [_stop(facts, KUBEADM.aside)] if facts.unit.fenced else []
+        """Move the manifest next to the manifest directory, where it is neither run nor a fence.
+
+        A member that was down only because its kubelet was stopped gets that state back.
+        """
+        if not facts.unit.fenced:
+            return []
+        found = facts.marker.found if facts.marker else None
+        if found and found.written and (found.etcd, found.enabled) == ("inactive", "enabled"):
+            return [ReturnManifest(facts.name, facts.unit.runtime.unit)]
+        return [_stop(facts, KUBEADM.aside)]
 
     def obstacles(self, facts: HostFacts) -> list[Problem]:
         return [*_check_kubelet(facts), *_check_forcible(facts), *self.config_problems(facts)]

@@ -117,10 +117,29 @@ done"""
 
 
 @dataclass(frozen=True)
+class ReturnManifest(Change):
+    """Stop the kubelet and move the manifest back, so that etcd starts only when the operator starts the kubelet."""
+
+    node: str
+
+    def describe(self) -> str:
+        return f"systemctl stop {self.node} && mv {_PARKED} {_HOME}"
+
+    def test(self) -> str:
+        return f"[ -f {_HOME} ] && [ ! -e {_PARKED} ]"
+
+    def act(self) -> str:
+        return f"{_MOVE}systemctl stop {self.node} && move_manifest {_HOME}"
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return after_move_back(facts, serves=False)
+
+
+@dataclass(frozen=True)
 class RunPod(Change):
     """Move the manifest back, start the kubelet if it is stopped, and wait until etcd serves.
 
-    A forced manifest stays in the manifest directory only until the process exists. The kubelet is then stopped, so that it
+    A forced manifest stays in the manifest directory only until the process has started. The kubelet is then stopped, so that it
     does not react while the manifest is parked again and loses the flag. The manifest returns once etcd serves, and the
     kubelet with the next start. So neither a crash nor a reboot forces etcd a second time.
     """
@@ -163,6 +182,7 @@ until etcd_lives && {{ [ -z "$forced" ] || [ -n "$held" ]; }}{" && await_port &&
     etcd_lives || {{ give_up "etcd has exited after its start with --force-new-cluster."; return 1; }}
   elif etcd_lives; then
     if [ -n "$forced" ]; then
+      sleep 1  # containerd kills a container if the kubelet ends before the request to start it has returned
       kubelet stop && move_manifest {_PARKED} && remove_force || {{ give_up "The flag could not be removed."; return 1; }}
       held=yes
     elif [ $((SECONDS - restarted)) -ge {PROBE_SECONDS} ]; then

@@ -13,12 +13,13 @@ from requorum.engine.roles import Role
 from requorum.facts import manifest
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
+from requorum.facts.marker import Baseline
 from requorum.facts.pod import Pod
 from requorum.facts.pod_profile import KUBEADM
-from requorum.operations import etcd
+from requorum.operations import etcd, fence
 from requorum.runtimes.registry import runtime_of, with_advisor
 from requorum.runtimes.static_pod.probe import remove_probe
-from tests.unit.builders import emptied, healthy, leaderless, name, stopped
+from tests.unit.builders import emptied, healthy, leaderless, name, recovery_marker, stopped
 from tests.unit.engine.test_probe_roles import run_on
 from tests.unit.kubeadm_manifest import HOME, MANIFEST, parsed, with_arguments
 from tests.unit.pods import pod_unit
@@ -52,6 +53,18 @@ def test_force_is_written_while_the_manifest_is_parked_and_is_gone_after_the_sta
     started = simulate(facts, [*before, start])
     assert (started.forced, started.unit.forced, started.unit.fenced) == (True, False, False)
     assert not simulate(started, etcd.restart_without_force(started)).forced
+
+
+@pytest.mark.parametrize(
+    ("enabled", "written", "place"),
+    [("enabled", True, HOME), ("enabled", False, KUBEADM.aside), ("disabled", True, KUBEADM.aside)],
+    ids=["kubelet was stopped", "emptied", "manifest was moved out"],
+)
+def test_abort_returns_the_manifest_of_a_stopped_pod_only_to_a_member(enabled: str, written: bool, place: str) -> None:
+    marker = replace(recovery_marker(), found=Baseline("inactive", enabled, False, written, written, ""))
+    facts = configured(stopped(0, marker=marker), at=KUBEADM.parked)
+    aborted = simulate(facts, fence.restore_fence(facts))
+    assert (aborted.unit.runtime.manifest, aborted.processes) == (place, ())
 
 
 def test_probes_are_never_removed() -> None:

@@ -13,7 +13,7 @@ from requorum.changes.pod_log import SavePodLog
 from requorum.etcd.config.manifest import with_force
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.process import IS_RUNNING
-from requorum.runtimes.static_pod.kubelet import POD_PROCESSES, RunPod, StopPod
+from requorum.runtimes.static_pod.kubelet import POD_PROCESSES, ReturnManifest, RunPod, StopPod
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, Said
 
@@ -39,7 +39,7 @@ kill() {{ [ $2 = TERM ] && [ -e deaf ] || {{ rm -f etcd; event "ended by $2"; }}
 systemctl() {{
   case $1 in
     is-active) [ ! -e stopped ];;
-    stop) touch stopped;;
+    stop) touch stopped; [ $age -gt 0 ] || rm -f etcd;;  # cancels a start that has not returned
     start) [ ! -e stopped ] || systemctl restart;;
     try-restart) [ -e stopped ] || systemctl restart;;
     restart) rm -f stopped stuck pending; failures=0; event kubelet;;
@@ -138,6 +138,12 @@ def test_manifest_is_set_aside_without_a_restart_of_the_kubelet(node: FakeNode) 
     node.put(PARKED, MANIFEST)
     assert replace(STOP, to=ASIDE).do(node)
     assert (node.manifests, node.events) == ({ASIDE: MANIFEST}, [])
+
+
+def test_manifest_is_returned_without_starting_etcd(node: FakeNode) -> None:
+    node.put(PARKED, MANIFEST)
+    assert ReturnManifest("m0", KUBELET).do(node)
+    assert (node.manifests, node.at("stopped").exists()) == ({HOME: MANIFEST}, True)
 
 
 @pytest.mark.parametrize(
