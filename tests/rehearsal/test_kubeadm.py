@@ -159,7 +159,7 @@ def test_survivor_restarts_without_quorum_and_the_others_return_later(lab: Lab, 
 
 
 @pytest.mark.full
-def test_copy_of_the_manifest_is_refused_and_an_abort_restores_every_file(lab: Lab) -> None:
+def test_copy_of_the_manifest_is_refused_and_an_abort_is_followed_by_a_recovery(lab: Lab) -> None:
     objects = create(lab, SURVIVOR, "before")
     lab.power_off(*LOST)
     boot_emptied(lab)
@@ -170,12 +170,18 @@ def test_copy_of_the_manifest_is_refused_and_an_abort_restores_every_file(lab: L
     lab.run(SURVIVOR, f"rm {MANIFEST}.bak")
 
     before = lab.checksums()
-    kill_after(lab, "test_stop_survivor[cp-2.example.com] change 1")
+    kill_after(lab, "test_list_only_survivor_in_manifest[cp-2.example.com] change 1")
     assert process_ids(lab, "etcd", lab.hosts) == process_ids(lab, "kube-apiserver", lab.hosts) == [""] * 3
     aborted = run(lab, "--abort")
     print(aborted.output)
     assert_outcome(aborted, exit=0, outcome="aborted", verdict=str(aborted.summary["verdict"]))
-    assert not_undone(before, lab.checksums(), ran_on=True) == []
+    # An emptied member stays stopped, with its manifest next to the directory: it could overwrite the survivor.
+    assert process_ids(lab, "etcd", LOST) == ["", ""]
+    after = lab.checksums()
+    for name in (lab.host(short).name for short in LOST):
+        after[name][MANIFEST] = after[name].pop("/etc/kubernetes/etcd.yaml")
+        after[name] = {path: sum_ for path, sum_ in after[name].items() if "/var/lib/etcd/member" not in path}
+    assert not_undone(before, after, ran_on=True) == []
     lab.wait_peers_listen([SURVIVOR])
 
     assert_recovered(run(lab), "lost", "3 of 3 members")
