@@ -60,8 +60,9 @@ def test_etcd_servers_follow_the_members(lab: Lab, tmp_path: Path) -> None:
     lab.run(MASTERS[1], "systemctl stop ssh.socket ssh.service")
     inventory = declared_lost(lab, LOST, tmp_path / "inventory.yaml")
 
-    assert "--etcd-servers=" in run_unchanged(lab, "--plan", inventory=inventory).output
+    planned = run_unchanged(lab, "--plan", inventory=inventory)
     assert_recovered(run(lab, inventory=inventory), "lost", "edit configmap kubeadm-config")
+    assert "set --etcd-servers=https://" in planned.flat, planned.output
     assert [listed_members(lab, host) for host in MASTERS] == [1, 3]
     assert not processes(lab, MASTERS[0]) & old[MASTERS[0]]
 
@@ -119,5 +120,5 @@ def test_checks_find_a_stale_cache_and_a_missing_leader(lab: Lab) -> None:
     checked = run(lab, "checks/", "-k", "test_api_servers or test_leaders")
     print(checked.output)
     assert checked.exit == 1, checked.output
-    for phrase in ("[kubernetes-cache-differs] master-1", "configmaps:", "kube-scheduler has no leader"):
+    for phrase in (*(f"[kubernetes-cache-differs] {host}" for host in MASTERS), "kube-scheduler has no leader"):
         assert phrase in checked.flat, checked.output

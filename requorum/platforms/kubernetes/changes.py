@@ -152,10 +152,9 @@ class EditServers(EditFile):
     """Edit `--etcd-servers` in the API server's parked manifest."""
 
     def describe(self) -> str:
-        """Return a diff of that flag alone. Its neighbours may contain secrets."""
-        old, new = (manifest.parse(text) for text in (self.before or "", self.content))
-        flags = [f"{sign} {manifest.SERVERS}={','.join(one.urls)}" for sign, one in (("-", old), ("+", new)) if one]
-        return without_credentials("\n".join([f"--- {self.path}", f"+++ {self.path}", *flags]))
+        """Return the new value. A diff would redact it like every other argument."""
+        edited = manifest.parse(self.content)
+        return without_credentials(f"set {manifest.SERVERS}={','.join(edited.urls if edited else ())} in {self.path}")
 
 
 @dataclass(frozen=True)

@@ -118,6 +118,8 @@ class Verifier:
             stored = {**stored, **(self._stored(config.prefix, newer) if newer else {})}
         except _QueryError as error:
             summary = f"The API server's watch cache cannot be compared with etcd: {error}"
+            if "future revision" in str(error):
+                summary = "The API server's watch cache is ahead of etcd. It contains writes that etcd has lost."
             return [Problem("kubernetes-cache-differs", name, summary, _RESTART)]
         differences = [
             f"{one.name}: {cache.count} in the cache at revision {cache.revision}, {etcd.count} in etcd at "

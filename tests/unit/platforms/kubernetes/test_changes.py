@@ -95,8 +95,8 @@ def test_manifest_written_since_the_stop_is_kept(node: FakeHost) -> None:
 
 def test_edit_shows_only_the_endpoints() -> None:
     old, new = (manifest_text(url, flags=("--token=hunter2",)) for url in (LOOPBACK, "https://a:2379"))
-    shown = EditServers("a", "/api.yaml", new, old).describe().splitlines()
-    assert shown[2:] == [f"- --etcd-servers={LOOPBACK}", "+ --etcd-servers=https://a:2379"]
+    shown = EditServers("a", "/api.yaml", new, old).describe()
+    assert shown == "set --etcd-servers=https://a:2379 in /api.yaml"
 
 
 def test_start_restarts_the_kubelet_only_for_a_missing_process(node: FakeHost) -> None:

@@ -24,6 +24,8 @@ start, end = sys.argv[sys.argv.index("get") + 1 :][:2]
 flags = dict(one.split("=") for one in sys.argv if one.startswith(("--rev=", "--limit=")))
 history = {int(at): keys for at, keys in json.load(open(sys.argv[1])).items()}
 now, limit = min(history), int(flags["--limit"])  # later revisions are written after the first read
+if int(flags["--rev"]) > max(history):
+    sys.exit("Error: etcdserver: mvcc: required revision is a future revision")
 keys = {f"/registry/configmaps/{name}": at for name, at in history[int(flags["--rev"]) or now].items()}
 found = sorted(key for key in keys if start <= key < end)
 print(f'"Revision" : {now}')
@@ -76,7 +78,7 @@ def list_of(revision: int, cached: Objects) -> str:
         (15, STORED | {"space-0/name-4": 15}, "other names or versions"),
         (30, STORED | {"space-0/lost": 30}, "6 in etcd at 30, with other names"),
         (13, dict(list(STORED.items())[:4]), "4 in the cache"),
-        (900, STORED | {"space-0/lost": 900}, "cannot be compared"),
+        (900, STORED | {"space-0/lost": 900}, "is ahead of etcd"),
     ],
     ids=["equal", "written meanwhile", "lost", "lost update", "revision reused", "frozen", "future revision"],
 )
