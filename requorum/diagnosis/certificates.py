@@ -50,7 +50,7 @@ class CertificateOrder:
     problems: tuple[Problem, ...] = ()
     """Why the certificates cannot be issued."""
     kubeadm_ca: str = ""
-    """The directory of kubeadm's CA on the host that signs; empty for openshift-ansible's CA."""
+    """The directory of kubeadm's CA on the host that signs; empty for the CA in `ca.FOLDER`."""
 
     def subject(self, kind: str) -> tuple[str, tuple[str, ...]]:
         """Return the common name and the SAN entries of one certificate."""
