@@ -219,3 +219,13 @@ def test_etcd_of_an_ordinary_pod_is_not_the_member(host: FakeSystemdHost, is_wor
     assert host.run(f"{IS_RUNNING}etcd_lives", BOUND).exit == is_workload
     expected = "/fakes/etcdctl\n" if is_workload else "/proc/7/root/usr/bin/etcdctl\n"
     assert host.run(f"{TOOL}tool etcdctl", BOUND).stdout == expected
+
+
+def test_hosts_etcdutl_is_not_used_for_an_image_without_one(host: FakeSystemdHost) -> None:
+    stand_in(host.root / "fakes", "etcdutl", "echo of another version")
+    assert host.run(f"{TOOL}tool etcdutl", BOUND).stdout == "/fakes/etcdutl\n"
+    host.process(7, "/kubepods/x")
+    host.write({"/proc/7/root/usr/local/bin/etcdctl": ""})
+    on(host, "/proc/7/root/usr/local/bin/etcdctl").chmod(0o755)
+    found = host.run(f"{TOOL}tool etcdutl || tool etcdctl", BOUND)
+    assert found.stdout == "/proc/7/root/usr/local/bin/etcdctl\n"
