@@ -132,6 +132,11 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         require(cluster.check_survivor_data())
     with action("start etcd with --force-new-cluster") as executor:
         executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
+        if host.name in cluster.run.hosts(Role.KUBEADM_SURVIVOR):
+            note(
+                "The kubelet stays stopped until step 44, and the control plane until step 47.7. "
+                "If this run ends before that, run the same command again."
+            )
         facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that steps 32 and 36 have edited.
         executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts)))
         if error := executor.attempt(operations.pod_log.save(facts, cluster.backup, "forced-start")):

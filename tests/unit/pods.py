@@ -11,7 +11,7 @@ from requorum.facts.pod import Pod
 from requorum.facts.runtime import MANIFEST, RuntimeFacts
 from requorum.facts.service import Unit
 from requorum.runtimes.container import Container
-from requorum.runtimes.static_pod.runtime import StaticPod
+from requorum.runtimes.registry import with_advisor
 from tests.unit.builders import unit
 
 HOST = Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0")
@@ -24,13 +24,13 @@ def pod_unit(
     at: str = MANIFEST, *, state: str = "", node: str = "active", pod: Pod = POD, forced: bool = False, **more: object
 ) -> Unit:
     """Return a static pod whose manifest is at `at`."""
-    runs = at == MANIFEST
+    runtime = RuntimeFacts("static-pod", manifest=at, node=node, **more)  # type: ignore[arg-type]
+    runtime, runs = replace(runtime, unit=runtime.profile.node_units[-1]), runtime.runs_at_boot
     found = unit(state or ("active/running" if runs else "inactive/its manifest is moved out"))
-    runtime = RuntimeFacts("static-pod", "origin-node.service", manifest=at, node=node, **more)  # type: ignore[arg-type]
-    return replace(
+    return with_advisor(replace(
         found, runtime=runtime, pod=pod, exec_start=pod.manifest.command, file_state="enabled" if runs else "disabled",
-        user="", force_file=forced, advisor=StaticPod(),
-    )  # fmt: skip
+        user="", force_file=forced,
+    ))  # fmt: skip
 
 
 def container_unit(state: str = "active/running", *, forced: bool = False, fenced: bool = False) -> Unit:

@@ -141,7 +141,8 @@ class RunPod(Change):
 
     A forced manifest stays in the manifest directory only until the process has started. The kubelet is then stopped, so that it
     does not react while the manifest is parked again and loses the flag. The manifest returns once etcd serves, and the
-    kubelet with the next start. So neither a crash nor a reboot forces etcd a second time.
+    kubelet with the next start. Only a crash or a reboot in the seconds before that repeats the forced start, and no
+    member has joined by then. If the script fails or is terminated, the manifest is left parked, without the flag.
     """
 
     node: str
@@ -165,12 +166,15 @@ remove_force() {{
 {self._unforce.act()}
 }}
 give_up() {{
+  trap '' INT TERM
+  if [ -n "$forced" ]; then move_manifest {_PARKED} && remove_force; fi
   etcd_log 400 2>&1 | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
   etcd_log 8 >&2
-  if [ -n "$forced" ]; then move_manifest {_PARKED} && remove_force && kubelet restart; fi
+  [ -z "$forced" ] || kubelet restart
   echo "$1" >&2
 }}
 ! forced_by_us || forced=yes
+trap 'give_up "The start was interrupted."; exit 1' INT TERM
 move_manifest {_HOME} || return 1
 kubelet start || {{ give_up "{self.node} does not start. Run: journalctl -u {self.node}"; return 1; }}
 begun=$SECONDS restarted=$SECONDS interval={RETRY_SECONDS} held=

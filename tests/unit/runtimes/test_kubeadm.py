@@ -17,7 +17,7 @@ from requorum.facts.marker import Baseline
 from requorum.facts.pod import Pod
 from requorum.facts.pod_profile import KUBEADM
 from requorum.operations import etcd, fence
-from requorum.runtimes.registry import runtime_of, with_advisor
+from requorum.runtimes.registry import runtime_of
 from requorum.runtimes.static_pod.probe import remove_probe
 from tests.unit.builders import emptied, healthy, leaderless, name, recovery_marker, stopped
 from tests.unit.engine.test_probe_roles import run_on
@@ -30,8 +30,7 @@ HAS_SERVED = replace(leaderless(0), api=replace(healthy(0).api, linear=False, me
 def as_pod(facts: HostFacts, text: str = MANIFEST, *, at: str = HOME, node: str = "active") -> HostFacts:
     state = "active/running" if facts.processes else "inactive/manifest moved out"
     unit = pod_unit(at, state=state, node=node, pod=Pod(manifest.parse(text, HOME)), profile=KUBEADM)
-    unit = replace(unit, exec_start="etcd", runtime=replace(unit.runtime, unit="kubelet.service"))
-    return replace(facts, unit=with_advisor(unit))
+    return replace(facts, unit=replace(unit, exec_start="etcd"))
 
 
 def configured(facts: HostFacts, text: str = MANIFEST, **more: str) -> HostFacts:

@@ -25,6 +25,7 @@ STOP, START = StopPod("m0", KUBELET, 2380), RunPod("m0", KUBELET)
 #   etcd      the manifest that the running process was started from
 #   stuck     the kubelet starts nothing, as in a back-off       pending  it starts etcd even without a manifest
 #   stopped   the kubelet is not running                         deaf     etcd ignores SIGTERM
+#   terminated  the script gets SIGTERM
 #   load      seconds until etcd serves                          crashes  etcd exits instead of serving
 # A running kubelet kills an etcd that has not served for 80 s, and replaces one whose manifest has changed.
 FAKE = f"""
@@ -50,6 +51,7 @@ systemctl() {{
 sleep() {{
   SECONDS=$((SECONDS + 1)) age=$((age + 1))
   echo $SECONDS > seconds
+  [ ! -e terminated ] || builtin kill -TERM $$
   [ ! -e crashes ] || [ $age -lt 3 ] || rm -f etcd
   [ ! -e etcd ] || serves || ! grep -qs force-new {HOME} || [ $age -lt 2 ] || event "a reboot would force again"
   [ ! -e stopped ] && [ ! -e stuck ] || return 0
@@ -186,6 +188,14 @@ def test_forced_start_that_crashes_is_not_repeated_and_leaves_the_fence(node: Fa
     with pytest.raises(ChangeFailedError, match=r"(?s)panic: the cause.*etcd has exited"):
         START.do(node)
     assert node.events == ["started forced", "kubelet"]
+    assert node.manifests == {PARKED: MANIFEST}
+
+
+def test_terminated_forced_start_leaves_the_fence_and_no_flag(node: FakeNode) -> None:
+    node.put(PARKED, with_force(MANIFEST))
+    node.put("terminated")
+    with pytest.raises(ChangeFailedError, match="interrupted"):
+        START.do(node)
     assert node.manifests == {PARKED: MANIFEST}
 
 
