@@ -33,8 +33,12 @@ def _assert_recovered(done: Done, verdict: str, *says: str) -> None:
 
 
 def _bootstrap_first(lab: Lab) -> None:
+    """Boot the first node emptied. The survivor is kept from it meanwhile, or it could win that node's first election."""
+    route = f"blackhole {lab.host(FIRST).address}"
+    lab.run(SECOND, f"ip route add {route}")
     lab.boot(FIRST, wipe=True)
     kubernetes.wait_ready(lab, [FIRST])
+    lab.run(SECOND, f"ip route del {route}")
 
 
 def _wait_for_crash(lab: Lab, host: str) -> None:
