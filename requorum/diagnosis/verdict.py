@@ -125,7 +125,8 @@ class Diagnosis:
     is_survivor_exposed: bool = False
     """The survivor is running, and the leader of that cluster can send it entries."""
     stopped_after_abort: tuple[str, ...] = ()
-    """Those of `other_cluster` that an abort must not start, because their leader would reach a running original."""
+    """Those of `other_cluster` that an abort must not start, because their leader would reach a running original,
+    or because they would serve an empty Kubernetes cluster."""
     restore: Restore | None = None
     """Under RESTORE, the restore to carry out. `Run.marker.restore` has it with its token and bump."""
     bump: Bump | None = None
@@ -209,7 +210,7 @@ def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other:
         other_cluster=tuple(name for name in names if name in found.others),
         other_cluster_contents=other.describe(),
         is_survivor_exposed=any(facts.name == found.survivor for facts in other.exposed),
-        stopped_after_abort=names if is_original_running else (),
+        stopped_after_abort=names if is_original_running or other.is_bare else (),
     )
 
 

@@ -170,7 +170,7 @@ def _other_cluster(diagnosis: Diagnosis) -> Iterator[Item]:
     if diagnosis.stopped_after_abort:
         yield (
             _PROTECTION,
-            f"{invocation.name('abort')} will not start the other cluster again. It could overwrite the running survivor.",
+            f"{invocation.name('abort')} will not start the other cluster again. It could harm the survivor or its clients.",
         )
 
 

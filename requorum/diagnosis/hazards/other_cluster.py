@@ -18,11 +18,12 @@ from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
 from requorum.diagnosis.hazards.rejoined_voter import NO_DATA, NO_RESPONSE
 from requorum.diagnosis.keep_stopped import keep_stopped_command
 from requorum.diagnosis.lineage import first_difference
-from requorum.diagnosis.restored import find_superseded
+from requorum.diagnosis.restored import find_restored_cluster, find_superseded
 from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, member_names, names_of, restore_command
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.bump import is_bumped
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import urls_of
 from requorum.facts.v2_api import NOT_QUERIED
@@ -166,10 +167,18 @@ def find_other_cluster(inventory: Inventory, survey: Survey) -> OtherCluster | N
     originals = tuple(facts for facts in reached if facts.name in found.keys() - younger)
     ranked = candidates([replace(f, data=f.on_disk) for f in originals], keep_tail=inventory.etcd.keep_tail)
     if not ranked:
-        return None
+        return _find_next_to_restored_data(reached_hosts(survey))
     best = min(ranked, key=lambda c: (c.name != named, bool(c.refusal))).name
     survivor = next(facts for facts in originals if facts.name == best)
     return OtherCluster(found[best], originals, survivor, best == named and inventory.etcd.accept_loss)
+
+
+def _find_next_to_restored_data(reached: Sequence[HostFacts]) -> OtherCluster | None:
+    """Return an empty control plane next to bumped or restored data, whose new WAL has no history to compare with."""
+    restored = find_restored_cluster(reached)
+    originals = tuple(filter(is_bumped, reached)) or (restored.hosts if restored else ())
+    empty = tuple(facts for facts in reached if facts not in originals and _is_empty_control_plane(facts))
+    return OtherCluster(empty, originals, originals[0], is_loss_accepted=False) if empty and originals else None
 
 
 def without_other_cluster(inventory: Inventory, survey: Survey) -> Survey:
@@ -214,11 +223,12 @@ def find_empty_control_plane(reached: Sequence[HostFacts]) -> list[Problem]:
         "It lost its data and has bootstrapped an empty cluster, which contains only what Kubernetes creates by itself. "
         "No reached host is known to have the original data."
     )
-    return [
-        Problem("empty-control-plane", facts.name, summary, remedy)
-        for facts in reached
-        if is_kubeadm(facts) and (data := facts.on_disk) is not None and data.is_bare_control_plane and is_founder(data)
-    ]
+    return [Problem("empty-control-plane", f.name, summary, remedy) for f in reached if _is_empty_control_plane(f)]
+
+
+def _is_empty_control_plane(facts: HostFacts) -> bool:
+    data = facts.on_disk
+    return is_kubeadm(facts) and data is not None and data.is_bare_control_plane and is_founder(data)
 
 
 def _is_bare(facts: HostFacts) -> bool:

@@ -37,6 +37,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.diagnosis.hazards.test_kubeadm_nodes import bare, kubeadm
 
 RECOVERY = recovery_marker().recovery
 STAGING = f"openshift-backup-restore-{RECOVERY}-bump"
@@ -162,6 +163,23 @@ def test_bumped_survivor_is_not_bumped_again_and_old_data_is_stale(tmp_path: Pat
     found = run.current_diagnosis
     assert (found.verdict, found.acts, found.stale_members) == (Verdict.UNFINISHED, True, names(1, 2))
     assert (run.hosts(Role.BUMPED), run.marker.bump) == ((), marker.bump)
+
+
+@pytest.mark.parametrize("stage", ["swapping", "stopped", "serving"])
+def test_bump_is_resumed_next_to_an_empty_control_plane(tmp_path: Path, stage: str) -> None:
+    """The bumped WAL no longer shows that the first node of kubeadm has bootstrapped since."""
+    marker = decided(tmp_path, inventory(), emptied(0), emptied(1), current(stopped(2))).marker
+    bumped = data(2, members(2), cluster=cluster_of(marker), revision=MARGIN + 50)
+    swapping = {"data_entries": (f"{STAGING}.staged",), "data_aside": frozenset({f"{RECOVERY}-before-bump"})}
+    survivor = {
+        "swapping": forced(emptied(2, STOPPED, fenced=True), marker, **swapping),
+        "stopped": forced(stopped(2, bumped, fenced=True), marker),
+        "serving": forced(healthy(2, members(2), leader=2, cluster=cluster_of(marker)), marker),
+    }[stage]
+    first = kubeadm(stopped(0, bare(), marker=marker))
+    found = decided(tmp_path, inventory(), first, emptied(1), survivor).current_diagnosis
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.UNFINISHED, True, name(2))
+    assert (found.other_cluster, found.joiners) == (names(0), names(0, 1))
 
 
 def test_join_rollback_does_not_bump_again(tmp_path: Path, marker: Marker) -> None:

@@ -90,6 +90,17 @@ def test_it_is_recognized_next_to_a_wal_that_has_moved_on() -> None:
     assert (found.verdict, found.acts, found.other_cluster) == (Verdict.LOST, True, names(0))
 
 
+def test_an_abort_never_starts_it_again() -> None:
+    assert diagnosed(serving(0, bare()), stopped(1, original(1)), crashing(2)).stopped_after_abort == names(0)
+
+
+def test_nodes_that_list_only_themselves_each_bootstrap_a_cluster() -> None:
+    own = [replace(new(n, [n], revision=300, cluster=0xD0 + n), is_bare_control_plane=True) for n in (1, 2)]
+    found = diagnosed(leaderless(0, original(0)), serving(1, own[0]), serving(2, own[1]))
+    assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(0))
+    assert found.other_cluster == found.joiners == names(1, 2)
+
+
 def test_a_wrong_clock_does_not_make_it_the_original() -> None:
     found = diagnosed(serving(0, replace(bare(), first_start=5)), leaderless(1, original(1)), crashing(2))
     assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(1))
