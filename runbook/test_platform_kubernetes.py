@@ -44,7 +44,14 @@ def test_stop_control_plane(control_plane: ControlPlane) -> None:
     With quorum, only hosts that join or have missed a forced start are stopped.
     """
     with action("stop the API server, the controller manager and the scheduler", otherwise=INSPECT) as executor:
-        executor.apply_concurrently(control_plane.stop(control_plane.to_stop))
+        executor.apply_concurrently(control_plane.stop(control_plane.to_stop_first))
+
+
+@step(30.5, "Stop the emptied hosts' control plane", on=Role.CONTROL_PLANE, when=ACTS)
+def test_stop_emptied_control_plane(control_plane: ControlPlane) -> None:
+    """As step 21.5. It restarts the kubelet, which would have started an emptied member before its fence."""
+    with action("stop the API server, the controller manager and the scheduler", otherwise=INSPECT) as executor:
+        executor.apply_concurrently(control_plane.stop(control_plane.to_stop_after_fence))
 
 
 @step(47.7, "Start the control plane", on=Role.CONTROL_PLANE, when=ACTS - RESTORE, blocks=False)
@@ -113,7 +120,7 @@ def test_verify_kubernetes(control_plane: ControlPlane) -> None:
 
 @step(98.5, "Start the control plane again", on=Role.CONTROL_PLANE, when=ABORT)
 def test_restore_control_plane(control_plane: ControlPlane) -> None:
-    """Undo step 21.5, now that etcd is as it was. Without quorum the API servers do not become ready."""
+    """Undo steps 21.5 and 30.5, now that etcd is as it was. Without quorum the API servers do not become ready."""
     with action("move the control plane's manifests back", otherwise=INSPECT) as executor:
         hosts = control_plane.to_resume_on_abort
         executor.apply_concurrently(control_plane.roll_back(hosts))

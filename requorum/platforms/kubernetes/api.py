@@ -65,19 +65,29 @@ done
 
 _CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 
+_WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
+
 WRITE = rf"""{_REASON}
 probe=requorum-probe-$(uname -n | tr '[:upper:].' '[:lower:]-') value=$$-$RANDOM$RANDOM
-failed() {{ echo "cannot $1: $(reason "$response")" >&2; api DELETE {_CONFIGMAPS}/$probe > /dev/null; exit 1; }}
-response=$(api POST {_CONFIGMAPS} -H 'Content-Type: application/json' \
-  -d '{{"metadata":{{"name":"'$probe'"}},"data":{{"probe":"'$value'"}}}}') || failed 'create a ConfigMap'
+failed() {{ echo "cannot $1: $(reason "$response")" >&2; api DELETE $path/$probe > /dev/null; exit 1; }}
+create() {{
+  path=$1 kind=$2
+  response=$(api POST $path -H 'Content-Type: application/json' \
+    -d '{{"metadata":{{"name":"'$probe'","annotations":{{"probe":"'$value'"}}}}}}')
+}}
+create {_CONFIGMAPS} ConfigMap || {{ [[ $response = *webhook* ]] && create {_WEBHOOKS} ValidatingWebhookConfiguration; }} ||
+  failed "create a $kind"
 end=$((SECONDS + 5))
-until response=$(api GET "{_CONFIGMAPS}/$probe?resourceVersion=0") && [[ $response = *"$value"* ]]; do
-  [ $SECONDS -lt $end ] || failed 'find the new ConfigMap in its watch cache'
+until response=$(api GET "$path/$probe?resourceVersion=0") && [[ $response = *"$value"* ]]; do
+  [ $SECONDS -lt $end ] || failed "find the new $kind in its watch cache"
   sleep 0.1
 done
-response=$(api DELETE {_CONFIGMAPS}/$probe) || failed 'delete the ConfigMap'
+response=$(api DELETE $path/$probe) || failed "delete the $kind"
 """
-"""Creates a ConfigMap, waits for it in the watch cache, and deletes it. One that a killed run has left fails one attempt."""
+"""Creates a ConfigMap, waits for it in the watch cache, and deletes it. One that a killed run has left fails one attempt.
+
+If an admission webhook refuses it, an empty webhook configuration takes its place. No webhook is ever called for those.
+"""
 
 
 @dataclass(frozen=True, slots=True)

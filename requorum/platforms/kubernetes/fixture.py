@@ -19,6 +19,7 @@ from requorum.diagnosis.endpoints import (
     host_of_url,
     uses_own_member,
 )
+from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.engine.client_host import ClientHost
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -77,6 +78,22 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
             if ClientHost(self._run, name).was_unreachable
             or (name in (*found.others, *found.joiners) and (was_replaced or self.is_stacked(name)))
         ]
+
+    @property
+    def to_stop_after_fence(self) -> list[str]:
+        """Those of `to_stop` on which etcd is a pod without data.
+
+        A stop restarts the kubelet. That would end this pod's back-off, and it might bootstrap a cluster or rejoin.
+        """
+        pods = [facts for facts in self._cluster.reached if facts.unit.runtime.kind == "static-pod"]
+        emptied = {facts.name for facts in pods if not facts.api.is_healthy and lacks_usable_data(facts)}
+        return [name for name in self.to_stop if name in emptied and name in self._cluster.diagnosis.others]
+
+    @property
+    def to_stop_first(self) -> list[str]:
+        """The rest of `to_stop`. These are stopped before etcd is."""
+        later = self.to_stop_after_fence
+        return [name for name in self.to_stop if name not in later]
 
     @property
     def serving_before_joins(self) -> list[str]:

@@ -16,6 +16,7 @@ from requorum.engine.coverage import unreadable_hosts
 from requorum.engine.run import Run
 from requorum.facts.client_host import ClientHostFacts, with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.runtime import RuntimeFacts
 from requorum.platforms.kubernetes import manifest
 from requorum.platforms.kubernetes.components import API, COMPONENTS
 from requorum.platforms.kubernetes.facts import ControlPlaneHost
@@ -85,6 +86,14 @@ def test_lost_stops_all_and_starts_the_survivor_first(tmp_path: Path) -> None:
     assert plane.still_parked(plane.hosts) == [*names(1, 2)]
     assert {change.host for change in plane.start(plane.serving_at_end)} == {*names(1, 2)}
     assert plan.state(name(0)).config.urls == (LOOPBACK,)
+
+
+def test_kubelet_of_an_emptied_pod_is_not_restarted_before_the_fence(tmp_path: Path) -> None:
+    plan = Plan(tmp_path, map(stacked, (leaderless(0), emptied(1), emptied(2))))
+    pods = {name(n): plan.run.reached[name(n)] for n in (0, 1)}  # the third host's etcd is a service
+    pod = RuntimeFacts("static-pod")
+    plan.run.survey = {**plan.run.survey, **{n: replace(f, unit=replace(f.unit, runtime=pod)) for n, f in pods.items()}}
+    assert (plan.plane.to_stop_first, plan.plane.to_stop_after_fence) == ([*names(0, 2)], [name(1)])
 
 
 def test_joiner_gets_its_manifests_back_without_a_wait(tmp_path: Path) -> None:

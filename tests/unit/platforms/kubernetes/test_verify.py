@@ -111,11 +111,26 @@ def test_not_ready_shows_the_failed_check(node: FakeHost) -> None:
 
 
 def test_refused_write_shows_the_reason(node: FakeHost) -> None:
-    fake_curl(node, r"""printf '%s\n403' '{"kind":"Status","message":"webhook \"policy\" denied it","code":403}'""")
+    fake_curl(node, r"""printf '%s\n403' '{"kind":"Status","message":"quota \"small\" is exceeded","code":403}'""")
     (problem,) = verifier(node).check_writes()
-    assert problem.summary == "The API server cannot create a ConfigMap: webhook policy denied it"
+    assert problem.summary == "The API server cannot create a ConfigMap: quota small is exceeded"
     with pytest.raises(RuntimeError, match="must change nothing"):
         verifier(node, "checks").check_writes()
+
+
+def test_write_does_not_need_a_webhook_that_is_down(node: FakeHost) -> None:
+    stored = node.path("stored")
+    fake_curl(
+        node,
+        rf"""case $* in
+*/configmaps*) printf '{{"message":"failed calling webhook policy"}}\n500'; exit;;
+*POST*) printf %s "${{@: -1}}" > {stored};;
+*DELETE*) mv {stored} {stored}.deleted;;
+*) cat {stored};;
+esac; printf '\n200'""",
+    )
+    assert verifier(node).check_writes() == []
+    assert list(json.loads(node.path("stored.deleted").read_text())) == ["metadata"]
 
 
 def test_leader_counts_only_once_it_has_renewed(node: FakeHost) -> None:
