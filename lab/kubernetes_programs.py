@@ -17,14 +17,14 @@ from pathlib import Path
 
 from lab import binaries, state
 from lab.shell import run
-from lab.spec import ALL_PROGRAMS
+from lab.spec import PROGRAMS
 
 REPOSITORY = "lab.invalid/k8s"
 PAUSE_TAGS = {"1.29": "3.9", "1.34": "3.10.1"}
 """The tag of the sandbox image that each version of kubeadm expects."""
 ETCDCTL = "/usr/libexec/lab/etcdctl"
 """The lab's own etcdctl on a control plane host. It is in no PATH, so Requorum does not find it."""
-RECIPE = 1
+RECIPE = 2
 """Increment this when the code below changes what it builds."""
 
 _HOST_PROGRAMS = ("kubelet", "kubeadm", "kubectl")
@@ -72,7 +72,7 @@ def _assemble(root: Path, fetched: Path, pause_tag: str, target: Path) -> None:
         shutil.copy(source, target / "layer" / path)
     version = run([str(fetched / "kubeadm"), "version", "--output=short"]).stdout.strip()
     etcd_version = run(["chroot", str(root), "/usr/bin/etcd", "--version"]).stdout.split()[2]
-    etcd = [path for name in ALL_PROGRAMS if (path := root / "usr/bin" / name).exists()]
+    etcd = [root / "usr/bin" / name for name in PROGRAMS]  # some of Kubernetes' etcd 3.5 images have no etcdutl either
     images = {
         "pause": (pause_tag, [root / "usr/bin/sleep"], ["sleep", "infinity"]),
         "etcd": (f"{etcd_version}-0", etcd, ["etcd"]),
