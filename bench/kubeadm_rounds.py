@@ -98,9 +98,13 @@ class Bench:
 
     def _break_cluster(self) -> float:
         self.lab.restore(WRITTEN)
-        self.lab.break_hosts(self.lost, "destroyed")
-        # The first host bootstraps an empty cluster. No operator would start before the hosts have settled.
+        self.lab.power_off(*self.lost)
+        # The first host bootstraps an empty cluster, unless the survivor wins its first election and quorum returns.
+        route = f"blackhole {self.lost[0].address}"
+        self.lab.run(self.survivor, f"ip route add {route}")
+        self.lab.boot(*self.lost, wipe=True)
         kubernetes.wait_ready(self.lab, self.lost[:1])
+        self.lab.run(self.survivor, f"ip route del {route}")
         wait.until(lambda: not self.lab.healthy(self.survivor), f"{self.survivor.name} has no quorum", within=30)
         settle()
         return os.getloadavg()[0]

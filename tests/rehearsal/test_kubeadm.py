@@ -53,8 +53,11 @@ def newest(objects: Objects) -> int:
 
 def boot_emptied(lab: Lab) -> None:
     """Boot the lost hosts without data, and wait until the first one looks healthy and the survivor does not."""
+    route = f"blackhole {lab.host(LOST[0]).address}"  # or the survivor could win that host's first election
+    lab.run(SURVIVOR, f"ip route add {route}")
     lab.boot(*LOST, wipe=True)
     kubernetes.wait_ready(lab, LOST[:1])
+    lab.run(SURVIVOR, f"ip route del {route}")
     without_leader(lab, [lab.host(SURVIVOR)])
 
 
