@@ -133,6 +133,8 @@ def test_same_data(cluster: Cluster) -> None:
         otherwise="Do not continue manually. Find out which members contain your data, and stop the others.",
     ):
         if cluster.diagnosis.other_cluster:  # Its hosts are healthy too, and are known to differ.
-            wait_for(lambda: cluster.differing(cluster.diagnosis.members), [], timeout=15)
+            # An interrupted run may have left the survivor stopped.
+            healthy = [name for name in cluster.diagnosis.members if cluster.member(name).surveyed.api.is_healthy]
+            wait_for(lambda: cluster.differing(healthy), [], timeout=15)
         else:
             wait_for(cluster.differing_members, [], timeout=15)
