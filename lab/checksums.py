@@ -80,7 +80,8 @@ start() {{ printf '%s\t%s %s\n' "$1" "$2" "$(cut -d')' -f2- "/proc/$2/stat" | cu
 printf 'boot\t%s\n' "$(cat /proc/sys/kernel/random/boot_id)"
 printf 'etcd enabled\t%s\n' "$(systemctl is-enabled "$unit")"
 start 'process sshd' "$(systemctl show --property=MainPID --value ssh)"
-[ "$active" != active ] || start 'process etcd' "$({pid})"
+process=$({pid})  # a pod's may have ended since its state was read
+[ "$active" != active ] || [ -z "$process" ] || start 'process etcd' "$process"
 [ -z "${{waiting-}}" ] || printf '{waits}\t%s\n' "$(systemctl show --property=InvocationID,NRestarts "$unit" | sort | xargs)"
 """
 
