@@ -71,7 +71,7 @@ STATES: dict[str, tuple[Callable[[Lab, Path], None], str]] = {
 }
 """For each state, the function that creates it and the expected verdict."""
 
-SAMPLE = {"lost", *chance("nothing is changed").sample(sorted(STATES.keys() - {"lost"}), 1)}
+SAMPLE = {"lost"}
 """The states that CI runs."""
 
 

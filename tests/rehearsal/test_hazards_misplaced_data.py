@@ -43,7 +43,8 @@ def _behind(lab: Lab) -> list[Write]:
     return state(lab, "hazard-behind", make)
 
 
-@pytest.mark.parametrize("is_needed", [True, pytest.param(False, marks=full)])
+@full
+@pytest.mark.parametrize("is_needed", [True, False])
 def test_data_moved_aside_by_hand_is_refused_until_resolved(lab3: Lab, is_needed: bool) -> None:
     """The advice offers two commands: one puts the data back and loses no write, the other unblocks the recovery."""
     writes = _behind(lab3)

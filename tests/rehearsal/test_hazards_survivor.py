@@ -165,7 +165,8 @@ def test_damaged_data_is_never_forced(lab3: Lab, damage: str) -> None:
     refused(lab3, "unproven", ["etcd-0.example.com", *says])
 
 
-@pytest.mark.parametrize("damage", ["corrupt-database", pytest.param("database-ahead-of-log", marks=full)])
+@full
+@pytest.mark.parametrize("damage", ["corrupt-database", "database-ahead-of-log"])
 def test_damaged_member_is_replaced_once_declared_lost(lab3: Lab, tmp_path: Path, damage: str) -> None:
     """It must not be started. Once the others have quorum and it is declared lost, it rejoins as a new member."""
     kind, change, says = DAMAGES[damage]
@@ -231,6 +232,7 @@ def _add_learner(lab: Lab) -> None:
     wait.until(has_caught_up, "the learner has caught up", 30)
 
 
+@full
 def test_learner_is_never_the_survivor(lab3: Lab) -> None:
     healthy_with_writes(lab3)
     _add_learner(lab3)

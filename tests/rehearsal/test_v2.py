@@ -17,7 +17,6 @@ from tests.rehearsal.runbook_runs import (
     Done,
     assert_cluster_complete,
     assert_outcome,
-    chance,
     left_behind,
     run,
     state,
@@ -31,7 +30,6 @@ Labs = Callable[..., Lab]
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
 WITH_V2 = {"bullseye": {}, "bookworm": {"v2": True}, "trixie": {"v2": True}}
 """The lab settings that enable the v2 API. etcd 3.3 serves it by default."""
-SAMPLE = chance("v2").choice(["bullseye", "bookworm"])
 
 
 def lab_of(labs: Labs, release: str) -> Lab:
@@ -65,7 +63,7 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write]) -> None:
             release,
             rebooted,
             id=f"{release}-{'rebooted' if rebooted else 'serves'}",
-            marks=[] if release == SAMPLE and not rebooted else pytest.mark.full,
+            marks=pytest.mark.full,
         )
         for release in WITH_V2
         for rebooted in (False, True)

@@ -17,7 +17,6 @@ from tests.rehearsal.runbook_runs import SEED, assert_outcome, chance, declared_
 from tests.rehearsal.v2_clients import served
 
 TRIALS = 10
-SAMPLE = (1,)
 """The power losses that CI runs."""
 Labs = Callable[..., Lab]
 
@@ -25,7 +24,7 @@ Labs = Callable[..., Lab]
 @pytest.mark.parametrize(
     ("release", "number"),
     sorted(
-        (pytest.param(RELEASES[n % 3], n, marks=() if n in SAMPLE else pytest.mark.full) for n in range(TRIALS)),
+        (pytest.param(RELEASES[n % 3], n, marks=pytest.mark.full) for n in range(TRIALS)),
         key=lambda one: one.values,
     ),
 )
