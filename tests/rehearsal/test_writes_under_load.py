@@ -17,7 +17,6 @@ from tests.rehearsal.runbook_runs import SEED, assert_outcome, chance, declared_
 from tests.rehearsal.v2_clients import served
 
 TRIALS = 10
-"""The power losses that CI runs."""
 Labs = Callable[..., Lab]
 
 
