@@ -55,10 +55,9 @@ needed_in() {  # prints each system directory, and each of $2..., that $1 is or 
   local at place
   { read -r at; at=${at%/}; while read -r place; do [[ $place/ != "$at"/* ]] || echo "$place"; done; } < <(
     readlink -m -- "$@" /etc /etc/etcd /etc/origin /etc/systemd /usr /usr/bin /usr/lib /usr/local /usr/sbin /usr/share \
-      /etc/kubernetes /var/lib/containerd \
       /var /var/lib /var/lib/requorum /var/cache /var/log /var/spool /var/tmp /var/lib/containers /var/lib/docker \
       /var/lib/dpkg /var/lib/kubelet /var/lib/rpm /var/lib/systemd /bin /boot /dev /home /lib /lib64 /opt /proc /root /run \
-      /sbin /srv /sys /tmp)
+      /sbin /srv /sys /tmp /etc/kubernetes /var/lib/containerd)
 }
 """
 """Shell: `needed_in DIRECTORY [MORE...]` prints the system directories that moving DIRECTORY's content would affect.
