@@ -44,7 +44,7 @@ def test_api_servers(control_plane: ControlPlane) -> None:
 
 @step(36, "The controllers have leaders", on=Role.CONTROL_PLANE, when=ANSWERS)
 def test_leaders(control_plane: ControlPlane) -> None:
-    """A lease still names its holder after that has ended, so it is read until it is renewed."""
+    """A lease still names its holder after that process has exited, so it is read until it is renewed."""
     verifier = control_plane.verifier(control_plane.serving_before_joins)
     if not verifier.hosts:
         skip("no API server can be queried")

@@ -117,11 +117,11 @@ class Diagnosis:
     unstarted: tuple[Member, ...] = ()
     """The members that were added, have never started and have no host. They are dropped, and are not missing."""
     other_cluster: tuple[str, ...] = ()
-    """Those of `others` that have bootstrapped another cluster, which may be given up."""
+    """Those of `others` that have bootstrapped another cluster, which may be discarded."""
     other_cluster_contents: tuple[str, ...] = ()
     """What that cluster contains. The numbers change while clients write to it."""
     rejoined: tuple[str, ...] = ()
-    """Those of `others` that were emptied and have restored a quorum, which is given up for a revision bump."""
+    """Those of `others` that were emptied and have restored a quorum. The survivor is forced anyway, for a bump."""
     is_survivor_exposed: bool = False
     """The survivor is running, and the leader of that cluster can send it entries."""
     stopped_after_abort: tuple[str, ...] = ()

@@ -87,7 +87,7 @@ class OtherCluster:
         """What a recovery leaves behind. It contains no counts, since they change while clients write."""
         if not self.is_loss_accepted:
             return (
-                f"The other cluster on {names_of(self.hosts)} is given up. No user has written to it. "
+                f"The other cluster on {names_of(self.hosts)} is discarded. No user has written to it. "
                 "Its data is backed up and moved aside."
             )
         mixed = names_of(self.entangled)
@@ -131,7 +131,7 @@ class OtherCluster:
             command(f"survivor: {name}"),
             command("accept_loss: true"),
             f"Requorum then fences {names_of(self.hosts)} and backs up the data there. It is not merged.",
-            f"To keep the other cluster and give up the original data instead, stop etcd on {originals}.",
+            f"To keep the other cluster and discard the original data instead, stop etcd on {originals}.",
             move_aside_steps(self.originals),
             RERUN,
         )
@@ -182,7 +182,7 @@ def _find_next_to_restored_data(reached: Sequence[HostFacts]) -> OtherCluster | 
 
 
 def without_other_cluster(inventory: Inventory, survey: Survey) -> Survey:
-    """Return the survey on which a recovery acts: without the other cluster, if that may be given up."""
+    """Return the survey on which a recovery acts: without the other cluster, if that may be discarded."""
     other = find_other_cluster(inventory, survey)
     return other.disregarded_in(survey) if other is not None and other.is_accepted else survey
 

@@ -3,7 +3,7 @@
 That node forgot what it had acknowledged, and elected the last member with data, which may have lagged. Kubernetes clients
 that saw the later revisions then miss events, and only a revision bump makes them list again. A bump needs a forced start.
 
-Invariant: such a quorum is given up only if every quorum since the election included the survivor, so that the forced start
+Invariant: such a cluster is forced only if every quorum since the election included the survivor, so that the forced start
 keeps every write that this quorum has acknowledged.
 """
 

@@ -30,7 +30,7 @@ _OWN_MANAGER = re.compile(
 _TRANSIENT_KEY = re.compile(
     rb"compact_rev_key|requorum/probe.*|/registry/(events|leases|masterleases|peerserverleases|ranges)/.+"
 )
-"""Bookkeeping that is of no use to another cluster, whoever wrote it."""
+"""Keys of short-lived bookkeeping. They never count as user data, whoever wrote them."""
 _OWN_KEY = re.compile(
     rb"/registry/serviceaccounts/([^/]+/default|kube-system/([a-z-]+-(controller|collector|cleaner)"
     rb"|bootstrap-signer|horizontal-pod-autoscaler|persistent-volume-binder|root-ca-cert-publisher))"
