@@ -16,6 +16,9 @@ from requorum.audit.allure_page import AllureError, without_network, write_page,
 from requorum.audit.render import read_report, write_all
 from tests.unit.audit import journals
 
+BROWSER_TIMEOUT_MS = 180_000
+"""A first start of Chromium reads it from disk, while the other test workers keep the cores busy."""
+
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
@@ -58,10 +61,11 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
 
     steps = read_report(folder).steps
     requests, errors = [], []
-    expect.set_options(timeout=60_000)
+    expect.set_options(timeout=BROWSER_TIMEOUT_MS)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=chromium)
         page = browser.new_context(offline=True, viewport={"width": 1280, "height": 3000}).new_page()
+        page.set_default_timeout(BROWSER_TIMEOUT_MS)
         page.on("request", lambda request: requests.append(request.url))
         page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
         page.goto(Path(shutil.copy(file, tmp_path / "alone.html")).as_uri())
