@@ -18,6 +18,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine import BACKUP_STEM
 from requorum.facts.shell import CTL
 from requorum.remote.recording import filtered, recorded_errors
+from requorum.remote.watch import with_watch
 
 quote = shlex.quote
 
@@ -110,7 +111,7 @@ class Change(ABC):
 
     @property
     def seconds(self) -> float:
-        """The time that the change may take."""
+        """The time that the change may take or, if it reports its progress, may go without any."""
         return 30
 
     @property
@@ -125,7 +126,7 @@ class Change(ABC):
 
     def script(self) -> str:
         """Return the complete bash script."""
-        return f"""#: the change: check, apply if needed, wait until it is in effect
+        body = f"""#: the change: check, apply if needed, wait until it is in effect
 {CTL}
 holds() {{
 {self.test()}
@@ -146,6 +147,8 @@ until holds; do
 done
 echo {quote(_DONE)}
 """
+        title, _, rest = body.partition("\n")
+        return f"{title}\n{with_watch(rest)}"
 
     def do(self, shell: Shell) -> bool:
         """Apply the change. Return True if it was needed, and False if it was already applied.

@@ -210,12 +210,13 @@ def execute(
     seconds: float,
     dialog: Dialog | None = None,
     file: BinaryIO | None = None,
+    last_progress: Callable[[], float] = float,
 ) -> int:
     """Run `command` on a new channel and return its exit code.
 
     `seconds` is a local fallback; the host enforces the real deadline. Raises SessionRefusedError if the command did
     not start, and SessionLostError if its outcome is unknown. With a `dialog`, `stdin` is sent only once it is ready.
-    The content of `file` follows it.
+    The content of `file` follows it. The `seconds` start again at `last_progress()`, a time on the monotonic clock.
     """
     transport = channel.get_transport()
     deadline = time.monotonic() + seconds
@@ -228,6 +229,7 @@ def execute(
             if (stdin or file) and is_ready:
                 threading.Thread(target=_send, args=(channel, stdin, file), daemon=True).start()
                 stdin, file = b"", None
+            deadline = max(deadline, last_progress() + seconds)
             remaining = deadline - time.monotonic()
             if remaining <= 0:
                 raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)

@@ -18,6 +18,7 @@ from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
 from requorum.remote import lock as hostlock
+from requorum.remote import watch
 from requorum.remote.result import Output, as_text
 
 Key = TypeVar("Key", bound=str)
@@ -128,9 +129,12 @@ def wrap(
     the output says why. With `locked`, the script waits for any other change on the host, and does not start unless
     `owner` has the host lock. A long script is sent through standard input, ahead of `stdin`. With `ask`, sudo may
     print `sudo_prompt` and read a password, so the data must not be sent before the mark. With `streams`, more
-    input follows that data.
+    input follows that data. For a script that reports its progress, `seconds` is the longest time without any.
     """
     prologue = _prologue(mark)
+    if watch.is_watched(script):
+        prologue = f"{prologue}; {watch.stall_guard(_seconds(seconds))}"
+        script, seconds = watch.with_watch(script), max(seconds, watch.LONGEST_SECONDS)
     if locked and owner:
         prologue = f"{hostlock.guard(owner, LOCK)}; {prologue}"
     argv = _sudo(mark, ask) if sudo else []

@@ -1,0 +1,134 @@
+"""Report the progress of a script on a host, and let the script run for as long as it makes progress.
+
+A script that includes `WATCH` can run a command or a shell function under one of these:
+
+    rq_watch_size TITLE TOTAL PATH COMMAND...   progress is the size of the file or directory PATH, and of PATH.part
+    rq_watch_read TITLE TOTAL COMMAND...        progress is the most bytes that one running process of COMMAND has read
+    rq_watch TITLE TOTAL MEASURE COMMAND...     progress is the number that the shell code MEASURE prints
+
+TOTAL is in bytes, or 0 if it is unknown. COMMAND runs in the foreground of the same shell, with its streams and exit code.
+Each second in which the amount changed, `requorum-progress DONE TOTAL TITLE` is printed on the script's error stream, and the
+script's deadline starts again. So the deadline of such a script is the longest time that it may go without progress.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import time
+from typing import TYPE_CHECKING
+
+from requorum import progress
+
+if TYPE_CHECKING:
+    from requorum.remote.channel import Sink
+
+LONGEST_SECONDS = 24 * 3600
+"""The limit for a script that keeps making progress."""
+
+# A helper loop waits on a pipe instead of sleeping, so that it ends as soon as the pipe closes and never delays the
+# result. It is started as an orphan, so that `wait` ignores it. A command that takes less than a second is not measured.
+WATCH = r"""
+[ -n "${rq_report-}" ] || exec {rq_report}>&2
+rq_watch() {
+  local rq_title=$1 rq_total=${2:-0} rq_measure=$3 rq_pipe rq_code=0
+  shift 3
+  exec {rq_pipe}> >(
+    exec >/dev/null 2>&1; set +eu; rq_last=0
+    {
+      while read -r -t 1; [ $? -gt 128 ]; do
+        rq_now=$(eval "$rq_measure")
+        [ "$rq_now" -gt 0 ] && [ "$rq_now" != "$rq_last" ] || continue
+        [ -z "$rq_alive" ] || echo >&"$rq_alive"
+        echo "requorum-progress $rq_now $rq_total $rq_title" >&"$rq_report"
+        rq_last=$rq_now
+      done
+      [ "$rq_last" = 0 ] || echo "requorum-progress end $rq_total $rq_title" >&"$rq_report"
+    } <&0 &
+  )
+  "$@" {rq_pipe}>&- || rq_code=$?
+  exec {rq_pipe}>&-
+  return $rq_code
+}
+rq_size() { du -scb -- "$1" "$1.part" | tail -n 1 | cut -f 1; }
+rq_read() {
+  cat /proc/[0-9]*/stat | awk -v top="$1" '
+    { pid = $1; sub(/.*\) /, ""); parent[pid] = $2 }
+    END { for (pid in parent) for (up = parent[pid]; up in parent; up = parent[up]) if (up == top) print "/proc/" pid "/io" }
+  ' | xargs -r cat | sed -n 's/^rchar: //p' | sort -n | tail -n 1
+}
+rq_watch_size() { local rq_path=$3; rq_watch "$1" "$2" 'rq_size "$rq_path"' "${@:4}"; }
+rq_watch_read() { local rq_top=$BASHPID; rq_watch "$1" "$2" 'rq_read "$rq_top"' "${@:3}"; }
+""".strip()
+
+# The parent of the script is `timeout`, which treats SIGALRM as the end of its own time.
+_STALL_GUARD = (
+    "exec {rq_alive}> >(exec >/dev/null 2>&1; "
+    "{ while read -r -t %s; rq_code=$?; [ $rq_code = 0 ]; do :; done; "
+    "[ $rq_code -le 128 ] || ! kill -0 $$ || kill -s ALRM $PPID; } <&0 &)"
+)
+
+_PREFIX = b"requorum-progress "
+_LINE = re.compile(re.escape(_PREFIX) + rb"(\d{1,18}|end) (\S{1,30}) ([^\n]{0,200})\n")
+_LINE_BYTES = 300
+
+
+def is_watched(script: str) -> bool:
+    """Return whether a script reports its progress."""
+    return "rq_watch" in script
+
+
+def with_watch(script: str) -> str:
+    """Return the script with `WATCH` in front, if it uses those functions and does not define them."""
+    return f"{WATCH}\n{script}" if is_watched(script) and WATCH not in script else script
+
+
+def watch_read(title: str, total: int, script: str) -> str:
+    """Return a complete script that runs `script` and reports the bytes that it reads."""
+    return f"{WATCH}\nrq_work() {{\n{script}\n}}\nrq_watch_read {shlex.quote(title)} {total} rq_work"
+
+
+def stall_guard(seconds: str) -> str:
+    """Return the shell code that ends a script once it has made no progress for `seconds`."""
+    return _STALL_GUARD % seconds
+
+
+class Reports:
+    """Turn the progress lines of an error stream into tasks, and forward everything else."""
+
+    def __init__(self, host: str, sink: Sink) -> None:
+        self._host, self._sink = host, sink
+        self._held = b""
+        self._tasks: dict[bytes, progress.Task] = {}
+        self.last_progress = 0.0
+        """When the last progress line arrived, on the monotonic clock."""
+
+    def write(self, data: bytes) -> None:
+        """Accept the next bytes. The end is held back while it may be the start of a progress line."""
+        rest = _LINE.sub(self._report, self._held + data)
+        start = max(rest.rfind(b"\n") + 1, len(rest) - _LINE_BYTES)
+        self._held = rest[start:]
+        if start:
+            self._sink.write(rest[:start])
+
+    def close(self) -> None:
+        """Forward what was held back, and end the tasks."""
+        if self._held:
+            self._sink.write(self._held)
+        self._held = b""
+        while self._tasks:
+            self._tasks.popitem()[1].end()
+
+    def _report(self, line: re.Match[bytes]) -> bytes:
+        done, total, title = line.groups()
+        if done == b"end":
+            if ended := self._tasks.pop(title, None):
+                ended.end()
+            return b""
+        self.last_progress = time.monotonic()
+        if title not in self._tasks:
+            size = int(total) if total.isdigit() else 0
+            # The first line comes a second after the work began.
+            self._tasks[title] = progress.Task(title.decode(errors="replace"), self._host, size, done=int(done), age=1)
+        self._tasks[title].update(int(done))
+        return b""
