@@ -207,6 +207,11 @@ def database_bytes(facts: HostFacts) -> int:
     return facts.data.db.size if facts.data is not None and facts.data.db is not None else 0
 
 
+def quota_bytes(facts: HostFacts) -> int | None:
+    """Return the member's quota; None if the limit is disabled."""
+    return None if (quota := _quota(facts)) == _UNLIMITED else quota
+
+
 def seconds_to_load(through: HostFacts) -> int:
     """Return how long this member may take to read its whole database, or a joining member to receive and load it."""
     return database_bytes(through) // LOAD_BYTES_PER_SECOND
