@@ -34,6 +34,7 @@ from requorum.remote.recording import harmless, recorded_command, recorded_error
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
 from requorum.remote.start_errors import busy_error, explain_start_failure, lock_lost_error, not_started
 from requorum.remote.sudo import Sudo
+from requorum.remote.watch import Reports, is_watched
 
 OUTPUT_BYTES = 64 * 1024 * 1024  # the cap on each stream
 SHOWN_BYTES = 1024 * 1024  # the cap on each stream as passed to `on_command`
@@ -317,9 +318,10 @@ class Remote:
             raise
         self._report(call.shown[0], ended.exit, ended.seconds, *shown(), call.change)
         if ended.exit in (124, 137) and ended.seconds >= call.seconds:
+            goal = "to end or make progress" if is_watched(call.script) else "to end"
             raise DeadlineError(
                 self.name,
-                expected=f"`{recorded_command(call.shown[0])}` to end within {call.seconds:g} s",
+                expected=f"`{recorded_command(call.shown[0])}` {goal} within {call.seconds:g} s",
                 found="it timed out, and the host killed it and its children",
                 advice="It may be partly applied. Check what it changed."
                 if call.change
@@ -374,7 +376,8 @@ class Remote:
             may_retry = False
 
     def _attempt(self, call: _Call, stdout: Sink, stderr: Sink) -> _Exit:
-        out, err = Marked(call.mark, stdout), Marked(call.mark, stderr)
+        reports = Reports(self.name, stderr)
+        out, err = Marked(call.mark, stdout), Marked(call.mark, reports)
         sudo = Sudo(self.host)
         script, data = self.etcd_login.attach(call.script, call.stdin)
         command, stdin = wire.wrap(
@@ -402,7 +405,15 @@ class Remote:
             try:
                 dialog = sudo.dialog(call.mark, out, err)
                 exit_code = execute(
-                    channel, command, stdin, stdout=out, stderr=err, seconds=wait, dialog=dialog, file=call.file
+                    channel,
+                    command,
+                    stdin,
+                    stdout=out,
+                    stderr=err,
+                    seconds=wait,
+                    dialog=dialog,
+                    file=call.file,
+                    last_progress=lambda: reports.last_progress,
                 )
             except SessionRefusedError as error:
                 raise not_started(
@@ -411,6 +422,8 @@ class Remote:
             except SessionLostError:
                 self._drop(connection)
                 raise
+            finally:
+                reports.close()
             ended = _Exit(exit_code, time.monotonic() - began)
         if not out.began:
             errors = err.noise.replace(wire.sudo_prompt(call.mark), b"")
