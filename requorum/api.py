@@ -59,7 +59,7 @@ from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import Cluster, EtcdMember, commit_wal_advice
 from requorum.engine.coverage import describe_left_out
 from requorum.engine.host import Host
-from requorum.engine.join import Learner, unhealthy_peers
+from requorum.engine.join import Learner, is_restarted_later, unhealthy_peers
 from requorum.engine.join_rollback import dropped_voter, require_no_other_voters
 from requorum.engine.restore import Restoration
 from requorum.engine.roles import Role
@@ -189,6 +189,7 @@ __all__ = [
     "initial_cluster_tasks",
     "inspect_newest_backup",
     "inventory_cleanup_notes",
+    "is_restarted_later",
     "liveness_probe",
     "needs_lost_quorum",
     "nospace_note",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from requorum.api import (
     ACTS,
     LOST,
@@ -24,6 +26,7 @@ from requorum.api import (
     compare_with_backup,
     do_not_force_advice,
     has_alarm,
+    is_restarted_later,
     liveness_probe,
     nospace_note,
     nospace_remedy,
@@ -134,11 +137,13 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
         if host.name in cluster.run.hosts(Role.KUBEADM_SURVIVOR):
             note(
-                "The kubelet stays stopped until step 44, and the control plane until step 47.7. "
+                f"The kubelet stays stopped until step {47.5 if cluster.run.hosts(Role.BUMPED) else 44}, "
+                "and the control plane until step 47.7. "
                 "If this run ends before that, run the same command again."
             )
         facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that steps 32 and 36 have edited.
-        executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts)))
+        leads_joins = host.name in cluster.run.hosts(Role.RESTARTED_LAST)
+        executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts), leads_joins=leads_joins))
         if error := executor.attempt(operations.pod_log.save(facts, cluster.backup, "forced-start")):
             note(f"The log of the forced start could not be saved: {error}")
     with postcondition(
@@ -163,21 +168,30 @@ def test_remove_learners(host: Host) -> None:
 
 
 @step(44, "Restart without --force-new-cluster", on=Role.SURVIVOR, when=ACTS - RESTORE)
-def test_restart_without_force(host: Host) -> None:
+def test_restart_without_force(host: Host, cluster: Cluster) -> None:
     """If the flag stayed, the next start would drop every member that has joined by then.
 
-    The restart also verifies the forced start: the removals are not committed if etcd is killed before its election.
-    A voter that was added manually in the meantime stays a member, and the two hold an election.
+    The process keeps running if step 47.5 or 58.5 restarts it, which spares clients a second election. Either way a write
+    verifies the forced start: the removals are not committed if etcd is killed before its election.
+    A voter that has joined in the meantime stays a member.
     """
     facts = host.facts
-    with action("remove --force-new-cluster and restart etcd") as executor:
+    with action("remove --force-new-cluster, and restart etcd unless a later step does") as executor:
         executor.apply(operations.bump.settle(facts))
-        executor.apply(operations.etcd.restart_without_force(host.etcd.read_facts("process"), seconds_to_load(facts)))
+        executor.apply(operations.etcd.leave_running_without_force(facts))
+        current = host.etcd.read_facts("unit", "process")
+        keeps_running = is_restarted_later(cluster, current)
+        if not keeps_running:
+            executor.apply(operations.etcd.restart_if_forced(current, seconds_to_load(facts)))
         executor.apply(operations.etcd.disarm_nospace(facts))
     if has_alarm(facts, NOSPACE):
         note(nospace_note(facts.conf))
-    with postcondition("--force-new-cluster is neither configured nor in use"):
-        require(check_not_forced(host.etcd.read_facts("unit", "process")))
+    if keeps_running:
+        with postcondition("--force-new-cluster is not configured, so no later start uses it"):
+            require(check_not_forced(replace(current, processes=())))
+    else:
+        with postcondition("--force-new-cluster is neither configured nor in use"):
+            require(check_not_forced(host.etcd.read_facts("unit", "process")))
     with postcondition(
         "the survivor accepts writes",
         otherwise=f"Read etcd's log:\n{host.etcd.log_command}\nIf it reports NOSPACE:\n{nospace_remedy(facts.conf)}",
@@ -251,6 +265,8 @@ def test_bump_revision(host: Host, cluster: Cluster) -> None:
         executor.apply(operations.bump.start(facts))
     with postcondition("the survivor accepts writes", otherwise=host.etcd.log_advice):
         wait_until_writable(host.etcd)
+    with postcondition("--force-new-cluster is neither configured nor in use"):
+        require(check_not_forced(host.etcd.read_facts("unit", "process")))
     with postcondition("the survivor has the new cluster ID, and a revision that is higher by the bump"):
         status = host.etcd.status
         assert status.cluster_id == bump.record.cluster_id

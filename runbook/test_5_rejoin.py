@@ -6,6 +6,7 @@ from functools import partial
 
 from requorum.api import (
     ACTS,
+    LOST,
     Authority,
     Cluster,
     EtcdMember,
@@ -15,6 +16,7 @@ from requorum.api import (
     Role,
     action,
     becomes_true,
+    check_not_forced,
     dropped_voter,
     note,
     operations,
@@ -25,6 +27,7 @@ from requorum.api import (
     require_no_other_voters,
     seconds_to_load,
     step,
+    unhealthy_peers,
     wait_for,
     wait_until,
     wait_until_writable,
@@ -112,6 +115,23 @@ def test_remove_certificate_requests(host: Host) -> None:
         executor.apply(operations.certificates.remove_requests(host.facts))
     with postcondition("the directory is gone"):
         assert not host.file(paths.CERTIFICATE_REQUESTS).exists, f"{paths.CERTIFICATE_REQUESTS} still exists."
+
+
+@step(58.5, "Restart the survivor", on=Role.RESTARTED_LAST, when=LOST)
+def test_restart_survivor(host: Host, cluster: Cluster) -> None:
+    """Replace the forced process. It hands over the leadership as it stops, and the other members keep accepting writes."""
+    with precondition(
+        "every other member is healthy, so this one can restart",
+        after=51,
+        otherwise="Read etcd's log on those hosts and start etcd there. Then rerun.",
+    ):
+        wait_for(lambda: unhealthy_peers(cluster, host.etcd), [], timeout=60)
+    with action("restart etcd without --force-new-cluster", otherwise=host.etcd.log_advice) as executor:
+        executor.apply(operations.etcd.restart_if_forced(host.etcd.read_facts("process"), seconds_to_load(host.facts)))
+    with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+        wait_until(host.etcd.is_healthy, timeout=60)
+    with postcondition("--force-new-cluster is neither configured nor in use"):
+        require(check_not_forced(host.etcd.read_facts("unit", "process")))
 
 
 def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:

@@ -45,6 +45,7 @@ MEANINGS = {
     "test_save_snapshot": Meaning("snapshot"),
     "test_stop_survivor": Meaning("stop", "stopped"),
     "test_restart_without_force": Meaning("restart", "serving"),
+    "test_restart_survivor": Meaning("restart", "serving"),
     "test_move_data_aside": Meaning("move data"),
     "test_peer_urls": Meaning("peer URLs", changes_members=True),
     "test_commit_wal": Meaning("commit WAL"),

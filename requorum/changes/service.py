@@ -279,6 +279,7 @@ def started(facts: HostFacts) -> HostFacts:
         facts.unit,
         active="active",
         sub="running",
+        main_pid=process.pid,
         drop_ins=tuple(path for path in facts.unit.drop_ins if path not in ours),
         force_file=False,
         fence_file=False,

@@ -20,8 +20,10 @@ def pending_on_hosts(
         name, marker = facts.name, facts.marker
         if facts.unit.fenced and (name in joiners or name in member_hosts):  # any other host is meant to stay fenced
             pending.append(f"{name}: It is still fenced.")
-        if facts.unit.forced or (facts.forced and marker):
+        if facts.unit.forced:
             pending.append(f"{name}: --force-new-cluster is still enabled.")
+        elif facts.forced and marker:
+            pending.append(f"{name}: etcd was started with --force-new-cluster and has to be restarted.")
         pending += [
             f"{name}: --force-new-cluster is enabled, but not by Requorum ({where})."
             for where in manual_force_flags(facts)

@@ -289,7 +289,11 @@ def _diagnose_restart(outage: Outage) -> Diagnosis:
     if len(intact) == 1 and (recovery := _forcing_recovery(intact[0], outage.hosts)):
         proof += (f"{intact[0].name} was forced by recovery {recovery} and has to be started again.",)
         return _roles_alone(outage.hosts, Verdict.UNFINISHED, intact[0].name, SINCE_FORCED, proof)
-    settling = len([facts for facts in intact if facts.processes and not facts.forced]) >= outage.quorum
+    # A forced process votes only for the members that have joined it.
+    voting = [
+        f for f in intact if f.processes and (not f.forced or (f.data and len(f.data.members) > 1 and f.forced_by))
+    ]
+    settling = len(voting) >= outage.quorum
     problems = all_objections(rules.BEFORE_RESTART, addresses.without_moved(outage))
     return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
 

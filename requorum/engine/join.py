@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 
 from requorum.diagnosis.preflight import LEAVE_OUT
+from requorum.diagnosis.verdict import Verdict
 from requorum.engine.cluster import Cluster, EtcdMember
 from requorum.engine.roles import Role
 from requorum.engine.shared_history import have_common_record
 from requorum.engine.survey import UnexpectedOutputError
+from requorum.engine.survivor_restart import is_started_only_by_systemd
 from requorum.facts.api import LEARNER_REFUSAL
+from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
 from requorum.problems import Problem
 
@@ -89,6 +92,18 @@ class Learner:
             raise UnexpectedOutputError(
                 etcd.name, expected="a count of keys", found=found, advice=etcd.log_advice
             ) from None
+
+
+def is_restarted_later(cluster: Cluster, survivor: HostFacts) -> bool:
+    """Return whether a later step replaces the forced process. `survivor` has the current unit and processes.
+
+    This applies only in the run that forced it. A resumed run cannot always tell which timers the process has.
+    """
+    if cluster.diagnosis.verdict is not Verdict.LOST or not survivor.forced:
+        return False
+    if cluster.run.hosts(Role.BUMPED):
+        return True
+    return bool(cluster.run.hosts(Role.RESTARTED_LAST)) and is_started_only_by_systemd(survivor)
 
 
 def unhealthy_peers(cluster: Cluster, etcd: EtcdMember) -> list[str]:

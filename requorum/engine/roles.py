@@ -12,6 +12,7 @@ from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.runtime import is_killed_without_quorum, is_kubeadm_pod, probe_needs_all_members
 from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.engine.survivor_restart import can_restart_last
 from requorum.facts.bump import is_bump_pending
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import client_roles
@@ -62,6 +63,8 @@ class Role(str, Enum):
     """The survivor, if its data must be compared with the backup after a forced start in this run or an earlier one."""
     BUMPED = "bumped"
     """The survivor, if its revision is still to be bumped after the forced start."""
+    RESTARTED_LAST = "restarted last"
+    """The survivor, if this run forces it and restarts it only when the other members carry the quorum."""
 
     # Hosts that the recovery changes
     AFFECTED = "touched"
@@ -165,6 +168,7 @@ class Roles:
         ordered = {order.host for order in self.orders}
         restored = set(diagnosis.members) if diagnosis.verdict is Verdict.RESTORE else set()
         marked = set(self.rollback_plan.hosts)
+        bumped = {name for name in survivor if is_bump_pending(reached.get(name), diagnosis.bump_record)}
         return {
             Role.CONTROL_NODE: {CONTROL_NODE},
             Role.ANSIBLE: {CONTROL_NODE} if self.inventory.ansible_inventory else set(),
@@ -178,7 +182,8 @@ class Roles:
             Role.HEALTHY_SURVIVOR: survivor & {name for name, facts in reached.items() if facts.api.is_healthy},
             Role.V2_SURVIVOR: survivor & self._with_v2(),
             Role.UNVERIFIED_SURVIVOR: self._unverified_survivor(),
-            Role.BUMPED: {name for name in survivor if is_bump_pending(reached.get(name), diagnosis.bump_record)},
+            Role.BUMPED: bumped,
+            Role.RESTARTED_LAST: self._restarted_last(final) - bumped,
             Role.AFFECTED: affected,
             Role.OTHERS: set(diagnosis.others),
             Role.JOINERS: set(diagnosis.joiners),
@@ -263,6 +268,12 @@ class Roles:
         survivor = self.diagnosis.survivor
         is_pending = survivor in self.reached and self.reached[survivor].needs_verification
         return {survivor} if is_pending or self._is_quorum_lost else set()
+
+    def _restarted_last(self, final: set[str]) -> set[str]:
+        survivor = self.reached.get(self.diagnosis.survivor) if self._is_quorum_lost else None
+        members = [facts for name, facts in self.reached.items() if name in final]
+        is_possible = survivor is not None and can_restart_last(survivor, members, list(self.all_reached.values()))
+        return {self.diagnosis.survivor} if is_possible else set()
 
     def _with_v2(self) -> set[str]:
         """Return the hosts with the v2 API enabled whose keys can be read: from etcd, or without quorum from disk."""

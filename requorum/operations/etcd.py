@@ -91,15 +91,16 @@ def commit_wal(
     return [VerifyOnCopy(facts.name, conf.data_dir, conf.wal_dir, append, scratch, version, prediction, load), *changes]
 
 
-def force_new_cluster(facts: HostFacts, loading: int = 0) -> list[Change]:
+def force_new_cluster(facts: HostFacts, loading: int = 0, *, leads_joins: bool = False) -> list[Change]:
     """Start etcd with `--force-new-cluster`: it keeps its data and drops the other members.
 
     The flag applies to this start only, and a fence lies beneath it. A host that loses power before the election has the
     removals in its WAL, and must not meet its old peers with them. The start command lifts both once etcd is serving.
-    `loading` is the time in seconds that loading the database may take (`capacity.seconds_to_load`).
+    `loading` is the time in seconds that loading the database may take (`capacity.seconds_to_load`). Without
+    `leads_joins`, the process may get timers that are safe only as long as it is the only member.
     """
     runtime = runtime_of(facts)
-    return [*runtime.fence(facts), *runtime.force(facts), *runtime.start(facts, loading)]
+    return [*runtime.fence(facts), *runtime.force(facts, leads_joins=leads_joins), *runtime.start(facts, loading)]
 
 
 def clear_leftover_force(facts: HostFacts) -> list[Change]:
@@ -112,11 +113,24 @@ def clear_force_and_fence(facts: HostFacts) -> list[Change]:
     return [*clear_leftover_force(facts), *(runtime_of(facts).unfence(facts) if facts.unit.fenced else [])]
 
 
+def leave_running_without_force(facts: HostFacts) -> list[Change]:
+    """Remove `--force-new-cluster` from every start path and lift the fence. The running process is not affected."""
+    runtime = runtime_of(facts)
+    return [*runtime.unforce(facts), *runtime.unfence(facts)]
+
+
+def restart_if_forced(facts: HostFacts, loading: int = 0) -> list[Change]:
+    """Restart etcd if it runs with `--force-new-cluster`, and start it if it is stopped.
+
+    A leader hands its role to another voter when it gets SIGTERM.
+    """
+    runtime = runtime_of(facts)
+    return [*(runtime.stop(facts) if facts.forced else []), *runtime.start(facts, loading)]
+
+
 def restart_without_force(facts: HostFacts, loading: int = 0) -> list[Change]:
     """Remove `--force-new-cluster` from every start path, and restart etcd if it runs with the flag."""
-    runtime = runtime_of(facts)
-    restart = runtime.stop(facts) if facts.forced else []
-    return [*runtime.unforce(facts), *runtime.unfence(facts), *restart, *runtime.start(facts, loading)]
+    return [*leave_running_without_force(facts), *restart_if_forced(facts, loading)]
 
 
 def disarm_nospace(facts: HostFacts) -> list[Change]:

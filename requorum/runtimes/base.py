@@ -39,8 +39,8 @@ class Runtime(RuntimeAdvisor, Protocol):
     def start_at_boot(self, facts: HostFacts) -> list[Change]:
         """Make etcd start at boot."""
 
-    def force(self, facts: HostFacts) -> list[Change]:
-        """Enable `--force-new-cluster` for the next start."""
+    def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
+        """Enable `--force-new-cluster` for the next start. With `leads_joins`, other members will join that process."""
 
     def unforce(self, facts: HostFacts) -> list[Change]:
         """Undo `force`."""

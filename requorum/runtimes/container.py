@@ -48,13 +48,13 @@ class Container(UnitRuntime):
         name = _restarted_container(facts)
         return [*super().stop(facts), *([DisableRestarts(facts.name, name)] if name else [])]
 
-    def force(self, facts: HostFacts) -> list[Change]:
+    def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
         """Set the variable in etcd.conf if Docker passes it on from there; otherwise extend the command under /run.
 
         etcd.conf survives a reboot, so a drop-in lets the unit start only while `ARMED` exists.
         """
         if not _is_forced_by_conf(facts):
-            return transient_force.force(facts)
+            return transient_force.force(facts, leads_joins=leads_joins)
         path = facts.unit.runtime.guard
         return [
             WriteFile(

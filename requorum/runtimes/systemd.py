@@ -30,8 +30,8 @@ class Systemd(UnitRuntime):
         poll = launch is not None and not launch.service_type.startswith("notify")
         return [StartEtcd(facts.name, StartEtcd.patience + loading, unit=facts.unit.runtime.unit, poll=poll)]
 
-    def force(self, facts: HostFacts) -> list[Change]:
-        return transient_force.force(facts)
+    def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
+        return transient_force.force(facts, leads_joins=leads_joins)
 
     def unforce(self, facts: HostFacts) -> list[Change]:
         return transient_force.unforce(facts)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from requorum.changes import Change, ReloadUnits, RemoveFile, WriteFile
 from requorum.changes.copies import AssembleFile
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import (
+    DEFAULT_ELECTION,
     ENVIRONMENT,
     FAST_ELECTION,
     Overlay,
@@ -25,9 +28,9 @@ _DROP_IN = (
 """Compared with the file on the host, which an earlier release may have written: do not reword it."""
 
 
-def force(facts: HostFacts) -> list[Change]:
+def force(facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
     """Write the files. The facts report a force if the first drop-in exists, so the second never exists without it."""
-    host, conf, runtime, overlay = facts.name, facts.conf, facts.unit.runtime, _overlay(facts)
+    host, conf, runtime, overlay = facts.name, facts.conf, facts.unit.runtime, _overlay(facts, leads_joins=leads_joins)
     readers = {"reader": facts.unit.user, "reader_of": conf.data_dir}
     changes: list[Change] = [
         *(
@@ -74,12 +77,27 @@ def check_forceable(facts: HostFacts) -> list[Problem]:
     return []
 
 
-def _overlay(facts: HostFacts) -> Overlay:
-    """Return the overlay. The timers stay as they are if a flag sets one: etcd 3.4 refuses a flag with its variable."""
-    source, fast = facts.conf.source, not any(facts.has_flag(flag) for flag in FAST_ELECTION)
-    return (
-        overlay_for(source, facts.conf.texts, fast=fast) if isinstance(source, UnitSource) else plain_overlay(fast=fast)
-    )
+def _overlay(facts: HostFacts, *, leads_joins: bool = False) -> Overlay:
+    source, timers = facts.conf.source, _timers(facts, leads_joins=leads_joins)
+    return overlay_for(source, facts.conf.texts, timers) if isinstance(source, UnitSource) else plain_overlay(timers)
+
+
+def _timers(facts: HostFacts, *, leads_joins: bool) -> Mapping[str, str]:
+    """Return the timers that shorten the forced start's election; empty to keep the configured ones.
+
+    They stay if a flag sets one, because etcd 3.4 refuses a flag with its variable. A leader steps down if its followers
+    are silent for an election timeout, so a process that leads the joins gets nothing shorter than etcd's defaults. It may
+    also become a follower, so its timeout has to span two of the configured heartbeats.
+    """
+    if any(facts.has_flag(flag) for flag in FAST_ELECTION):
+        return {}
+    if not leads_joins:
+        return FAST_ELECTION
+    configured = [facts.conf.get(name) or default for name, default in DEFAULT_ELECTION.items()]
+    if not all(value.isdecimal() for value in configured):
+        return {}
+    heartbeat, election = map(int, configured)
+    return DEFAULT_ELECTION if 2 * heartbeat <= int(DEFAULT_ELECTION["election-timeout"]) < election else {}
 
 
 def _files(facts: HostFacts) -> tuple[list[str], list[str]]:

@@ -22,7 +22,9 @@ ENVIRONMENT = "/run/requorum-force.env"
 COPIES = "/run/requorum-force.d"
 """The directory of the edited copies."""
 FAST_ELECTION = {"heartbeat-interval": "20", "election-timeout": "100"}
-"""A lone member waits for an election timeout, so the forced start uses a short one."""
+"""A lone member waits for an election timeout, so a forced process that stays alone uses a short one."""
+DEFAULT_ELECTION = {"heartbeat-interval": "100", "election-timeout": "1000"}
+"""etcd's own defaults, which are the shortest timers for a forced process that other members join."""
 
 _REPEATED = ("Environment", "EnvironmentFile", "ExecStart")
 _HEADER = "# Requorum enables --force-new-cluster for the next start of etcd, and then removes this file.\n[Service]\n"
@@ -48,20 +50,20 @@ def last_drop_in(unit: str) -> str:
     return f"/run/systemd/system/{unit}.d/zzz-requorum-force.conf"
 
 
-def plain_overlay(*, fast: bool) -> Overlay:
+def plain_overlay(timers: Mapping[str, str] = FAST_ELECTION) -> Overlay:
     """Return the overlay for an etcd that sees the variables of its unit."""
-    return Overlay(_environment({FORCE: "true", **(FAST_ELECTION if fast else {})}), {}, [])
+    return Overlay(_environment({FORCE: "true", **timers}), {}, [])
 
 
 def _environment(settings: Mapping[str, str]) -> str:
     return "".join(f"{variable_of(name)}={value}\n" for name, value in settings.items())
 
 
-def overlay_for(source: UnitSource, texts: Mapping[str, str], *, fast: bool = True) -> Overlay:
-    """Return the files that force etcd and change nothing else but, with `fast`, the timers. Raises ConfigError."""
+def overlay_for(source: UnitSource, texts: Mapping[str, str], timers: Mapping[str, str] = FAST_ELECTION) -> Overlay:
+    """Return the files that force etcd and change nothing else but, if possible, `timers`. Raises ConfigError."""
     old = source.resolve(texts)
-    for timers in (FAST_ELECTION, {}) if fast else ({},):
-        wanted = {FORCE: "true", **timers}
+    for also in (timers, {}) if timers else (timers,):
+        wanted = {FORCE: "true", **also}
         for splices in _attempts(old, wanted):
             overlay = _overlay(source, old, wanted, splices)
             is_overridden = overlay.drop_in and _follows(source, old, last_drop_in(source.unit), *_REPEATED)

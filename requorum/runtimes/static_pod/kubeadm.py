@@ -44,7 +44,7 @@ class KubeadmPod(StaticPod):
     def run(self, facts: HostFacts) -> list[Change]:
         return [RunPod(facts.name, facts.unit.runtime.unit, serves=False)]
 
-    def force(self, facts: HostFacts) -> list[Change]:
+    def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
         """Add the flag to the manifest, which is parked at this point. Raises MissingFactError if it has no place."""
         try:
             return [set_force(facts, present=True)]

@@ -63,7 +63,7 @@ class StaticPod:
         runtime = facts.unit.runtime
         return [] if runtime.node_at_boot else [EnableEtcd(facts.name, runtime.unit)]
 
-    def force(self, facts: HostFacts) -> list[Change]:
+    def force(self, facts: HostFacts, *, leads_joins: bool = False) -> list[Change]:
         """Set the variable in the configuration file. The manifest is parked at this point, so a reboot is harmless."""
         return [SetForce(facts.name, present=True)]
 

@@ -1,0 +1,44 @@
+"""Decide when the process that was started with `--force-new-cluster` is replaced by a normal one.
+
+The flag leaves every start path as soon as that process serves, and etcd reads it only at a start. So the process may
+lead the joins, provided that nothing can start it again with its own arguments and that its timers suit a cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from requorum.facts.client_host import AnyFacts
+from requorum.facts.clients import client_roles
+from requorum.facts.host import HostFacts
+from requorum.operations.membership import has_learners
+
+_QUORUM_WITHOUT_ONE = 3
+"""The smallest cluster that accepts writes while one member restarts."""
+
+
+def can_restart_last(survivor: HostFacts, members: Sequence[HostFacts], hosts: Sequence[AnyFacts]) -> bool:
+    """Return whether a forced survivor can keep running until the other `members` carry the quorum.
+
+    That excludes:
+
+    - Fewer than three members. The restart would stop writes in any case.
+    - Members without learners. Each join stops writes then, and a failed one needs another forced start.
+    - A container or a pod, whose own arguments keep the flag, and an etcd that a wrapper could start again.
+    - Clients on `hosts` that the recovery points at the survivor alone. They would lose it a second time.
+    """
+    return (
+        len(members) >= _QUORUM_WITHOUT_ONE
+        and has_learners(survivor, members)
+        and survivor.unit.runtime.kind == "service"
+        and is_started_only_by_systemd(survivor)
+        and not any(client_roles(facts) for facts in hosts)
+    )
+
+
+def is_started_only_by_systemd(facts: HostFacts) -> bool:
+    """Return whether etcd is its unit's main process. For a stopped etcd, `Type=notify` suggests that it will be."""
+    if facts.processes:
+        return all(process.pid == facts.unit.main_pid for process in facts.processes)
+    launch = facts.conf.launch
+    return launch is None or launch.service_type.startswith("notify")
