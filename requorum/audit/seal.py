@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum import progress
 from requorum.audit.journal import SEAL, START, Journal
 from requorum.audit.records import BackupVerified, Run
 from requorum.audit.sign import Signer
@@ -84,15 +85,17 @@ def walk(directory: Path) -> Iterator[str]:
 
 def describe(path: Path) -> str:
     """Return the SHA-256 of a regular file, or else what the path is. Only regular files are opened. Raises OSError."""
-    mode = path.lstat().st_mode
+    status = path.lstat()
+    mode = status.st_mode
     if stat.S_ISLNK(mode):
         return f"symbolic link to {os.readlink(path)}"
     if not stat.S_ISREG(mode):
         return DIRECTORY if stat.S_ISDIR(mode) else "special file"
     digest = hashlib.sha256()
-    with path.open("rb", buffering=0) as file:
+    with path.open("rb", buffering=0) as file, progress.task(f"Hash {path.name}", total=status.st_size) as task:
         while block := file.read(1 << 18):
             digest.update(block)
+            task.advance(len(block))
     return digest.hexdigest()
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import shlex
 from abc import ABC, abstractmethod
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -18,7 +19,7 @@ from requorum.facts.host import HostFacts
 from requorum.facts.machine import BACKUP_STEM
 from requorum.facts.shell import CTL
 from requorum.remote.recording import filtered, recorded_errors
-from requorum.remote.watch import with_watch
+from requorum.remote.watch import is_watched, with_watch
 
 quote = shlex.quote
 
@@ -113,6 +114,14 @@ class Change(ABC):
     def seconds(self) -> float:
         """The time that the change may take or, if it reports its progress, may go without any."""
         return 30
+
+    @property
+    def longest_seconds(self) -> float:
+        """The limit to show to the operator; 0 for a change that may run for as long as it makes progress."""
+        with suppress(NotImplementedError):  # a change with its own `do` needs no script
+            if is_watched(self.act()):
+                return 0
+        return self.seconds
 
     @property
     def writes(self) -> str:

@@ -5,14 +5,15 @@ from __future__ import annotations
 import io
 import os
 import sys
-import threading
 from collections.abc import Callable
 
 import pytest
 from _pytest.config import create_terminal_writer
 
+from requorum.audit.progress_display import ProgressDisplay
 from requorum.audit.text import visible
 from requorum.plugin.layout import flatten
+from requorum.plugin.progress_hooks import ProgressHooks
 
 Write = Callable[[str, str], None]
 """Prints a text in a tone: a step outcome, "bold", or "" for plain."""
@@ -39,16 +40,16 @@ class Screen:
                 sys.stdout.reconfigure(line_buffering=True)
             stream = os.fdopen(os.dup(sys.stdout.fileno()), "w", encoding="utf-8", errors="replace")
         self._writer = create_terminal_writer(config, stream)
-        self._lock = threading.Lock()
+        self._display = ProgressDisplay(stream)
+        config.pluginmanager.register(ProgressHooks(config, self._display))
         self._shown: list[str] = []
         self.columns = (os.get_terminal_size(stream.fileno()).columns or None) if stream.isatty() else None
         """The width of the terminal; None for a file or a pipe."""
 
     def write(self, text: str, tone: str = "") -> None:
-        """Print a text at once. It may quote hosts, so control characters are made visible."""
+        """Print a text at once, above any progress bars. It may quote hosts, so control characters are made visible."""
         marked = self._writer.markup(visible(text), **({_MARKUP[tone]: True} if tone in _MARKUP else {}))
-        with self._lock:
-            self._writer.write(f"{marked}\n", flush=True)
+        self._display.write(f"{marked}\n")
         self.remember(text)
 
     def remember(self, text: str) -> None:
