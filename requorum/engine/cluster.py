@@ -330,8 +330,12 @@ ctl del "$key" >&2
         A refused connection normally counts as reachable, because an etcd without data keeps exiting and restarting. If the
         same etcd process listens before and after the attempt, the refusal came from a firewall.
         """
-        before = () if other.surveyed.move else other.listeners()  # a moved member may listen on its old address
-        results = self._dial([url.rpartition("//")[2] for url in other.surveyed.conf.peer_urls])
+        addresses = [url.rpartition("//")[2] for url in other.surveyed.conf.peer_urls]
+        results = self._dial(addresses)
+        before: tuple[Process, ...] = ()
+        # Only a refusal needs more round trips. A moved member may listen on its old address.
+        if "refused" in results.values() and not other.surveyed.move and (before := other.listeners()):
+            results = self._dial(addresses)
         refused = [address for address, result in results.items() if result == "refused"]
         unanswered = [address for address, result in results.items() if result == "unanswered"]
         return unanswered + (refused if refused and before and before == other.listeners() else [])
