@@ -1,9 +1,7 @@
-"""Measure the floor, a recovery by plain commands, by running `floor.sh` on a lab."""
+"""Measure the floor, a recovery by the bare commands, by running `floor.sh` on a lab."""
 
 from __future__ import annotations
 
-import subprocess
-from itertools import pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -14,9 +12,10 @@ from lab.spec import Host
 SCRIPT = Path(__file__).with_name("floor.sh")
 
 
-def recover(lab: Lab, survivor: Host) -> Timed:
-    """Recover the lab with the plain commands. Raises LabError if they fail."""
-    return run_script(lab, SCRIPT, survivor.name, *(host.name for host in lab.hosts if host != survivor))
+def recover(lab: Lab, survivor: Host, *, serves_snapshot: bool) -> Timed:
+    """Recover the lab with the bare commands. Raises LabError if they fail."""
+    joiners = [host.name for host in lab.hosts if host != survivor]
+    return run_script(lab, SCRIPT, "snapshot" if serves_snapshot else "copy", survivor.name, *joiners)
 
 
 def run_script(lab: Lab, script: Path, *arguments: str) -> Timed:
@@ -24,18 +23,7 @@ def run_script(lab: Lab, script: Path, *arguments: str) -> Timed:
     with TemporaryDirectory(prefix="rq-bench-") as folder:
         config = Path(folder) / "config"
         config.write_text(_ssh_config(lab, Path(folder)), encoding="utf-8")
-        try:
-            return timed(["bash", str(script), str(config), *arguments])
-        finally:
-            for host in lab.hosts:  # close the shared connections that the script opened
-                ssh = ["ssh", "-F", str(config), "-O", "exit", host.name]
-                subprocess.run(ssh, capture_output=True, check=False)
-
-
-def phases(output: str) -> list[tuple[str, float]]:
-    """Parse the script's output into phases and their durations in seconds."""
-    marks = [line.split(" ", 1) for line in output.splitlines()]
-    return [(what, float(after) - float(at)) for (at, what), (after, _) in pairwise(marks)]
+        return timed(["bash", str(script), str(config), *arguments])
 
 
 def _ssh_config(lab: Lab, folder: Path) -> str:
@@ -52,5 +40,5 @@ def _ssh_config(lab: Lab, folder: Path) -> str:
         "  LogLevel ERROR\n"
         "  ControlMaster auto\n"
         f"  ControlPath {folder}/%C\n"
-        "  ControlPersist 60\n"
+        "  ControlPersist yes\n"
     )

@@ -9,8 +9,10 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench.command import positive, with_lab
-from bench.rounds import Bench
+from bench import sizes
+from bench.command import positive, say, with_lab
+from bench.filled import Filled
+from bench.recovery_rounds import Bench
 from bench.timed import PROJECT
 from lab import Lab, LabError, Spec
 from requorum.audit.journal import Journal
@@ -31,7 +33,8 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     before, after = _check_out(arguments.revision, folder / "revision"), PROJECT
     for project in (before, after):  # so that neither pays for compiling in its first round
         subprocess.run([sys.executable, "-m", "compileall", "-q", "requorum"], cwd=project, check=True)
-    bench = Bench(Lab.up(Spec(name=arguments.name), say=print), folder, folder / "reports")
+    lab = Lab.up(Spec(name=arguments.name), say=say)
+    bench = Bench(Filled(lab, sizes.parse("200"), say), folder / "reports")
     ratios, shares = [], []
     print("\nround  revision  working tree  ratio  host reads  seconds  share", flush=True)
     for number in range(arguments.rounds):

@@ -2,62 +2,42 @@
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Callable
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
-from bench import floor, runbook
-from bench.first_write import FirstWrite
+from bench import floor, runbook, steps
 from bench.ready_servers import ReadyServers
-from bench.rounds import WRITTEN, settle
-from bench.runbook import Spent
+from bench.rounds import Leg, settle
+from bench.steps import Spent
 from bench.timed import Timed
+from bench.writes import Writes, gaps
 from lab import Lab, LabError, kubernetes, wait, writer
 
 SCRIPT = Path(__file__).with_name("kubeadm_floor.sh")
 OBJECTS = 200
+WRITTEN = "bench-written"
 
 
-@dataclass(frozen=True, slots=True)
-class Leg:
-    """The measurements of one verified recovery. All times are seconds from the start of the command."""
+@dataclass(frozen=True)
+class KubeadmLeg(Leg):
+    """Adds times in seconds from the start of the command. The plain commands do not wait for the API servers."""
 
     first_write: float
     """Until etcd acknowledges a write."""
     first_server: float
     all_servers: float
     """Until every API server is ready and reads from the recovered cluster."""
-    command: float
-    """Until the command ends. The plain commands do not wait for the API servers."""
-    load: float
-    """This machine's load average at the start."""
-    spent: tuple[Spent, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class Round:
-    """Both recoveries of one round."""
-
-    floor: Leg
-    runbook: Leg
-
-    @property
-    def ratio(self) -> float:
-        """Requorum's time until all API servers are ready, divided by that of the plain commands."""
-        return self.runbook.all_servers / self.floor.all_servers
-
-    @property
-    def whole_ratio(self) -> float:
-        """The same for Requorum's whole run, which also verifies Kubernetes and writes the reports."""
-        return self.runbook.command / self.floor.all_servers
 
 
 class Bench:
     """A kubeadm lab with a repeatable failure: the last host survives, and the others lose power and their data.
 
-    Each recovery restores the healthy cluster and breaks it again, for the reason given in `bench.rounds.Bench`.
+    Each recovery restores the healthy cluster and breaks it again, for the reason given in `bench.recovery_rounds.Bench`.
     """
 
     def __init__(self, lab: Lab, reports: Path) -> None:
@@ -69,32 +49,26 @@ class Bench:
             self.objects = {name: (value, client.create_config_map(name, value)) for name, value in values.items()}
         lab.save(WRITTEN)
 
-    def round(self, *, floor_first: bool) -> Round:
-        """Recover twice from the same failure, in the given order. Raises LabError if a recovery is incomplete."""
-        if floor_first:
-            bare, ours = self.floor(), self.runbook()
-        else:
-            ours, bare = self.runbook(), self.floor()
-        return Round(bare, ours)
-
-    def floor(self) -> Leg:
-        """Measure one recovery by the plain commands."""
+    def floor(self) -> KubeadmLeg:
+        """Measure one recovery by the plain commands. Raises LabError if it is incomplete."""
         names = [host.name for host in (self.survivor, *self.lost)]
-        leg, done = self._measure(lambda: floor.run_script(self.lab, SCRIPT, *names))
-        return replace(leg, spent=tuple(Spent(what, took, took, 0) for what, took in floor.phases(done.output)))
+        return self._measure(lambda: floor.run_script(self.lab, SCRIPT, *names), steps.of_script)
 
-    def runbook(self) -> Leg:
-        """Measure one recovery by Requorum."""
-        leg, done = self._measure(lambda: runbook.recover(self.lab, self.reports))
-        return replace(leg, spent=tuple(runbook.spent(self.reports, done.seconds)))
+    def runbook(self) -> KubeadmLeg:
+        """Measure one recovery by Requorum. Raises LabError if it is incomplete."""
+        return self._measure(lambda: runbook.recover(self.lab, self.reports), partial(steps.of_runbook, self.reports))
 
-    def _measure(self, recover: Callable[[], Timed]) -> tuple[Leg, Timed]:
+    def _measure(self, recover: Callable[[], Timed], break_down: Callable[[Timed], tuple[Spent, ...]]) -> KubeadmLeg:
         load = self._break_cluster()
-        with FirstWrite(self.lab, self.survivor) as first, ReadyServers(self.lab, "bench-0") as servers:
+        # Only the survivor is written to, because the first host serves an empty cluster of its own.
+        with Writes(self.lab, [self.survivor]) as writes, ReadyServers(self.lab, "bench-0") as servers:
             done = recover()
             ready = servers.wait()
         self._verify()
-        return Leg(first.seconds, ready[0], ready[-1], done.seconds, load), done
+        _, first_write = gaps(writes.times, done.began, math.inf)[0]
+        return KubeadmLeg(
+            done.seconds, done.cpu, done.memory.peak(), load, break_down(done), first_write, ready[0], ready[-1]
+        )
 
     def _break_cluster(self) -> float:
         self.lab.restore(WRITTEN)
@@ -106,8 +80,7 @@ class Bench:
         kubernetes.wait_ready(self.lab, self.lost[:1])
         self.lab.run(self.survivor, f"ip route del {route}")
         wait.until(lambda: not self.lab.healthy(self.survivor), f"{self.survivor.name} has no quorum", within=30)
-        settle()
-        return os.getloadavg()[0]
+        return settle()
 
     def _verify(self) -> None:
         self.lab.wait_healthy(within=15)

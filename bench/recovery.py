@@ -1,4 +1,4 @@
-"""`python bench/recovery.py`: compare the runbook's time with that of the plain commands. See `--help`."""
+"""`python bench/recovery.py`: compare Requorum's time and memory with those of the bare commands. See `--help`."""
 
 from __future__ import annotations
 
@@ -7,6 +7,6 @@ from pathlib import Path
 
 if __name__ == "__main__":
     sys.path[0] = str(Path(__file__).resolve().parents[1])  # a script has only its own directory on the path
-    from bench.command import main
+    from bench.recovery_command import main
 
     sys.exit(main(sys.argv[1:]))

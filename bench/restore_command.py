@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import argparse
-import json
-import statistics
 from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from bench.command import positive, print_table, with_lab
-from bench.restore_rounds import VALUE_BYTES, Bench, Round
+from bench import command
+from bench.command import positive, say
+from bench.restore_rounds import Bench
+from bench.rounds import in_turns, median_ratio
+from bench.sizes import VALUE_BYTES
 from lab import Lab, Spec
 
 RATIO = 1.5
@@ -20,39 +21,35 @@ RATIO = 1.5
 def main(words: Sequence[str]) -> int:
     """Run the benchmark. Return 0 if it is within the limit, 1 if it is not or failed, and 130 after Ctrl-C."""
     arguments = _parser().parse_args(words)
-    return with_lab(arguments.name, lambda folder: _measure(arguments, folder))
+    return command.with_lab(arguments.name, lambda folder: _measure(arguments, folder))
 
 
 def _measure(arguments: argparse.Namespace, folder: Path) -> int:
-    lab = Lab.up(Spec(name=arguments.name), say=_print)
-    reports = arguments.reports.absolute() if arguments.reports else folder / "reports"
-    _print(f"writing {arguments.megabytes} MB")
+    lab = Lab.up(Spec(name=arguments.name), say=say)
+    reports = command.reports_directory(arguments, folder)
+    say(f"writing {arguments.megabytes} MB")
     bench = Bench(lab, folder, reports, arguments.megabytes)
     size = bench.snapshot.stat().st_size
-    _print(f"\nsnapshot: {size / 1e6:.0f} MB, {bench.keys:,} values of {VALUE_BYTES:,} bytes")
-    _print("\nround   load   bare    load  Requorum   cpu   ratio")
-    rounds: list[Round] = []
-    for number in range(arguments.rounds):
-        one = bench.round(floor_first=number % 2 == 0)
+    say(f"\nsnapshot: {size / 1e6:.0f} MB, {bench.keys:,} values of {VALUE_BYTES:,} bytes")
+    say("\nround   load   bare    load  Requorum   cpu   ratio")
+    rounds = []
+    for number, one in enumerate(in_turns(bench.floor, bench.runbook, arguments.rounds)):
         rounds.append(one)
         bare, ours = one.floor, one.runbook
-        _print(
+        say(
             f"{number + 1:5}  {bare.load:5.2f}  {bare.seconds:5.1f}"
-            f"   {ours.load:5.2f}  {ours.seconds:8.1f}  {ours.cpu:4.1f}  {one.ratio:6.2f}"
+            f"   {ours.load:5.2f}  {ours.seconds:8.1f}  {ours.cpu:4.1f}  {one.ratio():6.2f}"
         )
-    ratio = statistics.median(one.ratio for one in rounds)
-    _print(f"median ratio {ratio:.2f} (limit {RATIO} at 200 MB)")
+    ratio = median_ratio(rounds)
+    say(f"median ratio {ratio:.2f} (limit {RATIO} at 200 MB)")
     quickest = min(rounds, key=lambda one: one.runbook.seconds)
-    print_table("The bare commands on the first host, in Requorum's quickest round:", quickest.floor.spent)
-    print_table("Requorum in that round (the time on the hosts is the sum over all hosts):", quickest.runbook.spent)
-    if arguments.out is not None:
-        result = {"bytes": size, "keys": bench.keys, "ratio": ratio, "rounds": [asdict(one) for one in rounds]}
-        arguments.out.write_text(json.dumps(result, indent=1) + "\n", encoding="utf-8")
+    command.print_table("The bare commands on the first host, in Requorum's quickest round:", quickest.floor.spent)
+    command.print_table(
+        "Requorum in that round (the time on the hosts is the sum over all hosts):", quickest.runbook.spent
+    )
+    result = {"bytes": size, "keys": bench.keys, "ratio": ratio, "rounds": [asdict(one) for one in rounds]}
+    command.write_result(arguments, result)
     return 0 if ratio <= RATIO else 1
-
-
-def _print(text: str) -> None:
-    print(text, flush=True)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -61,10 +58,6 @@ def _parser() -> argparse.ArgumentParser:
         "OpenSSH (copy, snapshot restore and start, on all hosts at once) and pytest runbook/ --restore. Each restore "
         "is verified: the members form one new, healthy cluster, and each has the snapshot's keys and hash."
     )
-    parser = argparse.ArgumentParser(prog="python bench/restore.py", description=text)
+    parser = command.parser("python bench/restore.py", text)
     parser.add_argument("--megabytes", type=positive, default=200, help="size of the snapshot (default: 200)")
-    parser.add_argument("--rounds", type=positive, default=4, help="number of rounds (default: 4)")
-    parser.add_argument("--name", default="bench", help="name of the lab; it is taken down unless it existed before")
-    parser.add_argument("--reports", type=Path, metavar="DIR", help="save Requorum's reports in DIR")
-    parser.add_argument("--out", type=Path, metavar="FILE", help="write every number to FILE, as JSON")
     return parser

@@ -1,12 +1,12 @@
 """Give the survivor a tail (WAL entries above its commit index) without cutting its power.
 
-A leader whose followers are paused appends writes but cannot commit them. None is acknowledged, so the plain commands
+A leader whose followers are paused appends writes but cannot commit them. None is acknowledged, so the bare commands
 lose nothing by dropping them and pass the same verification as the runbook.
 """
 
 from __future__ import annotations
 
-from bench.first_write import PATIENCE
+from bench.writes import PATIENCE
 from lab import Lab, LabError
 from lab.client import Client
 from lab.parallel import in_parallel
@@ -16,8 +16,7 @@ ENTRIES = 20
 
 
 def grow(lab: Lab, host: Host) -> None:
-    """Give a member of a healthy cluster uncommitted WAL entries. The other members stay paused until they are broken."""
-    lab.lead(host)
+    """Give the leader of a healthy cluster uncommitted WAL entries. The others stay paused until they are broken."""
     clients = [lab.client(host, PATIENCE) for _ in range(ENTRIES)]
     # Connect first: a leader without responsive followers steps down after an election timeout.
     if not all(in_parallel(Client.healthy, clients)):

@@ -9,6 +9,7 @@ import base64
 import http.client
 import json
 import ssl
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlencode
@@ -76,6 +77,11 @@ class Client:
         encoded = {"key": _encode(key), "value": _encode(value), "lease": str(lease)}
         return _revision(self._post("/kv/put", dict(encoded)))
 
+    def put_all(self, pairs: Iterable[tuple[bytes, bytes]]) -> int:
+        """Write up to 128 keys in one transaction and return the acknowledged revision."""
+        puts = [{"request_put": {"key": _encode(key), "value": _encode(value)}} for key, value in pairs]
+        return _revision(self._post("/kv/txn", {"success": puts}))
+
     def set_v2(self, key: str, value: str, ttl: int = 0) -> int:
         """Write a key through the v2 API and return its index. Raises LabError if the write is not acknowledged."""
         query = urlencode({"value": value, **({"ttl": ttl} if ttl else {})})
@@ -96,15 +102,15 @@ class Client:
             return False
         return True
 
-    def read_all(self, page: int = 1000, revision: int = 0) -> dict[bytes, KeyValue]:
+    def read_all(self, page: int = 1000, revision: int = 0, prefix: bytes = b"") -> dict[bytes, KeyValue]:
         """Return all keys of this member at one revision. The reads are serializable and need no quorum.
 
-        `page` is the number of keys per request. A `revision` of 0 means the newest.
+        `page` is the number of keys per request. A `revision` of 0 means the newest. `prefix` limits the keys.
         """
         found: dict[bytes, KeyValue] = {}
-        begin = b"\0"
+        begin = prefix or b"\0"
         while True:
-            request = {"key": _encode(begin), "range_end": _ALL, "serializable": True, "limit": page}
+            request = {"key": _encode(begin), "range_end": _end_of(prefix), "serializable": True, "limit": page}
             response = self._post("/kv/range", {**request, "revision": revision})
             revision = revision or _revision(response)
             pairs = response.get("kvs", [])
@@ -126,6 +132,19 @@ class Client:
         """Return the member's current revision, by a serializable read."""
         return _revision(self._post("/kv/range", {"key": _ALL, "serializable": True}))
 
+    def count(self, prefix: bytes) -> int:
+        """Return the number of keys with this prefix, by a serializable read."""
+        request = {"key": _encode(prefix), "range_end": _end_of(prefix), "serializable": True, "count_only": True}
+        return int(str(self._post("/kv/range", request).get("count", 0)))
+
+    def has_leader(self) -> bool:
+        """Return whether the member believes that there is a leader."""
+        return int(str(self._post("/maintenance/status", {}).get("leader", 0))) != 0
+
+    def database_bytes(self) -> int:
+        """Return the size of the member's database."""
+        return int(str(self._post("/maintenance/status", {})["dbSize"]))
+
     def members(self) -> list[str]:
         """Return this member's member list as JSON strings, sorted by ID."""
         found = self._post("/cluster/member/list", {})["members"]
@@ -140,6 +159,12 @@ class Client:
 
 def _encode(raw: bytes) -> str:
     return base64.b64encode(raw).decode("ascii")
+
+
+def _end_of(prefix: bytes) -> str:
+    """Return the encoded end of the range of keys with this prefix."""
+    stem = prefix.rstrip(b"\xff")
+    return _encode(stem[:-1] + bytes([stem[-1] + 1])) if stem else _ALL
 
 
 def _revision(response: dict[str, object]) -> int:

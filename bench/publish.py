@@ -1,0 +1,110 @@
+"""`python -m bench.publish FILE...`: write results of the recovery benchmark into docs/performance.md. See `--help`."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from bench.recovery_rounds import POWER_LOSS, RUNNING, TAIL
+from bench.targets import Figure
+from bench.timed import PROJECT
+
+BEGIN, END = "<!-- Written by `python -m bench.publish`. -->\n", "<!-- End of the written part. -->\n"
+_FAILURES = {RUNNING: "", TAIL: ", `--tail`", POWER_LOSS: ", `--power-loss`"}
+
+Series = dict[str, dict[str, Any]]
+"""The results of one setup, by size."""
+
+
+def main(words: Sequence[str]) -> int:
+    """Write the tables and the plot. Return 0, or 1 if a file is unusable."""
+    arguments = _parser().parse_args(words)
+    try:
+        setups = merge([json.loads(path.read_text(encoding="utf-8")) for path in arguments.results])
+        image = arguments.page.with_suffix(".svg")
+        text = with_results(arguments.page.read_text(encoding="utf-8"), setups, image.name)
+        from bench.plot import draw
+
+        draw([(name, _figures(one)) for name, one in next(iter(setups.values())).items()], image)
+        arguments.page.write_text(text, encoding="utf-8")
+    except ImportError as error:
+        print(f"bench: {error}; run: tox -e bench-publish -- FILE", file=sys.stderr)
+    except (KeyError, TypeError):
+        print("bench: every file must come from `python bench/recovery.py --out FILE`", file=sys.stderr)
+    except (OSError, ValueError) as error:
+        print(f"bench: {error}", file=sys.stderr)
+    else:
+        return 0
+    return 1
+
+
+def merge(results: Sequence[Mapping[str, Any]]) -> dict[str, Series]:
+    """Group results by their setup, smallest size first. A later result replaces an earlier one of the same size."""
+    setups: dict[str, Series] = {}
+    for result in results:
+        machine = f"{result['machine']['cores']} cores and {result['machine']['memory'] / 2**30:.0f} GiB"
+        setup = f"etcd {result['etcd']}, {result['members']} members{_FAILURES[result['failure']]}, on {machine}"
+        for one in result["sizes"]:
+            if not one["figures"]:
+                raise ValueError("a result of --no-baseline has nothing to compare")
+            setups.setdefault(setup, {})[one["name"]] = one
+    return {setup: dict(sorted(found.items(), key=lambda one: one[1]["keys"])) for setup, found in setups.items()}
+
+
+def with_results(page: str, setups: Mapping[str, Series], image: str) -> str:
+    """Return the page with the plot and one table per setup between its markers."""
+    before, _, rest = page.partition(BEGIN)
+    _, marker, after = rest.partition(END)
+    if not marker:
+        raise ValueError(f"the page lacks the lines {BEGIN.strip()} and {END.strip()}")
+    parts = [f"![Requorum and the bare commands, by size]({image})\n", *(_table(*one) for one in setups.items())]
+    return before + BEGIN + "\n" + "\n".join(parts) + "\n" + END + after
+
+
+def _table(setup: str, series: Series) -> str:
+    sizes = list(series.values())
+    figures = [_figures(one) for one in sizes]
+    rows = [
+        ["Requorum / bare commands", *series],
+        ["---"] * (len(sizes) + 1),
+        *([first.title, *(_cell(one[name]) for one in figures)] for name, first in figures[0].items()),
+        [
+            "database, WAL",
+            *(f"{one['database_bytes'] / 1e6:,.0f} MB, {one['wal_bytes'] / 1e6:,.0f} MB" for one in sizes),
+        ],
+        ["rounds", *(str(len(one["rounds"])) for one in sizes)],
+    ]
+    return f"With {setup}:\n\n" + "".join(f"| {' | '.join(row)} |\n" for row in rows)
+
+
+def _cell(figure: Figure) -> str:
+    digits = 1 if figure.unit == "s" else 0
+    text = f"{figure.runbook:,.{digits}f} / {figure.floor:,.{digits}f} {figure.unit}"
+    if figure.name != "memory":
+        text += f" = **{figure.ratio:.2f}**"
+        if figure.lowest_ratio != figure.highest_ratio:
+            text += f" ({figure.lowest_ratio:.2f} to {figure.highest_ratio:.2f})"
+    return text if figure.is_met else f"{text}, misses {figure.target}"
+
+
+def _figures(size: Mapping[str, Any]) -> dict[str, Figure]:
+    return {one["name"]: Figure(**one) for one in size["figures"]}
+
+
+def _parser() -> argparse.ArgumentParser:
+    text = (
+        "Write results of `python bench/recovery.py --out FILE` into the performance page. Results with the same etcd, "
+        "members, failure and machine share a table. The first table is also drawn, as an SVG file next to the page."
+    )
+    parser = argparse.ArgumentParser(prog="python -m bench.publish", description=text)
+    parser.add_argument("results", type=Path, nargs="+", metavar="FILE")
+    parser.add_argument("--page", type=Path, default=PROJECT / "docs/performance.md", help="default: %(default)s")
+    return parser
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,172 @@
+"""The command line and output of the recovery benchmark."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import statistics
+import subprocess
+import sys
+from collections.abc import Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from bench import command, evidence, runbook, sizes, targets
+from bench.command import print_table, say
+from bench.filled import Filled, etcd_version
+from bench.recovery_rounds import POWER_LOSS, RUNNING, TAIL, Bench, RecoveryLeg
+from bench.rounds import in_turns
+from bench.targets import Figure
+from bench.timed import PROJECT
+from lab import Lab, Spec, state
+from lab.spec import FETCHED_VERSIONS, RELEASES
+
+SIZES = ("200", "200MB", "2GB")
+OUTLINE = 1.0
+"""The limit of the seconds that --collect-only adds to pytest's startup."""
+
+
+def main(words: Sequence[str]) -> int:
+    """Run the benchmark. Return 0 if it meets every target, 1 if it does not or failed, and 130 after Ctrl-C."""
+    arguments = _parser().parse_args(words)
+    return command.with_lab(arguments.name, lambda folder: _measure(arguments, folder))
+
+
+def _measure(arguments: argparse.Namespace, folder: Path) -> int:
+    evidence.prepare(folder)
+    # An installed package has its bytecode, so the first round must not pay for compiling.
+    subprocess.run([sys.executable, "-m", "compileall", "-q", "requorum"], cwd=PROJECT, check=False)
+    etcd = arguments.etcd if arguments.etcd in ("", *FETCHED_VERSIONS) else str(Path(arguments.etcd).absolute())
+    lab = Lab.up(Spec(name=arguments.name, members=arguments.members, etcd=etcd, release=arguments.release), say=say)
+    result: dict[str, Any] = {
+        "etcd": etcd_version(lab),
+        "members": arguments.members,
+        "failure": arguments.failure,
+        "machine": {"cores": os.cpu_count(), "memory": os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")},
+        "sizes": [],
+    }
+    for size in arguments.sizes:
+        say(f"\n== {size.name}, etcd {result['etcd']} ==")
+        bench = Bench(Filled(lab, size, say), command.reports_directory(arguments, folder), arguments.failure)
+        result["sizes"].append(_Session(bench, arguments).measure())
+        command.write_result(arguments, result)  # after each size, because a later one may fail
+    if arguments.no_baseline:
+        return 0
+    say(f"\n{'':46}{'bare':>10}{'Requorum':>12}{'ratio':>8}  target")
+    for one in result["sizes"]:
+        for figure in one["figures"]:
+            say(f"{one['name']:>10}  {_format(Figure(**figure))}")
+    is_met = all(figure["is_met"] for one in result["sizes"] for figure in one["figures"])
+    if small := [one for one in result["sizes"] if one["sealing_seconds"]]:
+        is_met &= _measure_overheads(lab, small[0], result)
+        command.write_result(arguments, result)
+    return 0 if is_met else 1
+
+
+class _Session:
+    """The rounds of one size."""
+
+    def __init__(self, bench: Bench, arguments: argparse.Namespace) -> None:
+        self._bench, self._arguments, self._size = bench, arguments, bench.filled.size
+        self._sealing: list[float] = []
+
+    def measure(self) -> dict[str, Any]:
+        """Run the rounds, print each leg and the steps, and return the numbers."""
+        count = self._arguments.rounds
+        numbers: dict[str, Any]
+        if self._arguments.no_baseline:
+            legs = [self._runbook() for _ in range(count)]
+            numbers = {"rounds": [{"runbook": asdict(one)} for one in legs], "figures": []}
+        else:
+            rounds = list(in_turns(self._floor, self._runbook, count))
+            legs = [one.runbook for one in rounds]
+            figures = targets.figures(self._size, rounds)
+            numbers = {"rounds": [asdict(one) for one in rounds], "figures": [asdict(one) for one in figures]}
+            bare = min((one.floor for one in rounds), key=lambda one: one.seconds)
+            print_table(f"The bare commands at {self._size.name}, in their quickest round:", bare.spent)
+        ours = min(legs, key=lambda one: one.seconds)
+        print_table(f"Requorum at {self._size.name}, in its quickest round:", ours.spent)
+        content = self._bench.filled.content
+        say(
+            f"{content.keys:,} keys, database {content.database_bytes / 1e6:.0f} MB, WAL {content.wal_bytes / 1e6:.0f} MB"
+        )
+        return {"name": self._size.name, **asdict(content), "sealing_seconds": self._sealing, **numbers}
+
+    def _floor(self) -> RecoveryLeg:
+        return _shown("bare", self._bench.floor())
+
+    def _runbook(self) -> RecoveryLeg:
+        leg = _shown("Requorum", self._bench.runbook())
+        if not targets.is_large(self._size):
+            self._sealing.append(evidence.seconds(self._bench.reports))
+        if self._arguments.reports is None:
+            shutil.rmtree(self._bench.reports)  # it has copies of the data
+        return leg
+
+
+def _shown(who: str, leg: RecoveryLeg) -> RecoveryLeg:
+    gaps = ", ".join(f"{start:.1f}-{start + length:.1f}" for start, length in leg.gaps)
+    say(
+        f"{who:>8}: {leg.seconds:.1f} s, without writes {leg.without_writes:.1f} s ({gaps}); "
+        f"control node {leg.cpu:.1f} CPU s, {leg.memory / 1e6:.0f} MB; etcd {leg.etcd_memory / 1e6:.0f} MB; "
+        f"load {leg.load:.2f}"
+    )
+    if leg.data_errors:
+        say(f"{'':10}{len(leg.data_errors)} errors in the members' data, such as: {leg.data_errors[0]}")
+    return leg
+
+
+def _format(figure: Figure) -> str:
+    bare, ours = (f"{value:.1f} {figure.unit:2}" for value in (figure.floor, figure.runbook))
+    verdict = f"{figure.target:6}  {'met' if figure.is_met else 'MISSED'}" if figure.target else ""
+    return f"{figure.title:34}{bare:>10}{ours:>12}{figure.ratio:8.2f}  {verdict}".rstrip()
+
+
+def _measure_overheads(lab: Lab, small: dict[str, Any], result: dict[str, Any]) -> bool:
+    """Add the costs that do not depend on the data to `result`, and return whether they are within their limits."""
+    sealing = small["sealing_seconds"]
+    totals = [one["runbook"]["seconds"] for one in small["rounds"]]
+    share = statistics.median(spent / total for spent, total in zip(sealing, totals, strict=True))
+    say(
+        f"\nsealing and reports take {statistics.median(sealing):.2f} s, "
+        f"{share:.1%} of a recovery at {small['name']} (limit {evidence.SHARE:.0%})"
+    )
+    lab.restore(state.WHOLE)
+    ours, theirs = runbook.outline_seconds(lab)
+    say(f"--collect-only on a healthy lab takes {ours:.2f} s, {ours - theirs:.2f} s more than pytest (limit {OUTLINE})")
+    result["sealing_and_reports"] = {"seconds": sealing, "share": share}
+    result["collect_only"] = {"ours": ours, "empty": theirs}
+    return share <= evidence.SHARE and ours - theirs <= OUTLINE
+
+
+def _parser() -> argparse.ArgumentParser:
+    text = (
+        "Recover a lab from quorum loss, in turns with the bare commands and with pytest runbook/, and compare the whole "
+        "time, the time without writes and the peak memory with their targets. Each recovery is verified. "
+        f"The data of each size is written once and saved in {state.base() / 'filled'}. See docs/performance.md."
+    )
+    parser = command.parser("python bench/recovery.py", text)
+    parser.add_argument(
+        "--sizes",
+        type=sizes.parse,
+        nargs="+",
+        default=[sizes.parse(one) for one in SIZES],
+        metavar="SIZE",
+        help=f"numbers of keys, or database sizes in MB or GB (default: {' '.join(SIZES)})",
+    )
+    parser.add_argument("--members", type=int, default=3, choices=(3, 5, 7), help="all but one are lost (default: 3)")
+    parser.add_argument("--release", default="bookworm", choices=RELEASES, help="the hosts' Debian, and so their etcd")
+    versions = f"another etcd: {', '.join(FETCHED_VERSIONS)}, or a directory with its programs"
+    parser.add_argument("--etcd", default="", metavar="VERSION|DIRECTORY", help=versions)
+    failures = parser.add_mutually_exclusive_group()
+    for option, failure, meaning in (
+        ("--tail", TAIL, "give the running survivor uncommitted WAL entries"),
+        ("--power-loss", POWER_LOSS, "cut the survivor's power too, under write load; this also leaves such entries"),
+    ):
+        failures.add_argument(
+            option, dest="failure", action="store_const", const=failure, default=RUNNING, help=meaning
+        )
+    parser.add_argument("--no-baseline", action="store_true", help="run only Requorum, to see its time per step")
+    return parser

@@ -1,0 +1,155 @@
+"""Break a filled cluster, recover it with the bare commands or with Requorum, and verify the result."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from bench import floor, memory, runbook, steps, tail, writes
+from bench.filled import Filled
+from bench.rounds import Leg, settle
+from bench.steps import Spent
+from bench.timed import PROJECT, Timed
+from bench.writes import Writes
+from lab import LabError, wait, writer
+from lab.parallel import in_parallel
+from lab.spec import Host
+from lab.writer import Write
+
+RUNNING, TAIL, POWER_LOSS = "running", "tail", "power-loss"
+"""What happens to the survivor: nothing; it appends entries that it cannot commit; it loses power under write load."""
+WRITERS = 8
+"""The number of clients at a power loss."""
+
+
+@dataclass(frozen=True)
+class RecoveryLeg(Leg):
+    """Adds what a client and the survivor's etcd experienced. Times are in seconds, and sizes in bytes."""
+
+    first_write: float
+    without_writes: float
+    """The total length of `gaps`."""
+    gaps: tuple[tuple[float, float], ...]
+    """The start and the length of each period without writes."""
+    etcd_memory: int
+    """The peak anonymous memory of the survivor's etcd."""
+    etcd_memory_serving: int
+    """The same after the first write, so that a peak before the forced start does not hide a later one."""
+    data_errors: tuple[str, ...]
+    """Lost writes and differences. Only the bare commands may have any, and only after a power loss."""
+
+
+class Bench:
+    """A lab with a repeatable failure: one host survives, and the others lose power and their data.
+
+    Each recovery starts from the healthy cluster and breaks it again. Restoring a broken state would cut the survivor's
+    power too, which is another failure: the survivor then serves no client, and the bare commands lose data.
+    """
+
+    def __init__(self, filled: Filled, reports: Path, failure: str = RUNNING) -> None:
+        self.lab, self.filled, self.reports, self.failure = filled.lab, filled, reports, failure
+        self._survivor = self.lab.hosts[0]
+
+    def floor(self) -> RecoveryLeg:
+        """Measure one recovery by the bare commands. Raises LabError if it is incomplete."""
+        self.filled.load(copies_needed=1)
+        is_running = self.failure != POWER_LOSS
+        leg = self._measure(
+            lambda: floor.recover(self.lab, self._survivor, serves_snapshot=is_running), steps.of_script
+        )
+        return _require_data(leg) if is_running else leg
+
+    def runbook(self, project: Path = PROJECT) -> RecoveryLeg:
+        """Measure one recovery by the runbook in `project`. Raises LabError if it is incomplete."""
+
+        def recover() -> Timed:
+            done = runbook.recover(self.lab, self.reports, project)
+            if self.failure != RUNNING:
+                tail.require_kept(done.output)
+            return done
+
+        self.filled.load(copies_needed=4)  # the backup and the final snapshot, on the host and on the control node
+        return _require_data(self._measure(recover, partial(steps.of_runbook, self.reports)))
+
+    def _measure(self, recover: Callable[[], Timed], break_down: Callable[[Timed], tuple[Spent, ...]]) -> RecoveryLeg:
+        earlier = self._break_cluster()
+        load = settle()
+        with memory.of_etcd(self.lab, self._survivor) as etcd, Writes(self.lab, self.lab.hosts) as client:
+            done = recover()
+        gaps = writes.gaps(client.times, done.began, done.seconds)
+        _, first_write = gaps[0]
+        if not (serving := etcd.peak(since=done.began + first_write)):
+            raise LabError(f"found no process of etcd.service on {self._survivor.name}")
+        return RecoveryLeg(
+            seconds=done.seconds,
+            cpu=done.cpu,
+            memory=done.memory.peak(),
+            load=load,
+            spent=steps.with_peaks(break_down(done), "etcd_memory", etcd, done.began),
+            first_write=first_write,
+            without_writes=sum(length for _, length in gaps),
+            gaps=gaps,
+            etcd_memory=etcd.peak(),
+            etcd_memory_serving=serving,
+            data_errors=self._verify([*earlier, *client.acknowledged]),
+        )
+
+    def _break_cluster(self) -> list[Write]:
+        """Cause the failure, and return the writes that were acknowledged meanwhile."""
+        lab = self.lab
+        # A leader's WAL has every acknowledged write, and only a leader appends entries that no other member has.
+        survivor = self._survivor = lab.hosts[0] if self.failure == RUNNING else lab.leader()
+        lost = [host for host in lab.hosts if host != survivor]
+        if self.failure == POWER_LOSS:
+            return self._cut_power_under_load(lost)
+        if self.failure == TAIL:
+            tail.grow(lab, survivor)
+        lab.break_hosts(lost, "destroyed")
+        # A former leader claims to lead for another election timeout or two. No operator would start that soon.
+        with closing(lab.client(survivor, 30)) as client:
+            wait.until(lambda: not client.has_leader(), f"{survivor.name} knows that it has no leader", 30, every=0.2)
+        return []
+
+    def _cut_power_under_load(self, lost: list[Host]) -> list[Write]:
+        lab, survivor = self.lab, self._survivor
+        with Writes(lab, [survivor] * WRITERS, every=0) as load:
+            wait.until(lambda: len(load.acknowledged) >= 500, "500 writes are acknowledged", 60)
+            lab.power_off(*lab.hosts)
+        lab.boot(survivor)
+        # Emptied members bootstrap a cluster of their own unless the survivor has loaded its data and responds to them.
+        campaigns = "journalctl --boot --unit etcd | grep -q 'is starting a new election'"
+        wait.until(
+            lambda: lab.run(survivor, campaigns, check=False).returncode == 0,
+            f"etcd on {survivor.name} has started",
+            self.filled.patience,
+            every=0.5,
+        )
+        lab.boot(*lost, wipe=True)
+        return load.acknowledged
+
+    def _verify(self, acknowledged: list[Write]) -> tuple[str, ...]:
+        """Require a healthy cluster at full membership, and describe what is wrong with its data."""
+        lab = self.lab
+        lab.wait_healthy(within=15)
+        with closing(lab.client(self._survivor)) as client:
+            members = [json.loads(one) for one in client.members()]
+        voters = {one.get("name") for one in members if not one.get("isLearner")}
+        if len(members) != len(lab.hosts) or voters != {host.etcd_name for host in lab.hosts}:
+            raise LabError(f"expected every host as a voting member, found {members}")
+
+        def errors(host: Host) -> list[str]:
+            with closing(lab.client(host, 30)) as client:
+                lost = writer.missing(acknowledged, client.read_all(prefix=writes.PREFIX.encode()))
+            return [*self.filled.differences(host), *(f"{host.name}: {one}" for one in lost)]
+
+        return tuple(error for found in in_parallel(errors, lab.hosts) for error in found)
+
+
+def _require_data(leg: RecoveryLeg) -> RecoveryLeg:
+    if leg.data_errors:
+        raise LabError("the recovered data is wrong:\n" + "\n".join(leg.data_errors[:20]))
+    return leg

@@ -1,0 +1,125 @@
+"""How the benchmarks turn their observations into figures."""
+
+from __future__ import annotations
+
+import argparse
+from dataclasses import asdict, replace
+from typing import Any
+
+import pytest
+
+from bench import publish, sizes, steps, targets
+from bench.recovery_rounds import RecoveryLeg
+from bench.rounds import Round, in_turns
+from bench.timed import PROJECT
+from bench.writes import gaps
+from lab import LabError
+from requorum.audit.journal import Entry
+from requorum.audit.records import CommandRan, StepBegan, StepEnded
+
+BARE = RecoveryLeg(10, 1, 20_000_000, 0, (), 4, 5, (), 100_000_000, 50_000_000, ())
+
+
+def test_time_without_writes_has_the_first_write_and_every_later_gap() -> None:
+    before, after = 99.0, 120.0
+    times = [104.25, before, 104, 104.5, 107, 107.25, after]
+    assert gaps(times, began=100, seconds=10) == ((0, 4), (4.5, 2.5), (7.25, 2.75))
+
+
+def test_a_recovery_without_a_write_has_no_figure() -> None:
+    with pytest.raises(LabError, match="no write"):
+        gaps([99, 111], began=100, seconds=10)
+
+
+@pytest.mark.parametrize(
+    ("text", "name", "size"),
+    [("200", "200 keys", 824_000), ("200MB", "200 MB", 2e8), ("8gb", "8 GB", 8e9), ("0.5 GB", "0.5 GB", 5e8)],
+)
+def test_sizes(text: str, name: str, size: float) -> None:
+    found = sizes.parse(text)
+    assert (found.name, found.bytes) == (name, pytest.approx(size, rel=0.01))
+
+
+@pytest.mark.parametrize("text", ["", "0", "0MB", "1.5", "2TB", "-1"])
+def test_invalid_sizes(text: str) -> None:
+    with pytest.raises(argparse.ArgumentTypeError, match="such as 200MB"):
+        sizes.parse(text)
+
+
+def test_the_order_alternates_and_each_leg_keeps_its_side() -> None:
+    order = []
+
+    def leg(name: str, seconds: float) -> RecoveryLeg:
+        order.append(name)
+        return replace(BARE, seconds=seconds)
+
+    rounds = list(in_turns(lambda: leg("bare", 10), lambda: leg("ours", 15), 2))
+    assert order == ["bare", "ours", "ours", "bare"]
+    assert [one.ratio() for one in rounds] == [1.5, 1.5]
+
+
+@pytest.mark.parametrize(
+    ("size", "ours", "missed"),
+    [
+        ("200", {}, []),
+        ("200", {"seconds": 12, "without_writes": 5.5}, ["without_writes", "seconds"]),
+        ("200MB", {"seconds": 12, "without_writes": 5.5}, []),
+        ("2GB", {"seconds": 16, "without_writes": 6}, ["without_writes", "seconds"]),
+        ("2GB", {"etcd_memory_serving": 61_000_000}, ["etcd_memory_serving"]),
+    ],
+)
+def test_targets_depend_on_the_size(size: str, ours: dict[str, Any], missed: list[str]) -> None:
+    found = targets.figures(sizes.parse(size), [Round(BARE, replace(BARE, **ours))])
+    assert [one.name for one in found if not one.is_met] == missed
+
+
+def test_one_round_above_the_memory_limit_misses_it() -> None:
+    rounds = [Round(BARE, BARE), Round(BARE, BARE), Round(BARE, replace(BARE, memory=301_000_000))]
+    assert [one.name for one in targets.figures(sizes.parse("2GB"), rounds) if not one.is_met] == ["memory"]
+
+
+def test_overlapping_steps_keep_their_own_times_and_commands() -> None:
+    def command(step: str, milliseconds: int) -> CommandRan:
+        return CommandRan(step, "host", "true", 0, milliseconds, "", "")
+
+    def ended(step: str) -> StepEnded:
+        return StepEnded(step, "host", "passed", "")
+
+    records = [
+        (1, command("", 500)),
+        (2, StepBegan("a", "host")),
+        (3, StepBegan("b", "host")),
+        (4, command("a", 1500)),
+        (4, ended("b")),
+        (6, ended("a")),
+        (7, StepBegan("c", "host")),
+        (8, ended("c")),
+    ]
+    entries = [Entry(0, f"1970-01-01T00:01:0{at}.000000Z", 1, record, "") for at, record in records]
+    assert [(one.step, one.start, one.seconds, one.remote) for one in steps.of_journal(entries, 60, 10)] == [
+        (steps.START, 0, 1, 0),
+        (steps.SURVEY, 1, 1, 0.5),
+        ("a", 2, 4, 1.5),
+        ("b", 3, 1, 0),
+        ("c", 7, 1, 0),
+        (steps.END, 8, 2, 0),
+        (steps.BETWEEN, 2, 1, 0),
+    ]
+
+
+def result(text: str, seconds: float, etcd: str = "3.4.23") -> dict[str, Any]:
+    size = sizes.parse(text)
+    figures = [asdict(one) for one in targets.figures(size, [Round(BARE, replace(BARE, seconds=seconds))])]
+    one = {"name": size.name, "keys": size.keys, "database_bytes": size.bytes, "wal_bytes": 0, "rounds": [{}]}
+    setup = {"etcd": etcd, "members": 3, "failure": "running", "machine": {"cores": 2, "memory": 2**30}}
+    return {**setup, "sizes": [{**one, "figures": figures}]}
+
+
+def test_publishing_replaces_only_the_results_and_shows_a_missed_target() -> None:
+    page = (PROJECT / "docs/performance.md").read_text(encoding="utf-8")
+    setups = publish.merge([result("2GB", 20), result("200", 11), result("200", 13, etcd="3.2.21")])
+    text = publish.with_results(page, setups, "plot.svg")
+    assert "| whole recovery | 11.0 / 10.0 s = **1.10** | 20.0 / 10.0 s = **2.00**, misses 1.50 × |\n" in text
+    assert "| whole recovery | 13.0 / 10.0 s = **1.30**, misses 1.15 × |\n" in text
+    assert publish.with_results(text, setups, "plot.svg") == text
+    assert text.partition(publish.END)[2] == page.partition(publish.END)[2]
