@@ -162,9 +162,16 @@ def _start(channel: paramiko.Channel, transport: paramiko.Transport, command: st
         watchdog.cancel()
 
 
-def _drain(ready: Callable[[], bool], receive: Callable[[int], bytes], sink: Sink) -> None:
-    while ready():
-        sink.write(receive(CHUNK))
+def _drain(channel: paramiko.Channel, stdout: Sink, stderr: Sink) -> bool:
+    """Forward what has arrived, and return whether there was any. The streams take turns, so that neither waits."""
+    has_read = False
+    while channel.recv_ready() or channel.recv_stderr_ready():
+        has_read = True
+        if channel.recv_ready():
+            stdout.write(channel.recv(CHUNK))
+        if channel.recv_stderr_ready():
+            stderr.write(channel.recv_stderr(CHUNK))
+    return has_read
 
 
 def start_background(
@@ -192,8 +199,7 @@ def start_background(
             raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
         poll.poll(remaining * 1000)
         ended = bool(channel.eof_received or channel.closed)
-        _drain(channel.recv_ready, channel.recv, stdout)
-        _drain(channel.recv_stderr_ready, channel.recv_stderr, stderr)
+        _drain(channel, stdout, stderr)
         if dialog is not None:
             dialog(channel)
         if ended:
@@ -214,9 +220,9 @@ def execute(
 ) -> int:
     """Run `command` on a new channel and return its exit code.
 
-    `seconds` is a local fallback; the host enforces the real deadline. Raises SessionRefusedError if the command did
-    not start, and SessionLostError if its outcome is unknown. With a `dialog`, `stdin` is sent only once it is ready.
-    The content of `file` follows it. The `seconds` start again at `last_progress()`, a time on the monotonic clock.
+    `seconds` is the longest silence, as a local fallback; the host enforces the real deadline. Raises SessionRefusedError
+    if the command did not start, and SessionLostError if its outcome is unknown. With a `dialog`, `stdin` is sent only
+    once it is ready. The content of `file` follows it.
     """
     transport = channel.get_transport()
     deadline = time.monotonic() + seconds
@@ -237,8 +243,8 @@ def execute(
             ended = bool(
                 channel.eof_received or channel.closed
             )  # checked before draining, so no final bytes are missed
-            _drain(channel.recv_ready, channel.recv, stdout)
-            _drain(channel.recv_stderr_ready, channel.recv_stderr, stderr)
+            if _drain(channel, stdout, stderr):
+                deadline = time.monotonic() + seconds
             is_ready = dialog is None or dialog(channel)
         if not channel.status_event.wait(max(0.0, deadline - time.monotonic())):
             raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
