@@ -55,6 +55,7 @@ from requorum.engine import paths
 from requorum.engine.backup_store import inspect_newest_backup
 from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.ca import Authority
+from requorum.engine.catch_up import showing_catch_up
 from requorum.engine.client_host import ClientHost
 from requorum.engine.cluster import Cluster, EtcdMember, commit_wal_advice
 from requorum.engine.coverage import describe_left_out
@@ -210,6 +211,7 @@ __all__ = [
     "require_no_other_voters",
     "returned_stale_members",
     "seconds_to_load",
+    "showing_catch_up",
     "skip",
     "step",
     "stop_manually_advice",

@@ -111,7 +111,7 @@ class MoveAside(Change):
 is_movable {data_dir} || return 1
 part=$(passes {to} | grep -m 1 part) || part=$(next_pass {to}).part
 mkdir_like {data_dir} "$(dirname {to})" {to} {to}/"$part" || return 1
-contents {data_dir} -print0 | move_into {to}/"$part" || return 1
+contents {data_dir} -print0 | rq_watch_size "Move the data aside" 0 {to}/"$part" move_into {to}/"$part" || return 1
 for part in $(passes {to} | grep part); do mv -nT {to}/"$part" {to}/"${{part%.part}}" || return 1; done
 sync {data_dir}"""
 
@@ -150,12 +150,13 @@ if [[ $first != *.part ]]; then
     is_movable {data_dir} || return 1
     pass={after}/$(next_pass {after})
     mkdir_like {aside}/"$first" "$(dirname {after})" {after} "$pass" || return 1
-    contents {data_dir} -print0 | move_into "$pass" || return 1
+    contents {data_dir} -print0 | rq_watch_size "Move the data aside" 0 "$pass" move_into "$pass" || return 1
   fi
   mv -nT {aside}/"$first" {aside}/"$first.part" && first=$first.part || return 1
 fi
 mkdir_like {aside}/"$first" {data_dir} || return 1
-find {aside}/"$first" -mindepth 1 -maxdepth 1 ! -name requorum.tmp -print0 | move_into {data_dir} || return 1
+find {aside}/"$first" -mindepth 1 -maxdepth 1 ! -name requorum.tmp -print0 |
+  rq_watch_size "Move the data back" 0 {data_dir} move_into {data_dir} || return 1
 sync {data_dir}
 rm -rf {aside}/"$first"/requorum.tmp
 rmdir {aside}/"$first" || return 1

@@ -71,7 +71,7 @@ class StageRestore(Change):
 
     @property
     def seconds(self) -> float:
-        """Longer for a larger snapshot."""
+        """Longer for a larger snapshot, because hashing and indexing the copy show no progress."""
         return 120 + self.size // _RESTORE_BYTES_PER_SECOND
 
     def _options(self) -> str:
@@ -95,7 +95,8 @@ class StageRestore(Change):
 part={_path(self.staging, Stage.PARTIAL)} staged={_path(self.staging, Stage.STAGED)}
 data=${{part%/*}}
 rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
-output=$(restore {quote(self.snapshot)} {self._options()} --data-dir "$part" 2>&1) || {{
+output=$(rq_watch_size "Restore the snapshot" {self.size} "$part/member/snap" \\
+  restore {quote(self.snapshot)} {self._options()} --data-dir "$part" 2>&1) || {{
   printf '%s\\n' "$output" | grep -E '^(Error|panic)' >&2 || printf '%s\\n' "$output" | tail -n 5 >&2
   rm -rf "$part"; return 1; }}
 database_state "$part" > "$part/database" && printf '%s\\n' {quote(self._options())} > "$part/options" &&

@@ -7,6 +7,7 @@ from requorum.changes.base import quote
 from requorum.changes.restore_tool import define_restore
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.runtime import TOOL
+from requorum.remote.watch import WATCH
 
 NOT_RESTORED = "`snapshot restore` failed:"
 """The first line of the error if the restore tool rejects the snapshot."""
@@ -42,6 +43,7 @@ def trial_script(snapshot: Snapshot, path: str, scratch: str, data_dir: str, ver
     skip = "" if snapshot.has_checksum else " --skip-hash-check"
     tls_if = "type -P openssl > /dev/null" if snapshot.auth_enabled else "false"
     return f"""#: restore the snapshot in a sandbox, start etcd on it, and remove it
+{WATCH}
 {TOOL}{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}{_ASK}
 {define_restore(version)}
 export revision={snapshot.revision}
@@ -50,7 +52,8 @@ owner={quote(data_dir)}/.
 trial() {{
 {sandbox.prepare(quote(scratch), '"$owner"', version, loading)}
 rm -r "$scratch/data" && cd "$scratch" || return 1
-restore {quote(path)}{skip} --data-dir "$scratch/data" --name scratch --initial-cluster scratch={_PEER} \\
+rq_watch_size "Restore the snapshot in a sandbox" {snapshot.size} "$scratch/data/member/snap" \\
+  restore {quote(path)}{skip} --data-dir "$scratch/data" --name scratch --initial-cluster scratch={_PEER} \\
   --initial-advertise-peer-urls {_PEER} > log 2>&1 || {{
   echo {quote(NOT_RESTORED)} >&2
   grep -E -m 3 '^(Error|panic|expected)|fatal' log >&2 || tail -n 3 log >&2

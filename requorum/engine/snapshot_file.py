@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
+from requorum import progress
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.errors import DataError
@@ -38,12 +39,15 @@ class SnapshotError(Exception):
 class _FileImage:
     """A file that is read on demand. Unlike a mapping, it adds nothing to the process's memory, and cannot raise SIGBUS."""
 
-    def __init__(self, file: BinaryIO) -> None:
-        self._descriptor = file.fileno()
+    def __init__(self, file: BinaryIO, task: progress.Task | None = None) -> None:
+        self._descriptor, self._task = file.fileno(), task
 
     def __getitem__(self, part: slice, /) -> bytes:
         start = part.start or 0
-        return os.pread(self._descriptor, part.stop - start, start)
+        data = os.pread(self._descriptor, part.stop - start, start)
+        if self._task is not None:
+            self._task.advance(len(data))
+        return data
 
 
 def damaged(label: str, reason: str, remedy: str = ANOTHER_COPY) -> SnapshotError:
@@ -78,9 +82,10 @@ def read_file(path: Path, label: str) -> Snapshot:
             has_checksum = _check_shape(image[:HEAD], size, label)
             hashed = pool.submit(_hash, image, size - _CHECKSUM * has_checksum, size)
             try:
-                store = SnapshotStore(image)
-                store.check_other_buckets()
-                (records_hash, live_hash), version = store.hashes(), store.etcd_version
+                with progress.task("Read the snapshot's records", total=size) as task:
+                    store = SnapshotStore(_FileImage(file, task))
+                    store.check_other_buckets()
+                    (records_hash, live_hash), version = store.hashes(), store.etcd_version
             finally:  # a wrong checksum is the better explanation for a record that cannot be read
                 sha256, is_intact = hashed.result()
                 if has_checksum and not is_intact:
@@ -145,8 +150,10 @@ def _check_shape(head: bytes, size: int, label: str) -> bool:
 def _hash(image: _FileImage, body: int, size: int) -> tuple[str, bool]:
     """Return a file's SHA-256, and whether what follows the first `body` bytes is their SHA-256. It is read once."""
     digest = hashlib.sha256()
-    for at in range(0, body, _BLOCK):
-        digest.update(image[at : min(body, at + _BLOCK)])
+    with progress.task("Hash the snapshot", total=body) as task:
+        for at in range(0, body, _BLOCK):
+            digest.update(image[at : min(body, at + _BLOCK)])
+            task.update(at)
     trailer = image[body:size]
     is_intact = digest.digest() == trailer
     digest.update(trailer)

@@ -20,6 +20,7 @@ from requorum.engine.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, 
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
+from requorum.remote.watch import STALL_SECONDS, watch_read
 
 _IN_DIRECTORY = ("snapshot.db", "member/snap/db")
 """Where the data is in a directory that a recovery or an operator has saved."""
@@ -151,7 +152,9 @@ class SnapshotSource:
         try:
             size, modified, path = _locate(remote, path)
             copy = self._temporary / "snapshot.db"
-            remote.fetch(f"cat {shlex.quote(path)}", copy, seconds=seconds_to_transfer(size))
+            remote.fetch(
+                watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}"), copy, seconds=STALL_SECONDS
+            )
         except LocalDiskFullError:
             raise
         except RemoteError as error:

@@ -12,6 +12,7 @@ import shlex
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Marker, Restore
 from requorum.facts.restore import Stage, stage_of
+from requorum.remote.watch import watch_read
 
 
 def staging_id(recovery: str) -> str:
@@ -63,8 +64,9 @@ def v2_data_command(snap_dir: str, wal_dir: str) -> str:
 
     It searches the Raft snapshots for such nodes, and the WAL for such writes. So a deleted key can still count.
     """
-    return rf"""#: look for v2 keys
+    script = rf"""#: look for v2 keys
 shopt -s nullglob
 cat /dev/null {shlex.quote(snap_dir)}/*.snap {shlex.quote(wal_dir)}/*.wal | tr -s '\0' |
   LC_ALL=C grep -cazP '"Path":"/[12]/|\x12(\x03PUT|\x04POST)\x1a[\s\S]{{1,2}}/[12]/' > /dev/null
 if [ "${{PIPESTATUS[*]}}" = '0 0 1' ]; then echo no; else echo yes; fi"""
+    return watch_read("Look for v2 keys", 0, script)

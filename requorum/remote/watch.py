@@ -9,6 +9,7 @@ A script that includes `WATCH` can run a command or a shell function under one o
 TOTAL is in bytes, or 0 if it is unknown. COMMAND runs in the foreground of the same shell, with its streams and exit code.
 Each second in which the amount changed, `requorum-progress DONE TOTAL TITLE` is printed on the script's error stream, and the
 script's deadline starts again. So the deadline of such a script is the longest time that it may go without progress.
+It must leave no process behind: that would inherit a copy of the error stream, and keep the command open.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from requorum import progress
 if TYPE_CHECKING:
     from requorum.remote.channel import Sink
 
+STALL_SECONDS = 120
+"""A deadline for a watched transfer or hash, which has no silent phase."""
 LONGEST_SECONDS = 24 * 3600
 """The limit for a script that keeps making progress."""
 
@@ -85,7 +88,8 @@ def with_watch(script: str) -> str:
 
 def watch_read(title: str, total: int, script: str) -> str:
     """Return a complete script that runs `script` and reports the bytes that it reads."""
-    return f"{WATCH}\nrq_work() {{\n{script}\n}}\nrq_watch_read {shlex.quote(title)} {total} rq_work"
+    heading = f"{script.splitlines()[0]}\n" if script.startswith("#: ") else f"#: {title[:1].lower()}{title[1:]}\n"
+    return f"{heading}{WATCH}\nrq_work() {{\n{script}\n}}\nrq_watch_read {shlex.quote(title)} {total} rq_work"
 
 
 def stall_guard(seconds: str) -> str:
