@@ -9,10 +9,12 @@ from requorum.cli.pytest_run import add_command, run_pytest
 
 _DETAILS = """\
 Check that the cluster is healthy and could be recovered. Changes nothing.
-Exits with 0 if every check passed, and with 1 if one failed."""
+Exits with 0 if every check passed, and with 1 if one failed.
+Several clusters are checked at once, and summed up in one table."""
 _EXAMPLES = """\
   requorum check -i prod.yaml
-  requorum check -i prod.yaml -i staging.yaml
+  requorum check -i prod.yaml staging.yaml
+  requorum check -i inventories/
   requorum check -i prod.yaml -- --junit-xml checks.xml
 """
 

@@ -11,7 +11,7 @@ from requorum.cli.parser import Parser, Subparsers
 
 _PLUGINS = ("xdist", "xdist.looponfail", "pytest11.testinfra", "allure_pytest")
 """The entry points of the pytest plugins that a run needs. Others in the same environment are not loaded."""
-_VALUES = ("confirm", "break-lock", "reports", "numprocesses", "plan-file", "reason", "alluredir", "restore")
+_VALUES = ("confirm", "break-lock", "reports", "numprocesses", "plan-file", "reason", "alluredir", "restore", "forks")
 _FLAGS = ("preconditions", "ask-pass", "ask-become-pass", "allow-untested-version")
 
 
@@ -28,12 +28,16 @@ def add_command(
     parser = subparsers.add_parser(
         name,
         help=summary,
-        usage=f"%(prog)s -i FILE {'[-i FILE ...] ' if several else ''}[options] [-- PYTEST OPTIONS]",
+        usage=f"%(prog)s -i {'FILE|DIR ...' if several else 'FILE'} [options] [-- PYTEST OPTIONS]",
         description=details,
         epilog=f"examples:\n{examples}",
     )
-    inventory = "the cluster's inventory" + ("; repeat it for several clusters" if several else "")
-    parser.add_argument("-i", "--inventory", action="append", metavar="FILE", help=inventory)
+    if several:
+        text = "the clusters' inventories, or directories of them"
+        parser.add_argument("-i", "--inventory", action="extend", nargs="+", metavar="FILE", help=text)
+        parser.add_argument("--forks", metavar="N", type=int, help="check up to N clusters at once (default: 16)")
+    else:
+        parser.add_argument("-i", "--inventory", action="append", metavar="FILE", help="the cluster's inventory")
     parser.add_argument("--reports", metavar="DIR", help="where to write reports (default: ./reports)")
     parser.add_argument("--reason", metavar="TEXT", help="record why this run is made, such as a ticket")
     parser.add_argument("--alluredir", metavar="DIR", help="also write the Allure results to this directory")

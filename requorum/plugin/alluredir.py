@@ -5,7 +5,6 @@ That listener would record an interrupted step as passed, and omit the steps tha
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -14,8 +13,6 @@ from requorum.plugin.options import reports_of, usage_error
 
 _DIRECTORY = pytest.StashKey[Path]()
 _RESULT_FILES = ("*-result.json", "*-container.json", "*-attachment*")
-_CLEANED = "REQUORUM_ALLUREDIR_CLEANED"
-"""Set for the runs of several inventories, so that each keeps the results of the others."""
 
 
 def take_over(config: pytest.Config) -> None:
@@ -32,10 +29,9 @@ def take_over(config: pytest.Config) -> None:
         )
     try:
         directory.mkdir(parents=True, exist_ok=True)
-        if option.clean_alluredir and os.environ.get(_CLEANED) != str(directory):
+        if option.clean_alluredir:
             for file in [file for pattern in _RESULT_FILES for file in directory.glob(pattern)]:
                 file.unlink()
-            os.environ[_CLEANED] = str(directory)
     except OSError as error:
         raise usage_error(
             f"`--alluredir {given}` cannot be used: {error.strerror or error}.",

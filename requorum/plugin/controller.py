@@ -112,10 +112,11 @@ class Controller(StepRunner):
             self._write(f"\n{labelled('assuming', ASSUMPTION)}")
         self._write("")
         option = self._config.option
+        is_brief = options.IN_FLEET in self._config.stash and not options.shows_every_step(self._config)
         if not option.collectonly:  # otherwise no step runs, and the journal would be deleted while it is followed
             self._follower = Follower(
                 self.run.journal,
-                self._write,
+                (lambda text, tone: None) if is_brief else self._write,
                 self.mode,
                 refusals=getattr(option, "dist", "no") != "no",
                 verbose=option.verbose > 0,

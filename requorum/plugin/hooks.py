@@ -25,7 +25,6 @@ from requorum.platforms.openshift.fixture import Masters
 from requorum.plugin import (
     alluredir,
     barriers,
-    multi_cluster,
     options,
     passwords,
     plan_approval,
@@ -50,14 +49,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> int | None:
-    """Refuse options that act before configuration, and run the checks of several clusters separately."""
+    """Refuse options that act before configuration, and run the checks of several clusters concurrently."""
     passwords.receive(config)
     if plan_simulation.is_child():
         plan_simulation.override_options(config)
     options.refuse_watching(config)
     if getattr(config.option, "allure_report_dir", None) and options.place(config) != "elsewhere":
         alluredir.take_over(config)
-    return multi_cluster.check_each(config)
+    if not options.is_fleet(config):
+        return None
+    from requorum.plugin.fleet.checks import check_fleet
+
+    return check_fleet(config)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -20,6 +20,11 @@ PROJECT = bundle.ROOT
 
 RUNBOOK, CHECKS = PROJECT / "runbook", PROJECT / "checks"
 
+IN_FLEET = pytest.StashKey[bool]()
+"""Set in the process that checks one of several clusters."""
+FORKS = 16
+"""How many clusters are checked at once by default."""
+
 _SUBSETS = {
     "keyword": "-k", "markexpr": "-m", "deselect": "--deselect", "ignore": "--ignore", "ignore_glob": "--ignore-glob",
     "lf": "--lf", "failedfirst": "--ff", "newfirst": "--nf", "stepwise": "--sw", "stepwise_skip": "--sw-skip",
@@ -102,6 +107,23 @@ def add_options(parser: pytest.Parser) -> None:
     group.addoption("--ask-pass", action="store_true", help="ask for the SSH password")
     group.addoption("--ask-become-pass", action="store_true", help="ask for the sudo password")
     group.addoption("--reports", metavar="DIR", help="the directory for reports (default: reports/ in the checkout)")
+    group.addoption(
+        "--forks", metavar="N", type=int, default=FORKS, help=f"check up to N clusters at once (default: {FORKS})"
+    )
+
+
+def is_fleet(config: pytest.Config) -> bool:
+    """Return whether this process is to check several inventories, or a directory of them."""
+    given: list[str] = config.option.inventory or []
+    if hasattr(config, "workerinput") or IN_FLEET in config.stash:
+        return False
+    has_several = len(given) > 1 or any(path and os.path.isdir(config.invocation_params.dir / path) for path in given)
+    return has_several and place(config) == "checks"
+
+
+def shows_every_step(config: pytest.Config) -> bool:
+    """Return whether the checks of a fleet print each cluster's whole output, and not only failures."""
+    return bool(config.option.verbose > 0 or config.option.collectonly)
 
 
 def place(config: pytest.Config) -> Literal["runbook", "checks", "elsewhere"]:
@@ -171,6 +193,8 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
         raise usage_error(
             f"-n {option.numprocesses} is not a valid number of workers.", "Use `-n 3`, for example, or omit it."
         )
+    if option.forks < 1:
+        raise usage_error(f"--forks {option.forks} would check no cluster.", "Give at least 1, or omit the option.")
     if getattr(option, "pastebin", None):
         raise usage_error("--pastebin is refused.", "It would publish the names and addresses of your hosts.")
     if option.reason is not None and not option.reason.strip():
@@ -301,7 +325,12 @@ def inventory_of(config: pytest.Config) -> Inventory:
             "--inventory was given more than once.",
             f"The runbook works on one cluster. Only {invocation.name('checks')} accepts several.",
         )
-    (inventory,) = inventories_of(config)
+    try:
+        inventory = load(config.invocation_params.dir / given[0])
+        if problems := unresolvable(inventory):
+            raise InventoryError(problems)
+    except InventoryError as error:
+        raise usage_error("The inventory is invalid. Nothing was changed.", str(error)) from None
     confirm = config.option.confirm
     if confirm is not None and confirm != inventory.cluster:
         raise usage_error(
@@ -326,26 +355,6 @@ def _shared_options(config: pytest.Config) -> list[str]:
     reports = ["--reports", config.option.reports] if config.option.reports else []
     flags = ("--ask-pass", "--ask-become-pass", "--allow-untested-version")
     return [*reports, *(flag for flag in flags if config.getoption(flag))]
-
-
-def inventories_of(config: pytest.Config) -> list[Inventory]:
-    """Return the inventories in command-line order, one per cluster. Raises UsageError listing every error."""
-    found: list[Inventory] = []
-    errors: list[str] = []
-    for given in config.option.inventory:
-        try:
-            inventory = load(config.invocation_params.dir / given)
-            if problems := unresolvable(inventory):
-                raise InventoryError(problems)
-            found.append(inventory)
-        except InventoryError as error:
-            errors.append(str(error))
-    if errors:
-        raise usage_error("The inventory is invalid. Nothing was changed.", *errors)
-    names = [inventory.cluster for inventory in found]
-    if twice := sorted({name for name in names if names.count(name) > 1}):
-        raise usage_error(f"More than one inventory describes cluster {', '.join(twice)}.", "Give each cluster once.")
-    return found
 
 
 def reports_of(config: pytest.Config) -> Path:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _WORKER_INPUT_KEY = "requorum_logins"
 _PIPE_VARIABLE = "REQUORUM_LOGINS_FD"
 """The number of the descriptor from which a child run reads its parent's logins."""
+_WORKERS_PLUGIN = "requorum-logins"
 _INHERITED = pytest.StashKey[bool]()
 
 
@@ -51,11 +52,13 @@ def receive(config: pytest.Config) -> None:
 
 def prepare(config: pytest.Config, inventories: Sequence[Inventory]) -> None:
     """Ask for what the logins to these hosts and to etcd need, unless the parent process has. Raises UsageError."""
-    config.pluginmanager.register(_Workers())
-    if config.stash.get(_INHERITED, False):
+    if not config.pluginmanager.has_plugin(_WORKERS_PLUGIN):
+        config.pluginmanager.register(_Workers(), _WORKERS_PLUGIN)
+    if config.stash.get(_INHERITED, False) or options.IN_FLEET in config.stash:
         return
     try:
-        collect_passwords(one.etcd.auth for one in inventories)
+        known = credentials.current().etcd_passwords
+        collect_passwords(auth for one in inventories if (auth := one.etcd.auth) and auth.password_source not in known)
         credentials.collect(
             ask_pass=config.getoption("ask_pass", False), ask_become_pass=config.getoption("ask_become_pass", False)
         )

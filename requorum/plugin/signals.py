@@ -35,11 +35,11 @@ def leave_hang_up_to_controller() -> None:
 def _interrupt(number: int, frame: FrameType | None) -> NoReturn:
     if number == signal.SIGHUP:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)  # an exiting shell sends it a second time
-        _detach_from_terminals()
+        detach_from_terminals()
     raise KeyboardInterrupt(signal.Signals(number).name)
 
 
-def _detach_from_terminals() -> None:
+def detach_from_terminals() -> None:
     """Redirect every descriptor of the lost terminal to /dev/null, so that write errors cannot prevent the report.
 
     All descriptors are checked because pytest keeps a copy of its own for when it stops capturing.

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import logging
+import os
 import socket
 import subprocess
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 
 import paramiko
@@ -23,7 +24,7 @@ from requorum.remote.errors import (
     UnreachableError,
 )
 from requorum.remote.host_key import prefer_known, verify
-from requorum.remote.jump_queue import JumpQueue
+from requorum.remote.jump_queue import JumpQueue, shared_slot
 from requorum.remote.known_hosts import lookup
 
 KEEPALIVE_SECONDS = 15
@@ -32,6 +33,7 @@ LOGIN_SECONDS = 60  # a login may wait for a DNS or LDAP server that went down w
 RETRY_DELAY_SECONDS = 1  # before the single retry when a host closes the connection early
 
 _jump_queues: dict[tuple[str, int], JumpQueue] = {}
+os.register_at_fork(after_in_child=_jump_queues.clear)  # the logins in them do not exist in the child
 
 # paramiko logs tracebacks from its own thread, which would end up on the terminal and in pytest's reports. The same
 # errors reach us as exceptions. Disabling propagation is not enough, because pytest also captures such loggers.
@@ -259,9 +261,12 @@ def connect(
     try:
         for jump in endpoint.jumps:
             queue = _jump_queues.setdefault((jump.address, jump.port), JumpQueue())
-            with _blaming_jump_host(jump, endpoint), queue.turn(seconds):
+            slot = shared_slot(f"{jump.address} {jump.port}", seconds)
+            with _blaming_jump_host(jump, endpoint), queue.turn(seconds), slot:
                 through = _open_one(jump, through, seconds, LOGIN_SECONDS, on_locked)
-        return _open_one(endpoint, through, seconds, login_seconds, on_locked)
+        # Which gateway a ProxyCommand uses is unknown, so all count as one.
+        with shared_slot("ProxyCommand", seconds) if endpoint.proxy_command else nullcontext():
+            return _open_one(endpoint, through, seconds, login_seconds, on_locked)
     except BaseException:
         if through is not None:
             through.close()

@@ -41,6 +41,7 @@ class Credentials:
 
 _current = Credentials()
 _account_locks: dict[str, threading.Lock] = {}
+os.register_at_fork(after_in_child=_account_locks.clear)  # a thread that holds one does not exist in the child
 
 
 def current() -> Credentials:

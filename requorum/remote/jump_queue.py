@@ -2,15 +2,48 @@
 
 from __future__ import annotations
 
+import fcntl
+import hashlib
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 
 from requorum.remote.errors import RemoteError
 
 MAX_LOGINS = 5
 """Concurrent logins to one sshd. By default it starts dropping connections at 10 (MaxStartups)."""
+
+_slots: Path | None = None
+
+
+def share_slots(directory: Path) -> None:
+    """Make `shared_slot` count the logins of all processes that name this directory."""
+    global _slots
+    _slots = directory
+
+
+@contextmanager
+def shared_slot(gateway: str, seconds: float) -> Iterator[None]:
+    """Hold one of the login slots that several processes have for a gateway. After `seconds`, go on without one."""
+    deadline = time.monotonic() + seconds
+    with ExitStack() as stack:
+        with suppress(OSError):  # without the files, there is no limit
+            name = hashlib.sha256(gateway.encode(errors="replace")).hexdigest()[:16]
+            paths = [_slots / f"login-{name}-{number}" for number in range(MAX_LOGINS)] if _slots else []
+            files = [stack.enter_context(path.open("ab")) for path in paths]
+            while files and not any(_try_lock(file.fileno()) for file in files) and time.monotonic() < deadline:
+                time.sleep(0.02)
+        yield
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
 
 
 class JumpQueue:

@@ -109,7 +109,9 @@ def test_several_clusters_are_checked_with_the_installed_library(venv: Path, her
     (here / "requorum.py").write_text(BROKEN)
     break_pytest_in(here)
     line = "requorum check -i prod.yaml -i test.yaml"
-    call(venv, here, line).assert_output(FAILED, "prod: a check failed test: a check failed", "plan -i test.yaml`")
+    call(venv, here, line).assert_output(
+        FAILED, "prod 2 FAILED unproven", "test 2 FAILED unproven", "plan -i test.yaml`"
+    )
     assert journaled_command(here, "test") == line
 
 

@@ -28,6 +28,7 @@ def passed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     ("line", "directory", "options"),
     [
         ("check -i a -i b -n 3", "checks", "--inventory=a --inventory=b --numprocesses=3"),
+        ("check -i a b --forks 2", "checks", "--inventory=a --inventory=b --forks=2"),
         ("check -i a -- -k certificate", "checks", "--inventory=a -k certificate"),
         ("plan --inventory a -vv --reports r", "runbook", "--plan --inventory=a --reports=r -v -v"),
         ("recover -i a --preconditions", "runbook", "--inventory=a --preconditions"),
@@ -48,7 +49,8 @@ def test_a_command_is_a_call_of_pytest(passed: list[str], line: str, directory: 
     [
         ("check", "requorum init"),
         ("check prod.yaml", "unrecognized arguments: prod.yaml"),
-        ("check -i", "expected one argument"),
+        ("check -i", "expected at least one argument"),
+        ("plan -i a b", "unrecognized arguments: b"),
         ("check -i a -k certificate", "Options for pytest go after `--`"),
         ("check -i a -n x", "expected a number of workers"),
         ("-i a check", "The command comes before -i"),

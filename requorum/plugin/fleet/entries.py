@@ -1,0 +1,81 @@
+"""The inventories of a fleet, and what became of each."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from requorum.engine.cluster_status import ClusterStatus
+from requorum.inventory import Inventory, InventoryError, load
+from requorum.plugin.layout import flatten
+from requorum.remote.credentials import CredentialsError, current
+from requorum.remote.etcd_login import collect_passwords
+
+SUFFIXES = (".yaml", ".yml")
+
+
+@dataclass(frozen=True, slots=True)
+class Findings:
+    """What the process of one cluster hands back."""
+
+    status: ClusterStatus = field(default_factory=ClusterStatus)
+    report: str = ""
+    """The path of the report or, if there is none, of the run's directory."""
+    failed: int = 0
+    skipped: int = 0
+
+
+@dataclass(slots=True)
+class Entry:
+    """One inventory of the fleet."""
+
+    path: str
+    """As the operator would type it."""
+    inventory: Inventory | None = None
+    """None if it cannot be used. `output` then says why."""
+    exit: int | None = None
+    """The exit code of its checks; negative if they were killed, and None if they have not ended."""
+    output: str = ""
+    findings: Findings = field(default_factory=Findings)
+
+    @property
+    def name(self) -> str:
+        """The name of the cluster, or the path of an unusable inventory."""
+        return self.inventory.cluster if self.inventory else flatten(self.path) or "''"
+
+
+def read_entries(given: list[str], start: Path) -> list[Entry]:
+    """Load the files, and those in the directories, with their etcd passwords. Relative paths begin at `start`."""
+    entries: list[Entry] = []
+    for path in given:
+        if not (path and os.path.isdir(start / path)):
+            entries.append(_read(path, start, entries))
+            continue
+        try:
+            names = sorted(file.name for file in (start / path).iterdir() if _is_inventory_name(file))
+        except OSError as error:
+            entries.append(Entry(path, output=f"{path} cannot be listed: {error.strerror}."))
+            continue
+        if not names:
+            entries.append(Entry(path, output=f"{path} contains no inventory: no name ends in .yaml or .yml."))
+        for name in names:
+            entries.append(_read(str(Path(path, name)), start, entries))
+    return entries
+
+
+def _is_inventory_name(file: Path) -> bool:
+    return file.suffix in SUFFIXES and not file.name.startswith(".")
+
+
+def _read(path: str, start: Path, earlier: list[Entry]) -> Entry:
+    try:
+        inventory = load(start / path)
+        if first := next((one for one in earlier if one.inventory and one.name == inventory.cluster), None):
+            twice = f"More than one inventory describes cluster {first.name}. Only {first.path} was checked."
+            return Entry(path, output=f"{twice}\nGive each cluster once, and under a name of its own.")
+        if (auth := inventory.etcd.auth) and auth.password_source not in current().etcd_passwords:
+            collect_passwords([auth])  # a variable can be read only once
+    except (InventoryError, CredentialsError) as error:
+        return Entry(path, output=str(error))
+    return Entry(path, inventory)

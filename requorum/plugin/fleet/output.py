@@ -1,0 +1,73 @@
+"""What the checks of a fleet print: a line as each cluster ends, then the failures, the reports and one table."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from requorum.audit.text import size
+from requorum.audit.times import age
+from requorum.diagnosis.verdict import Verdict
+from requorum.engine.cluster_status import ClusterStatus
+from requorum.plugin.fleet.entries import Entry
+from requorum.plugin.layout import WIDTH, labelled, plural, table
+from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED
+
+_UNKNOWN = "-"
+_HEADER = ("cluster", "checks", "verdict", "tolerates", "database / quota", "certificates", "backup age")
+_RESULTS: dict[int | None, str] = {
+    None: "not started",
+    DONE: "passed",
+    FAILED: "FAILED",
+    INTERRUPTED: "interrupted",
+    pytest.ExitCode.USAGE_ERROR: "INVALID",
+    NONE_CHOSEN: "skipped",
+    REFUSED: "REFUSED",
+}
+
+
+def result_of(entry: Entry) -> str:
+    """Return how the checks of a cluster ended, in a word or two."""
+    if entry.exit is not None and entry.exit < 0:
+        return "KILLED"
+    if entry.exit == FAILED and entry.findings.failed:
+        return f"{entry.findings.failed} FAILED"
+    return _RESULTS.get(entry.exit, "ERROR")
+
+
+def progress_line(entry: Entry, ended: int, total: int) -> str:
+    """Return the line for a cluster whose checks have just ended."""
+    skipped = f", {entry.findings.skipped} skipped" if entry.findings.skipped else ""
+    return labelled(f"{ended}/{total}", f"{entry.name}: {result_of(entry).lower()}{skipped}")
+
+
+def heading(entry: Entry) -> str:
+    """Return the line above the output of one cluster."""
+    return f" {entry.name} ".center(WIDTH, "#")
+
+
+def reports(entries: Sequence[Entry]) -> str:
+    """Return the path of each report; empty if there is none."""
+    paths = [entry.findings.report for entry in entries if entry.findings.report]
+    return "\n".join(f"{'' if number else 'reports':9} {path}" for number, path in enumerate(paths))
+
+
+def summary(entries: Sequence[Entry]) -> str:
+    """Return the table, with one row for each inventory."""
+    return table([_HEADER, *((entry.name, result_of(entry), *_figures(entry.findings.status)) for entry in entries)])
+
+
+def _figures(status: ClusterStatus) -> tuple[str, ...]:
+    tolerates = "no quorum" if status.verdict in (Verdict.LOST.value, Verdict.RESTARTABLE.value) else _UNKNOWN
+    if status.tolerated_failures is not None:
+        tolerates = plural(status.tolerated_failures, "failure")
+    database = certificates = _UNKNOWN
+    if status.database_bytes is not None:
+        database = f"{size(status.database_bytes)} / {size(status.quota_bytes) if status.quota_bytes else 'none'}"
+    if (left := status.certificate_seconds) is not None:
+        certificates = plural(int(left // 86400), "day") if left > 0 else "expired"
+    backup = "none" if status.verdict else _UNKNOWN
+    if status.backup_seconds is not None:
+        backup = age(max(0, status.backup_seconds))
+    return status.verdict or _UNKNOWN, tolerates, database, certificates, backup
