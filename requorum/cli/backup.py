@@ -77,6 +77,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _back_up(inventory: Inventory, to: Path | None, keep: int | None) -> int:
     from requorum.audit.journal import JournalError
+    from requorum.audit.progress_display import ProgressDisplay
     from requorum.engine.backup_store import backups_directory
     from requorum.engine.lock import LockedError
     from requorum.engine.take_backup import NoBackupError, take_backup
@@ -85,7 +86,8 @@ def _back_up(inventory: Inventory, to: Path | None, keep: int | None) -> int:
     parent = to.absolute() if to else backups_directory(inventory)
     signals.install_handlers()
     try:
-        outcome = take_backup(inventory, parent, keep)
+        with ProgressDisplay(sys.stdout).running():
+            outcome = take_backup(inventory, parent, keep)
     except NoBackupError as error:
         reasons = [f"[{problem.code}] {problem.headline}" for problem in error.problems]
         remedies = list(dict.fromkeys(problem.remedy for problem in error.problems))

@@ -36,6 +36,7 @@ def add_parser(subparsers: Subparsers) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print what was found, and return the status as the exit code."""
+    from requorum.audit.progress_display import ProgressDisplay
     from requorum.audit.verify import NotARunError, Status, verify
     from requorum.audit.verify_text import describe_verification, show
 
@@ -43,7 +44,8 @@ def run(args: argparse.Namespace) -> int:
     if signers and not (os.path.isfile(signers) and os.access(signers, os.R_OK)):
         args.parser.error(f"--allowed-signers: {signers} is not a readable file.")
     try:
-        found = verify(args.directory, digest=args.digest or "", allowed_signers=signers)
+        with ProgressDisplay(sys.stdout).running():
+            found = verify(args.directory, digest=args.digest or "", allowed_signers=signers)
     except NotARunError as error:
         sys.stderr.write(f"ERROR: {error}\n")
         return Status.UNUSABLE

@@ -29,6 +29,7 @@ from requorum.plugin import (
     passwords,
     plan_approval,
     plan_simulation,
+    progress_hooks,
     signals,
 )
 from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
@@ -73,6 +74,7 @@ def pytest_configure(config: pytest.Config) -> None:
         # Reports cannot reach a killed controller. The journal has them, so do not print over the operator's prompt.
         warnings.simplefilter("ignore", PluggyTeardownRaisedWarning)
         signals.leave_hang_up_to_controller()
+        progress_hooks.send_to_controller(config)
         # Safe to unpickle: our own controller has just sent it through a private pipe.
         run = pickle.loads(pickled)
         alluredir.take_over(config)
