@@ -1,41 +1,35 @@
-"""Fetch a member's WAL and database to the control node. They are memory-mapped, so neither has to fit in memory."""
+"""Read a member's WAL and database from the control node. Neither has to fit in memory."""
 
 from __future__ import annotations
 
 import base64
 import gzip
-import hashlib
 import os
 import shlex
 import shutil
-import sys
 import zlib
 from collections.abc import Generator, Iterator
-from contextlib import ExitStack, contextmanager
-from dataclasses import replace
-from mmap import ACCESS_READ
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO, TypeVar
 
+from requorum.engine import wal_cache
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import ExpectedState, predict
+from requorum.etcd.storage.expected_state import ExpectedState, Prediction, predict
 from requorum.etcd.storage.raft_snapshot import ConfState
-from requorum.etcd.storage.wal.decode import Content, Padded
-from requorum.etcd.storage.wal.log import Log, read_entries
-from requorum.facts import wal_files
+from requorum.etcd.storage.wal.log import Entries, Log
 from requorum.facts.host import HostFacts
-from requorum.remote import Remote, RemoteError, temp_directory
+from requorum.remote import Remote, temp_directory
 
 Value = TypeVar("Value")
 
 SEGMENTS = 2
 """How many of the newest WAL segments are fetched first. The very newest may not contain an entry yet."""
-SEGMENT_SECONDS = 300
-"""The time allowed for fetching one 64 MB segment. Exceeding it stops the run."""
 LIMIT = 1 << 30
 """No older segments are fetched once this many bytes have arrived."""
 
@@ -69,8 +63,8 @@ def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError) -> DataDi
     """
     newest = SEGMENTS
     while True:
-        with _fetch_wal(remote, wal, newest) as segments:
-            data = inspect_data(segments, db)
+        with wal_cache.segments(remote, wal, newest) as (segments, scan):
+            data = inspect_data(segments, db, scan)
             is_exhausted = len(segments) < newest or sum(len(content) for _, content in segments) >= LIMIT
         if data.log is not None and data.db is not None and not data.has_bootstrap_entries:
             data = replace(data, raft=_raft_membership(remote, snap, data.last_committed))
@@ -112,33 +106,74 @@ def _describe_missing_snapshot(remote: Remote, snap: str, data: DataDir) -> str:
 
 
 def compute_expected_state(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> ExpectedState:
-    """Predict a stopped member's keys after its WAL has been committed up to index `commit`.
+    """Return what a sandbox etcd must show after a stopped member's WAL has been committed up to index `commit`.
 
     Raises DataError if no prediction is possible, and RemoteError if the WAL or the database cannot be fetched.
     """
+    with _unapplied(remote, facts, data, commit) as found:
+        return ExpectedState(found.sha256, _predict(remote, facts, found, commit))
+
+
+def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Prediction:
+    """Predict every key of a stopped member at index `commit`, from its whole database.
+
+    Raises as `compute_expected_state` does.
+    """
+    with _unapplied(remote, facts, data, commit) as found:
+        return _predict(remote, facts, found, commit)
+
+
+@dataclass(frozen=True)
+class _Unapplied:
+    """The WAL entries that etcd will apply at its next start, and the database to which it will apply them."""
+
+    entries: Entries
+    sha256: str
+    """The checksum of the records in the newest segment."""
+    database: str
+    snapshot: int
+    """The index of the received snapshot whose file is `database`; 0 if that is the member's own."""
+
+
+@contextmanager
+def _unapplied(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Iterator[_Unapplied]:
     log = data.log
     if log is None or data.consistent_index is None:
         raise DataError(data.error or "expected a WAL and a database, found none")
     snap = facts.conf.snap_dir
     _require_snapshot_applied(remote, snap, log, data.consistent_index, commit)
-    received = log.snapshot_index > data.consistent_index  # at its next start etcd replaces its database with this one
-    path = f"{snap}/{log.snapshot_index:016x}.snap.db" if received else f"{snap}/db"
-    with temp_directory() as directory, ExitStack() as opened:
-        image = fetch_database(remote, path, directory, snapshot=log.snapshot_index if received else 0)
-        database = opened.enter_context(_mapped(image))
-        newest = SEGMENTS
-        while True:
-            with _fetch_wal(remote, facts.conf.wal_dir, newest) as segments:
-                reread, entries = read_entries(segments, data.consistent_index)
-                if reread.end != log.end or reread.commit != log.commit:
-                    raise DataError("the WAL has changed since it was read: is etcd running?")
-                is_short = reread.needs_more or reread.first_index is None or reread.first_index > entries_from(data)
-                if is_short and len(segments) == newest:
-                    newest *= 2
-                    continue
-                content = dict(segments)[log.end.segment]
-                prediction = predict(database, entries, commit, facts.machine.etcd_version)
-                return ExpectedState(_sha256(content, log.end.offset), prediction)
+    received = log.snapshot_index if log.snapshot_index > data.consistent_index else 0
+    path = f"{snap}/{received:016x}.snap.db" if received else f"{snap}/db"
+    newest = SEGMENTS
+    while True:
+        with wal_cache.segments(remote, facts.conf.wal_dir, newest) as (segments, scan):
+            reread, entries = scan.read(segments, data.consistent_index)
+            if reread.end != log.end or reread.commit != log.commit:
+                raise DataError("the WAL has changed since it was read: is etcd running?")
+            is_short = reread.needs_more or reread.first_index is None or reread.first_index > entries_from(data)
+            if not is_short or len(segments) < newest:
+                sha256 = wal_cache.sha256_of(dict(segments)[log.end.segment], log.end.offset)
+                yield _Unapplied(entries, sha256, path, received)
+                return
+        newest *= 2
+
+
+class _FileImage:
+    """Slices of a file. Unlike those of a mapped one, they do not stay in this process's memory."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._descriptor = file.fileno()
+
+    def __getitem__(self, part: slice, /) -> bytes:
+        start = part.start or 0
+        return os.pread(self._descriptor, part.stop - start, start)
+
+
+def _predict(remote: Remote, facts: HostFacts, found: _Unapplied, commit: int) -> Prediction:
+    with temp_directory() as directory:
+        image = fetch_database(remote, found.database, directory, snapshot=found.snapshot)
+        with image.open("rb") as file:
+            return predict(_FileImage(file), found.entries, commit, facts.machine.etcd_version)
 
 
 def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int, commit: int) -> None:
@@ -180,64 +215,3 @@ def _database_command(path: str, snapshot: int) -> str:
 def entries_from(data: DataDir) -> int:
     """Return the index of the first WAL entry that a prediction needs."""
     return max(data.consistent_index or 0, data.log.snapshot_index if data.log else 0) + 1
-
-
-def unpack(stream: BinaryIO | gzip.GzipFile, directory: Path) -> list[tuple[Path, int]]:
-    """Write the segments in the output of `wal_files.command` to files, restoring their trailing zeros.
-
-    Return each file with the offset at which those zeros begin. Raises ValueError for malformed output, and OSError if the
-    disk is full.
-    """
-    files: list[tuple[Path, int]] = []
-    while line := stream.readline(wal_files.LINE):
-        name, size, used = wal_files.parse_line(line)
-        path = directory / name
-        with path.open("w+b") as file:  # readable, because glibc emulates fallocate on NFS by reading and writing
-            left = used
-            while left and (block := stream.read(min(left, 1 << 20))):
-                file.write(block)
-                left -= len(block)
-            if left:
-                raise ValueError(f"expected {used} of {size} bytes of {name}, found {used - left}")
-            file.truncate(size)
-            if used < size and sys.platform == "linux":
-                # Leave no hole: reading one through mmap on a full tmpfs kills Python with SIGBUS.
-                os.posix_fallocate(file.fileno(), used, size - used)
-        files.append((path, used))
-    return files
-
-
-@contextmanager
-def _fetch_wal(remote: Remote, wal_dir: str, newest: int) -> Iterator[list[tuple[str, Content]]]:
-    """Fetch the newest WAL segments, and keep them memory-mapped inside the `with` block. Raises RemoteError."""
-    with temp_directory() as directory, ExitStack() as opened:
-        sent = directory / "wal.gz"
-        remote.fetch(wal_files.command(wal_dir, newest), sent, seconds=SEGMENT_SECONDS * newest)
-        try:
-            with gzip.open(sent) as stream:
-                paths = unpack(stream, directory)
-        except (gzip.BadGzipFile, EOFError, ValueError, zlib.error) as error:
-            raise RemoteError(
-                remote.name,
-                expected=f"the newest {newest} WAL segments in {wal_dir}",
-                found=str(error),
-                advice="Check that the WAL can be read (dmesg), and that no login script prints anything. Then rerun.",
-            ) from None
-        yield [(path.name, opened.enter_context(_mapped(path, used))) for path, used in paths]
-
-
-@contextmanager
-def _mapped(path: Path, zeros_from: int | None = None) -> Iterator[Content]:
-    if not path.stat().st_size:
-        yield b""
-        return
-    with path.open("rb") as file, Padded(file.fileno(), 0, access=ACCESS_READ) as content:
-        content.zeros_from = len(content) if zeros_from is None else zeros_from
-        yield content
-
-
-def _sha256(content: Content, end: int) -> str:
-    digest = hashlib.sha256()
-    for at in range(0, end, 1 << 20):
-        digest.update(content[at : min(end, at + (1 << 20))])
-    return digest.hexdigest()

@@ -1,4 +1,4 @@
-"""Fetch the newest WAL segments from a host, without their trailing zeros.
+"""Send the newest WAL segments of a host, except for their trailing zeros and what the control node already has.
 
 etcd preallocates 64 MB for each segment, and most of that is often zeros.
 """
@@ -7,41 +7,97 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from requorum.facts.transfer import SEND
 
 NAME = re.compile(r"[0-9a-f-]+[.]wal")
 
-FIRST = 64 * 1024
-"""The number of bytes of a segment that are always sent. It is doubled until only zeros remain."""
+FIRST, LONGEST = 64 << 10, 4 << 20
+"""The first and the longest step of the search for the trailing zeros, in bytes."""
+
+SETTLED_SECONDS = 2
+"""How old a file's ctime must be to identify its content. A write in the same tick of the clock would not change it."""
+NO_STAMP = "-"
+
+SHA256 = """
+sha256_of() {  # LENGTH FILE: print the SHA-256 of the first bytes. openssl is several times faster than sha256sum.
+  local sum
+  sum=$(head -c "$1" "$2" | openssl dgst -sha256 -r 2>/dev/null) || sum=$(head -c "$1" "$2" | sha256sum) || return 1
+  echo "${sum:0:64}"
+}
+"""
+"""Defines the shell function `sha256_of`."""
 
 
-def command(wal_dir: str, newest: int) -> str:
-    """Return the command that sends the newest segments, gzipped, each after a header line that `parse_line` reads."""
+class Known(NamedTuple):
+    """What the control node has of a segment."""
+
+    name: str
+    stamp: str
+    """The file's device, inode, size and times when it was read, or `NO_STAMP`."""
+    used: int
+    """Only zeros followed this offset."""
+    length: int
+    """The number of leading bytes that etcd would not write again."""
+    sha256: str
+    """The checksum of those."""
+
+
+class Header(NamedTuple):
+    """The line before a segment's bytes. Those from `same` up to `used` follow it."""
+
+    name: str
+    size: int
+    same: int
+    """The number of leading bytes that are as the control node has them."""
+    used: int
+    stamp: str
+
+
+def command(wal_dir: str, newest: int, known: Iterable[Known] = ()) -> str:
+    """Return the command that sends the newest segments through `send`, each after a line that `parse_line` reads."""
+    cases = "".join(f"    {one.name}) set -- {one.stamp} {one.used} {one.length} {one.sha256};;\n" for one in known)
     return f"""set -o pipefail
+{SEND}{SHA256}
 cd {shlex.quote(wal_dir)} || exit 1
+now=$(date +%s)
 for segment in $(ls | grep '^[0-9a-f-]*[.]wal$' | sort | tail -n {newest}); do
-  size=$(stat -c %s "$segment") || exit 1
-  kept={FIRST}
-  while [ "$kept" -lt "$size" ]; do
+  found=$(stat -L -c '%s %Z %d:%i:%s:%y:%z' "$segment") && read -r size changed stamp <<< "$found" || exit 1
+  stamp=${{stamp// /_}}
+  [ $((now - changed)) -ge {SETTLED_SECONDS} ] || stamp={NO_STAMP}
+  case $segment in
+{cases}    *) set -- {NO_STAMP} 0 0;;
+  esac
+  if [ "$stamp" != {NO_STAMP} ] && [ "$stamp" = "$1" ]; then echo "$segment $size $2 $2 $stamp"; continue; fi
+  same=0
+  [ "$3" = 0 ] || [ "$(sha256_of "$3" "$segment")" != "$4" ] || same=$3
+  used=$same step={FIRST}
+  while [ "$used" -lt "$size" ]; do
     # 0: only zeros remain; 1: other bytes remain; 2: a read error, which must not count as zeros.
-    cmp -s -n $((size - kept)) -i "$kept:0" "$segment" /dev/zero && break
+    cmp -s -n $((size - used)) -i "$used:0" "$segment" /dev/zero && break
     [ $? -eq 1 ] || exit 1
-    kept=$((kept * 2))
+    used=$((used + step)) step=$((step < {LONGEST} ? step * 2 : step))
   done
-  [ "$kept" -lt "$size" ] || kept=$size
-  echo "$segment $size $kept" && head -c "$kept" "$segment" || exit 1
-done | gzip -1"""
+  [ "$used" -lt "$size" ] || used=$size
+  echo "$segment $size $same $used $stamp" &&
+    dd if="$segment" skip="$same" count=$((used - same)) iflag=skip_bytes,count_bytes bs=1M status=none || exit 1
+done | send"""
 
 
-LINE = 200
+LINE = 300
 """The maximum length of a header line."""
 
+_HEADER = re.compile(rf"({NAME.pattern}) (\d+) (\d+) (\d+) ([0-9:_.+-]+)\n")
 
-def parse_line(line: bytes) -> tuple[str, int, int]:
-    """Return the segment's name, its size and the number of bytes that follow. Raises ValueError for a malformed header."""
-    fields = line.decode(errors="replace").split()
-    if len(fields) != 3 or not NAME.fullmatch(fields[0]) or not fields[1].isdecimal() or not fields[2].isdecimal():
-        raise ValueError(f"expected name, size and number of bytes of a segment, found {line!r}")
-    name, size, kept = fields[0], int(fields[1]), int(fields[2])
-    if kept > size:
-        raise ValueError(f"expected at most the {size} bytes of {name}, found {kept}")
-    return name, size, kept
+
+def parse_line(line: bytes) -> Header:
+    """Decode a header line. Raises ValueError if it is malformed."""
+    found = _HEADER.fullmatch(line.decode(errors="replace"))
+    if not found:
+        raise ValueError(f"expected the name, size and range of bytes of a segment, found {line[:80]!r}")
+    header = Header(found[1], int(found[2]), int(found[3]), int(found[4]), found[5])
+    if not header.same <= header.used <= header.size:
+        raise ValueError(f"expected at most the {header.size} bytes of {header.name}, found {header.used}")
+    return header

@@ -12,7 +12,7 @@ from pathlib import Path
 from lab import Lab, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
-from requorum.engine.fetch import compute_expected_state
+from requorum.engine.fetch import predict_keys
 from requorum.etcd.storage.backend import keys_at, read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.requests import Put, read_request
@@ -122,8 +122,8 @@ def oracle(lab: Lab, host: Host, folder: Path) -> Oracle:
         data = read(local, facts)
         if data.error:
             return False
-        expected = compute_expected_state(local, facts, data, data.last_keepable_index)  # type: ignore[arg-type]
-        found.append(Oracle(_keys_in(copy), expected.prediction, data.last_keepable_index - (data.commit or 0)))
+        prediction = predict_keys(local, facts, data, data.last_keepable_index)  # type: ignore[arg-type]
+        found.append(Oracle(_keys_in(copy), prediction, data.last_keepable_index - (data.commit or 0)))
         return True
 
     wait.until(is_readable, f"readable data of {host.name}", 30)

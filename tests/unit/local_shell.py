@@ -26,6 +26,7 @@ class Said:
 class LocalShell:
     """Run scripts with bash, and record them."""
 
+    name = "localhost"
     stands_in: Path | None = None
     """A directory of fake commands, put first in PATH."""
     alone: bool = False

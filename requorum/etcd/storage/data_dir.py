@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 
 from requorum.etcd.storage.backend import Db, DbMember
@@ -15,7 +16,7 @@ from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.uncommitted import Tail, read_tail
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.etcd.storage.wal.decode import Content
-from requorum.etcd.storage.wal.log import Log, read_entries
+from requorum.etcd.storage.wal.log import Entries, Log, LogReader
 
 MAX_COUNTED = 1000
 """The most unapplied entries that are decoded. v2 writes do not advance the consistent index, so there can be many."""
@@ -303,11 +304,41 @@ class DataDir:
         )
 
 
-def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | None) -> DataDir:
+class WalScan:
+    """What has been read of some WAL segments. It can be continued while they are unchanged up to `offset`."""
+
+    def __init__(self) -> None:
+        self._reader: LogReader | None = None
+        self.detector, self.writes = BootstrapDetector(), UserWrites()
+
+    @property
+    def offset(self) -> int:
+        """The number of bytes of the newest segment that need not be read again."""
+        return self._reader.offset if self._reader else 0
+
+    def read(self, segments: Sequence[tuple[str, Content]], above: int | None) -> tuple[Log, Entries]:
+        """Return what `read_entries` returns. Raises DataError, after which the next call starts over."""
+        reader, self._reader = self._reader, None
+        if reader is None or (above is not None and (reader.above is None or above < reader.above)):
+            reader, self.detector, self.writes = LogReader(above), BootstrapDetector(), UserWrites()
+
+        def visit_all(index: int, term: int, kind: int, data: bytes) -> None:
+            self.detector.visit(index, term, kind, data)
+            self.writes.visit(index, kind, data)
+
+        is_from_start = any(name.startswith(f"{0:016x}-") for name, _ in segments)
+        log, entries = reader.read(segments, visit_all if is_from_start else self.detector.visit)
+        self._reader = reader
+        return log, entries.above(log.last_index if above is None else above)
+
+
+def inspect_data(
+    segments: Sequence[tuple[str, Content]], db: Db | DataError | None, scan: WalScan | None = None
+) -> DataDir:
     """Assess a member's data from its newest WAL segments and its database.
 
     `segments` gives the name and complete content of each segment, and is empty if there is no WAL. `db` is the result
-    of `read_db`, the error that it raised, or None if the file does not exist.
+    of `read_db`, the error that it raised, or None if the file does not exist. `scan` is an earlier read to continue.
 
     Never raises DataError. The result's `error` says what is wrong, and the other fields have whatever could be read.
     """
@@ -315,18 +346,11 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
     log: Log | None = None
     tail: Tail | None = None
     unapplied_writes: int | None = None
-    detector, writes = BootstrapDetector(), UserWrites()
-    is_from_start = any(name.startswith(f"{0:016x}-") for name, _ in segments)
-
-    def visit(index: int, term: int, kind: int, data: bytes) -> None:
-        detector.visit(index, term, kind, data)
-        if is_from_start:
-            writes.visit(index, kind, data)
-
+    scan = scan or WalScan()
     try:
         if segments:
             applied = (db.consistent_index or 0) if isinstance(db, Db) else None
-            log, entries = read_entries(segments, applied, visit)
+            log, entries = scan.read(segments, applied)
             if applied is not None:
                 settled = max(log.commit, applied)
                 tail = read_tail(entries.above(settled), settled, log.last_index, log.conf_changes)
@@ -334,6 +358,7 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
                     unapplied_writes = read_tail(entries.above(applied), applied, log.last_index, ()).writes
     except DataError as error:
         problems.append(f"the write-ahead log cannot be read: {error}")
+    detector, writes = scan.detector, scan.writes
     busy = isinstance(db, ConcurrentWriteError)
     if isinstance(db, DataError):
         problems.append(f"the database cannot be read: {db}")
@@ -369,7 +394,7 @@ def inspect_data(segments: Sequence[tuple[str, Content]], db: Db | DataError | N
         db,
         "; ".join(problems),
         unwritten,
-        detector.samples,
+        deepcopy(detector.samples),
         tail,
         last_start=detector.last_start,
         busy=busy,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from requorum.etcd.storage.snapshot_store import KUBERNETES_PREFIXES
-from requorum.etcd.storage.wal.decode import Content, Padded
+from requorum.etcd.storage.wal.decode import Content, Padded, release
 
 _KEY_TAG = 0x0A
 """The protobuf tag of a request's key. A length of one or two bytes follows it."""
@@ -19,4 +19,5 @@ def has_kubernetes_write(segment: Content) -> bool:
         while (at := segment.find(prefix, at + 1, end)) > 0:
             if segment[at - 2] == _KEY_TAG or (segment[at - 3] == _KEY_TAG and segment[at - 2] >= 0x80):
                 return True
+    release(segment)
     return False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gzip
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -208,6 +207,7 @@ class Slow:
 
     error: RemoteError | None
     fetches: int = 0
+    name = "slow"
 
     def run(self, script: str, **_: object) -> Output:
         return Output(1, "", "Input/output error")
@@ -216,7 +216,7 @@ class Slow:
         self.fetches += 1
         if self.error is not None:
             raise self.error
-        to.write_bytes(gzip.compress(b""))
+        to.write_bytes(b"")
         return ""
 
 

@@ -2,29 +2,32 @@
 
 from __future__ import annotations
 
-import gzip
 import io
 import lzma
 import os
-import tempfile
 from pathlib import Path
 
 import pytest
 
-from requorum.engine.fetch import unpack
+from requorum.engine.wal_cache import Segment, WalCopy
+from requorum.facts.transfer import received
 from requorum.facts.wal_files import FIRST, command
 from tests.unit.local_shell import LocalShell, stand_in
 
 
-def sent(folder: Path, shell: LocalShell | None = None, newest: int = 2) -> bytes:
-    target = folder.parent / "sent.gz"
-    (shell or LocalShell()).fetch(command(str(folder), newest), target, seconds=60)
-    return gzip.decompress(target.read_bytes())
+def sent(folder: Path, newest: int = 2) -> bytes:
+    target = folder.parent / "sent"
+    LocalShell().fetch(command(str(folder), newest), target, seconds=60)
+    return target.read_bytes()
+
+
+def unpack(output: bytes) -> list[Segment]:
+    copy = WalCopy()
+    return [copy.files[name] for name in copy.receive(received(io.BytesIO(output)))]
 
 
 def parse(output: bytes) -> list[tuple[str, bytes]]:
-    with tempfile.TemporaryDirectory() as folder:
-        return [(path.name, path.read_bytes()) for path, _ in unpack(io.BytesIO(output), Path(folder))]
+    return [(one.header.name, os.pread(one.file.fileno(), 1 << 27, 0)) for one in unpack(output)]
 
 
 @pytest.fixture
@@ -57,25 +60,26 @@ def test_every_byte_that_is_not_zero_arrives(folder: Path, size: int, at: int | 
 
 def test_trailing_zeros_are_not_sent(folder: Path) -> None:
     (folder / "a-0.wal").write_bytes(b"x" * 100 + bytes(64_000_000))
-    assert len(sent(folder)) < FIRST + 100
+    assert len(sent(folder)) < FIRST + 300
 
 
-def test_space_for_the_zeros_is_allocated_before_reading(tmp_path: Path) -> None:
+def test_space_for_the_zeros_is_allocated_before_reading() -> None:
     """Reading a hole through a mapping on a full tmpfs kills Python with SIGBUS."""
-    [(path, _)] = unpack(io.BytesIO(b"a-0.wal 8000000 1\nx"), tmp_path)
-    assert path.stat().st_size == 8_000_000 <= path.stat().st_blocks * 512
+    [segment] = unpack(b"a-0.wal 8000000 0 1 -\nx")
+    found = os.fstat(segment.file.fileno())
+    assert found.st_size == 8_000_000 <= found.st_blocks * 512
 
 
-def test_file_system_without_fallocate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_system_without_fallocate(monkeypatch: pytest.MonkeyPatch) -> None:
     """On NFS before 4.2, glibc emulates it by reading each block and rewriting those that are zeros."""
     monkeypatch.setattr(os, "posix_fallocate", lambda file, at, _: os.pread(file, 1, at))
-    assert parse(b"a-0.wal 3 1\nx") == [("a-0.wal", b"x\0\0")]
+    assert parse(b"a-0.wal 3 0 1 -\nx") == [("a-0.wal", b"x\0\0")]
 
 
-def test_zeros_begin_where_the_sent_bytes_end(tmp_path: Path) -> None:
+def test_zeros_begin_where_the_sent_bytes_end() -> None:
     """The reader stops there. Any stray bytes after zeros, which indicate a torn write, lie before that offset."""
-    [(path, zeros_from)] = unpack(io.BytesIO(b"a-0.wal 8000000 4\nx\0\0y"), tmp_path)
-    assert (zeros_from, path.read_bytes().rstrip(b"\0")) == (4, b"x\0\0y")
+    [segment] = unpack(b"a-0.wal 8000000 0 4 -\nx\0\0y")
+    assert (segment.header.used, os.pread(segment.file.fileno(), 1 << 23, 0).rstrip(b"\0")) == (4, b"x\0\0y")
 
 
 def test_directory_without_segments_sends_nothing(folder: Path) -> None:
@@ -96,11 +100,13 @@ def test_read_error_is_not_taken_for_zeros(folder: Path) -> None:
     [
         b"x",
         b"a.wal 10\n",
-        b"a.wal 10 20\n" + bytes(20),
-        b"a.wal 10 5\n1234",
+        b"a.wal 10 0 20 -\n" + bytes(20),
+        b"a.wal 10 0 5 -\n1234",
+        b"a.wal 10 5 5 -\n",
+        b"a.wal 1 0 1 $(x)\nx",
         b"a b c\n",
-        b"../a.wal 1 1\nx",
-        b"a/b.wal 1 1\nx",
+        b"../a.wal 1 0 1 -\nx",
+        b"a/b.wal 1 0 1 -\nx",
     ],
 )
 def test_malformed_output_is_an_error(output: bytes) -> None:

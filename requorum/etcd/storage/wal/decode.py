@@ -10,7 +10,7 @@ Source: walpb (record.proto) and raftpb (raft.proto).
 from __future__ import annotations
 
 import struct
-from mmap import mmap
+from mmap import MADV_DONTNEED, mmap
 from typing import TypeAlias
 
 from requorum.etcd.storage.protobuf import parse
@@ -24,6 +24,13 @@ class Padded(mmap):
 
 Content: TypeAlias = bytes | mmap
 """A complete segment, including its trailing zeros. A mapped one need not fit in memory."""
+
+
+def release(content: Content) -> None:
+    """Drop a mapped file's pages from this process's resident memory. They are mapped again when they are read."""
+    if isinstance(content, Padded):
+        content.madvise(MADV_DONTNEED)
+
 
 RecordFields: TypeAlias = tuple[int, int, bytes]
 """Type, checksum and data of a record."""

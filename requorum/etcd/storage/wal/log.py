@@ -6,7 +6,8 @@ Format: etcd's `wal` package (record.proto, decoder.go, `ReadAll`) and raft.prot
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import TypeAlias
@@ -14,9 +15,9 @@ from typing import TypeAlias
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import Message, parse
 from requorum.etcd.storage.wal.conf_change import ConfChange, read_changes
-from requorum.etcd.storage.wal.decode import Content, StateFields, read_entry, read_state
+from requorum.etcd.storage.wal.decode import Content, StateFields, read_entry, read_state, release
 from requorum.etcd.storage.wal.replay import LOCATION_BITS, Replay
-from requorum.etcd.storage.wal.segment import ENTRY, STATE, SegmentEnd, record_at, records
+from requorum.etcd.storage.wal.segment import BATCH, ENTRY, STATE, Record, SegmentEnd, record_at, records
 
 METADATA, SNAPSHOT = 1, 5  # record types; `segment` defines the others
 
@@ -24,6 +25,8 @@ Visitor: TypeAlias = Callable[[int, int, int, bytes], None]
 """A callback that receives the index, term, type and data of an entry."""
 
 NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
+_OVERHEAD = 80
+"""About how many bytes an entry takes in a segment apart from its data, with the hard state after it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,10 +107,15 @@ class Entries:
     """The location of each entry, encoded as described at `LOCATION_BITS`."""
 
     def __iter__(self) -> Iterator[Entry]:
+        mapped = 0
         for location in self.locations:
-            index, term, kind, data = read_entry(
-                record_at(self.contents[location >> LOCATION_BITS], location & ((1 << LOCATION_BITS) - 1))
-            )
+            content = self.contents[location >> LOCATION_BITS]
+            index, term, kind, data = read_entry(record_at(content, location & ((1 << LOCATION_BITS) - 1)))
+            mapped += len(data) + _OVERHEAD
+            if mapped > BATCH:
+                mapped = 0
+                for one in self.contents:
+                    release(one)
             yield Entry(index, term, kind, data)
 
     def above(self, index: int) -> Entries:
@@ -131,49 +139,86 @@ def read_entries(
 
     Raises DataError for a wrong checksum (except in a torn last record), a gap, or a file that is not a WAL.
     """
-    ordered = _ordered(segments)
-    state: StateFields = (0, 0, 0)
-    metadata = Message()
-    first_name = _parse_name(ordered[0][0])
-    replay = Replay(before=max(0, first_name[1] - 1), oldest=first_name[0] == 0, above=above)
-    crc: int | None = None
-    is_empty, empty_vote_term, is_restored = first_name[0] == 0, 0, False
-    for position, (name, content) in enumerate(ordered):
-        found = records(name, content, crc, newest=position == len(ordered) - 1)
+    return LogReader(above).read(segments, visit)
+
+
+class LogReader:
+    """Reads a WAL, and later only the records that were appended to its newest segment. See `read_entries`."""
+
+    def __init__(self, above: int | None) -> None:
+        self.above = above
+        self.offset = 0
+        """Where the valid records of the newest segment ended."""
+        self._position = 0
+        self._replay: Replay | None = None
+        self._state: StateFields = (0, 0, 0)
+        self._metadata = Message()
+        self._crc: int | None = None
+        self._is_empty, self._empty_vote_term, self._is_restored = False, 0, False
+
+    def read(self, segments: Sequence[tuple[str, Content]], visit: Visitor | None = None) -> tuple[Log, Entries]:
+        """Return what `read_entries` returns, calling `visit` only for the entries that are new to this reader.
+
+        A later call must pass the same segments, unchanged up to `offset` in the newest. After a DataError the reader
+        must not be used again.
+        """
+        ordered = _ordered(segments)
+        if self._replay is None:
+            sequence, index = _parse_name(ordered[0][0])
+            self._replay = Replay(before=max(0, index - 1), oldest=sequence == 0, above=self.above)
+            self._is_empty = sequence == 0
+        while True:
+            name, content = ordered[self._position]
+            is_newest = self._position == len(ordered) - 1
+            found = records(name, content, self._crc, newest=is_newest, start=self.offset)
+            segment_end = self._feed(name, found, self._replay, visit)
+            release(content)
+            self._crc = segment_end.crc
+            if is_newest:
+                break
+            self._position, self.offset = self._position + 1, 0
+        self.offset = segment_end.end
+        if not self._metadata.numbers:
+            raise DataError(f"{name}: expected the member's identity in its first records, found none")
+        end = LogEnd(name, segment_end.end, segment_end.crc or 0, segment_end.size)
+        replay = deepcopy(self._replay)  # finishing gives up on snapshots that a later hard state may confirm
+        log = replace(
+            _log(replay, self._state, self._metadata, segment_end.torn, end),
+            empty_vote_term=self._empty_vote_term,
+            is_restored=self._is_restored,
+        )
+        return log, Entries(tuple(c for _, c in ordered), *replay.locations())
+
+    def _feed(
+        self, name: str, found: Generator[Record, None, SegmentEnd], replay: Replay, visit: Visitor | None
+    ) -> SegmentEnd:
+        base = self._position << LOCATION_BITS
         while True:
             try:
-                record = next(found)
+                at, kind, data = next(found)
             except StopIteration as stop:
                 segment_end: SegmentEnd = stop.value
-                break
-            at, kind, data = record
+                return segment_end
             if kind == ENTRY:
-                entry, is_empty = read_entry(data), False
-                replay.entry(*entry, position << LOCATION_BITS | at)
+                index, term, kind, data = read_entry(data)
+                self._is_empty = False
+                replay.entry(index, term, kind, data, base | at)
                 if visit is not None:
-                    visit(*entry)
+                    visit(index, term, kind, data)
             elif kind == STATE:
-                state = read_state(data)
-                replay.commit_to(state[2])
-                if is_empty and state[1] and not state[2]:
-                    empty_vote_term = state[0]
+                term, vote, commit = self._state = read_state(data)
+                replay.commit_to(commit)
+                if self._is_empty and vote and not commit:
+                    self._empty_vote_term = term
             elif kind == METADATA:
-                metadata = _same_member(name, metadata, parse(data))
+                self._metadata = _same_member(name, self._metadata, parse(data))
             elif kind == SNAPSHOT:
                 message = parse(data)
                 replay.snapshot_at(message.number(1), message.number(2))
-                is_empty = is_empty and not message.number(1)
-                is_restored = is_restored or message.number(2) == 1
+                self._is_empty = self._is_empty and not message.number(1)
+                self._is_restored = self._is_restored or message.number(2) == 1
             else:
                 raise DataError(f"{name}: expected a record of type 1 to 5, found type {kind}")
-        crc = segment_end.crc
-    if not metadata.numbers:
-        raise DataError(f"{ordered[-1][0]}: expected the member's identity in its first records, found none")
-    end = LogEnd(ordered[-1][0], segment_end.end, segment_end.crc or 0, segment_end.size)
-    log = replace(
-        _log(replay, state, metadata, segment_end.torn, end), empty_vote_term=empty_vote_term, is_restored=is_restored
-    )
-    return log, Entries(tuple(c for _, c in ordered), *replay.locations())
 
 
 def _same_member(name: str, known: Message, found: Message) -> Message:

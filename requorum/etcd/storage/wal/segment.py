@@ -15,7 +15,7 @@ from typing import NamedTuple, TypeAlias
 import google_crc32c
 
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.wal.decode import Content, Padded, read_record
+from requorum.etcd.storage.wal.decode import Content, Padded, read_record, release
 
 ENTRY, STATE, CRC = 2, 3, 4
 """Record types. A CRC record starts a segment's chain of checksums."""
@@ -74,18 +74,21 @@ def crc32c(data: bytes, crc: int = 0) -> int:
     return int(google_crc32c.extend(crc, data))
 
 
-def records(name: str, content: Content, crc: int | None, *, newest: bool) -> Generator[Record, None, SegmentEnd]:
+def records(
+    name: str, content: Content, crc: int | None, *, newest: bool, start: int = 0
+) -> Generator[Record, None, SegmentEnd]:
     """Yield the records of a segment, then return where they end.
 
     `name` is used in messages. `crc` is the last checksum of the previous segment, if known. Only the `newest` segment
-    may end in a torn record, because etcd repairs no other.
+    may end in a torn record, because etcd repairs no other. To continue an earlier read, pass its `end` as `start` and
+    its `crc`.
 
     Raises DataError for a wrong checksum, unless etcd would treat it as a torn last record.
     """
-    last = 0
-    begun = False
+    last = start
+    begun = start > 0
     stop: _Stop | None = None
-    for batch, stopped in _batches(content):
+    for batch, stopped in _batches(content, start):
         stop = stopped
         if not batch:
             break
@@ -153,15 +156,20 @@ def _batches(content: Content, at: int = 0) -> Iterator[tuple[list[_Frame], _Sto
             return
         at = end
         if at >= full or len(found) >= BATCHED:
+            release(content)
             yield found, None
             found, full = [], at + BATCH
     yield found, _Stop(at, f"{size - at} bytes where a frame of 8 begins", torn=True) if at < size else None
 
 
+def _zeros_from(content: Content) -> int:
+    return content.zeros_from if isinstance(content, Padded) else len(content)
+
+
 def _has_only_zeros(content: Content, start: int) -> bool:
     """Return whether only zeros follow an offset. Reads in chunks, because a segment can have 64 MB of them."""
     zeros = bytes(1 << 16)
-    for at in range(start, content.zeros_from if isinstance(content, Padded) else len(content), len(zeros)):
+    for at in range(start, _zeros_from(content), len(zeros)):
         found = content[at : at + len(zeros)]
         if found != zeros and found.strip(b"\0"):
             return False
@@ -194,7 +202,7 @@ def _has_later_writes(content: Content, at: int) -> bool:
     can therefore only tear a record that is not followed by such a hard state and then another entry. Later records
     count only if their chain of checksums is intact.
     """
-    for found in _ENTRY_OR_STATE.finditer(content, at + 16):
+    for found in _ENTRY_OR_STATE.finditer(content, at + 16, _zeros_from(content)):
         begin = found.start() - 8
         if begin % 8:
             continue

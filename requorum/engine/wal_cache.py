@@ -1,0 +1,209 @@
+"""Keep the fetched WAL segments and their parsed state, so that a run transfers and parses each byte once.
+
+Invariant: nothing is reused unless the host has just confirmed it, by the file's ctime or by a SHA-256 of the bytes.
+
+The copies are temporary files without a name, so they disappear with the process however it ends.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import pickle
+import sys
+import tempfile
+import threading
+import weakref
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from mmap import ACCESS_READ
+from typing import IO
+
+from requorum.etcd.storage.data_dir import WalScan
+from requorum.etcd.storage.wal.decode import Content, Padded, release
+from requorum.facts import transfer, wal_files
+from requorum.facts.wal_files import NO_STAMP, Header, Known
+from requorum.remote import Remote, RemoteError, temp_directory
+from requorum.remote.watch import watch_read
+
+STALL_SECONDS = 300
+"""How long a transfer may make no progress."""
+DIRECTORIES = 8
+"""The number of WAL directories whose copies are kept."""
+
+_BLOCK = 1 << 20
+
+
+class Segment:
+    """The local copy of one segment."""
+
+    def __init__(self, name: str) -> None:
+        self.file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115  # closed with this object
+        weakref.finalize(self, self.file.close)
+        self.header = Header(name, 0, 0, 0, NO_STAMP)
+        self.stable = 0
+        """The number of leading bytes that etcd would not write again."""
+        self._digest, self._hashed = hashlib.sha256(), 0
+
+    def known(self) -> Known:
+        """Return what the host needs to tell which bytes are new."""
+        if self._hashed > self.stable:
+            self._digest, self._hashed = hashlib.sha256(), 0
+        while block := os.pread(self.file.fileno(), min(_BLOCK, self.stable - self._hashed), self._hashed):
+            self._digest.update(block)
+            self._hashed += len(block)
+        return Known(self.header.name, self.header.stamp, self.header.used, self.stable, self._digest.hexdigest())
+
+    def update(self, header: Header, stream: IO[bytes]) -> None:
+        """Replace everything after `header.same` with the bytes in `stream`, and zeros. Raises ValueError and OSError."""
+        if header.same > self.header.used:
+            raise ValueError(f"expected {header.name} from byte {self.header.used} or before, found {header.same}")
+        if header.same < self._hashed:
+            self._digest, self._hashed = hashlib.sha256(), 0
+        self.file.truncate(header.same)
+        at = header.same
+        while at < header.used and (block := stream.read(min(header.used - at, _BLOCK))):
+            while block:
+                written = os.pwrite(self.file.fileno(), block, at)
+                at, block = at + written, block[written:]
+        if at < header.used:
+            raise ValueError(f"expected {header.used} of {header.size} bytes of {header.name}, found {at}")
+        self.file.truncate(header.size)
+        if at < header.size and sys.platform == "linux":
+            # Leave no hole: reading one through mmap on a full tmpfs kills Python with SIGBUS.
+            os.posix_fallocate(self.file.fileno(), at, header.size - at)
+        self.header, self.stable = header, header.used
+
+
+@dataclass
+class WalCopy:
+    """The local copy of one WAL directory."""
+
+    files: dict[str, Segment] = field(default_factory=dict)
+    scans: dict[tuple[str, ...], WalScan] = field(default_factory=dict)
+    """What has been parsed, by the names of the segments that were read together."""
+    lock: threading.Lock = field(default_factory=threading.Lock)
+
+    def receive(self, stream: IO[bytes]) -> tuple[str, ...]:
+        """Apply the output of `wal_files.command`, and return the names of its segments. Raises ValueError and OSError."""
+        names: list[str] = []
+        while line := stream.readline(wal_files.LINE):
+            header = wal_files.parse_line(line)
+            names.append(header.name)
+            segment = self.files.pop(header.name, None) or Segment(header.name)  # a failed update must not be kept
+            old = segment.header
+            if (header.size, header.same, header.used) == (old.size, old.used, old.used):
+                segment.header = header
+            else:
+                self.scans = {
+                    read: scan
+                    for read, scan in self.scans.items()
+                    if header.name not in read or (header.name == read[-1] and header.same >= scan.offset)
+                }
+                segment.update(header, stream)
+            self.files[header.name] = segment
+        return tuple(names)
+
+
+_copies: dict[tuple[str, str], WalCopy] = {}
+"""By host and WAL directory, the most recently used last."""
+_inherited: dict[tuple[str, str], bytes] = {}
+_lock = threading.Lock()
+
+
+@contextmanager
+def segments(remote: Remote, wal_dir: str, newest: int) -> Iterator[tuple[list[tuple[str, Content]], WalScan]]:
+    """Bring the copy of the newest segments up to date. Yield their names and contents, and the scan to continue.
+
+    Raises RemoteError.
+    """
+    copy = _copy_of((remote.name, wal_dir))
+    with copy.lock, temp_directory() as directory, ExitStack() as opened:
+        if state := _inherited.pop((remote.name, wal_dir), None):
+            _adopt(copy, state)
+        sent = directory / "wal"
+        command = wal_files.command(wal_dir, newest, [one.known() for one in copy.files.values()])
+        remote.fetch(watch_read("Fetch the WAL", 0, command), sent, seconds=STALL_SECONDS)
+        try:
+            with sent.open("rb") as file:
+                names = copy.receive(transfer.received(file))
+        except BaseException as error:
+            copy.scans.clear()
+            if not isinstance(error, transfer.MALFORMED):
+                raise
+            raise RemoteError(
+                remote.name,
+                expected=f"the newest {newest} WAL segments in {wal_dir}",
+                found=str(error),
+                advice="Check that the WAL can be read (dmesg), and that no login script prints anything. Then rerun.",
+            ) from None
+        sent.unlink()
+        files = [copy.files[name] for name in names]
+        scan = copy.scans.setdefault(names, WalScan())
+        yield [(one.header.name, opened.enter_context(_mapped(one.file, one.header.used))) for one in files], scan
+        if files and scan.offset:  # etcd appends here, over zeros or a torn record
+            files[-1].stable = min(scan.offset, files[-1].header.used)
+
+
+def _copy_of(key: tuple[str, str]) -> WalCopy:
+    with _lock:
+        copy = _copies[key] = _copies.pop(key, None) or WalCopy()
+        for old in list(_copies)[:-DIRECTORIES]:
+            del _copies[old]
+        return copy
+
+
+def export() -> bytes:
+    """Return what a child process passes to `inherit` to start with this process's copies."""
+    found = {}
+    with _lock:
+        copies = dict(_copies)
+    for key, copy in copies.items():
+        if copy.lock.acquire(blocking=False):  # a read that hangs has been given up on
+            try:
+                files = [
+                    (f"/proc/{os.getpid()}/fd/{s.file.fileno()}", s.header, s.known()) for s in copy.files.values()
+                ]
+                found[key] = pickle.dumps((files, copy.scans))
+            finally:
+                copy.lock.release()
+    return pickle.dumps(found)
+
+
+def inherit(state: bytes) -> None:
+    """Take over the parent process's `export`. Its files are copied when they are first needed."""
+    _inherited.update(pickle.loads(state))
+
+
+def _adopt(copy: WalCopy, state: bytes) -> None:
+    """Copy the parent's files. Without /proc, or if they have changed since, the segments are fetched again."""
+    files, scans = pickle.loads(state)
+    adopted: dict[str, Segment] = {}
+    with suppress(OSError, ValueError):
+        for path, header, known in files:
+            segment = adopted[header.name] = Segment(header.name)
+            with open(path, "rb") as file:  # only the bytes that the checksum covers
+                segment.update(header._replace(same=0, used=known.length, stamp=NO_STAMP), file)
+            if segment.known().sha256 != known.sha256:
+                return
+        copy.files, copy.scans = adopted, scans
+
+
+@contextmanager
+def _mapped(file: IO[bytes], zeros_from: int) -> Iterator[Content]:
+    if not os.fstat(file.fileno()).st_size:
+        yield b""
+        return
+    with Padded(file.fileno(), 0, access=ACCESS_READ) as content:
+        content.zeros_from = zeros_from
+        yield content
+
+
+def sha256_of(content: Content, end: int) -> str:
+    """Return the SHA-256 of the bytes before an offset."""
+    digest = hashlib.sha256()
+    for at in range(0, end, _BLOCK):
+        digest.update(content[at : min(end, at + _BLOCK)])
+        release(content)
+    return digest.hexdigest()

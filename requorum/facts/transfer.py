@@ -1,0 +1,59 @@
+"""Send bulk data from a host, compressed only if the link is slower than gzip."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import zlib
+from typing import BinaryIO
+
+PROBE = 8 << 20
+"""The number of bytes that are sent uncompressed, to time the link. It is several times SSH's window."""
+SLOW_MILLISECONDS = 1500
+"""If the probe takes longer than this, the rest is compressed."""
+
+_PLAIN, _GZIP = b"p", b"z"
+
+SEND = f"""
+send() {{  # a filter: the probe as it is; then, if there is more, one byte, a mark, and the rest
+  local began=$(date +%s%3N) next
+  head -c {PROBE} && next=$(head -c 1 | base64) || return 1
+  [ -n "$next" ] || return 0
+  base64 -d <<< "$next" || return 1
+  if [ $(($(date +%s%3N) - began)) -gt {SLOW_MILLISECONDS} ]; then printf {_GZIP.decode()} && gzip -1
+  else printf {_PLAIN.decode()} && cat; fi
+}}
+"""
+"""Defines the shell function `send`, whose output `received` decodes."""
+
+MALFORMED = (ValueError, EOFError, gzip.BadGzipFile, zlib.error)
+"""What reading from `received` raises for output that is not that of `send`."""
+
+
+def received(file: BinaryIO) -> io.BufferedReader:
+    """Return the input of `send`, given a file with its output."""
+    return io.BufferedReader(_Decoder(file))
+
+
+class _Decoder(io.RawIOBase):
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        self._left = PROBE + 1
+        self._rest: BinaryIO | gzip.GzipFile | None = None
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
+        if self._left > 0:
+            block = self._file.read(min(len(buffer), self._left))
+            self._left -= len(block)
+        else:
+            if self._rest is None:
+                mark = self._file.read(1)
+                if mark not in (_PLAIN, _GZIP):
+                    raise ValueError("expected a complete transfer, found a truncated one")
+                self._rest = gzip.GzipFile(fileobj=self._file) if mark == _GZIP else self._file
+            block = self._rest.read(len(buffer))
+        buffer[: len(block)] = block
+        return len(block)
