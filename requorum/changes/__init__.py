@@ -1,7 +1,7 @@
 """The changes: idempotent values that describe everything Requorum can do to a host."""
 
 from requorum.changes.alarm import DisarmNoSpace
-from requorum.changes.backup import CopyConfiguration, CopyTree, FetchTree, RemovePartialCopies, SaveSnapshot
+from requorum.changes.backup import CopyConfiguration, CopyTree, RemovePartialCopies, SaveSnapshot
 from requorum.changes.base import Change, ChangeFailedError, ClientChange, Shell
 from requorum.changes.certificates import (
     InstallCertificates,
@@ -13,6 +13,7 @@ from requorum.changes.certificates import (
 )
 from requorum.changes.config import SetForce
 from requorum.changes.data_dir import CreateDataDir, MoveAside, MoveBack
+from requorum.changes.fetch import FetchTree
 from requorum.changes.files import EditFile, RemoveFile, RemoveUnfinished, WriteFile
 from requorum.changes.local import CopyLocalFile, EditLocalFile, RemoveUnfinishedLocalFile, WriteLocalCopy
 from requorum.changes.membership import AddMember, PromoteMember, RemoveMember, UpdatePeerUrls

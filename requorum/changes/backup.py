@@ -1,35 +1,51 @@
-"""Copy directories and save snapshots on a host, and fetch them to the control node."""
+"""Copy directories and save snapshots on a host."""
 
 from __future__ import annotations
 
 import hashlib
-import os
-import re
-import tarfile
-import zlib
-from dataclasses import dataclass, replace
-from pathlib import Path, PurePosixPath
+from dataclasses import dataclass, field, replace
 from typing import IO
 
-from requorum.changes.base import BACKUP_GLOB, Change, ChangeFailedError, Shell, quote
+from requorum.changes.base import BACKUP_GLOB, Change, quote
 from requorum.changes.sandbox import STOP
 from requorum.facts.config_files import location
 from requorum.facts.host import HostFacts
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.runtime import TOOL
+from requorum.progress import seconds_for
 
 SUMS = "SHA256SUMS"
 OTHER_FILES = "other-files"
 """The subdirectory of a configuration backup for the files outside /etc/etcd."""
 
+STATUS = "snapshot-status.txt"
+"""The output of `snapshot status` in a backup. Its first line is the `stamp` that the database had then."""
+_DATABASE = "member/snap/db"
+
+DIGEST = """digest() {  # prints the SHA-256 of its input; openssl is several times faster than sha256sum
+  if type -P openssl > /dev/null; then openssl dgst -sha256 -r; else sha256sum; fi | cut -c 1-64
+}"""
+"""Defines the shell function `digest`, which needs `set -o pipefail`."""
+
+_STATUS = """
+stamp() {  # prints a line that changes whenever file $1 is written to, or the host boots
+  stat -L -c "$(< /proc/sys/kernel/random/boot_id) %i %s %y %z" -- "$1" 2>/dev/null
+}
+status() {
+  local reader
+  reader=$(tool etcdutl || tool etcdctl) || { echo "expected etcdctl on this host; found none" >&2; return 127; }
+  ETCDCTL_API=3 "$reader" snapshot status "$1" -w json
+}
+status_record() { stamp "$1" && status "$1"; } 2>/dev/null"""
+"""Defines the shell functions `stamp`, `status` and `status_record`, which need `tool`."""
+
 _ALL_SUMS = rf"""
-all_sums() {{  # checksum every file below the current directory, in sha256sum's format, sorted by name
+all_sums() {{  # checksum the files below the current directory in sha256sum's format, except for the file $1
   # openssl hashes large files five times faster, using CPU instructions. It escapes unusual names differently: not for those.
-  local large=(-size +1024k ! -path '*[!A-Za-z0-9._/-]*')
+  local large=(-size +1024k ! -path '*[!A-Za-z0-9._/-]*') files=(. -type f ! -name {SUMS} ! -path "./$1")
   type -P openssl > /dev/null || large=(-false)
-  {{ find . -type f ! -name {SUMS} ! \( "${{large[@]}}" \) -print0 | xargs -0 -r sha256sum &&
-    find . -type f ! -name {SUMS} "${{large[@]}}" -print0 | xargs -0 -r openssl dgst -sha256 -r | sed 's/ [*]/  /'
-  }} | sort -k 2
+  find "${{files[@]}}" ! \( "${{large[@]}}" \) -print0 | xargs -0 -r sha256sum &&
+    find "${{files[@]}}" "${{large[@]}}" -print0 | xargs -0 -r openssl dgst -sha256 -r | sed 's/ [*]/  /'
 }}"""
 """Defines the shell function `all_sums`, which needs `set -o pipefail`."""
 
@@ -40,14 +56,19 @@ class CopyTree(Change):
 
     A symlink that leaves the directory is replaced by a copy of its target, such as a WAL on a separate disk.
 
-    etcd may still be running. The copy is repeated until its database equals the original. The WAL may grow meanwhile
-    (by a vote or a term), so it is not compared here; its records have their own checksums.
+    etcd may still be running, so the copy is repeated until it equals the original. The database is hashed while it is copied,
+    and is not read again if nothing has written to it. The WAL may grow meanwhile (by a vote or a term), so it is not compared
+    here; its records have their own checksums. Files are reflinked where the file system can do that.
     """
 
     source: str
     to: str
     leave_out: str = BACKUP_GLOB
     """A glob for the top-level entries that are not copied."""
+    size: int = field(default=0, kw_only=True, compare=False, repr=False)
+    """The expected number of bytes, for the progress display and the deadline."""
+    saves_status: bool = field(default=False, kw_only=True, compare=False, repr=False)
+    """Run `snapshot status` on the copied database while waiting for the disk, and save its output in `STATUS`."""
 
     def describe(self) -> str:
         return f"cp -a {quote(self.source)}/. {quote(self.to)}/"
@@ -57,13 +78,26 @@ class CopyTree(Change):
 
     def act(self) -> str:
         source, to, part = quote(self.source), quote(self.to), quote(self.to + ".part")
-        return f"""set -o pipefail{_ALL_SUMS}
+        return f"""set -o pipefail
+{DIGEST}{_STATUS}{_ALL_SUMS}
+local before hashing db_sum flushing= checking= hashed=  # `hashed` is {_DATABASE} once `db_sum` is its checksum
 mkdir -p "$(dirname {to})" || return 1
 listed() {{  # list the files that $1 has in the copy's directories (which may be symlinks), except those that may change
   (cd {part} && find . -type d -printf '%p/\\0') | (cd "$1" && xargs -0 -r sh -c '
     find "$@" -maxdepth 1 -type f ! -name "*.wal" ! -name "*.tmp" ! -path "./{self.leave_out}" -print0' find)
 }}
-sums() {{ {{ listed {source}; listed {part}; }} | sort -zu | (cd "$1" && xargs -0 -r sha256sum 2>&1); }}
+is_equal() {{  # compare the other files by content. Hashing is slower than cmp, but takes one process for many small files.
+  local file small=(/dev/null)
+  while IFS= read -r -d '' file; do
+    case $file in
+      "./$hashed") ;;
+      */snap/*) cmp -s {source}/"$file" {part}/"$file" || return 1;;
+      *) small+=("$file");;
+    esac
+  done < <({{ listed {source}; listed {part}; }} | sort -zu)
+  sums() {{ cd "$1" && printf '%s\\0' "${{small[@]}}" | xargs -0 sha256sum 2>&1; }}
+  [ "$(sums {source})" = "$(sums {part})" ]
+}}
 resolve_links() {{  # replace each symlink that leaves the tree by a copy of its target
   local root copy_root pass link at to copied
   root=$(readlink -f {source}) && copy_root=$(readlink -f {part}) || return 1
@@ -79,32 +113,57 @@ resolve_links() {{  # replace each symlink that leaves the tree by a copy of its
         ln -sfrT "$copy_root${{to#"$root"}}" {part}/"$link" || return 1
       # Skip a symlink within the tree, and one to a parent of itself or of the copy: that would recurse forever.
       [[ $to/ != "$root"/* && $(readlink -f "$(dirname "$at")")/ != "$to"/* && $copy_root/ != "$to"/* ]] || continue
-      rm -f {part}/"$link" && cp -a --sparse=always -T "$to" {part}/"$link" || return 1
+      rm -f {part}/"$link" && cp -a --reflink=auto --sparse=always -T "$to" {part}/"$link" || return 1
       copied=yes
     done < <(cd {part} && find . -type l -print0)
     [ -n "$copied" ] || break
   done
 }}
+copy_files() {{
+  (cd {source} && find . -mindepth 1 -maxdepth 1 ! -name '{self.leave_out}' -print0 |
+    xargs -0 -r cp -a --reflink=auto --sparse=always -t {part}) && resolve_links
+}} 2>&1
 copy() {{
-  local attempt output
+  local attempt output db={source}/{_DATABASE}
   for attempt in 1 2 3 4 5; do
+    [ -z "$flushing" ] || wait "$flushing"
+    before= flushing= hashed=
     rm -rf {part} && mkdir -m 0700 {part} || return 1
-    output=$({{ (cd {source} && find . -mindepth 1 -maxdepth 1 ! -name '{self.leave_out}' -print0 |
-      xargs -0 -r cp -a --sparse=always -t {part}) && resolve_links; }} 2>&1) || {{
+    # File times are coarse: a write soon after the previous one may not change them. Such a database is compared instead.
+    [ ! -f "$db" ] || [ $(($(date +%s) - $(stat -L -c %Z "$db"))) -le 2 ] || before=$(stamp "$db")
+    [ -z "$before" ] || exec {{hashing}}< <(digest 2>/dev/null < "$db" && echo complete)
+    output=$(rq_watch_size "Copy the data" {self.size} {part} copy_files) || {{
       case $output in
         *"No space left"*|*"quota exceeded"*) echo "$output" >&2; return 1;;
         *) continue;;
       esac
     }}
     find {part} -path '*/member/wal/*.tmp' -delete || return 1  # etcd's preallocated next segment
-    [ "$(sums {source})" != "$(sums {part})" ] || return 0
+    rq_watch_read "Verify the copy" {self.size} is_unchanged && return 0
   done
   echo {source}" changed or could not be copied in each of five attempts${{output:+: $output}}" >&2
   return 1
 }}
+is_unchanged() {{
+  local copied={part}/{_DATABASE}
+  [ ! -f "$copied" ] || {{ flush & flushing=$!; }}
+  {'exec {checking}< <(status_record "$copied" && echo complete)' if self.saves_status else ""}
+  if [ -n "$before" ] && read -r db_sum <&"$hashing" && read -r _ <&"$hashing" && [ "$(stamp "$db")" = "$before" ] &&
+    [ "$(readlink -f "$copied")" = "$(readlink -f {part})/{_DATABASE}" ] &&
+    [ "$(stat -L -c %s "$db")" = "$(stat -c %s "$copied")" ]; then hashed={_DATABASE}; fi
+  is_equal
+}}
+flush() {{ find {part} -type f -print0 | xargs -0 -r sync; }}
 seal() {{
-  (cd {part} && all_sums > {SUMS}) &&
-    find {part} -type f -print0 | xargs -0 -r sync && mv -T {part} {to} && sync "$(dirname {to})"
+  local sums record
+  sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums "$hashed") || return 1
+  [ -z "$hashed" ] || sums+=$'\\n'"$db_sum  ./$hashed"
+  if [ -n "$checking" ] && record=$(cat <&"$checking") && [[ $record == *complete ]]; then
+    printf %s "${{record%complete}}" > {part}/{STATUS} || return 1
+    sums=$(grep -v '  [.]/{STATUS}$' <<< "$sums"; cd {part} && sha256sum ./{STATUS}) || return 1
+  fi
+  {{ [ -z "$flushing" ] || wait "$flushing"; }} &&  # Linux reports a write error only once
+    sed '/^$/d' <<< "$sums" | sort -k 2 > {part}/{SUMS} && flush && mv -T {part} {to} && sync "$(dirname {to})"
 }}
 {self._fill()} && seal && return 0
 rm -rf {part}  # free the space of the incomplete copy
@@ -116,8 +175,8 @@ return 1"""
 
     @property
     def seconds(self) -> float:
-        """Allow for several gigabytes on a slow disk."""
-        return 900
+        """The wait for the disk shows no progress."""
+        return seconds_for(self.size, base=900)
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts
@@ -187,53 +246,6 @@ done"""
         return replace(facts, machine=replace(facts.machine, partial_copies=remaining))
 
 
-@dataclass(frozen=True)
-class FetchTree(Change):
-    """Fetch a copied directory as one archive, and verify it against the checksums that the host wrote."""
-
-    source: str
-    to: str
-
-    @property
-    def seconds(self) -> float:
-        """Allow for several gigabytes over a slow link."""
-        return 1800
-
-    def describe(self) -> str:
-        return f"fetch {quote(self.source)} to {quote(self.to)}"
-
-    def test(self) -> str:
-        return f"[ -f {quote(self.source)}/{SUMS} ]"
-
-    def act(self) -> str:
-        return f"set -o pipefail; tar -C {quote(self.source)} -S -cf - . | gzip -1"
-
-    def do(self, shell: Shell) -> bool:
-        """Fetch the archive and check each file's SHA-256. Raises ChangeFailedError if one differs or is missing."""
-        to = Path(self.to)
-        if to.exists():
-            problem = _verify_archive(to)
-            if not problem:
-                return False
-        part = to.with_name(to.name + ".part")
-        try:
-            for directory in reversed([one for one in part.parents if not one.exists()]):
-                directory.mkdir(mode=0o700, exist_ok=True)  # `parents=True` would ignore the mode
-            shell.fetch(self.act(), part, seconds=self.seconds)
-        except OSError as error:
-            raise ChangeFailedError(
-                f"{part} cannot be written on the control node: {error.strerror or error}"
-            ) from error
-        problem = _verify_archive(part)
-        if problem:
-            raise ChangeFailedError(f"{self.describe()}\n{problem}")
-        os.replace(part, to)
-        return True
-
-    def after(self, facts: HostFacts) -> HostFacts:
-        return facts
-
-
 def sha256_of(stream: IO[bytes]) -> str:
     """Return the checksum of the rest of a stream. It is read in blocks, since a backup may not fit in memory."""
     digest = hashlib.sha256()
@@ -242,41 +254,15 @@ def sha256_of(stream: IO[bytes]) -> str:
     return digest.hexdigest()
 
 
-def _verify_archive(archive: Path) -> str:
-    """Return what is wrong with a fetched archive; empty if every file has the checksum that the host wrote."""
-    actual: dict[str, str] = {}
-    listed: dict[str, str] = {}
-    try:
-        with tarfile.open(archive, "r:gz") as tar:
-            for entry in tar:
-                stream = tar.extractfile(entry) if entry.isfile() or entry.islnk() else None
-                if stream is None:
-                    continue
-                name = str(PurePosixPath(entry.name))
-                if name == SUMS:
-                    lines = stream.read().decode(errors="surrogateescape").splitlines()
-                    listed = dict(_parse_sum(line) for line in lines)
-                    continue
-                actual[name] = sha256_of(stream)
-    except (tarfile.TarError, OSError, EOFError, zlib.error) as error:
-        return f"{archive} is truncated or damaged: {error}"
-    wrong = sorted(name for name in actual.keys() | listed.keys() if actual.get(name) != listed.get(name))
-    return f"{archive} does not match the host's checksums: {', '.join(wrong[:5])}" if wrong or not listed else ""
-
-
-def _parse_sum(line: str) -> tuple[str, str]:
-    """Return the name and checksum in a line of sha256sum. The line begins with a backslash if the name is escaped."""
-    digest, _, name = line.partition("  ")
-    if digest.startswith("\\"):
-        digest, name = digest[1:], re.sub(r"\\(.)", lambda m: {"n": "\n", "r": "\r"}.get(m[1], m[1]), name)
-    return str(PurePosixPath(name)), digest
-
-
 @dataclass(frozen=True)
 class SaveSnapshot(Change):
     """Have a running member save a snapshot of its key-value store in a directory, with a checksum file."""
 
     to: str
+    size: int = field(default=0, kw_only=True, compare=False, repr=False)
+    """The expected number of bytes, for the progress display and the deadline."""
+    saves_status: bool = field(default=False, kw_only=True, compare=False, repr=False)
+    """Run `snapshot status` while the file is hashed, and save its output in `STATUS`."""
 
     def describe(self) -> str:
         return f"etcdctl snapshot save {quote(self.to)}/snapshot.db"
@@ -286,31 +272,45 @@ class SaveSnapshot(Change):
 
     def act(self) -> str:
         to = quote(self.to)
-        return f"""mkdir -p -m 0700 {to} && cd {to} && rm -f snapshot.db snapshot.db.part || return 1
-{self._saved()} >&2 && sync snapshot.db &&
-  sha256sum {self._files()} > {SUMS}.part && sync {SUMS}.part && mv -fT {SUMS}.part {SUMS} && sync . && return 0
-rm -f snapshot.db snapshot.db.part {SUMS}.part  # free the space of the incomplete copy
+        return f"""set -o pipefail
+{DIGEST}{_STATUS}
+mkdir -p -m 0700 {to} && cd {to} && rm -f snapshot.db snapshot.db.part {STATUS} || return 1
+save() {{ {self._saved()}; }}
+sums() {{
+  local sum file checking=
+  {f"{{ status_record snapshot.db > {STATUS} || rm -f {STATUS}; }} & checking=$!" if self.saves_status else ""}
+  sum=$(digest < snapshot.db) && echo "$sum  ./snapshot.db" || return 1
+  [ -z "$checking" ] || wait "$checking"
+  for file in {" ".join(self._other_files())}; do [ ! -f "$file" ] || {{ sync "$file" && sha256sum "./$file"; }} || return 1; done
+}}
+rq_watch_size "Save the snapshot" {self.size} snapshot.db save >&2 && sync snapshot.db &&
+  sums > {SUMS}.part && sync {SUMS}.part && mv -fT {SUMS}.part {SUMS} && sync . && return 0
+rm -f snapshot.db snapshot.db.part {STATUS} {SUMS}.part  # free the space of the incomplete copy
 return 1"""
 
     def _saved(self) -> str:
         """Return the shell command that writes snapshot.db."""
-        return "PATIENCE=600s ctl snapshot save snapshot.db"
+        return f"PATIENCE={seconds_for(self.size, base=600):.0f}s ctl snapshot save snapshot.db"
 
-    def _files(self) -> str:
-        """Return the files that this command writes, as shell arguments."""
-        return "./snapshot.db"
+    def _other_files(self) -> tuple[str, ...]:
+        """Return the names of the files that may be written next to the snapshot."""
+        return (STATUS,)
 
     @property
     def seconds(self) -> float:
         """The same as etcdctl's timeout."""
-        return 600
+        return seconds_for(self.size, base=600)
 
     def after(self, facts: HostFacts) -> HostFacts:
         return facts
 
 
 def snapshot_status(path: str) -> str:
-    """Return the command that runs `snapshot status` on a snapshot or a copied database, with etcdutl if it exists (3.5)."""
-    return f"""{TOOL}
-reader=$(tool etcdutl || tool etcdctl) || {{ echo "expected etcdctl on this host; found none" >&2; exit 127; }}
-ETCDCTL_API=3 "$reader" snapshot status {quote(path)} -w json"""
+    """Return the command that runs `snapshot status` on a snapshot or a copied database, with etcdutl if it exists (3.5).
+
+    If that was done when the backup was made, and the file has not changed since, the command prints the saved output.
+    """
+    backup = path.removesuffix(f"/{_DATABASE}") if path.endswith(_DATABASE) else path.rpartition("/")[0]
+    return f"""{TOOL}{_STATUS}
+file={quote(path)}
+{{ read -r saved && [ "$saved" = "$(stamp "$file")" ] && cat; }} 2>/dev/null < {quote(backup)}/{STATUS} || status "$file\""""

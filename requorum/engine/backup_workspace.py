@@ -6,13 +6,14 @@ nothing. After a power loss the next backup removes it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from shlex import quote
 
 from requorum.remote import Remote, RemoteError, Result, harmless
+from requorum.remote.channel import Sink
 
 PREFIX = "requorum-backup."
 _READY = "ready "
@@ -69,3 +70,7 @@ class UnlockedShell:
     def fetch(self, script: str, to: Path, *, seconds: float) -> str:
         """Write a script's output to a local file, and return its SHA-256. Raises RemoteError and OSError."""
         return self.remote.fetch(script, to, seconds=seconds)
+
+    def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
+        """Pass a script's output to a sink. Raises RemoteError and the sink's errors."""
+        self.remote.stream(script, open_sink, seconds=seconds, size=size, to=to)

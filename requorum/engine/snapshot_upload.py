@@ -7,17 +7,15 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from shlex import quote
 
+from requorum.changes.backup import DIGEST as DIGEST
 from requorum.engine.snapshot_file import SnapshotError, unreadable
-from requorum.engine.snapshot_source import seconds_to_transfer
 from requorum.etcd.snapshot import Snapshot
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.recording import recorded_errors
 
-DIGEST = """digest() {  # prints the SHA-256 of its input; openssl is several times faster than sha256sum
-  if type -P openssl > /dev/null; then openssl dgst -sha256 -r; else sha256sum; fi | cut -c 1-64
-}"""
-"""Defines the shell function `digest`."""
+_STALL_SECONDS = 300
+"""The longest time that hashing or sending the file may go without progress."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,12 +54,12 @@ directory={quote(str(self.directory))} file={quote(str(self.path))} expected={se
         script = f"""#: look for the snapshot, and measure the free space for it
 {self._preamble}
 there=0 missing=0 left=0
-[ ! -f "$file" ] || [ "$(digest < "$file")" != $expected ] || there=1
+[ ! -f "$file" ] || [ "$(rq_watch_read "Verify the snapshot" {self.snapshot.size} digest < "$file")" != $expected ] || there=1
 [ ! -f "$file.part" ] || left=$(stat -c %s "$file.part")
 while [ ! -d "$directory" ]; do directory=$(dirname "$directory") missing=$((missing + 1)); done
 free=$(df -P -B1 "$directory" | awk 'NR == 2 {{print $(NF - 2)}}') || exit 1
 echo $there $((free + left)) $missing"""
-        result = self.remote.run(harmless(script), seconds=seconds_to_transfer(self.snapshot.size))
+        result = self.remote.run(harmless(script), seconds=_STALL_SECONDS)
         if result.exit != 0:
             raise self._failure(result.stderr)
         there, free, missing = map(int, result.stdout.split())
@@ -83,15 +81,15 @@ echo $there $((free + left)) $missing"""
 trap 'rm -f "$file.part"' EXIT
 trap 'exit 1' HUP INT TERM PIPE
 mkdir -p "$directory" && rm -f "$file.part" || exit 1
-found=$(umask 077; tee "$file.part" {f"< {quote(source)} " if source else ""}| digest) || exit 1
+receive() {{ tee "$file.part" {f"< {quote(source)} " if source else ""}| digest; }}
+found=$(umask 077; rq_watch_size "Upload the snapshot" {self.snapshot.size} "$file.part" receive) || exit 1
 [ "$found" = $expected ] || {{
   echo "expected the SHA-256 $expected, found $found in $(stat -c %s "$file.part") bytes" >&2; exit 1; }}
 mv -fT "$file.part" "$file\"""")
         # No sync: every run hashes a file that it finds, so one that a power loss has damaged is sent again.
-        seconds = seconds_to_transfer(self.snapshot.size)
         try:
             with open(self.snapshot.local_path, "rb") as file:
-                result = self.remote.run(script, seconds=seconds, file=None if source else file)
+                result = self.remote.run(script, seconds=_STALL_SECONDS, file=None if source else file)
         except OSError as error:
             raise unreadable(self.snapshot.label, error) from None
         return "" if result.exit == 0 else result.stderr.strip() or f"exit code {result.exit}"

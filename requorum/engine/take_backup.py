@@ -40,8 +40,10 @@ from requorum.operations import backup as operations
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.etcd_login import EtcdLogin
+from requorum.remote.watch import watch_read
 
-_FETCH_SECONDS = 3600
+_FETCH_SECONDS = 300
+"""The longest time without progress."""
 _KUBEADM_PKI = tuple(
     f"/etc/kubernetes/pki/etcd/{name}" for name in ("ca.key", "healthcheck-client.crt", "healthcheck-client.key")
 )
@@ -109,6 +111,7 @@ class _Job:
             cleanup.callback(remote.close)
         self._workspaces: dict[str, PurePosixPath] = {}
         self._missing: dict[str, str] = {}
+        self._hashed: dict[str, SavedFile] = {}
         self.warnings: list[str] = []
         self.failures: list[str] = []
 
@@ -137,7 +140,9 @@ class _Job:
             etcd_version=status.version if status else "",
             revision=revision,
             keys=keys,
-            files={path.name: SavedFile.of(path) for path in sorted(self._part.iterdir())},
+            files={
+                path.name: self._hashed.get(path.name) or SavedFile.of(path) for path in sorted(self._part.iterdir())
+            },
             missing=dict(sorted(self._missing.items())),
             v2_keys=v2_keys,
             v2_error=v2_error,
@@ -241,13 +246,16 @@ class _Job:
     def _fetch_snapshot(self, facts: HostFacts) -> tuple[int, int]:
         remote, local = self._remotes[facts.name], self._part / backup_dir.SNAPSHOT
         directory = self._paths(facts.name).snapshot("before", facts)  # where `back_up_v2` expects it
-        self._apply([SaveSnapshot(facts.name, str(directory))])
+        expected = database_bytes(facts)
+        self._apply([SaveSnapshot(facts.name, str(directory), size=expected)])
         listed = remote.run(harmless(f"cat {quote(str(directory / SUMS))}")).stdout.partition(" ")[0]
-        if remote.fetch(f"cat {quote(str(directory))}/snapshot.db", local, seconds=_FETCH_SECONDS) != listed:
+        script = watch_read("Fetch the snapshot", expected, f"cat {quote(str(directory))}/snapshot.db")
+        if remote.fetch(script, local, seconds=_FETCH_SECONDS, size=expected) != listed:
             raise DataError("the fetched file does not have the SHA-256 that the host computed")
         revision, keys = verify_snapshot(local)
         if facts.api.status and revision < facts.api.status.revision:
             raise DataError(f"it is at revision {revision}, but the member had reported {facts.api.status.revision}")
+        self._hashed[local.name] = SavedFile(local.stat().st_size, listed)
         return revision, keys
 
     def _save_v2(self, facts: HostFacts) -> tuple[int | None, str]:

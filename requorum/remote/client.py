@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -13,6 +14,7 @@ from typing import BinaryIO
 import paramiko
 
 from requorum.remote import lock as hostlock
+from requorum.remote import openssh
 from requorum.remote import script as wire
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import (
@@ -41,6 +43,7 @@ SHOWN_BYTES = 1024 * 1024  # the cap on each stream as passed to `on_command`
 # Concurrent sessions per connection. sshd's default MaxSessions is 10, but it may still count sessions that were just
 # closed: 8 already causes "open failed".
 SESSIONS = 5
+BULK_BYTES = 32 * 1024 * 1024  # from this size on, OpenSSH's speed is worth a second login
 GRACE_SECONDS = 10  # for the round trip, added to the deadline that the host enforces
 
 
@@ -55,6 +58,8 @@ class _Call:
     stdin: bytes | None = None
     change: bool = False
     file: BinaryIO | None = None
+    size: int = 0
+    """How many bytes it is expected to send or receive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +103,7 @@ class Remote:
         self._holder: Holder | None = None
         self._reclaim_script: Callable[[], str] | None = None
         self._was_disconnected = False
+        self._has_openssh_failed = False
 
     def connect(self) -> None:
         """Connect, unless already connected.
@@ -188,7 +194,8 @@ class Remote:
         SudoRefusedError, RemoteError or an error of `connect`.
         """
         recorded = harmless(script) if clients_data else script
-        call = _Call((recorded,), script, wire.new_mark(), seconds, stdin, change, file)
+        size = os.fstat(file.fileno()).st_size if file else 0
+        call = _Call((recorded,), script, wire.new_mark(), seconds, stdin, change, file, size)
         stdout, stderr = CappedBuffer(OUTPUT_BYTES), CappedBuffer(OUTPUT_BYTES)
 
         def sinks() -> tuple[Sink, Sink]:
@@ -258,36 +265,53 @@ class Remote:
             return Output(124, "", error.found)
         return Output(found.exit, found.stdout, found.stderr, found.truncated, found.stdout_bytes)
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
-        """Write the script's output to a local file, and return its SHA-256.
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
+        """Write the script's output to a local file, and return its SHA-256. Give its expected `size` if it may be large.
 
-        The file is written atomically with mode 0600. Raises the errors of `run`, RemoteError for a non-zero exit code,
-        or OSError if the local file cannot be written.
+        The file is written atomically with mode 0600. Raises as `stream` does, or OSError if the file cannot be written.
         """
-        call = _Call((harmless(script),), script, wire.new_mark(), seconds)  # `shown` leaves the content out
-        stderr = CappedBuffer(OUTPUT_BYTES)
         with atomic_file(to) as file:
             digest = Digest(file.write)
 
-            def sinks() -> tuple[Sink, Sink]:
-                nonlocal digest, stderr
+            def open_sink() -> Sink:
+                nonlocal digest
                 file.seek(0)
                 file.truncate()
-                digest, stderr = Digest(file.write), CappedBuffer(OUTPUT_BYTES)
-                return digest, stderr
+                digest = Digest(file.write)
+                return digest
 
-            def shown() -> tuple[str, str]:
-                return f"[{digest.size} bytes, SHA-256 {digest.sha256}, to {to}]", as_text(stderr.data)
-
-            ended = self._execute_and_report(call, sinks, shown)
-            if ended.exit != 0:
-                raise RemoteError(
-                    self.name,
-                    expected=f"exit code 0 from `{recorded_command(script)}`",
-                    found=f"exit code {ended.exit}: {recorded_errors(as_text(stderr.data)).strip() or 'no error output'}",
-                    advice="No local copy was saved. Run the command on the host to see the details.",
-                )
+            self._stream(
+                script, open_sink, seconds, size, lambda: f"{digest.size} bytes, SHA-256 {digest.sha256}, to {to}"
+            )
         return digest.sha256
+
+    def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
+        """Pass the script's output, of about `size` bytes, to a sink. `to` is the file that the journal names for it.
+
+        `open_sink` is called for each attempt. Raises the errors of `run` and of the sink, or RemoteError for a non-zero
+        exit code.
+        """
+        self._stream(script, open_sink, seconds, size, lambda: f"to {to}")
+
+    def _stream(
+        self, script: str, open_sink: Callable[[], Sink], seconds: float, size: int, summary: Callable[[], str]
+    ) -> None:
+        call = _Call((harmless(script),), script, wire.new_mark(), seconds, size=size)  # the content is not shown
+        stderr = CappedBuffer(OUTPUT_BYTES)
+
+        def sinks() -> tuple[Sink, Sink]:
+            nonlocal stderr
+            stderr = CappedBuffer(OUTPUT_BYTES)
+            return open_sink(), stderr
+
+        ended = self._execute_and_report(call, sinks, lambda: (f"[{summary()}]", as_text(stderr.data)))
+        if ended.exit != 0:
+            raise RemoteError(
+                self.name,
+                expected=f"exit code 0 from `{recorded_command(script)}`",
+                found=f"exit code {ended.exit}: {recorded_errors(as_text(stderr.data)).strip() or 'no error output'}",
+                advice="No local copy was saved. Run the command on the host to see the details.",
+            )
 
     def _report(
         self, command: str, exit_code: int | None, seconds: float, out: str, err: str, change: bool = False
@@ -353,6 +377,8 @@ class Remote:
 
     def _execute(self, call: _Call, sinks: Callable[[], tuple[Sink, Sink]]) -> _Exit:
         """Run the call. Retry once on a new connection if the first attempt cannot have changed anything."""
+        if call.size >= BULK_BYTES and not call.change and (ended := self._attempt_with_openssh(call, sinks)):
+            return ended
         may_retry = True
         while True:
             try:
@@ -375,10 +401,40 @@ class Remote:
                     ) from None
             may_retry = False
 
-    def _attempt(self, call: _Call, stdout: Sink, stderr: Sink) -> _Exit:
+    def _attempt_with_openssh(self, call: _Call, sinks: Callable[[], tuple[Sink, Sink]]) -> _Exit | None:
+        """Run a read with the OpenSSH client. Return None if paramiko has to do it, and to explain any failure."""
+        sudo, connection = Sudo(self.host), self._connected()
+        if self._has_openssh_failed or sudo.may_ask or not openssh.is_usable(connection):
+            return None
+        stdout, stderr = sinks()
         reports = Reports(self.name, stderr)
         out, err = Marked(call.mark, stdout), Marked(call.mark, reports)
-        sudo = Sudo(self.host)
+        command, stdin, wait = self._wrap(call, sudo)
+        began = time.monotonic()
+        try:
+            exit_code = openssh.execute(
+                resolve(self.host),
+                connection,
+                command,
+                stdin,
+                stdout=out,
+                stderr=err,
+                seconds=wait,
+                connect_seconds=self._connect_seconds,
+                file=call.file,
+                last_progress=lambda: reports.last_progress,
+            )
+        except SessionLostError:
+            exit_code = None
+        finally:
+            reports.close()
+        if exit_code is None or not out.began:
+            self._has_openssh_failed = True  # repeated failed logins could get the control node banned
+            return None
+        return _Exit(exit_code, time.monotonic() - began)
+
+    def _wrap(self, call: _Call, sudo: Sudo) -> tuple[str, bytes, float]:
+        """Return a call's command line, its standard input, and how long to wait for its result."""
         script, data = self.etcd_login.attach(call.script, call.stdin)
         command, stdin = wire.wrap(
             wire.exports({**self.variables, **self.etcd_login.variables}) + script,
@@ -392,6 +448,13 @@ class Remote:
             streams=call.file is not None,
         )
         wait = call.seconds + wire.KILL_SECONDS + GRACE_SECONDS + (wire.LOCK_SECONDS if call.change else 0)
+        return command, stdin, wait
+
+    def _attempt(self, call: _Call, stdout: Sink, stderr: Sink) -> _Exit:
+        reports = Reports(self.name, stderr)
+        out, err = Marked(call.mark, stdout), Marked(call.mark, reports)
+        sudo = Sudo(self.host)
+        command, stdin, wait = self._wrap(call, sudo)
         connection = self._connected()
         with sudo, self._sessions:
             try:

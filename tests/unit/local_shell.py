@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Mapping
+import tempfile
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from requorum.etcd.config import env_file
 from requorum.facts import preamble
+from requorum.remote.channel import Sink
 from requorum.remote.script import exports
 
 
@@ -48,11 +50,20 @@ class LocalShell:
         )  # fmt: skip
         return Said(done.returncode, done.stdout, done.stderr)
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
         self.asked.append(script)
         with to.open("wb") as stream:
             subprocess.run(["bash"], input=script.encode(), stdout=stream, timeout=seconds, check=True)
         return ""
+
+    def stream(self, script: str, open_sink: Callable[[], Sink], *, seconds: float, size: int, to: Path) -> None:
+        """Pass on what `fetch` receives, so that a subclass need override only that."""
+        with tempfile.TemporaryDirectory() as directory:
+            self.fetch(script, received := Path(directory, "received"), seconds=seconds)
+            sink = open_sink()
+            with received.open("rb") as file:
+                while block := file.read(100_000):
+                    sink.write(block)
 
 
 def variables_of(text: str, path: str = env_file.PATH) -> dict[str, str]:

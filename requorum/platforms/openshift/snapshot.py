@@ -8,6 +8,7 @@ from requorum.changes.backup import SaveSnapshot
 from requorum.changes.base import Change, quote
 from requorum.facts.host import HostFacts
 from requorum.platforms.openshift.paths import KUBECONFIG
+from requorum.progress import seconds_for
 
 _NAME = "requorum-snapshot.db"
 FALLBACK = "saved-on-the-host.txt"
@@ -32,6 +33,7 @@ class SaveSnapshotByOc(SaveSnapshot):
     def act(self) -> str:
         file = quote(f"{self.data_dir}/{_NAME}")
         oc = f"oc --config={KUBECONFIG} --server={quote(self.server)}"
+        patience = seconds_for(self.size, base=500)
         return f"""PATH=$PATH:/usr/local/bin
 by_oc() {{
   local pod words said url ca cert key
@@ -41,28 +43,28 @@ by_oc() {{
     --format '{{{{.Label "io.kubernetes.pod.name"}}}}' 2>/dev/null | head -n 1)
   [ -n "$pod" ] || pod=master-etcd-$(uname -n | tr '[:upper:]' '[:lower:]')
   own_access
-  words="--endpoints=$url --cacert=$ca --cert=$cert --key=$key --command-timeout=500s"
+  words="--endpoints=$url --cacert=$ca --cert=$cert --key=$key --command-timeout={patience:.0f}s"
   rm -f {file} {file}.part {FALLBACK} || return 1
   # The exit code of oc is unreliable, so check for the file.
-  said=$(timeout 540 {oc} exec -n kube-system "$pod" -c etcd -- \
+  said=$(timeout {patience + 40:.0f} {oc} exec -n kube-system "$pod" -c etcd -- \
     /bin/sh -c "ETCDCTL_API=3 etcdctl $words snapshot save {self.data_dir}/{_NAME}" < /dev/null 2>&1)
   [ -s {file} ] && mv -fT {file} snapshot.db && echo "saved by oc exec in the pod $pod" && return
   rm -f {file} {file}.part
   echo "oc exec in the pod $pod saved nothing (${{said:-no output}}), so etcdctl was run on the host instead" | tee {FALLBACK}
-  PATIENCE=600s ctl snapshot save snapshot.db
+  {super()._saved()}
 }}
 {super().act()}"""
 
     def _saved(self) -> str:
         return "by_oc"
 
-    def _files(self) -> str:
-        return f"./snapshot.db $(ls ./{FALLBACK} 2>/dev/null)"
+    def _other_files(self) -> tuple[str, ...]:
+        return (*super()._other_files(), FALLBACK)
 
     @property
     def seconds(self) -> float:
         """Enough for oc and then the fallback."""
-        return 1200
+        return 2 * super().seconds
 
 
 @dataclass(frozen=True)

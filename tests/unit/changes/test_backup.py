@@ -233,7 +233,7 @@ def test_a_full_disk_on_the_control_node_is_reported(tmp_path: Path, copy: Path)
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     with pytest.raises(
-        ChangeFailedError, match=r"data\.tar\.gz\.part cannot be written on the control node: No space left on device"
+        ChangeFailedError, match=r"data\.tar\.gz cannot be written on the control node: No space left on device"
     ):
         FetchTree(HOST, str(copy), str(tmp_path / "run" / "data.tar.gz")).do(Full())
 

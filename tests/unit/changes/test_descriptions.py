@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import Change, ChangeFailedError, MoveAside, MoveBack
-from requorum.changes.backup import CopyTree, FetchTree, SaveSnapshot
+from requorum.changes.backup import CopyTree, SaveSnapshot
+from requorum.changes.fetch import FetchTree
 from requorum.changes.files import RemoveFile
 from requorum.changes.local import CopyLocalFile
 from requorum.changes.membership import AddMember, UpdatePeerUrls

@@ -41,7 +41,7 @@ class FakeRemote(LocalShell):
         assert not change, "a backup must not take the host lock"
         return super().run(script, seconds=seconds)
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
         super().fetch(script + ("; echo" if self.damages and "snapshot.db" in script else ""), to, seconds=seconds)
         return sha256(to.read_bytes()).hexdigest()
 
