@@ -26,6 +26,7 @@ from requorum.api import (
     require,
     require_no_other_voters,
     seconds_to_load,
+    showing_catch_up,
     step,
     unhealthy_peers,
     wait_for,
@@ -90,9 +91,10 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         executor.apply(operations.membership.add_voter(survivor.surveyed, host.facts, members))
         # The host's old data is out of use now, so no abort needs the record that it was once forced.
         executor.apply(operations.marker.remove_force_marker(host.facts, listed))
-        executor.apply(operations.etcd.start_joiner(host.facts, survivor.surveyed))
-        # Some services count as started before etcd is serving.
-        wait_for(learner.check_ready, [], timeout=30 + seconds_to_load(survivor.surveyed))
+        with showing_catch_up(cluster, host.etcd):
+            executor.apply(operations.etcd.start_joiner(host.facts, survivor.surveyed))
+            # Some services count as started before etcd is serving.
+            wait_for(learner.check_ready, [], timeout=30 + seconds_to_load(survivor.surveyed))
         executor.apply(operations.membership.promote(survivor.surveyed, host.facts, members))
         executor.attempt(host.client.after_join())  # Such as its API server. If this fails, step 56.5 tries again.
     with postcondition("the member serves a linearizable read", otherwise=otherwise):

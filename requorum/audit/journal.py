@@ -10,7 +10,9 @@ import fcntl
 import hashlib
 import json
 import os
+import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timezone
 from pathlib import Path
@@ -91,6 +93,13 @@ class Journal:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._end = (0, 0, START)  # file size, record number and hash after this object's last write
+        self._only_thread: int | None = None
+
+    def refuse_other_threads(self) -> None:
+        """From now on, `add` raises JournalError in every other thread. An abandoned step can then start no change."""
+        self._only_thread = threading.get_ident()
+        with suppress(OSError), self.path.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)  # waits for a record that is being written
 
     def add(self, record: Record) -> None:
         """Append one record. A record of a `SYNCED` kind is on disk when this returns.
@@ -102,6 +111,8 @@ class Journal:
                 fcntl.flock(file, fcntl.LOCK_EX)
                 if os.path.exists(self.path.with_name(SEAL)):
                     raise JournalError(f"The journal {self.path} is sealed: its run has ended.")
+                if self._only_thread not in (None, threading.get_ident()):
+                    raise JournalError(f"The journal {self.path} is closed to this step: the run was interrupted.")
                 number, previous = self._last(file.fileno())
                 fields = {"number": number + 1, "at": utc_now(), "pid": os.getpid(), **as_json(record)}
                 body = json.dumps(_encodable(fields), ensure_ascii=False, separators=(",", ":"))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable, Iterable, Mapping
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -110,7 +111,7 @@ class Executor:
                 errors[host] = error
 
         # Daemon threads, so that Ctrl-C does not wait for a long change.
-        threads = [threading.Thread(target=apply_on, args=(host,), daemon=True) for host in by_host]
+        threads = [threading.Thread(target=copy_context().run, args=(apply_on, host), daemon=True) for host in by_host]
         try:
             for thread in threads:
                 thread.start()
@@ -197,7 +198,7 @@ class Executor:
         if not self._has_controller():
             raise OrphanedError(f"Process {os.getpid()} has lost its controller. It makes no further changes.")
         self._journal.add(
-            ChangeIntended(self._step, change.host, change.identity, self._describe(change), change.seconds)
+            ChangeIntended(self._step, change.host, change.identity, self._describe(change), change.longest_seconds)
         )
         self.began = True
         try:

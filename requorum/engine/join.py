@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+from requorum.diagnosis.capacity import seconds_to_load
 from requorum.diagnosis.preflight import LEAVE_OUT
 from requorum.diagnosis.verdict import Verdict
 from requorum.engine.cluster import Cluster, EtcdMember
@@ -81,8 +82,10 @@ class Learner:
 
     def _count_keys(self, etcd: EtcdMember) -> int:
         """Count a member's keys at the test revision, with a serializable read: a learner refuses linearizable ones."""
-        script = f"{CTL}ctl get '' --prefix --keys-only --limit=1 --consistency=s --rev={self._revision} -w json"
-        result = self._cluster.run.remotes[etcd.name].run(script, seconds=30)
+        seconds = 20 + seconds_to_load(self._cluster.survivor.surveyed)
+        count = f"get '' --prefix --keys-only --limit=1 --consistency=s --rev={self._revision} -w json"
+        script = f"{CTL}PATIENCE={seconds}s ctl {count}"
+        result = self._cluster.run.remotes[etcd.name].run(script, seconds=seconds + 10)
         try:
             return int(json.loads(result.stdout).get("count", 0))  # not limited by --limit; omitted if it is 0
         except (ValueError, AttributeError):

@@ -60,6 +60,7 @@ from requorum.remote import CommandEnded, LocalRunner, Remote
 from requorum.remote import lock as hostlock
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.lock import Owner
+from requorum.remote.step_local import StepLocal
 
 LOCKED_SECONDS = 10.0
 """How long the survey waits for another run's host lock to be released, as happens shortly after that run is killed."""
@@ -70,7 +71,17 @@ BUSY_SECONDS = 90.0
 SETTLE_SECONDS = 15.0
 """How long the survey waits for running members to elect a leader: several election timeouts."""
 
-_PER_PROCESS = ("journal", "remotes", "surveyor", "client_host_surveyor", "model", "lock", "step", "source")
+_PER_PROCESS = (
+    "journal",
+    "remotes",
+    "surveyor",
+    "client_host_surveyor",
+    "model",
+    "lock",
+    "_step",
+    "_running",
+    "source",
+)
 """The attributes of a Run that are not sent to workers. Each process creates its own."""
 
 
@@ -96,8 +107,6 @@ class Run:
     token: str = field(default_factory=lambda: secrets.token_hex(6))
     """Identifies this run in host locks."""
     since: str = field(default_factory=lambda: f"{utc_now()[:19]}Z")
-    step: str = field(default="", compare=False)
-    """The step that this process is running. Commands are journaled under it."""
     client_hosts: Mapping[str, ClientHostFacts | UnreachableHost] = field(default_factory=dict)
     """The survey of the client-only hosts."""
     platforms: Sequence[Platform] = ()
@@ -121,6 +130,8 @@ class Run:
         self._connect()
 
     def _connect(self) -> None:
+        self._step = StepLocal("")
+        self._running: dict[str, str] = {}
         self.journal = Journal(self.folder / "journal.jsonl")
         hosts = (*self.inventory.etcd.hosts, *self.inventory.client_hosts)
         self.remotes = {h.name: Remote(h, on_command=self._record_command, owner=self.token) for h in hosts}
@@ -146,7 +157,6 @@ class Run:
 
     def __setstate__(self, state: dict[str, object]) -> None:
         self.__dict__.update(state)
-        self.step = ""
         self._connect()
         if self.mode == "plan":
             self._make_model()
@@ -155,6 +165,27 @@ class Run:
         beside = {name: facts for name, facts in self.client_hosts.items() if isinstance(facts, ClientHostFacts)}
         written = {name: replace(f, conf=f.move.written) if f.move else f for name, f in self.reached.items()}
         self.model = Model(written, client_hosts=beside)
+
+    @property
+    def step(self) -> str:
+        """The step that the caller is part of; empty outside a step. Commands are journaled under it."""
+        return self._step.get()
+
+    def step_on(self, host: str) -> str:
+        """Return the step of a command on a host. A thread that a concurrent step has started counts for that host's."""
+        running = self._running.copy()
+        return self.step or running.get(host) or next(iter(running.values()), "")
+
+    @contextmanager
+    def running(self, step: str, host: str) -> Iterator[None]:
+        """Within the block, the caller runs this step on this host."""
+        self._step.set(step)
+        self._running[host] = step
+        try:
+            yield
+        finally:
+            del self._running[host]
+            self._step.set("")
 
     @property
     def reached(self) -> dict[str, HostFacts]:
@@ -563,8 +594,9 @@ class Run:
             self.lock.close()
 
     def _record_command(self, ended: CommandEnded) -> None:
+        step = self.step_on(ended.host)
         self.journal.add(
-            CommandRan(self.step, ended.host, ended.command, ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
+            CommandRan(step, ended.host, ended.command, ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
         )
 
 

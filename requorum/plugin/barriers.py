@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
@@ -98,6 +98,7 @@ class Barriers:
         self._groups: tuple[tuple[int, ...], ...] = ()
         self._position = -1
         self._begun: set[int] = set()
+        self._begun_early: set[int] = set()
         self._ended: set[int] = set()
         self._reasons: list[str] = []
         self._failures = 0
@@ -149,6 +150,10 @@ class Barriers:
     def began(self, index: int) -> None:
         """Note that an item was released."""
         self._begun.add(index)
+
+    def began_early(self, nodeids: Iterable[str]) -> None:
+        """Note that these items of the current group run already, before pytest has come to them."""
+        self._begun_early.update(self._index[nodeid] for nodeid in nodeids)
 
     def withdrew(self, index: int) -> None:
         """Note that a released item never started."""
@@ -236,7 +241,7 @@ class Barriers:
         for index, placed in enumerate(self._plan):
             if index in self._ended:
                 continue
-            if index in self._begun:
+            if index in self._begun | self._begun_early:
                 self.interrupted(index, stopped or "no result arrived")
             elif stopped:
                 self._on_not_run(placed.nodeid, stopped)

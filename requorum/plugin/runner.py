@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
 
@@ -14,6 +14,7 @@ from requorum.audit.records import (
     Mode,
     Noted,
     Phase,
+    PhaseEnded,
     Planned,
     PlannedStep,
     StepBegan,
@@ -24,13 +25,14 @@ from requorum.audit.text import visible
 from requorum.changes.executor import OrphanedError
 from requorum.engine.roles import CONTROL_NODE, Role
 from requorum.engine.run import Run
-from requorum.plugin import guards, options, selection
+from requorum.plugin import barriers, guards, options, selection
 from requorum.plugin.assertions import describe_mismatch
 from requorum.plugin.barriers import interrupted_by
+from requorum.plugin.concurrent import ConcurrentHosts
 from requorum.plugin.failure import Effect, Failure, StepFailedError, failure_block
 from requorum.plugin.layout import flatten, unique
 from requorum.plugin.ordering import Place
-from requorum.plugin.outcome import describe_run_changes, describe_step_changes
+from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
 from requorum.plugin.site import collection
 from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
 from requorum.plugin.site.errors import describe_error, locate_error
@@ -86,6 +88,7 @@ class StepRunner:
         self._config = config
         self._collected: list[pytest.Function] = []
         self._is_refused = False
+        self._concurrent = ConcurrentHosts(run, self.place_of)
         self.run = run
         self.sites: SiteCollection | None = None
         self.mode: Mode = run.mode
@@ -184,25 +187,77 @@ class StepRunner:
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
-        """Run a step and record its start and its end, however it ends."""
+        """Run a step. The first item of a parallel step may run it on all its hosts."""
+        if not self._concurrent.has_result(pyfuncitem) and (group := self._concurrent.group_from(pyfuncitem)):
+            self._run_together(group)
+        if not self._concurrent.has_result(pyfuncitem):
+            context = self._context_of(pyfuncitem)
+            with self.run.running(context.id, context.host), self._recording(pyfuncitem, context):
+                yield
+            return True
+        return (yield)
+
+    @pytest.hookimpl(specname="pytest_pyfunc_call", tryfirst=True)
+    def pytest_return_result(self, pyfuncitem: pytest.Function) -> bool | None:
+        """Keep pytest from calling a step that has already run, and give it the result instead."""
+        if not self._concurrent.has_result(pyfuncitem):
+            return None
+        self._concurrent.result(pyfuncitem)
+        return True
+
+    def _context_of(self, item: pytest.Function) -> StepContext:
+        context = StepContext(self.run, step_id(item.nodeid), host_of(item), step_of(item).destructive)
+        context.is_site = site_of(item) is not None
+        context.is_read_only = context.is_site and (self.mode == "checks" or is_plain_test(item))
+        return context
+
+    def _run_together(self, group: list[pytest.Function]) -> None:
+        """Run the items in threads. A signal reaches only this thread, which then ends their steps for them."""
+        contexts = {item: self._context_of(item) for item in group}
+
+        def call(item: pytest.Function, body: Callable[[], object]) -> None:
+            context = contexts[item]
+            with self.run.running(context.id, context.host), self._recording(item, context):
+                body()
+
+        leader = self._config.pluginmanager.get_plugin(barriers.NAME)
+        if isinstance(leader, barriers.Barriers):
+            leader.began_early(item.nodeid for item in group)
+        try:
+            self._concurrent.run(group, call)
+        except KeyboardInterrupt as error:
+            phases = {item: context.phase for item, context in contexts.items()}
+            self.run.journal.refuse_other_threads()
+            with suppress(JournalError):  # the end of the run reports it
+                for item, context in contexts.items():
+                    self._end_abandoned(item, context, phases[item], error)
+            raise
+
+    def _end_abandoned(
+        self, item: pytest.Item, context: StepContext, phase: Phase | None, error: BaseException
+    ) -> None:
+        journal = self.run.journal
+        if has_begun(journal, context.id) and end_of(journal, context.id) is None:
+            if phase is not None:
+                journal.add(PhaseEnded(context.id, context.host, phase, context.text, "interrupted", "", "", ""))
+            self._record_interruption(item.nodeid, _describe_interruption(context, error))
+
+    @contextmanager
+    def _recording(self, pyfuncitem: pytest.Function, context: StepContext) -> Iterator[None]:
+        """Record the start and the end of the step that runs in the block, however it ends."""
         nodeid = pyfuncitem.nodeid
-        context = StepContext(self.run, step_id(nodeid), host_of(pyfuncitem), step_of(pyfuncitem).destructive)
-        context.is_site = site_of(pyfuncitem) is not None
-        context.is_read_only = context.is_site and (self.mode == "checks" or is_plain_test(pyfuncitem))
-        self.run.step = context.id
         set_current_step(context)
         try:
             self.run.journal.add(StepBegan(context.id, context.host))
             try:
-                result = yield
+                yield
             except StepSkippedError:
-                result = True
+                pass
             except BaseException as error:
                 if context.is_site and context.is_failure(error):
                     fail_outside_phases(_title_of(pyfuncitem), error)
                 raise
             self._record_end(nodeid, "deferred" if context.deferred else "passed", context.deferred)
-            return result
         except pytest.skip.Exception as skipped:
             self._record_end(nodeid, "skipped", _skip_reason(skipped))
             raise
@@ -221,12 +276,10 @@ class StepRunner:
             self._record_end(nodeid, "failed", f"{type(error).__name__}: {error}")
             raise
         except BaseException as error:  # Ctrl-C, SIGTERM or pytest.exit: none of them may count as a pass
-            during = f' during "{context.text}"' if context.text else ""
-            self._record_interruption(nodeid, f"{interrupted_by(error)}{during}")
+            self._record_interruption(nodeid, _describe_interruption(context, error))
             raise
         finally:
             set_current_step(None)
-            self.run.step = ""
 
     def pytest_assertrepr_compare(self, op: str, left: object, right: object) -> list[str] | None:
         """Explain a failed ``==`` in plain words and in full: the operator has nothing else to go by."""
@@ -296,6 +349,10 @@ _ALL_ARE_STEPS = "Every test in runbook/ and checks/ must be a step."
 def _title_of(item: pytest.Item) -> str:
     parameters = item.stash.get(PARAMETERS, "")
     return step_of(item).title + (f" ({parameters})" if parameters else "")
+
+
+def _describe_interruption(context: StepContext, error: BaseException) -> str:
+    return interrupted_by(error) + (f' during "{context.text}"' if context.text else "")
 
 
 def _skip_reason(skipped: BaseException) -> str:

@@ -1,7 +1,4 @@
-"""A step and its phases: preconditions, at most one action, and postconditions, in that order.
-
-The current step is a module global, not a context variable, because threads do not inherit context variables.
-"""
+"""A step and its phases: preconditions, at most one action, and postconditions, in that order."""
 
 from __future__ import annotations
 
@@ -31,6 +28,7 @@ from requorum.plugin.site.actions import SiteAction
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
 from requorum.problems import Problem
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
+from requorum.remote.step_local import StepLocal
 from requorum.remote.testinfra import commands_go_to
 
 Function = TypeVar("Function", bound=Callable[..., None])
@@ -105,7 +103,7 @@ def step(
         after: instead of a number, the name of the shipped step that a site step follows.
         on: the role whose hosts it runs on.
         when: the verdicts under which it runs. A step with none runs only with `--abort`.
-        parallel: with ``-n``, run on all its hosts at once.
+        parallel: run on all its hosts at once. A site step does so only with ``-n``.
         destructive: its action cannot be undone.
         blocks: a failure blocks the later steps. If false, the run continues and ends as failed.
         survivor_first: finish on the survivor before starting on the other hosts.
@@ -137,7 +135,7 @@ class StepSkippedError(Exception):
 
 @dataclass
 class StepContext:
-    """The state of the step that this process is running."""
+    """The state of a running step."""
 
     run: Run
     id: str
@@ -164,20 +162,19 @@ class StepContext:
         return isinstance(error, _EXPECTED_ERRORS)
 
 
-_current: StepContext | None = None
+_current: StepLocal[StepContext | None] = StepLocal(None)
 
 
 def set_current_step(context: StepContext | None) -> None:
-    """Start a step in this process, or end it with None."""
-    global _current
-    _current = context
+    """Start a step, or end it with None."""
+    _current.set(context)
 
 
 def current_step() -> StepContext:
-    """Return the step that this process is running. Raises RuntimeError outside a step."""
-    if _current is None:
+    """Return the step that the caller is part of. Raises RuntimeError outside a step."""
+    if (context := _current.get()) is None:
         raise RuntimeError("the step API was used outside a step")
-    return _current
+    return context
 
 
 def note(text: str, topic: NoteTopic = "") -> None:

@@ -24,6 +24,7 @@ from requorum.remote.client import Remote
 from requorum.remote.local import LocalRunner
 from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
 from requorum.remote.result import Result, as_text
+from requorum.remote.step_local import StepLocal
 
 COMMAND_SECONDS = 30
 
@@ -40,24 +41,23 @@ _STATE = (
 _PRINTS_STATE = re.compile(rf"{_STATE}(?: && {_STATE})*(?: \| cut -d ' ' -f 1)?")
 """The commands whose output is recorded without being asked for: they print no content of a file and no environment."""
 
-_taker: CommandTaker | None = None
-"""A module global, not a context variable, because threads do not inherit context variables."""
+_taker: StepLocal[CommandTaker | None] = StepLocal(None)
 
 
 @contextmanager
 def commands_go_to(taker: CommandTaker | None) -> Iterator[None]:
-    """Within the block, hand the commands of every testinfra host in this process to `taker`. With None they are reads.
+    """Within the block, hand the commands of every testinfra host of this step to `taker`. With None they are reads.
 
     Example:
         with commands_go_to(executor.run_command):
             host.run("systemctl stop cron")
     """
-    global _taker
-    previous, _taker = _taker, taker
+    previous = _taker.get()
+    _taker.set(taker)
     try:
         yield
     finally:
-        _taker = previous
+        _taker.set(previous)
 
 
 def run_for_step(runner: Remote | LocalRunner, command: str, seconds: float, *, change: bool) -> Result:
@@ -107,8 +107,8 @@ class Backend(BaseBackend):
         """
         full, seconds = str(self.get_command(command, *args)), COMMAND_SECONDS if timeout is None else timeout
         declare = harmless if record else str
-        if _taker is not None:
-            result = _taker(self.hostname, declare(full), seconds)
+        if (taker := _taker.get()) is not None:
+            result = taker(self.hostname, declare(full), seconds)
         else:
             result = run_for_step(self.remote, declare(full + READ_TAG), seconds, change=False)
         stdout, stderr = result.stdout_bytes or result.stdout, result.stderr_bytes or result.stderr

@@ -148,7 +148,8 @@ def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callabl
     reports = _small_disk(lab) if how == "reports-full" else None
     with _injecting(lab, point, how, folder):
         kind = {"elsewhere": "after"}.get(how, how if how in (*KILLS, "cut") else "meet")
-        first = sabotaged(lab, {"point": str(point), "how": kind, "meet": str(folder)}, reports=reports)
+        wanted = {"point": str(point), "how": kind, "meet": str(folder), "concurrent": "yes"}
+        first = sabotaged(lab, wanted, reports=reports)
     assert "Traceback" not in first.stdout, first.stdout
     assert (folder / "reached").exists(), f"the point was not reached:\n{first.stdout}"
     if how in KILLS:

@@ -12,6 +12,9 @@ each change's class name, a space and its description. HOW is one of:
 - cut: close the connection once the host reports that the script is running, before the result is read.
 - meet: wait until DIRECTORY/go exists. The test can act on the host meanwhile, or prepare to act during the script.
 
+With "point", the hosts of a step run one after another, so that the point also determines the state of the other hosts. Add
+"concurrent" to keep them concurrent, as in an operator's run.
+
 The plugin reports its progress by creating files in DIRECTORY:
 
 - reached: the run is at the point.
@@ -38,6 +41,8 @@ import pytest
 
 from requorum.changes import Change
 from requorum.changes.executor import Executor
+from requorum.engine.run import Run
+from requorum.plugin.state import run_of
 from requorum.remote import client as sending
 from requorum.remote.channel import Marked, SessionLostError
 from requorum.remote.client import Remote
@@ -49,6 +54,7 @@ RUNNING, FINISHED = "while the change ran", "right after the change, its result 
 _lock = threading.Lock()
 _seen: Counter[str] = Counter()
 _step = "survey"
+_runs: list[Run] = []
 _changing = threading.local()
 _watched = threading.local()
 
@@ -56,7 +62,7 @@ _watched = threading.local()
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
     global _step
-    _step = item.name
+    _step, _runs[:] = item.name, [run_of(item.config)]
     try:
         return (yield)
     finally:
@@ -66,6 +72,8 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     wanted = json.loads(os.environ["REQUORUM_SABOTAGE"])
+    if "point" in wanted and "concurrent" not in wanted and config.getoption("numprocesses", None) is None:
+        config.option.numprocesses = 0
     apply_change, attempt, execute = Executor._execute, Remote._attempt, sending.execute
 
     def flagged(self: Executor, change: Change) -> None:
@@ -97,15 +105,21 @@ def _flag_as_change(change: Change) -> Iterator[None]:
 def _sabotaged(wanted: dict[str, str], remote: Remote, proceed: Callable[[], Any]) -> Any:
     change = getattr(_changing, "now", "")
     kind = "change" if change else "read"
+    step = _step_of(remote)
     with _lock:
-        _seen[f"{_step} {kind}"] += 1
-        point = f"{_step} {kind} {_seen[f'{_step} {kind}']}"
+        _seen[f"{step} {kind}"] += 1
+        point = f"{step} {kind} {_seen[f'{step} {kind}']}"
     if "record" in wanted:
         with open(wanted["record"], "a", encoding="utf-8") as stream:
             stream.write(f"{point} {remote.name}\n")
     if point != wanted.get("point") and not ("change" in wanted and re.match(wanted["change"], change)):
         return proceed()
     return _at_the_point(wanted["how"], Path(wanted["meet"]) if "meet" in wanted else None, proceed)
+
+
+def _step_of(remote: Remote) -> str:
+    """Return the step of a command. pytest knows only the first host of a step whose hosts run concurrently."""
+    return _runs[0].step_on(remote.name) or _step if _runs else _step
 
 
 def _at_the_point(how: str, folder: Path | None, proceed: Callable[[], Any]) -> Any:

@@ -31,7 +31,7 @@ STAGE_3 = "test_list_only_survivor[etcd-0.example.com] change 1"
 STOPPED = "test_stop_survivor[etcd-0.example.com] change 1"
 BEFORE_FORCED_START = "test_force_new_cluster[etcd-0.example.com] change 7"
 FORCED = "test_force_new_cluster[etcd-0.example.com] change 8"
-FLAG_REMOVED = "test_restart_without_force[etcd-0.example.com] change 7"
+FLAG_REMOVED = "test_restart_survivor[etcd-0.example.com] change 2"
 UNDONE = ("Every host is back in its original state.", "The backups stay on the hosts: /backup/etcd-*-")
 FINISH = "Finish the recovery: run `pytest runbook/ --inventory"
 

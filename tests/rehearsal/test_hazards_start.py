@@ -161,11 +161,11 @@ def test_survivor_at_its_quota_is_refused_until_the_quota_is_raised(labs: Labs, 
 
 @FULL
 def test_rerun_clears_the_alarm_after_a_killed_run(lab3: Lab) -> None:
-    """The run is killed in step 44, when etcd is already running without `--force-new-cluster`."""
+    """The run is killed in step 44, right before the alarm is disarmed."""
     writes = _quota_reached(lab3)
     for host in lab3.hosts:
         write_conf(lab3, host, "ETCD_QUOTA_BACKEND_BYTES", "8589934592")
-    first = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 6", "how": "before"})
+    first = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 5", "how": "before"})
     assert first.returncode == -9, first.stdout
     assert "NOSPACE" in lab3.etcdctl("etcd-0", "alarm list").stdout
     says = ["the NOSPACE alarm is now cleared", "3 of 3 members"]

@@ -48,9 +48,9 @@ POINTS: dict[int, tuple[Point, ...]] = {
         Point("test_force_new_cluster", 5),
         Point("test_restart_without_force"),
         Point("test_restart_without_force", 4),
-        Point("test_restart_without_force", 5),
     ),
     5: (Point("test_move_data_aside"), *(Point("test_join", change) for change in (1, 2, 3, 5, 6, 7, 9))),
+    6: (Point("test_restart_survivor"), Point("test_restart_survivor", 2)),
 }
 """The possible points of interruption, by stage. Each combination picks one at random."""
 
@@ -63,7 +63,7 @@ def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, worke
     point = chance(how, workers, stage).choice(POINTS[stage])
     lost = sorted(chance("lost", 3).sample([host.short for host in lab3.hosts], 2))
     writes = broken(lab3, lost, "destroyed")
-    arguments = ("-n", str(workers))
+    arguments = ("-n", str(workers)) if workers else ()
 
     first = stopped(lab3, how, point.reached, *arguments, output=tmp_path / "first")
     again = run(lab3, *arguments)
@@ -90,8 +90,8 @@ def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, worke
 
 
 COMPARISON = "test_compare_with_backup[etcd-0.example.com]"
-BEFORE_RESTART = "test_restart_without_force[etcd-0.example.com] change 5"
-"""The survivor is stopped and not yet restarted, so it does not respond to the rerun's survey."""
+AFTER_THE_FORCE = "test_restart_without_force[etcd-0.example.com] change 4"
+"""After a kill here the test stops the survivor, so it does not respond to the rerun's survey."""
 NOT_COMPARED = "The survivor's data was not fully compared with the backup"
 
 
@@ -100,7 +100,7 @@ NOT_COMPARED = "The survivor's data was not fully compared with the backup"
     [
         pytest.param(f"{COMPARISON} read 1", False, id="compared"),
         pytest.param(f"{COMPARISON} read 1", True, id="backup gone"),
-        pytest.param(BEFORE_RESTART, False, id="stopped, compared"),
+        pytest.param(AFTER_THE_FORCE, False, id="stopped, compared"),
     ],
 )
 @pytest.mark.full
@@ -109,6 +109,8 @@ def test_killed_before_the_comparison_with_the_backup(lab3: Lab, point: str, gon
     writes = broken(lab3, LOST, "destroyed")
     killed = sabotaged(lab3, {"point": point, "how": "before"})
     assert killed.returncode == -9, killed.stdout
+    if point == AFTER_THE_FORCE:
+        lab3.run("etcd-0", "systemctl stop etcd")
     if gone:
         lab3.run("etcd-0", "rm -r /backup/etcd-data-*")
     again = run(lab3)
@@ -248,7 +250,7 @@ def test_leftover_fence_on_a_healthy_member_is_removed(lab3: Lab, reloaded: bool
 def test_marker_of_another_cluster_is_refused(lab3: Lab, tmp_path: Path) -> None:
     """A recovery is killed after its forced start. The next inventory lists the same hosts under another cluster name."""
     broken(lab3, LOST, "destroyed")
-    killed = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 5", "how": "after"})
+    killed = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 4", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     name = lab3.record.spec.name
     inventory = edited(lab3, tmp_path / "i.yaml", (f"cluster: {name}\n", "cluster: other\n"))

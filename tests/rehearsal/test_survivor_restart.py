@@ -1,0 +1,43 @@
+"""The forced process leads the joins, and is restarted while the other members accept writes."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from lab import Lab, writer
+from tests.rehearsal.meetings import run_with_pause
+from tests.rehearsal.runbook_runs import assert_outcome, broken, left_behind
+from tests.rehearsal.sabotage import LOST
+from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unexpected_errors
+
+RESTART = "test_restart_survivor[etcd-0.example.com] change 1"
+FORCED = "grep -qa ETCD_FORCE_NEW_CLUSTER /proc/$(pidof etcd)/environ"
+ELECTION_SECONDS = 2.5
+
+
+@pytest.mark.full
+def test_the_other_members_accept_writes_during_the_restart(lab3: Lab, tmp_path: Path) -> None:
+    """The leadership is handed over, so no client waits for an election timeout."""
+    broken(lab3, LOST, "destroyed")
+    loads: list[SteadyLoad] = []
+    with ExitStack() as running:
+
+        def begin() -> None:
+            lab3.run("etcd-0", FORCED)
+            loads.append(running.enter_context(SteadyLoad(lab3, LOST)))
+
+        done = run_with_pause(lab3, RESTART, begin, tmp_path / "meet")
+    puts = loads[0].puts
+    print(f"\n{len(puts)} writes, {len(errors(puts))} errors, the slowest in {longest_wait(puts):.2f} s")
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert lab3.run("etcd-0", FORCED, check=False).returncode == 1
+    assert unexpected_errors(puts) == []  # a write that is on its way to the old leader can be dropped
+    ends = [put.ended for put in puts if put.revision is not None]
+    assert max(later - earlier for earlier, later in pairwise(ends)) < ELECTION_SECONDS
+    stored = writer.read_all(lab3, "etcd-0")
+    assert all(put.key.encode() in stored for put in puts if put.revision is not None)
+    assert left_behind(lab3) == []
