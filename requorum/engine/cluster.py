@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
+from functools import partial
 from pathlib import PurePosixPath
 from typing import TypeVar
 
@@ -22,13 +23,14 @@ from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.authentication import is_auth_enabled
 from requorum.engine.fetch import compute_expected_state
+from requorum.engine.member_hash import hash_keys, hash_store, page_bounds
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import PACKED, ExpectedState, mod_revisions, unpacked
+from requorum.etcd.storage.expected_state import ExpectedState
 from requorum.facts import api as members
 from requorum.facts import machine, marker, process, service
 from requorum.facts.api import Hash, MemberList, Status
@@ -296,19 +298,17 @@ ctl del "$key" >&2
         """Return the revision of the key-value store."""
         return self.status.revision
 
-    def hash_at(self, revision: int) -> Hash:
+    def hash_at(self, revision: int, bounds: Sequence[bytes] | None = None) -> Hash:
         """Return the hash of the member's data up to a revision, with its cluster ID.
 
-        All members must use the same kind of hash. If one lacks `endpoint hashkv` (etcd 3.2), all hash a list of their keys.
+        All members must use the same kind of hash. If one lacks `endpoint hashkv` (etcd 3.2), all hash a list of their
+        keys. Its pages begin at `bounds`, by default at those of the survivor's data.
         """
-        of_keys = not all(facts.supports_hash for facts in self._run.reached.values())
-        command = members.hash_command(revision, of_keys=of_keys)
-        return self._read(harmless(command), members.parse_hash, seconds=600 if of_keys else 90)
-
-    def keys_at(self, revision: int) -> dict[bytes, int]:
-        """Return every key at a revision (0 for the current one), with its modification revision."""
-        script = f"{CTL}PATIENCE=600s ctl get '' --prefix --keys-only --rev={revision} -w json | {PACKED}"
-        return self._read(f"set -o pipefail\n{script}", lambda output: mod_revisions(unpacked(output)), seconds=630)
+        if _has_hashkv(self._run):
+            return hash_store(self._remote, self.surveyed, revision)
+        return hash_keys(
+            self._remote, self.surveyed, revision, _survivor_bounds(self._run) if bounds is None else bounds
+        )
 
     def uses_host_binary(self) -> bool:
         """Return whether the host's etcd binary is used because the image's binary could not be extracted."""
@@ -448,10 +448,16 @@ class Cluster:
     def differing(self, names: Sequence[str]) -> list[str]:
         """Compare these members with the survivor at a common revision, and describe those whose hash differs.
 
-        Repeat the call if there are differences: a compaction between two reads changes the hash of a revision.
+        Repeat the call if there are differences: a member may still be catching up.
         """
-        revision = min(self._each(names, EtcdMember.revision).values(), default=0)
-        hashes = self._each(names, lambda member: member.hash_at(revision))
+        if set(names) <= {self.diagnosis.survivor}:
+            return []
+        bounds = () if _has_hashkv(self.run) else _survivor_bounds(self.run)
+        for _ in range(2):  # A compaction between two reads changes the hash, and a caller's time may be up by then.
+            revision = min(self._each(names, EtcdMember.revision).values())
+            hashes = self._each(names, partial(EtcdMember.hash_at, revision=revision, bounds=bounds))
+            if len(set(hashes.values())) == 1 or len({one.compact_revision for one in hashes.values()}) == 1:
+                break
         expected = hashes.get(self.diagnosis.survivor)
         return [f"{name} has {hash_} at revision {revision}" for name, hash_ in hashes.items() if hash_ != expected]
 
@@ -504,6 +510,15 @@ class Cluster:
     def snapshot_revision(self, member: EtcdMember, when: str) -> int:
         """Return the revision of a saved snapshot, according to `snapshot status`."""
         return member.snapshot_revision(str(self.backup.snapshot(when, member.surveyed) / "snapshot.db"))
+
+
+def _has_hashkv(run: Run) -> bool:
+    return all(facts.supports_hash for facts in run.reached.values())
+
+
+def _survivor_bounds(run: Run) -> list[bytes]:
+    survivor = run.current_diagnosis.survivor
+    return page_bounds(run.remotes[survivor], run.reached[survivor])
 
 
 def _snapshot_revision(output: str) -> int:

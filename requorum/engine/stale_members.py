@@ -5,16 +5,13 @@ Before the forced start, such a host stops the run. After it, the host is fenced
 
 from __future__ import annotations
 
-import base64
-import hashlib
-import json
 import shlex
 import socket
+from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from mmap import ACCESS_READ, mmap
 from typing import TypeVar
 from urllib.parse import urlsplit
 
@@ -23,18 +20,21 @@ from requorum.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.diagnosis.unreachable import Survey, likely_urls
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.cluster import Cluster, EtcdMember
-from requorum.engine.fetch import fetch_database
+from requorum.engine.copy_comparison import DatabaseFile, has_same_hash
+from requorum.engine.fetch import read_database
+from requorum.engine.key_comparison import COMPACTED, KeyComparison, SavedKeys, fetched_store
 from requorum.engine.lock import LockedError
+from requorum.engine.member_hash import page_bounds, require_revision
 from requorum.engine.run import Run
 from requorum.engine.survey import ReprovisionedError, Surveyor, UnexpectedOutputError, as_unreachable, foreign_urls
-from requorum.etcd.storage.backend import KeyDigest, key_digests
+from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts import ports
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.shell import CTL, PROBE
+from requorum.facts.shell import PROBE
 from requorum.inventory import EtcdHost
 from requorum.problems import Problem
-from requorum.remote import Remote, RemoteError, harmless, temp_directory
+from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.connection import connect
 from requorum.remote.endpoint import resolve
 
@@ -297,55 +297,36 @@ def compare_stale_member(cluster: Cluster, old: EtcdMember) -> str:
     if data is None or data.db is None:
         return f"The removed member has no readable database. {set_aside}"
     try:
-        old_keys, revision = _digests_on_disk(cluster, old)
-        current = survivor.revision()
-        survivor_keys = _digests_on_survivor(cluster, survivor, min(revision, current))
-    except (DataError, UnexpectedOutputError) as error:
+        # Read again, because the member may have accepted writes between the survey and its fence.
+        db = read_database(cluster.run.remotes[old.name], old.surveyed.conf.snap_dir, read_db())
+        revision, current = db.revision, survivor.revision()
+        counts = _count_differences(cluster, old, db, min(revision, current))
+    except (DataError, OSError, UnexpectedOutputError) as error:
         reason = error.found if isinstance(error, UnexpectedOutputError) else str(error)
+        if COMPACTED in reason:
+            reason = f"revision {min(revision, current)} has been compacted on the survivor"
         return f"The removed member cannot be compared with {survivor.name}: {reason.rstrip('.')}. {set_aside}"
-    keys = {key for key in old_keys.keys() | survivor_keys.keys() if not key.startswith(PROBE.encode())}
-    differing = {key for key in keys if old_keys.get(key) != survivor_keys.get(key)}
     revisions = f"The removed member is at revision {revision}, the survivor at {current}."
-    if not differing:
+    if not counts:
         return f"{revisions} No key differs at revision {min(revision, current)}."
-    only_old, only_survivor = len(differing - survivor_keys.keys()), len(differing - old_keys.keys())
     return (
-        f"{revisions} {len(differing)} keys differ: {only_old} only on {old.name}, {only_survivor} only on {survivor.name}, "
-        f"{len(differing) - only_old - only_survivor} with different values. Nothing is merged. {set_aside}"
+        f"{revisions} {counts.total()} keys differ: {counts['old']} only on {old.name}, {counts['survivor']} only on "
+        f"{survivor.name}, {counts['both']} with different values. Nothing is merged. {set_aside}"
     )
 
 
-def _digests_on_disk(cluster: Cluster, old: EtcdMember) -> tuple[dict[bytes, KeyDigest], int]:
-    database = f"{old.surveyed.conf.data_dir}/member/snap/db"
-    with temp_directory() as directory:
-        image = fetch_database(cluster.run.remotes[old.name], database, directory)
-        with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
-            return key_digests(content)
-
-
-def _digests_on_survivor(cluster: Cluster, survivor: EtcdMember, revision: int) -> dict[bytes, KeyDigest]:
-    script = f"{CTL}PATIENCE=600s ctl get '' --prefix --rev={revision} -w json"
-    with temp_directory() as directory:
-        output = directory / "keys"
-        try:
-            cluster.run.remotes[survivor.name].fetch(script, output, seconds=1800)
-            listed = json.loads(output.read_bytes()).get("kvs", [])
-            return {
-                base64.b64decode(kv["key"]): (
-                    int(kv["mod_revision"]),
-                    hashlib.sha256(base64.b64decode(kv.get("value", ""))).digest(),
-                )
-                for kv in listed
-            }
-        except (ValueError, KeyError, TypeError, AttributeError) as error:
-            raise UnexpectedOutputError(
-                survivor.name,
-                expected="keys in JSON",
-                found=repr(error),
-                advice=survivor.log_advice,
-            ) from None
-        except RemoteError as error:
-            if "compacted" not in error.found:
-                raise
-            found = f"revision {revision} has been compacted on the survivor"
-            raise UnexpectedOutputError(survivor.name, expected="its keys", found=found, advice="") from None
+def _count_differences(cluster: Cluster, old: EtcdMember, db: Db, revision: int) -> Counter[str]:
+    """Count the keys that differ from the survivor's at a revision, by where they exist: `old`, `survivor` or `both`."""
+    remotes, survivor = cluster.run.remotes, cluster.survivor.surveyed
+    remote, path = remotes[survivor.name], f"{old.surveyed.conf.snap_dir}/db"
+    file = DatabaseFile(remotes[old.name], old.surveyed, path, db, str(cluster.backup.sandbox))
+    require_revision(remote, revision)  # before anything is fetched
+    if revision == db.revision and has_same_hash(remote, survivor, file):
+        return Counter()
+    with fetched_store(file.remote, path) as store:
+        comparison = KeyComparison(remote, SavedKeys(store, page_bounds(remote, survivor)), "removed member")
+        return Counter(
+            "both" if saved and served else "old" if saved else "survivor"
+            for key, saved, served in comparison.differences(revision)
+            if not key.startswith(PROBE.encode())
+        )

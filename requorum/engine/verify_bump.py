@@ -6,7 +6,7 @@ import shlex
 
 from requorum.engine.bump import has_v2_data
 from requorum.engine.cluster import Cluster
-from requorum.engine.fetch import compute_expected_state, read_database
+from requorum.engine.fetch import predict_keys, read_database
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.engine.verify_survivor import compare_with_database
 from requorum.etcd.storage.backend import read_db
@@ -55,7 +55,7 @@ class BumpCheck:
         if data.unapplied_writes == 0:
             return ""
         try:  # Before 3.5, a write that changes nothing does not advance the consistent index.
-            expected = compute_expected_state(self._remote, self._facts, data, data.log.last_index).prediction.revision
+            expected = predict_keys(self._remote, self._facts, data, data.log.last_index).revision
         except DataError as error:
             return f"The effect of the last WAL entries cannot be predicted: {error}."
         if expected == data.revision:

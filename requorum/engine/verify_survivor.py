@@ -4,25 +4,23 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable, Iterable, Sequence
-from mmap import ACCESS_READ, mmap
+from collections.abc import Callable, Sequence
 from typing import Literal, TypeVar
 
 from requorum.diagnosis.verdict import Verdict
-from requorum.engine.cluster import Cluster, EtcdMember
-from requorum.engine.fetch import fetch_database, read_database
+from requorum.engine.cluster import Cluster
+from requorum.engine.copy_comparison import DatabaseFile, has_same_hash
+from requorum.engine.fetch import read_database
+from requorum.engine.key_comparison import KeyComparison, SavedKeys, fetched_store
+from requorum.engine.member_hash import page_bounds
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.etcd.storage.backend import keys_at, read_db
+from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.facts.bump import is_bumped
 from requorum.problems import Problem
-from requorum.remote import RemoteError, harmless, temp_directory
+from requorum.remote import RemoteError, harmless
 
 Result = TypeVar("Result")
-
-_COMPACTED = "revision has been compacted"
-_FUTURE = "required revision is a future revision"
-_KEYS_SHOWN = 10
 
 
 def inspect_copy_advice() -> str:
@@ -59,8 +57,6 @@ def compare_with_database(cluster: Cluster, database: str, at: int = 0) -> tuple
     `at` is the survivor's revision that corresponds to the database's newest one, if they differ.
     """
     differing, skipped = _compare(cluster, database, at)
-    if len(differing) > _KEYS_SHOWN:
-        differing = [*differing[:_KEYS_SHOWN], f"and {len(differing) - _KEYS_SHOWN} more"]
     return difference_problems(cluster.survivor.name, database, differing), skipped
 
 
@@ -95,33 +91,28 @@ def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) 
 def _compare(cluster: Cluster, database: str, at: int) -> tuple[list[str], str]:
     """Return the keys that differ from a copied database, and what could not be compared."""
     survivor = cluster.survivor
-    remote = cluster.run.remotes[survivor.name]
+    remote, facts = cluster.run.remotes[survivor.name], survivor.surveyed
     try:
         # Not `snapshot status`: it reports the last record, which a compaction at a deletion removes.
-        revision = read_database(remote, database.removesuffix("/db"), read_db()).revision
-        # Before the copy is fetched: Kubernetes compacts every five minutes, and a large copy can take longer.
-        served, was_compacted = retry_once(lambda: _keys_since(survivor, at or revision))
-        with temp_directory() as directory:
-            image = fetch_database(remote, database, directory)
-            with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
-                saved = keys_at(content, revision)
-    except DataError as error:
+        db = read_database(remote, database.removesuffix("/db"), read_db())
+        if has_same_hash(remote, facts, DatabaseFile(remote, facts, database, db, str(cluster.backup.sandbox)), at):
+            return [], ""
+        with fetched_store(remote, database) as store:
+            comparison = KeyComparison(remote, SavedKeys(store, page_bounds(remote, facts)), "backup")
+            differing, left_out = retry_once(lambda: comparison.describe(at or db.revision))
+    except (DataError, OSError) as error:
         raise UnexpectedOutputError(
             survivor.name, expected=f"a readable {database}", found=str(error), advice=inspect_copy_advice()
         ) from None
     except UnexpectedOutputError as error:
-        if _FUTURE in error.found:
-            return [f"every key: the survivor is behind the backup's revision {revision}"], ""
         if not survivor.is_healthy():
             raise
         return [], f"etcdctl could not list the survivor's keys: {error.found}"
-    if not was_compacted:
-        return _decode(key for key in saved.keys() | served.keys() if saved.get(key) != served.get(key)), ""
-    differing = _decode(key for key, modified in served.items() if modified <= revision and saved.get(key) != modified)
-    return (
-        differing,
-        f"revision {revision} has been compacted, so only the keys that still exist and were not written since were compared",
+    compacted = (
+        f"revision {db.revision} has been compacted, so only the keys that still exist and were not written since "
+        "were compared"
     )
+    return differing, "" if left_out is None else compacted
 
 
 def retry_once(read: Callable[[], Result]) -> Result:
@@ -130,17 +121,3 @@ def retry_once(read: Callable[[], Result]) -> Result:
         return read()
     except RemoteError:
         return read()
-
-
-def _keys_since(survivor: EtcdMember, revision: int) -> tuple[dict[bytes, int], bool]:
-    """Return the keys at a revision, or the current keys if it has been compacted; and whether it has."""
-    try:
-        return survivor.keys_at(revision), False
-    except UnexpectedOutputError as error:
-        if _COMPACTED not in error.found:
-            raise
-        return survivor.keys_at(0), True
-
-
-def _decode(keys: Iterable[bytes]) -> list[str]:
-    return sorted(key.decode(errors="replace") for key in keys)

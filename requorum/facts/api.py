@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
+from requorum.facts.key_pages import PAGES
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import FIND
 from requorum.facts.shell import CTL
@@ -69,9 +70,6 @@ wait
 API_AND_HEALTH_COMMAND = f"with_health=yes\n{API_COMMAND}"
 """Also runs `endpoint health`. Its output is only shown to the operator, and no decision depends on it."""
 
-_PAGE = 1000
-"""The number of keys read per request."""
-
 _AUTH_ERRORS = ("permission denied", "user name not found", "user name is empty", "authentication failed")
 """etcd's errors (api/v3rpc/rpctypes) when authentication is enabled."""
 
@@ -123,6 +121,8 @@ class Hash:
 
     cluster_id: int
     value: int
+    compact_revision: int = field(default=0, compare=False)
+    """The last compaction, on which etcd's own hash depends; 0 if there was none."""
 
     def __str__(self) -> str:
         return f"hash {self.value} of cluster {self.cluster_id:x}"
@@ -178,46 +178,39 @@ def denial_in(errors: str) -> str:
     return next((line for line in reversed(errors.splitlines()) if any(text in line for text in _AUTH_ERRORS)), "")
 
 
-def hash_command(revision: int, *, of_keys: bool) -> str:
-    """Return the command that hashes the store at a revision, for `parse_hash`. It can be slow for a large store.
+def hash_command(revision: int, *, seconds: int = 60, or_current: bool = True) -> str:
+    """Return the command that asks etcd for the hash of its store up to a revision, for `parse_hash`.
 
-    etcd 3.2 has no `hashkv`. With `of_keys`, the command computes a checksum of all keys instead, which is comparable
-    only with another such checksum. It reads a page at a time, because one large response would block the member's
-    writes.
+    Up to 3.4, etcd refuses to hash at the last compacted revision. If that is the current one, omitting the revision
+    works. `or_current` tries that after any failure.
     """
-    if not of_keys:
-        # Up to 3.4, etcd refuses to hash at the last compacted revision. If that is the current one, omitting --rev
-        # works.
-        return f"""{CTL}PATIENCE=60s
-said=$(ctl endpoint hashkv --rev={revision} -w json) || said=$(ctl endpoint hashkv -w json) || exit 1
+    current = " || said=$(ctl endpoint hashkv -w json)" if or_current else ""
+    return f"""{CTL}PATIENCE={seconds}s
+said=$(ctl endpoint hashkv --rev={revision} -w json){current} || exit 1
 echo "$said"
 """
-    return (
-        CTL
-        + rf"""set -o pipefail
+
+
+def checksum_command(revision: int) -> str:
+    """Return the command that computes a checksum of all keys at a revision, for `parse_hash`: etcd 3.2 has no `hashkv`.
+
+    It reads the pages' bounds from standard input (`key_pages.encode_bounds`).
+    """
+    return rf"""{CTL}{PAGES}set -o pipefail
 PATIENCE=60s
-pages() {{  # prints each page without its header, which identifies the member
-  local from= key last
-  while last=$(ctl get "$from" --from-key --limit={_PAGE} --rev={revision} -w json | tee /dev/fd/3 |
-      LC_ALL=C grep -oE '^.|"key":"[^"]*"|"more":true' | tail -n 2); do
-    [[ $last == *'"more":true' ]] || return 0
-    key=${{last%%$'\n'*}}; key=${{key:7:-1}}; from=$(printf %s "$key" | base64 -d 2>/dev/null; echo .); from=${{from%.}}
-    [ "$(printf %s "$from" | base64 -w 0)" = "$key" ] || {{ echo "the key $key (base64) cannot be requested" >&2; return 1; }}
-  done
-  return 1
-}} 3> >(sed 's/^{{"header":{{[^}}]*}}//')
-status=$(ctl endpoint status -w json) && sum=$(pages | cksum) || exit 1
+status=$(ctl endpoint status -w json < /dev/null) && sum=$(pages {revision} | cksum) || exit 1
 [[ $status =~ '"cluster_id":'([0-9]+) ]] || {{ echo "no cluster ID in $status" >&2; exit 1; }}
 printf '[{{"HashKV":{{"header":{{"cluster_id":%s}},"hash":%s}}}}]\n' "${{BASH_REMATCH[1]}}" "${{sum%% *}}"
 """
-    )
 
 
 def parse_hash(output: str) -> Hash:
     """Parse the output of `etcdctl endpoint hashkv -w json`. Raises ValueError if it is malformed."""
     try:
         found = json.loads(output)[0]["HashKV"]
-        return Hash(int(found["header"]["cluster_id"]), int(found["hash"]))
+        return Hash(
+            int(found["header"]["cluster_id"]), int(found["hash"]), max(0, int(found.get("compact_revision", 0)))
+        )
     except (ValueError, KeyError, TypeError, IndexError) as error:
         raise ValueError(f"expected a hash in JSON, found {output[:200]!r} ({error})") from None
 

@@ -116,7 +116,7 @@ def test_killed_before_the_comparison_with_the_backup(lab3: Lab, point: str, gon
     again = run(lab3)
     assert_outcome(again, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
     commands = [e.record for e in entries(again) if isinstance(e.record, CommandRan) and e.record.step == COMPARISON]
-    assert any("--keys-only --rev=" in one.command for one in commands) is not gone, commands
+    assert any("get --rev=" in one.command for one in commands) is not gone, commands
     assert (NOT_COMPARED in again.flat) is gone, again.output
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-import base64
+import random
 import subprocess
+from itertools import pairwise
 from pathlib import Path
 
-from requorum.facts.api import Hash, hash_command, parse_hash
+from requorum.facts import key_pages
+from requorum.facts.api import Hash, checksum_command, hash_command, parse_hash
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
 
 KEYS = 1500
-"""More keys than fit in one page."""
 AWKWARD = ("a line\n", "'quoted' $HOME `x` \\", '{"key":"eA==","more":true', "é\t")
+BOUNDS = key_pages.encode_bounds([b"k/00998", b"k/01200\0b", *(key.encode() for key in AWKWARD)]).decode()
 
 
 def hash_of(member: Member, revision: int, *, of_keys: bool = True) -> subprocess.CompletedProcess[str]:
-    script = f"etcd_client_urls=http://127.0.0.1:{member.client_port}\n{hash_command(revision, of_keys=of_keys)}"
+    command = checksum_command(revision) if of_keys else hash_command(revision)
+    env = {"PATH": member.etcd.path, "etcd_client_urls": f"http://127.0.0.1:{member.client_port}"}
     return subprocess.run(
-        ["bash"], input=script, env={"PATH": member.etcd.path}, capture_output=True, text=True, timeout=120, check=False
+        ["bash", "-c", command], input=BOUNDS, env=env, capture_output=True, text=True, timeout=120, check=False
     )
 
 
@@ -47,8 +50,8 @@ def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path) -
             assert hash_of(one, 1).returncode == 0, "an empty store has a hash, too"
             first = put(one, {f"k/{n:05}": f"value {n}" for n in range(KEYS)} | dict.fromkeys(AWKWARD, "x"))
             before = equal_hash(cluster.members, first)
-            # Change the last key of a full page, then one after it. The hash at an old revision must not change.
-            for name in ("k/00997", f"k/{KEYS - 1:05}"):
+            # Change keys on both sides of each kind of bound. The hash at an old revision must not change.
+            for name in ("k/00997", "k/00998", "k/01200\0a", "k/01200\0b", "\0first", "ü last", *AWKWARD):
                 later = put(one, {name: "another value"})
                 assert equal_hash(cluster.members, later) not in (before, equal_hash(cluster.members, later - 1))
             assert equal_hash(cluster.members, first) == before
@@ -58,15 +61,26 @@ def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path) -
             assert "future revision" in unknown.stderr
 
 
-def test_a_key_with_a_nul_byte_is_reported(etcds: list[Etcd], tmp_path: Path) -> None:
-    """This happens only if a page ends with such a key, because the next page would start at the wrong key."""
+def test_pages_are_bounded_in_bytes(etcds: list[Etcd], tmp_path: Path) -> None:
+    """Large values follow many small ones, in the order of keys. Some keys have a length or a byte that needs care."""
+    rng = random.Random(1)
+    sizes = {f"/a/{n:05}": 100 for n in range(5000)} | {f"/b/{n}": 200_000 for n in range(20)}
+    for shape in ("/c/{:07}", "/d/{:013}", "/e/{:0200}", "/f/\0{:05}"):
+        sizes |= {shape.format(n): 3000 for n in range(900)}
     with Cluster.of(etcds[0], tmp_path / "cluster", 1) as cluster:
-        one = cluster.members[0]
-        names = [*(f"k/{n:05}" for n in range(999)), "k/00999\0", "k/01000"]
-        revision = put(one, dict.fromkeys(names, "x"))
-        result = hash_of(one, revision)
-        assert (result.returncode, result.stdout) == (1, "")
-        assert f"the key {base64.b64encode(names[999].encode()).decode()} (base64) cannot be requested" in result.stderr
+        one, keys = cluster.members[0], rng.sample(list(sizes), len(sizes))
+        for at in range(0, len(keys), 50):
+            puts = [{"key": b64(key.encode()), "value": b64(rng.randbytes(sizes[key]))} for key in keys[at : at + 50]]
+            one.client(30).call("kv/txn", success=[{"request_put": put} for put in puts])
+        one.client(30).call("kv/compaction", revision=2, physical=True)  # commits the last writes to the file
+        command = key_pages.sample_command(f"{one.data}/member/snap/db")
+        bounds = key_pages.parse_bounds(subprocess.check_output(["bash", "-c", command], text=True))
+    pages = [
+        sum(size for key, size in sizes.items() if start <= key.encode() < end)
+        for start, end in pairwise([b"", *bounds, b"\xff"])
+    ]
+    assert max(pages) < 2.5 * key_pages.SMALLEST_PAGE
+    assert len(pages) < 4 * sum(sizes.values()) / key_pages.SMALLEST_PAGE
 
 
 def test_an_idle_cluster_compacted_at_its_current_revision_has_a_hash(etcds: list[Etcd], tmp_path: Path) -> None:

@@ -13,11 +13,11 @@ from typing import Any, cast
 import pytest
 
 from requorum.changes.snapshot_trial import NOT_RESTORED, trial_script
-from requorum.engine import snapshot_compare
 from requorum.engine.snapshot_compare import Findings, compare_members
 from requorum.engine.snapshot_file import read_file
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import capabilities
+from requorum.facts import key_pages
 from requorum.remote import Remote
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64
 from tests.unit.local_shell import Said
@@ -35,7 +35,7 @@ class FakeRemote:
     name: str = "etcd-0"
     scripts: list[str] = field(default_factory=list)
 
-    def run(self, script: str, *, seconds: float, stdin: bytes = b"") -> Said:
+    def run(self, script: str, *, seconds: float, stdin: bytes = b"", change: bool = False) -> Said:
         self.scripts.append(script)
         url = f"http://127.0.0.1:{self.member.client_port}"
         env = {"PATH": self.member.etcd.path, "LC_ALL": "C", "etcd_client_urls": url}
@@ -50,7 +50,7 @@ class FakeRemote:
 
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshot_compare, "PAGE_BYTES", 30_000)
+    monkeypatch.setattr(key_pages, "LARGEST_PAGE", 30_000)
 
 
 def ctl(member: Member, *words: str) -> None:

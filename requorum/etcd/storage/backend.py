@@ -6,7 +6,6 @@ Buckets and keys, in 3.2 to 3.5: etcd's `schema` package (bucket.go, membership.
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
@@ -20,9 +19,6 @@ from requorum.etcd.storage.protobuf import parse, varint
 SMALL = (b"meta", b"members", b"members_removed", b"cluster", b"alarm", b"auth")
 """The buckets that are read completely. Each has only a few items."""
 _AUTH = (b"authUsers", b"authRoles")
-
-KeyDigest = tuple[int, bytes]
-"""A key's mod_revision and the SHA-256 of its value."""
 
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
@@ -149,7 +145,7 @@ def keys_at(image: Image, revision: int | None = None) -> dict[bytes, int]:
     that is in the future or compacted.
     """
     db = read_image(image)
-    return {key: main for key, (main, _) in _live_at(image, db, db.revision if revision is None else revision).items()}
+    return _live_at(image, db, db.revision if revision is None else revision)
 
 
 def check_all_buckets(image: Image) -> None:
@@ -160,21 +156,13 @@ def check_all_buckets(image: Image) -> None:
             pass
 
 
-def key_digests(image: Image) -> tuple[dict[bytes, KeyDigest], int]:
-    """Return a digest of every key at the newest revision, and that revision. Raises DataError for a damaged file."""
-    db = read_image(image)
-    live = _live_at(image, db, db.revision)
-    digests = {key: (main, hashlib.sha256(parse(value).bytes(5)).digest()) for key, (main, value) in live.items()}
-    return digests, db.revision
-
-
-def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, tuple[int, bytes]]:
-    """Return each key's mod_revision and encoded mvccpb.KeyValue at a revision. Raises as `keys_at` does."""
+def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, int]:
+    """Return each key's mod_revision at a revision. Raises as `keys_at` does."""
     if revision > db.revision:
         raise DataError(f"expected a revision up to {db.revision}, the newest of this database, found {revision}")
     if revision < db.compact_revision:
         raise DataError(f"expected a revision from {db.compact_revision}, found {revision}: it was compacted away")
-    live: dict[bytes, tuple[int, bytes]] = {}
+    live: dict[bytes, int] = {}
     meta = newest_meta(image[:HEAD])
     buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
     for _, item_key, value in scan(image, meta, buckets[b"key"]) if b"key" in buckets else ():
@@ -187,7 +175,7 @@ def _live_at(image: Image, db: Db, revision: int) -> dict[bytes, tuple[int, byte
         if tombstone:
             live.pop(key, None)
         else:
-            live[key] = main, value
+            live[key] = main
     return live
 
 

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Generator, Iterator
-from typing import Protocol, TypeAlias
+from typing import BinaryIO, Protocol, TypeAlias
 
 from requorum.etcd.storage.bolt_pages import Bucket, Item, Meta, Page, newest_meta, page
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 
 Range: TypeAlias = tuple[int, int]
 """Offset and length, in bytes."""
+
+Visited: TypeAlias = dict[int, int]
+"""Page numbers, as one bit mask for each 1,024 of them. A set would take 100 MB for a database of 8 GB."""
 
 READ_AHEAD = 16 << 10
 """The number of bytes requested at the start of a page. This covers most overflow pages and saves a round trip."""
@@ -19,6 +23,17 @@ class Image(Protocol):
     """The complete content of a file, such as `bytes` or an `mmap`."""
 
     def __getitem__(self, part: slice, /) -> bytes: ...
+
+
+class FileImage:
+    """A file that is read on demand. Unlike a mapping, it adds nothing to the process's memory, and cannot raise SIGBUS."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._descriptor = file.fileno()
+
+    def __getitem__(self, part: slice, /) -> bytes:
+        start = part.start or 0
+        return os.pread(self._descriptor, part.stop - start, start)
 
 
 class Reader:
@@ -35,7 +50,7 @@ class Reader:
         found: dict[bytes, list[Item]] = {name: [] for name in buckets}
         level = [(name, one.inline) for name, one in buckets.items() if one.inline]
         wanted = [(name, one.root) for name, one in buckets.items() if not one.inline]
-        seen: set[int] = set()
+        seen: Visited = {}
         while level or wanted:
             level += yield from self._pages(wanted, seen, last_of)
             wanted = []
@@ -51,7 +66,7 @@ class Reader:
 
     def last_up_to(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], Item | None]:
         """Read the last item of a bucket whose key is at most `key`; None if there is none."""
-        seen: set[int] = set()
+        seen: Visited = {}
         found, number = one.inline, None if one.inline else one.root
         while number is not None:
             [(_, found)] = yield from self._pages([(b"", number)], seen, None)
@@ -60,7 +75,7 @@ class Reader:
         return max((item for item in items if item[1] <= key), key=lambda item: item[1], default=None)
 
     def _pages(
-        self, wanted: list[tuple[bytes, int]], seen: set[int], last_of: bytes | None
+        self, wanted: list[tuple[bytes, int]], seen: Visited, last_of: bytes | None
     ) -> Generator[list[Range], list[bytes], list[tuple[bytes, Page]]]:
         """Read pages with their overflow pages. For a leaf of the bucket `last_of`, read only the item table."""
         size = self.meta.page_size
@@ -114,7 +129,7 @@ def scan(image: Image, meta: Meta, one: Bucket) -> Iterator[Item]:
 
 def leaves(image: Image, meta: Meta, one: Bucket) -> Iterator[Page]:
     """Yield the leaf pages of a bucket in key order, from a complete file."""
-    seen: set[int] = set()
+    seen: Visited = {}
     pending = [] if one.inline else [one.root]  # a stack
     if one.inline:
         yield one.inline
@@ -136,13 +151,14 @@ def page_at(image: Image, meta: Meta, number: int) -> Page:
     return page(image[number * size : (number + 1 + found.overflow) * size], number) if found.overflow else found
 
 
-def check_page(meta: Meta, number: int, seen: set[int]) -> None:
+def check_page(meta: Meta, number: int, seen: Visited) -> None:
     """Add a page number to `seen`. Raises DataError if it is out of range or was already visited."""
     if not 1 < number < meta.pages:
         raise DataError(f"expected a page from 2 to {meta.pages - 1} in the database, found page {number}")
-    if number in seen:
+    group, bit = number >> 10, 1 << (number & 1023)
+    if seen.get(group, 0) & bit:
         raise DataError(f"expected one reference to page {number} of the database, found a second one")
-    seen.add(number)
+    seen[group] = seen.get(group, 0) | bit
 
 
 def check_overflow(meta: Meta, one: Page) -> None:

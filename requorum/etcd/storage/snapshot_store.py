@@ -1,4 +1,4 @@
-"""Read the key-value store in a snapshot. Memory grows with the number of keys, never with their values or history."""
+"""Read the key-value store in a snapshot, or any other complete database, in bounded memory."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, u
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.key_index import KeyIndex
 from requorum.etcd.storage.protobuf import parse, signed
 from requorum.etcd.storage.wal.segment import crc32c
 from requorum.etcd.versions import release_of, shown
@@ -18,8 +19,8 @@ KUBERNETES_PREFIXES = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/", b"c
 """The default prefixes of Kubernetes and OpenShift, and a key that every API server writes whatever its prefix is."""
 
 _KEYS = b"key"
-_INDEX_BITS, _SIZE_BITS = 16, 32
-"""A record's location is one number, to save memory: its page, its index in that page, and its size."""
+_INDEX_BITS = 16
+"""A record's place is one number: its page, and its index in that page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +37,7 @@ class KeyValue:
 
 @dataclass(frozen=True, slots=True)
 class _Index:
-    locations: dict[bytes, int]
+    locations: KeyIndex
     """The newest record of each key that exists. The empty record of a bump has the empty key, which no client sees."""
     records: int
     records_hash: int
@@ -81,12 +82,13 @@ class SnapshotStore:
     @property
     def key_count(self) -> int:
         """The number of keys that exist at the newest revision."""
-        return len(self._index.locations) - (b"" in self._index.locations)
+        return len(self._index.locations) - (self._bump_record >= 0)
 
     @property
     def is_kubernetes(self) -> bool:
         """Whether any key is one that a Kubernetes API server writes."""
-        return any(key.startswith(KUBERNETES_PREFIXES) for key in self._index.locations)
+        first = map(self._index.locations.first, KUBERNETES_PREFIXES)
+        return any(one and one.key.startswith(KUBERNETES_PREFIXES) for one in first)
 
     @property
     def last_record(self) -> int:
@@ -102,45 +104,50 @@ class SnapshotStore:
         index = self._index
         if index.records == self.key_count:
             return index.records_hash, index.records_hash
-        newest, bump = {location >> _SIZE_BITS for location in index.locations.values()}, index.locations.get(b"", -1)
+        is_newest, bump = bytearray(index.records), self._bump_record
+        for one in index.locations.between():
+            is_newest[one.number] = 1
         stored = live = crc32c(_KEYS)
-        for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
-            for place, (_, revision, record) in enumerate(leaf.items(), leaf.id << _INDEX_BITS):
-                if place in newest or revision_of(revision)[0] > self.db.compact_revision:
-                    stored = crc32c(record, crc32c(revision, stored))
-                if place in newest and place != bump >> _SIZE_BITS:
-                    live = crc32c(record, crc32c(revision, live))
+        for number, (_, revision, record) in enumerate(scan(self._image, self._meta, self._buckets[_KEYS])):
+            if is_newest[number] or revision_of(revision)[0] > self.db.compact_revision:
+                stored = crc32c(record, crc32c(revision, stored))
+            if is_newest[number] and number != bump:
+                live = crc32c(record, crc32c(revision, live))
         return stored, live
 
     def sizes(self) -> Iterator[tuple[bytes, int]]:
         """Yield each key in etcd's order, with the size of its record."""
-        locations = self._index.locations
-        return ((key, locations[key] & (1 << _SIZE_BITS) - 1) for key in sorted(locations) if key)
+        return ((one.key, one.size) for one in self._index.locations.between(b"\0"))
 
-    def get(self, key: bytes) -> KeyValue:
-        """Return a key that exists. Raises KeyError otherwise."""
-        found = parse(self._item(self._index.locations[key])[2])
-        number = found.number
-        return KeyValue(key, number(2), number(3), number(4), found.bytes(5), signed(number(6)))
+    def between(self, start: bytes = b"", end: bytes = b"") -> Iterator[KeyValue]:
+        """Yield the keys from `start` up to, but not including, `end`, in etcd's order. An empty bound is no bound."""
+        for one in self._index.locations.between(start or b"\0", end):
+            page, index = divmod(one.place, 1 << _INDEX_BITS)
+            found = parse(self._items_of(page)[index][2])
+            number = found.number
+            yield KeyValue(one.key, number(2), number(3), number(4), found.bytes(5), signed(number(6)))
+
+    @property
+    def _bump_record(self) -> int:
+        """The number of the empty record that a bump has left, or -1."""
+        first = self._index.locations.first(b"")
+        return first.number if first and not first.key else -1
 
     @cached_property
     def _index(self) -> _Index:
-        locations: dict[bytes, int] = {}
         count, crc, last = 0, crc32c(_KEYS), 0
-        for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
-            count += leaf.count
-            for index, (_, revision, record) in enumerate(leaf.items()):
-                last, is_tombstone = revision_of(revision)
-                key = user_key(record)
-                crc = crc32c(record, crc32c(revision, crc))
-                locations.pop(key, None)  # so that the locations stay in the order of their revisions
-                if not is_tombstone:
-                    locations[key] = (leaf.id << _INDEX_BITS | index) << _SIZE_BITS | len(record)
-        return _Index(locations, count, crc, last)
 
-    def _item(self, location: int) -> Item:
-        number, index = divmod(location >> _SIZE_BITS, 1 << _INDEX_BITS)
-        return self._items_of(number)[index]
+        def records() -> Iterator[tuple[bytes, int, int, int]]:
+            nonlocal count, crc, last
+            for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
+                for place, (_, revision, record) in enumerate(leaf.items(), leaf.id << _INDEX_BITS):
+                    last, is_tombstone = revision_of(revision)
+                    crc = crc32c(record, crc32c(revision, crc))
+                    yield user_key(record), count, place, -1 if is_tombstone else len(record)
+                    count += 1
+
+        locations = KeyIndex(records())
+        return _Index(locations, count, crc, last)
 
     def _read_items(self, number: int) -> list[Item]:
         return (self._buckets[_KEYS].inline or page_at(self._image, self._meta, number)).items()

@@ -21,6 +21,7 @@ from requorum.diagnosis.endpoints import (
 )
 from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.engine.client_host import ClientHost
+from requorum.engine.member_hash import page_bounds
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts
@@ -251,4 +252,5 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         """Return the checks of the API servers on those of these hosts that can be queried."""
         states = {name: self.surveyed(name) for name in names}
         usable = {name: state for name, state in states.items() if not state.missing}
-        return Verifier(self._run, usable, self._cluster.diagnosis.survivor)
+        run, member = self._run, self._cluster.diagnosis.survivor
+        return Verifier(run, usable, member, lambda: page_bounds(run.remotes[member], run.reached[member]))

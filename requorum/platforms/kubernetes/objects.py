@@ -34,7 +34,7 @@ RESOURCES = (
 )
 
 PAGE = 5000
-"""The number of keys in one request to etcd, which loads their values too."""
+"""The most keys in one request. etcd loads their values too, so the bounds of `key_pages` also limit it in bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,23 +82,36 @@ cached() {{ PATIENCE=60 request "$2?resourceVersion=0" -f -H '{_METADATA}' | {_F
 """ + "\n".join(lines)
 
 
-def stored_command(prefix: str, wanted: Iterable[tuple[Resource, int]]) -> str:
-    """Return the command that lists keys in etcd, for `parse`. Each type has its revision; 0 is the current one."""
+def stored_command(prefix: str, wanted: Iterable[tuple[Resource, int]], *, reads_bounds: bool = False) -> str:
+    """Return the command that lists keys in etcd, for `parse`. Each type has its revision; 0 is the current one.
+
+    With `reads_bounds`, it needs the result of `bounds_input` on standard input.
+    """
     lines = [f"keys {shlex.quote(f'{prefix}/{one.key}')} {at} | summarize {one.name} || exit" for one, at in wanted]
     return rf"""{CTL}{_SUMMARIZE}
-keys() {{  # prints the keys in directory $1 at revision $2. A page begins with the last key of the previous one.
-  local from=$1/ at=$2 page
-  while :; do
-    page=$(PATIENCE=60s ctl get "$from" "${{1}}0" --keys-only --limit={PAGE} --rev="$at" -w fields) || return
-    [ "$at" != 0 ] || at=$(sed -n 's/^"Revision" : //p' <<< "$page")
-    awk -F '"' -v from="$from" -v skip=${{#1}} '$2 == "Key" {{key = $4}}
-      $2 == "ModRevision" && key != from {{print substr(key, skip + 2), substr($3, 4)}}' <<< "$page"
-    [[ $page = *'"More" : true'* ]] || break
-    from=$(awk -F '"' '$2 == "Key" {{key = $4}} END {{print key}}' <<< "$page")
+{"mapfile -t bounds" if reads_bounds else "bounds=()"}
+keys() {{  # prints the keys in directory $1 at revision $2. After a full page, the next begins with its last key.
+  local from=$1/ at=$2 to page listed=
+  for to in "${{bounds[@]}}" "${{1}}0"; do
+    [[ $to == "$1"/?* || $to == "${{1}}0" ]] && [[ $from < $to ]] || continue
+    while :; do
+      page=$(PATIENCE=60s ctl get "$from" "$to" --keys-only --limit={PAGE} --rev="$at" -w fields) || return
+      [ "$at" != 0 ] || at=$(sed -n 's/^"Revision" : //p' <<< "$page")
+      awk -F '"' -v listed="$listed" -v skip=${{#1}} '$2 == "Key" {{key = $4}}
+        $2 == "ModRevision" && key != listed {{print substr(key, skip + 2), substr($3, 4)}}' <<< "$page"
+      [[ $page = *'"More" : true'* ]] || break
+      from=$(awk -F '"' '$2 == "Key" {{key = $4}} END {{print key}}' <<< "$page"); listed=$from
+    done
+    from=$to
   done
   echo "! $at"
 }}
 """ + "\n".join(lines)
+
+
+def bounds_input(bounds: Iterable[bytes]) -> bytes:
+    """Return the bounds of the member's pages as `stored_command` reads them."""
+    return b"".join(bound + b"\n" for bound in bounds if b"\0" not in bound)
 
 
 def parse(output: str) -> dict[str, Listing]:

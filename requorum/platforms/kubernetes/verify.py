@@ -6,8 +6,10 @@ import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import cache, partial
 from typing import TypeVar
 
+from requorum import progress
 from requorum.engine.run import Run
 from requorum.platforms.kubernetes import api, objects
 from requorum.platforms.kubernetes.api import Lease
@@ -35,8 +37,11 @@ class Verifier:
         wait_for(verifier.check_ready, [], timeout=120)
     """
 
-    def __init__(self, run: Run, hosts: Mapping[str, ControlPlaneHost], member: str) -> None:
-        """`member` is the etcd host with which the caches are compared."""
+    def __init__(
+        self, run: Run, hosts: Mapping[str, ControlPlaneHost], member: str, bounds: Callable[[], list[bytes]] = list
+    ) -> None:
+        """`member` is the etcd host with which the caches are compared. `bounds` reads where its pages begin."""
+        self._bounds = cache(bounds)
         self._run, self._hosts, self._member = run, hosts, member
         self._passed: set[tuple[str, str]] = set()
         self._first_leases: dict[str, Lease] = {}
@@ -122,16 +127,20 @@ class Verifier:
                 summary = "The API server's watch cache is ahead of etcd. It contains writes that etcd has lost."
             return [Problem("kubernetes-cache-differs", name, summary, _RESTART)]
         differences = [
-            f"{one.name}: {cache.count} in the cache at revision {cache.revision}, {etcd.count} in etcd at "
-            f"{etcd.revision}{', with other names or versions' if cache.count == etcd.count else ''}"
+            f"{one.name}: {held.count} in the cache at revision {held.revision}, {etcd.count} in etcd at "
+            f"{etcd.revision}{', with other names or versions' if held.count == etcd.count else ''}"
             for one in differing
-            if not (cache := cached[one.name]).has_same_objects(etcd := stored[one.name])
+            if not (held := cached[one.name]).has_same_objects(etcd := stored[one.name])
         ]
         summary = "\n".join(["The API server's watch cache differs from etcd.", *differences])
         return [Problem("kubernetes-cache-differs", name, summary, _RESTART)] if differences else []
 
     def _stored(self, prefix: str, wanted: list[tuple[Resource, int]]) -> dict[str, Listing]:
-        return self._query(self._member, objects.stored_command(prefix, wanted), objects.parse, _LIST_SECONDS)
+        bounds = objects.bounds_input(self._bounds())
+        script = objects.stored_command(prefix, wanted, reads_bounds=bool(bounds))
+        seconds = _LIST_SECONDS + 2 * len(self._bounds())
+        with progress.task("List the objects in etcd", self._member):
+            return self._query(self._member, script, objects.parse, seconds, bounds)
 
     def _check_script(self, script: str, failure: Problem) -> list[Problem]:
         """Run a script on each host. Where it fails, its error continues the summary of `failure`."""
@@ -160,8 +169,11 @@ class Verifier:
         config = self._hosts[name].config
         return self._query(name, api.client(config.address, config.port) + script, parse, seconds)
 
-    def _query(self, name: str, script: str, parse: Callable[[str], Parsed], seconds: float) -> Parsed:
-        result = self._run.remotes[name].run(harmless(script), seconds=seconds)
+    def _query(
+        self, name: str, script: str, parse: Callable[[str], Parsed], seconds: float, stdin: bytes = b""
+    ) -> Parsed:
+        run = partial(self._run.remotes[name].run, harmless(script), seconds=seconds)
+        result = run(stdin=stdin) if stdin else run()
         try:
             if result.exit != 0:
                 raise ValueError(result.stderr.strip().rpartition("\nError: ")[2] or f"exit {result.exit}")

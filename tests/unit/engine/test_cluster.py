@@ -75,7 +75,7 @@ class HashHost:
     def __init__(self) -> None:
         self.asked = ""
 
-    def run(self, script: str, *, seconds: float) -> Said:
+    def run(self, script: str, *, seconds: float, stdin: bytes = b"") -> Said:
         self.asked = script
         return Said(0, '[{"HashKV": {"header": {"cluster_id": 1}, "hash": 2}}]', "")
 
@@ -97,8 +97,8 @@ def test_all_members_use_the_same_kind_of_hash(versions: tuple[str, str], of_key
     host = HashHost()
     run = cast("Run", SimpleNamespace(remotes=dict.fromkeys(reached, host), survey=reached, reached=reached))
     for member in reached:
-        assert EtcdMember(run, member).hash_at(7).value == 2
-        assert ("hashkv" not in host.asked, "--rev=7" in host.asked) == (of_keys, True)
+        assert EtcdMember(run, member).hash_at(7, ()).value == 2
+        assert ("hashkv" not in host.asked, ("pages 7 " if of_keys else "--rev=7") in host.asked) == (of_keys, True)
 
 
 @pytest.mark.parametrize(("listens", "usual"), [("", True), ("https://{}:2380,http://127.0.0.1:{}", False)])

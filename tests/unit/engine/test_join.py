@@ -25,7 +25,7 @@ class Etcd:
         self.id, self.errors = other.get("id", node(n)), other.get("errors", [])
         self.asked: list[str] = []
         self.hashes = iter((1, 1))
-        self.compacted = 0
+        self.compacted, self.compactions = 0, iter(list[int]())
 
     def run(self, script: str, *, seconds: float) -> Said:
         self.asked.append(script)
@@ -42,7 +42,8 @@ class Etcd:
             header = {"cluster_id": 1, "member_id": self.id, "revision": self.revision}
             return json.dumps([{"Status": {"header": header, "version": "3.4.23", "errors": self.errors}}])
         if "hashkv" in script:
-            return json.dumps([{"HashKV": {"header": {"cluster_id": 1}, "hash": next(self.hashes)}}])
+            hashed = {"hash": next(self.hashes), "compact_revision": next(self.compactions, -1)}
+            return json.dumps([{"HashKV": {"header": {"cluster_id": 1}, **hashed}}])
         if "--limit=1" not in script:
             return name(self.n)
         if int(script.partition("--rev=")[2].split()[0]) < self.compacted:
@@ -119,3 +120,15 @@ def test_a_compaction_between_two_hashes_is_only_a_transient_difference() -> Non
     both = [name(0), name(1)]
     assert fixture.differing(both) == [f"{name(1)} has hash 2 of cluster 1 at revision 7"]
     assert fixture.differing(both) == []
+
+
+def test_hashes_of_different_compactions_are_read_again() -> None:
+    survivor, joiner = Etcd(0), Etcd(1)
+    survivor.hashes, joiner.hashes = iter((1, 2)), iter((2, 2))
+    survivor.compactions, joiner.compactions = iter((3, 5)), iter((5, 5))
+    assert cluster(survivor, joiner).differing([name(0), name(1)]) == []
+
+
+def test_the_survivor_alone_is_not_hashed() -> None:
+    survivor = Etcd(0)
+    assert (cluster(survivor, Etcd(1)).differing([name(0)]), survivor.asked) == ([], [])

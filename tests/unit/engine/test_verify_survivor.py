@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gzip
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
@@ -17,6 +16,7 @@ from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.engine.verify_survivor import compare_with_backup
+from requorum.etcd.storage.snapshot_store import KeyValue
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.operations.backup import BackupPaths
@@ -34,6 +34,7 @@ from tests.unit.builders import (
     stopped,
     survey,
 )
+from tests.unit.engine.fake_member import COMPACTED, DATABASE, KEYS, REVISION, FakeMember
 from tests.unit.local_shell import LocalShell
 
 RECOVERY = recovery_marker().recovery
@@ -130,73 +131,59 @@ def test_a_missing_backup_is_reported(tmp_path: Path, compared_databases: list[s
     assert compared_databases == []
 
 
-COMPACTED = "etcdserver: mvcc: required revision has been compacted"
+FIRST, SECOND = (one.key.decode() for one in KEYS[:2])
 
 
-def compared(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, served: dict[int, dict[bytes, int] | str], *, healthy: bool = True
-) -> tuple[list[str], str]:
-    """Compare a survivor that returns `served` (keys or an error, by revision) with a copy at revision 7."""
-    fetched: list[Path] = []
-
-    def fetch(script: str, to: Path, *, seconds: float) -> None:
-        assert "gzip" in script
-        to.write_bytes(gzip.compress(b"a database"))
-        fetched.append(to)
-
-    def keys_at(revision: int) -> dict[bytes, int]:
-        assert not fetched, (
-            "the survivor is asked first: fetching a large copy can take longer than a compaction interval"
-        )
-        answer = served[revision]
-        if isinstance(answer, str):
-            raise UnexpectedOutputError(name(0), expected="keys", found=answer, advice="look")
-        return answer
-
-    survivor = SimpleNamespace(name=name(0), surveyed=leaderless(0), keys_at=keys_at, is_healthy=lambda: healthy)
+def compared(tmp_path: Path, served: dict[int, list[KeyValue] | str], *, healthy: bool = True) -> tuple[list[str], str]:
+    """Compare a survivor that returns `served` (keys or an error, by revision) with a copy of `DATABASE`."""
     found = cluster(tmp_path, verdict=Verdict.LOST)
-    monkeypatch.setattr(found, "survivor", survivor)
-    monkeypatch.setitem(found.run.remotes, name(0), SimpleNamespace(fetch=fetch))  # type: ignore[arg-type]
-    monkeypatch.setattr(verify_survivor, "read_database", lambda *_: SimpleNamespace(revision=7))
-    monkeypatch.setattr(
-        verify_survivor, "keys_at", lambda _, revision: {b"a": 2, b"b": 4, b"c": 5} if revision == 7 else {}
-    )
+    copy = Path(found.backup.database(found.survivor.surveyed))
+    copy.parent.mkdir(parents=True, exist_ok=True)
+    copy.write_bytes(DATABASE)
+    found.survivor.is_healthy = lambda: healthy  # type: ignore[method-assign]
+    found.run.remotes[name(0)] = FakeMember(name=name(0), served=served)  # type: ignore[index, assignment]
     problems, note = compare_with_backup(found)
     assert {problem.code for problem in problems} <= {"survivor-differs-from-backup"}
     return [key for problem in problems for key in problem.summary.splitlines()[1:]], note
 
 
-def test_keys_are_compared_at_the_revision_of_the_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert compared(tmp_path, monkeypatch, {7: {b"a": 2, b"b": 3}}) == (["b", "c"], "")
+def test_keys_and_values_are_compared_at_the_revision_of_the_copy(tmp_path: Path) -> None:
+    assert compared(tmp_path, {REVISION: KEYS}) == ([], "")
+    served = [replace(KEYS[1], value=b"another"), *KEYS[2:], replace(KEYS[0], key=b"~")]
+    expected = [f"{FIRST}: missing", f"{SECOND}: another value", "~: not in the backup"]
+    assert compared(tmp_path, {REVISION: served}) == (expected, "")
 
 
-def test_many_differing_keys_are_counted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    differing, _ = compared(tmp_path, monkeypatch, {7: {b"key-%02d" % n: 1 for n in range(20)}})
-    assert (len(differing), differing[-1]) == (11, "and 13 more")
+def test_only_the_first_differing_keys_are_listed(tmp_path: Path) -> None:
+    differing, _ = compared(tmp_path, {REVISION: []})
+    assert (len(differing), differing[-1]) == (11, "and more")
 
 
-@pytest.mark.parametrize(("b", "differing"), [(4, []), (9, []), (3, ["b"])])
-def test_after_a_compaction_the_unchanged_keys_are_still_compared(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, b: int, differing: list[str]
-) -> None:
-    found, note = compared(tmp_path, monkeypatch, {7: COMPACTED, 0: {b"a": 2, b"b": b, b"new": 8}})
-    assert found == differing
-    assert "revision 7 has been compacted" in note
+@pytest.mark.parametrize(("modified", "differs"), [(KEYS[1].mod_revision, False), (REVISION + 1, False), (1, True)])
+def test_after_a_compaction_the_unchanged_keys_are_still_compared(tmp_path: Path, modified: int, differs: bool) -> None:
+    now = [replace(KEYS[1], mod_revision=modified), *KEYS[2:], replace(KEYS[0], key=b"new", mod_revision=REVISION + 2)]
+    found, note = compared(tmp_path, {REVISION: COMPACTED, 0: now})
+    assert found == [f"{SECOND}: revision 1 instead of {KEYS[1].mod_revision}"] * differs
+    assert f"revision {REVISION} has been compacted" in note
 
 
-def test_a_survivor_behind_its_copy_is_a_difference(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    [difference], _ = compared(tmp_path, monkeypatch, {7: "etcdserver: mvcc: required revision is a future revision"})
-    assert "behind the backup's revision 7" in difference
+def test_a_survivor_behind_its_copy_is_a_difference(tmp_path: Path) -> None:
+    [difference], _ = compared(tmp_path, {REVISION: "etcdserver: mvcc: required revision is a future revision"})
+    assert f"has not reached revision {REVISION}" in difference
 
 
-def test_a_failed_listing_stops_the_run_only_if_etcd_is_unhealthy(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_failed_listing_stops_the_run_only_if_etcd_is_unhealthy(tmp_path: Path) -> None:
     too_large = "grpc: received message larger than max"
-    differing, note = compared(tmp_path, monkeypatch, {7: too_large})
+    differing, note = compared(tmp_path, {REVISION: too_large})
     assert (differing, too_large in note) == ([], True)
     with pytest.raises(UnexpectedOutputError):
-        compared(tmp_path, monkeypatch, {7: "context deadline exceeded"}, healthy=False)
+        compared(tmp_path, {REVISION: "context deadline exceeded"}, healthy=False)
+
+
+def test_a_copy_that_hashes_confirm_is_not_fetched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(verify_survivor, "has_same_hash", lambda *_: True)
+    monkeypatch.setattr(verify_survivor, "fetched_store", lambda *_: pytest.fail("the copy was fetched"))
+    assert compared(tmp_path, {}) == ([], "")
 
 
 def test_a_transient_error_does_not_skip_the_comparison() -> None:

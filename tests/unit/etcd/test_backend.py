@@ -15,7 +15,6 @@ from requorum.etcd.storage.backend import (
     Alarm,
     Db,
     buckets_of,
-    key_digests,
     keys_at,
     read_db,
     read_image,
@@ -246,12 +245,3 @@ def test_generator_asks_for_the_meta_pages_last() -> None:
         except StopIteration:
             break
         assert ranges[-1][0] == 0
-
-
-def test_key_digest_has_revision_and_value() -> None:
-    sample = Sample("3.4.23")
-    held, revision = key_digests(sample.snapshot())
-    assert revision == sample.said["snapshot"]["revision"]
-    assert {key: main for key, (main, _) in held.items()} == sample.keys()[revision]
-    assert {len(digest) for _, digest in held.values()} == {32}
-    assert len({digest for _, digest in held.values()}) > 1

@@ -1,0 +1,69 @@
+"""Hash a running member's data on its host. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from requorum import progress
+from requorum.diagnosis.capacity import database_bytes
+from requorum.engine.survey import UnexpectedOutputError
+from requorum.facts import key_pages
+from requorum.facts.api import Hash, checksum_command, hash_command, parse_hash
+from requorum.facts.host import HostFacts
+from requorum.facts.shell import CTL, PROBE
+from requorum.remote import Remote, harmless
+from requorum.remote.result import Result
+from requorum.remote.watch import watch_read
+
+
+def page_bounds(remote: Remote, facts: HostFacts) -> list[bytes]:
+    """Return the keys at which the pages of a member's data begin. Raises RemoteError."""
+    size = database_bytes(facts)
+    if 0 < size <= key_pages.SMALLEST_PAGE:
+        return []
+    script = watch_read("Sample the keys", size, key_pages.sample_command(f"{facts.conf.snap_dir}/db"))
+    result = remote.run(script, seconds=60)  # not recorded: the output consists of keys
+    try:
+        return key_pages.parse_bounds(_output(result))
+    except ValueError as error:
+        advice = "Check that the database can be read (dmesg), and that grep supports -P. Then rerun."
+        raise UnexpectedOutputError(facts.name, expected="a sample of keys", found=str(error), advice=advice) from None
+
+
+def require_revision(remote: Remote, revision: int) -> None:
+    """Raise UnexpectedOutputError if the member has compacted a revision, or has not reached it."""
+    result = remote.run(harmless(f"{CTL}ctl get {PROBE} --keys-only --rev={revision}"), seconds=30)
+    if result.exit != 0:
+        found, advice = result.stderr.strip().rpartition("\n")[2], "Check etcd's service log, then rerun."
+        raise UnexpectedOutputError(
+            remote.name, expected=f"the keys at revision {revision}", found=found, advice=advice
+        )
+
+
+def hash_store(remote: Remote, facts: HostFacts, revision: int, *, or_current: bool = True) -> Hash:
+    """Return etcd's own hash up to a revision. `or_current` is that of `hash_command`. Raises RemoteError."""
+    seconds = int(progress.seconds_for(database_bytes(facts), base=60))
+    command = harmless(hash_command(revision, seconds=seconds, or_current=or_current))
+    with progress.task("Hash the data", facts.name):
+        return _parse(facts, remote.run(command, seconds=2 * seconds + 30))
+
+
+def hash_keys(remote: Remote, facts: HostFacts, revision: int, bounds: Sequence[bytes]) -> Hash:
+    """Return a checksum of the keys at a revision. It is comparable only for the same bounds. Raises RemoteError."""
+    in_json = database_bytes(facts) * 4 // 3
+    command = harmless(watch_read("Hash the keys", in_json, checksum_command(revision)))
+    return _parse(facts, remote.run(command, seconds=120, stdin=key_pages.encode_bounds(bounds)))
+
+
+def _parse(facts: HostFacts, result: Result) -> Hash:
+    try:
+        return parse_hash(_output(result))
+    except ValueError as error:
+        advice = f"Check etcd's service log on {facts.name}:\n{facts.unit.advisor.log_command(facts)}"
+        raise UnexpectedOutputError(facts.name, expected="a hash", found=str(error), advice=advice) from None
+
+
+def _output(result: Result) -> str:
+    if result.exit != 0:
+        raise ValueError(result.stderr.strip() or f"exit {result.exit}")
+    return result.stdout
