@@ -52,6 +52,7 @@ from requorum.diagnosis.restore_preflight import check_restorable
 from requorum.diagnosis.runtime import initial_cluster_tasks, probe_needs_all_members
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine import paths
+from requorum.engine.backup_fetch import check_fetch_space, check_fetched, fetch_later, finish_fetches
 from requorum.engine.backup_store import inspect_newest_backup
 from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.ca import Authority
@@ -151,6 +152,8 @@ __all__ = [
     "check_compatible",
     "check_copy_complete",
     "check_data_directory",
+    "check_fetch_space",
+    "check_fetched",
     "check_forceable",
     "check_host",
     "check_image_version",
@@ -184,6 +187,8 @@ __all__ = [
     "distribute_snapshot",
     "do_not_force_advice",
     "dropped_voter",
+    "fetch_later",
+    "finish_fetches",
     "has_alarm",
     "host_addresses",
     "host_binary_note",
@@ -210,6 +215,7 @@ __all__ = [
     "require",
     "require_no_other_voters",
     "returned_stale_members",
+    "save_snapshot",
     "seconds_to_load",
     "showing_catch_up",
     "skip",
@@ -273,10 +279,17 @@ def wait_until_writable(etcd: EtcdMember) -> None:
     wait_for(etcd.write_test_key, etcd.surveyed.machine.hostname, timeout=30)
 
 
+def save_snapshot(executor: Executor, etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"]) -> None:
+    """Have a member save the snapshot from before or after the recovery, and have it fetched before the run ends."""
+    facts, backup = etcd.surveyed, cluster.backup.on_host
+    executor.apply(operations.backup.save_snapshot(facts, backup, when))
+    fetch_later(executor, cluster.run, etcd.name, [operations.backup.snapshot_copy(facts, backup, when)])
+
+
 def record_snapshot(etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"], revision: int) -> None:
     """Record the verified snapshot from before or after the recovery, and note if a fallback method saved it."""
     directory = cluster.backup.snapshot(when, etcd.surveyed)
-    record_backup(directory, cluster.backup.fetched_copy(etcd.name, f"snapshot-{when}"), f"revision {revision}")
+    record_backup(directory, None, f"revision {revision}")
     note_each([ClientHost(cluster.run, etcd.name).snapshot_fallback(directory)])
 
 

@@ -18,6 +18,7 @@ from requorum.api import (
     check_advertised_address,
     check_backup_not_shared,
     check_capacity,
+    check_fetch_space,
     check_forceable,
     check_host,
     check_joinable,
@@ -90,6 +91,8 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
                 problems += check_forceable(facts)
         if host.name in (diagnosis.survivor, *diagnosis.joiners) and not restores:
             problems += check_quota(facts, cluster.survivor.surveyed)
+        if host.name == diagnosis.survivor:
+            problems += check_fetch_space(cluster.run)
         require(problems)
     note_each(unknown_version_notes(facts))
     note_each(consistent_index_notes(facts))

@@ -19,6 +19,7 @@ from requorum.api import (
     check_copy_complete,
     check_image_version,
     discard_advice,
+    fetch_later,
     host_binary_note,
     liveness_probe,
     note,
@@ -30,6 +31,7 @@ from requorum.api import (
     record_backup,
     record_snapshot,
     require,
+    save_snapshot,
     step,
     verified_revision,
     wait_until,
@@ -129,7 +131,7 @@ def test_stop_failing_survivor(host: Host, cluster: Cluster) -> None:
 
 @step(24, "Back up the data", on=Role.AFFECTED, when=LOST, parallel=True)
 def test_back_up_data(host: Host, cluster: Cluster) -> None:
-    """Copy the database and WAL of every member that has them, and fetch the copy to the control node."""
+    """Copy the database and WAL of every member that has them. The copy is fetched once etcd accepts writes."""
     if host.facts.has_data:
         note_each([host.client.snapshot_note()])
     # Another cluster has taken writes until step 22. A survivor that served together with it has received them.
@@ -139,8 +141,8 @@ def test_back_up_data(host: Host, cluster: Cluster) -> None:
 @step(25, "Save a snapshot", on=Role.HEALTHY_SURVIVOR, when=QUORUM)
 def test_save_snapshot(host: Host, cluster: Cluster) -> None:
     """The cluster has quorum, so etcd can write the backup itself."""
-    with action("save a snapshot and fetch it") as executor:
-        executor.apply(operations.backup.save_snapshot(host.facts, cluster.backup, "before"))
+    with action("save a snapshot and have it fetched") as executor:
+        save_snapshot(executor, host.etcd, cluster, "before")
     with postcondition("the snapshot is readable"):
         revision = read_revision(host, cluster, cluster.backup.snapshot("before", host.facts) / "snapshot.db")
         record_snapshot(host.etcd, cluster, "before", revision)
@@ -197,7 +199,7 @@ def needs_version_check(host: Host, cluster: Cluster) -> bool:
 def copy_action(what: str) -> action:
     """Return the action of a step that copies something on the host and fetches the copy."""
     return action(
-        f"copy {what} and fetch the copy",
+        f"copy {what} and have the copy fetched",
         otherwise="Check the free space on the host and on the control node:\ndf -h\n"
         "Free space or set another `backup.directory`. If only the download fails, set `backup.fetch: false`. "
         "Then rerun.",
@@ -227,7 +229,8 @@ def back_up_data(host: Host, cluster: Cluster, *, may_be_newer: bool) -> None:
     facts, surveyed = host.facts, cluster.surveyed_revision(host.etcd)
     backup = cluster.backup.data(facts)
     with copy_action("the data directory, if it has data,") as executor:
-        executor.apply(operations.backup.back_up_data(facts, cluster.backup))
+        executor.apply(operations.backup.back_up_data(facts, cluster.backup.on_host))
+        fetch_later(executor, cluster.run, host.name, operations.backup.data_copies(facts, cluster.backup))
     with postcondition("the copy contains the WAL and the database, if the member has them"):
         require(check_copy_complete(cluster, host.etcd))
     with postcondition(
@@ -238,7 +241,7 @@ def back_up_data(host: Host, cluster: Cluster, *, may_be_newer: bool) -> None:
         assert copied >= min(1, surveyed), f"The copy is at revision {copied}. The survey read {surveyed}."
         assert may_be_newer or copied <= surveyed, f"The copy is at revision {copied}. The survey read {surveyed}."
         if copied:
-            record_backup(backup, cluster.backup.fetched_copy(host.name, "data"), f"revision {copied}")
+            record_backup(backup, None, f"revision {copied}")
 
 
 def read_revision(host: Host, cluster: Cluster, database: PurePosixPath) -> int:

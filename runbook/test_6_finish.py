@@ -12,8 +12,10 @@ from requorum.api import (
     V2Store,
     action,
     boot_state_note,
+    check_fetched,
     check_starts_at_boot,
     check_unreachable_stopped,
+    finish_fetches,
     initial_cluster_tasks,
     inventory_cleanup_notes,
     liveness_probe,
@@ -27,6 +29,7 @@ from requorum.api import (
     remove_partial_copies,
     require,
     returned_stale_members,
+    save_snapshot,
     step,
     stop_manually_advice,
     unhealthy_peers,
@@ -112,8 +115,8 @@ def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
 @step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=ACTS - RESTORE)
 def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
     """Back up the recovered cluster."""
-    with action("save a snapshot and fetch it") as executor:
-        executor.apply(operations.backup.save_snapshot(host.facts, cluster.backup, "after"))
+    with action("save a snapshot and have it fetched") as executor:
+        save_snapshot(executor, host.etcd, cluster, "after")
     with postcondition("etcd's own tool can read the snapshot"):
         record_snapshot(host.etcd, cluster, "after", cluster.snapshot_revision(host.etcd, "after"))
 
@@ -128,6 +131,20 @@ def test_list_manual_tasks(cluster: Cluster) -> None:
         note_each(cluster.run.client_manual_tasks(), topic="manual-task")
         members = cluster.run.hosts(Role.FINAL_MEMBERS)
         note_each(inventory_cleanup_notes(cluster.run.inventory, members), topic="manual-task")
+
+
+@step(78, "Finish fetching the backups", on=Role.CONTROL_NODE, when=ACTS - RESTORE)
+def test_finish_fetches(cluster: Cluster) -> None:
+    """The markers stay until every backup is on the control node, so a rerun fetches what an interrupted run could not."""
+    with action(
+        "wait for the fetches that are under way, and fetch the rest",
+        otherwise="The cluster is recovered, but a backup is only on its host.\n"
+        "Check the connection, and the free space on the control node:\ndf -h\n"
+        "If the copy on the host is damaged, rename it. To do without the fetch, set `backup.fetch: false`. Then rerun.",
+    ) as executor:
+        finish_fetches(executor, cluster.run)
+    with postcondition("every backup has a verified archive in the run's directory"):
+        require(check_fetched(cluster.run))
 
 
 @step(79, "Remove the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True)

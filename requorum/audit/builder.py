@@ -38,6 +38,7 @@ from requorum.audit.records import (
     CommandRan,
     Confirmed,
     Ended,
+    FetchPending,
     HostSurveyed,
     Noted,
     Phase,
@@ -304,11 +305,22 @@ class _Builder:
                 step.ended, step.host, step.outcome, step.reason = entry.at, record.host, record.outcome, record.reason
                 step.record = entry.number
             case BackupVerified():
-                self.backups.append(record)
+                self._add_backup(record)
+            case FetchPending():
+                pass
             case Ended():
                 self.ended = record
             case _:
                 self._step(record.step).add(entry, record)
+
+    def _add_backup(self, record: BackupVerified) -> None:
+        """Add a backup, or join the record of its archive with that of the copy on the host."""
+        for at, other in enumerate(self.backups):
+            if (other.host, other.place) == (record.host, record.place) and bool(other.copy) != bool(record.copy):
+                fetched, on_host = (other, record) if other.copy else (record, other)
+                self.backups[at] = replace(on_host, copy=fetched.copy, sha256=fetched.sha256)
+                return
+        self.backups.append(record)
 
     def build_steps(self) -> Iterator[StepReport]:
         """Yield the planned steps in order, then any unplanned steps in order of appearance."""

@@ -384,8 +384,23 @@ class Attached:
 
 
 @dataclass(frozen=True)
+class FetchPending:
+    """A backup that has to be fetched before the run ends. A `BackupVerified` with the same `copy` completes it."""
+
+    kind: ClassVar[str] = "fetch"
+    step: str
+    host: str
+    place: str
+    """Its path on the host."""
+    copy: str
+    """The archive, relative to the run directory."""
+    size: int
+    """The estimated number of bytes."""
+
+
+@dataclass(frozen=True, slots=True)
 class BackupVerified:
-    """A backup that was verified."""
+    """A backup that was verified. One that is fetched in the background has a record for the host and one for the archive."""
 
     kind: ClassVar[str] = "backup"
     step: str
@@ -448,6 +463,7 @@ Record = (
     | SectionBegan
     | SectionEnded
     | Attached
+    | FetchPending
     | BackupVerified
     | Ended
 )

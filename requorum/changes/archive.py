@@ -99,13 +99,16 @@ class ArchiveWriter:
         return self._hash.hexdigest()
 
 
-def find_fault(archive: Path) -> str:
-    """Return what is wrong with a .tar.gz file, to follow its name; empty if nothing. Raises OSError."""
+def find_fault(archive: Path, sums: str | None = None) -> str:
+    """Return what is wrong with a .tar.gz file, to follow its name; empty if nothing. Raises OSError.
+
+    If `sums` is given, the files must have those checksums too.
+    """
     with archive.open("rb") as file:
-        return _find_fault(file, is_compressed=True)
+        return _find_fault(file, is_compressed=True, sums=sums)
 
 
-def _find_fault(source: IO[bytes], *, is_compressed: bool) -> str:
+def _find_fault(source: IO[bytes], *, is_compressed: bool, sums: str | None = None) -> str:
     actual: dict[str, str] = {}
     listed: dict[str, str] = {}
     stream = cast("IO[bytes]", gzip.GzipFile(fileobj=source, mode="rb")) if is_compressed else source
@@ -125,6 +128,8 @@ def _find_fault(source: IO[bytes], *, is_compressed: bool) -> str:
             pass
     except (tarfile.TarError, OSError, EOFError, ValueError, zlib.error) as error:
         return f"is truncated or damaged: {error}"
+    if sums is not None and listed != dict(map(_parse_sum, sums.splitlines())):
+        return "is the archive of another copy"
     wrong = sorted(name for name in actual.keys() | listed.keys() if actual.get(name) != listed.get(name))
     return f"does not match the host's checksums: {', '.join(wrong[:5])}" if wrong or not listed else ""
 

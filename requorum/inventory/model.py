@@ -125,8 +125,8 @@ class Backup:
 
     directory: PurePosixPath = field(default_factory=lambda: PurePosixPath("/backup"))
     """A directory on every etcd host."""
-    fetch: bool = True
-    """Also copy the backups to the control node."""
+    fetch: bool | Literal["before"] = True
+    """Also copy the backups to the control node: while the recovery goes on, or `before` it does."""
     to: Path | None = None
     """The directory on the control node in which `requorum backup` stores its backups."""
     max_age: int | None = None

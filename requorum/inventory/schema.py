@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
-from typing import TypeVar, get_args
+from typing import Literal, TypeVar, get_args
 
 import yaml
 
@@ -348,11 +348,17 @@ def _max_age(value: Value) -> int | None:
     return None
 
 
+def _fetch(value: Value) -> bool | Literal["before"]:
+    if value.word == "before":
+        return "before"
+    return value.boolean("write true, false or before") is not False
+
+
 def _backup(value: Value | None, base_dir: Path) -> Backup:
     fields = value.fields(BACKUP_FIELDS) if value else None
     if fields is None:
         return Backup()
-    fetch = _boolean(fields, "fetch", default=Backup().fetch)
+    fetch = _fetch(fields["fetch"]) if "fetch" in fields else Backup().fetch
     to = read_path(fields["to"], base_dir, "a directory on the control node") if "to" in fields else None
     max_age = _max_age(fields["max_age"]) if "max_age" in fields else None
     expected = "an absolute path on the hosts"

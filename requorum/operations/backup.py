@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
+from typing import NamedTuple
 
 from requorum.changes import (
     BackUpV2,
@@ -17,15 +18,26 @@ from requorum.changes import (
     RemoveFile,
     RemovePartialCopies,
     RestoreFile,
+    SaveSnapshot,
 )
 from requorum.changes.backup import OTHER_FILES
 from requorum.changes.snapshot import snapshot_change
-from requorum.diagnosis.capacity import seconds_to_load
+from requorum.diagnosis.capacity import SEGMENT, database_bytes, seconds_to_load
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
 from requorum.facts.host import HostFacts
 
 CONFIGURATION = PurePosixPath("/etc/etcd")
+
+
+class Copy(NamedTuple):
+    """A large backup on a host."""
+
+    label: str
+    """The end of its archive's name."""
+    place: PurePosixPath
+    size: int
+    """The estimated number of bytes."""
 
 
 @dataclass(frozen=True)
@@ -72,6 +84,11 @@ class BackupPaths:
         return self.fetched / f"{host}-{label}.tar.gz" if self.fetched else None
 
     @property
+    def on_host(self) -> BackupPaths:
+        """The same locations, for an operation that is not to fetch its copies."""
+        return replace(self, fetched=None)
+
+    @property
     def before_join_rollback(self) -> BackupPaths:
         """The locations for the survivor's data before a second forced start. These copies are not fetched."""
         return BackupPaths(self.directory, f"{self.recovery}-way-back", None)
@@ -97,10 +114,10 @@ def _raft_position(facts: HostFacts) -> str:
     return _wal_position(facts) or (f"{status.raft_term}.{status.raft_index}-" if status is not None else "")
 
 
-def _fetch(facts: HostFacts, copy: PurePosixPath, label: str, paths: BackupPaths) -> list[Change]:
+def _fetch(facts: HostFacts, copy: PurePosixPath, label: str, paths: BackupPaths, size: int = 0) -> list[Change]:
     """Fetch a copy to the control node, so that one backup is stored away from the host."""
     archive = paths.fetched_copy(facts.name, label)
-    return [FetchTree(facts.name, str(copy), str(archive))] if archive else []
+    return [FetchTree(facts.name, str(copy), str(archive), size=size)] if archive else []
 
 
 def copy_of(path: str, backup: PurePosixPath) -> PurePosixPath:
@@ -150,16 +167,26 @@ def restore_configuration(facts: HostFacts, paths: BackupPaths, saved: EtcdConfi
     return changes
 
 
-def back_up_data(facts: HostFacts, paths: BackupPaths) -> list[Change]:
-    """Copy a member's database and WAL, if it has any."""
+def data_copies(facts: HostFacts, paths: BackupPaths) -> list[Copy]:
+    """Return the copies that `back_up_data` makes: of the data directory, and of a WAL outside it."""
     if not facts.has_data:
         return []
-    copies = [("data", facts.conf.data_dir, paths.data(facts))]
+    database = database_bytes(facts)
+    wal = max(0, facts.machine.data_used - database - 2 * SEGMENT)  # etcd preallocates this segment and the next
     if facts.conf.own_wal_dir:
-        copies.append(("wal", facts.conf.own_wal_dir, paths.wal(facts)))
+        return [Copy("data", paths.data(facts), database), Copy("wal", paths.wal(facts), wal)]
+    return [Copy("data", paths.data(facts), database + wal)]
+
+
+def back_up_data(facts: HostFacts, paths: BackupPaths) -> list[Change]:
+    """Copy a member's database and WAL, if it has any."""
+    data = facts.on_disk
+    is_readable = data is not None and data.db is not None and not data.error
     changes: list[Change] = []
-    for label, source, copy in copies:
-        changes += [CopyTree(facts.name, source, str(copy)), *_fetch(facts, copy, label, paths)]
+    for label, place, size in data_copies(facts, paths):
+        source = facts.conf.own_wal_dir if label == "wal" else facts.conf.data_dir
+        copy = CopyTree(facts.name, source, str(place), size=size, saves_status=is_readable and label == "data")
+        changes += [copy, *_fetch(facts, place, label, paths, size)]
     return changes
 
 
@@ -175,10 +202,18 @@ def remove_partial_copies(facts: HostFacts) -> list[Change]:
     return [RemovePartialCopies(facts.name, partial)] if partial else []
 
 
+def snapshot_copy(facts: HostFacts, paths: BackupPaths, when: str) -> Copy:
+    """Return the copy that `save_snapshot` makes."""
+    return Copy(f"snapshot-{when}", paths.snapshot(when, facts), database_bytes(facts))
+
+
 def save_snapshot(facts: HostFacts, paths: BackupPaths, when: str) -> list[Change]:
     """Have etcd save a snapshot. A platform on the host may supply its own way of doing that."""
-    directory = paths.snapshot(when, facts)
-    return [snapshot_change(facts, str(directory)), *_fetch(facts, directory, f"snapshot-{when}", paths)]
+    label, place, size = snapshot_copy(facts, paths, when)
+    save = snapshot_change(facts, str(place))
+    if isinstance(save, SaveSnapshot):
+        save = replace(save, size=size, saves_status=True)
+    return [save, *_fetch(facts, place, label, paths, size)]
 
 
 def back_up_v2(facts: HostFacts, paths: BackupPaths, *, running: bool) -> list[Change]:
