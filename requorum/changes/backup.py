@@ -124,7 +124,7 @@ copy_files() {{
     xargs -0 -r cp -a --reflink=auto --sparse=always -t {part}) && resolve_links
 }} 2>&1
 copy() {{
-  local attempt output db={source}/{_DATABASE}
+  local attempt output db={source}/{_DATABASE} db_copy={part}/{_DATABASE}
   for attempt in 1 2 3 4 5; do
     [ -z "$flushing" ] || wait "$flushing"
     before= flushing= hashed=
@@ -139,18 +139,17 @@ copy() {{
       esac
     }}
     find {part} -path '*/member/wal/*.tmp' -delete || return 1  # etcd's preallocated next segment
+    [ ! -f "$db_copy" ] || {{ flush & flushing=$!; }}
+    {'exec {checking}< <(status_record "$db_copy" && echo complete)' if self.saves_status else ""}
     rq_watch_read "Verify the copy" {self.size} is_unchanged && return 0
   done
   echo {source}" changed or could not be copied in each of five attempts${{output:+: $output}}" >&2
   return 1
 }}
 is_unchanged() {{
-  local copied={part}/{_DATABASE}
-  [ ! -f "$copied" ] || {{ flush & flushing=$!; }}
-  {'exec {checking}< <(status_record "$copied" && echo complete)' if self.saves_status else ""}
   if [ -n "$before" ] && read -r db_sum <&"$hashing" && read -r _ <&"$hashing" && [ "$(stamp "$db")" = "$before" ] &&
-    [ "$(readlink -f "$copied")" = "$(readlink -f {part})/{_DATABASE}" ] &&
-    [ "$(stat -L -c %s "$db")" = "$(stat -c %s "$copied")" ]; then hashed={_DATABASE}; fi
+    [ "$(readlink -f "$db_copy")" = "$(readlink -f {part})/{_DATABASE}" ] &&
+    [ "$(stat -L -c %s "$db")" = "$(stat -c %s "$db_copy")" ]; then hashed={_DATABASE}; fi
   is_equal
 }}
 flush() {{ find {part} -type f -print0 | xargs -0 -r sync; }}

@@ -16,7 +16,7 @@ from requorum.changes.base import Change, ChangeFailedError, Shell, quote
 from requorum.facts.host import HostFacts
 from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink
-from requorum.remote.watch import watch_read
+from requorum.remote.watch import STALL_SECONDS, watch_read
 
 SMALL_BYTES = 8 << 20
 """A backup up to this size is always compressed: that takes less time than finding out whether it pays."""
@@ -56,7 +56,7 @@ class FetchTree(Change):
     @property
     def seconds(self) -> float:
         """The longest time without progress."""
-        return 300
+        return STALL_SECONDS
 
     def describe(self) -> str:
         return f"fetch {quote(self.source)} to {quote(self.to)}"

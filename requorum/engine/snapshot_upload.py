@@ -13,9 +13,7 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.recording import recorded_errors
-
-_STALL_SECONDS = 300
-"""The longest time that hashing or sending the file may go without progress."""
+from requorum.remote.watch import STALL_SECONDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +57,7 @@ there=0 missing=0 left=0
 while [ ! -d "$directory" ]; do directory=$(dirname "$directory") missing=$((missing + 1)); done
 free=$(df -P -B1 "$directory" | awk 'NR == 2 {{print $(NF - 2)}}') || exit 1
 echo $there $((free + left)) $missing"""
-        result = self.remote.run(harmless(script), seconds=_STALL_SECONDS)
+        result = self.remote.run(harmless(script), seconds=STALL_SECONDS)
         if result.exit != 0:
             raise self._failure(result.stderr)
         there, free, missing = map(int, result.stdout.split())
@@ -89,7 +87,7 @@ mv -fT "$file.part" "$file\"""")
         # No sync: every run hashes a file that it finds, so one that a power loss has damaged is sent again.
         try:
             with open(self.snapshot.local_path, "rb") as file:
-                result = self.remote.run(script, seconds=_STALL_SECONDS, file=None if source else file)
+                result = self.remote.run(script, seconds=STALL_SECONDS, file=None if source else file)
         except OSError as error:
             raise unreadable(self.snapshot.label, error) from None
         return "" if result.exit == 0 else result.stderr.strip() or f"exit code {result.exit}"

@@ -40,10 +40,8 @@ from requorum.operations import backup as operations
 from requorum.problems import Problem
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.etcd_login import EtcdLogin
-from requorum.remote.watch import watch_read
+from requorum.remote.watch import STALL_SECONDS, watch_read
 
-_FETCH_SECONDS = 300
-"""The longest time without progress."""
 _KUBEADM_PKI = tuple(
     f"/etc/kubernetes/pki/etcd/{name}" for name in ("ca.key", "healthcheck-client.crt", "healthcheck-client.key")
 )
@@ -250,7 +248,7 @@ class _Job:
         self._apply([SaveSnapshot(facts.name, str(directory), size=expected)])
         listed = remote.run(harmless(f"cat {quote(str(directory / SUMS))}")).stdout.partition(" ")[0]
         script = watch_read("Fetch the snapshot", expected, f"cat {quote(str(directory))}/snapshot.db")
-        if remote.fetch(script, local, seconds=_FETCH_SECONDS, size=expected) != listed:
+        if remote.fetch(script, local, seconds=STALL_SECONDS, size=expected) != listed:
             raise DataError("the fetched file does not have the SHA-256 that the host computed")
         revision, keys = verify_snapshot(local)
         if facts.api.status and revision < facts.api.status.revision:

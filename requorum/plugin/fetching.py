@@ -10,7 +10,7 @@ from requorum.plugin.layout import labelled
 from requorum.plugin.screen import Write
 
 QUIET_SECONDS = 1.0
-"""A shorter wait is not announced, and ignores Ctrl-C."""
+"""A shorter wait is not announced."""
 
 
 def finish_fetching(background: BackgroundFetch, write: Write) -> None:

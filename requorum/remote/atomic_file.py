@@ -10,8 +10,8 @@ from typing import BinaryIO
 
 
 @contextmanager
-def atomic_file(to: Path) -> Iterator[BinaryIO]:
-    """Yield a file that replaces `to` when the block ends. It has mode 0600 and is synced before it is renamed.
+def atomic_file(to: Path, *, sync: bool = True) -> Iterator[BinaryIO]:
+    """Yield a file that replaces `to` when the block ends. It has mode 0600 and, with `sync`, is on disk before it is renamed.
 
     If the block raises, the partial file is removed and `to` is untouched. Raises OSError.
     """
@@ -21,11 +21,14 @@ def atomic_file(to: Path) -> Iterator[BinaryIO]:
         try:
             yield file
             file.flush()
-            os.fsync(file.fileno())
+            if sync:
+                os.fsync(file.fileno())
         except BaseException:
-            part.unlink()
+            part.unlink(missing_ok=True)
             raise
     part.replace(to)
+    if not sync:
+        return
     directory = os.open(to.parent, os.O_RDONLY)
     try:
         os.fsync(directory)

@@ -36,6 +36,7 @@ from requorum.remote.recording import harmless, recorded_command, recorded_error
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
 from requorum.remote.start_errors import busy_error, explain_start_failure, lock_lost_error, not_started
 from requorum.remote.sudo import Sudo
+from requorum.remote.temp_dir import is_temporary
 from requorum.remote.watch import Reports, is_watched
 
 OUTPUT_BYTES = 64 * 1024 * 1024  # the cap on each stream
@@ -270,7 +271,7 @@ class Remote:
 
         The file is written atomically with mode 0600. Raises as `stream` does, or OSError if the file cannot be written.
         """
-        with atomic_file(to) as file:
+        with atomic_file(to, sync=not is_temporary(to)) as file:
             digest = Digest(file.write)
 
             def open_sink() -> Sink:
@@ -422,7 +423,6 @@ class Remote:
                 seconds=wait,
                 connect_seconds=self._connect_seconds,
                 file=call.file,
-                last_progress=lambda: reports.last_progress,
             )
         except SessionLostError:
             exit_code = None
@@ -476,7 +476,6 @@ class Remote:
                     seconds=wait,
                     dialog=dialog,
                     file=call.file,
-                    last_progress=lambda: reports.last_progress,
                 )
             except SessionRefusedError as error:
                 raise not_started(

@@ -15,7 +15,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import BinaryIO
@@ -112,7 +112,6 @@ def execute(
     seconds: float,
     connect_seconds: float,
     file: BinaryIO | None = None,
-    last_progress: Callable[[], float] = float,
 ) -> int:
     """Run `command` as `channel.execute` does, on a second connection to the host of `connection`.
 
@@ -140,9 +139,9 @@ def execute(
         poll = select.poll()
         for descriptor in streams:
             poll.register(descriptor, select.POLLIN)
-        began = time.monotonic()
+        heard = time.monotonic()
         while streams:
-            if time.monotonic() > max(began, last_progress()) + seconds:
+            if time.monotonic() > heard + seconds:
                 raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)
             has_exited, ready = process.poll() is not None, poll.poll(200)
             if has_exited and not ready:  # a proxy command may keep the error stream open
@@ -151,6 +150,7 @@ def execute(
                 source, flags, sink = streams[descriptor]
                 if block := source.recv(BLOCK, flags):
                     sink.write(block)
+                    heard = time.monotonic()
                 else:
                     poll.unregister(descriptor)
                     del streams[descriptor]

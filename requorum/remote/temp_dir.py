@@ -39,6 +39,11 @@ def temp_directory() -> Iterator[Path]:
         ) from None
 
 
+def is_temporary(path: Path) -> bool:
+    """Return whether a path is inside a `temp_directory`."""
+    return any(parent.name.startswith(_PREFIX) for parent in path.parents)
+
+
 def _remove_stale(parent: Path) -> None:
     """Remove the directories of killed runs. That of a running process is locked, or still empty."""
     for directory in parent.glob(f"{_PREFIX}*"):

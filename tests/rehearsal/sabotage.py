@@ -57,7 +57,7 @@ FULL = ("disk-full", "reports-full")
 DISK_MIB = 1024
 _REPORTS_DISK_MIB = 64
 
-FETCHING = ("test_back_up_configuration", "test_back_up_data", "test_fresh_snapshot")
+FETCHING = ("test_back_up_configuration", "test_finish_fetches")
 """The steps whose last change fetches a file to the control node."""
 
 

@@ -1,0 +1,141 @@
+"""A database that has not been written to is hashed while it is copied, and an archive is verified while it arrives."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import subprocess
+import threading
+import tracemalloc
+from pathlib import Path
+
+import pytest
+
+from requorum.changes import ChangeFailedError, CopyTree, FetchTree, SaveSnapshot, fetch
+from requorum.changes.backup import STATUS, snapshot_status
+from tests.unit.changes.test_backup import HOST, SAVES, Garbled, Truncating, is_intact, shell, source, writing
+from tests.unit.local_shell import LocalShell, stand_in
+
+__all__ = ["shell", "source"]  # fixtures
+
+LARGE = 1 << 30
+
+
+def later(directory: Path) -> Path:
+    """Add a fake `date` that is a minute ahead, so that no file was written recently, and a `cmp` that logs its calls."""
+    stand_in(directory, "cmp", f'echo "$@" >> {directory}/compared; exec /usr/bin/cmp "$@"')
+    return stand_in(directory, "date", "echo $(($(/bin/date +%s) + 60))")
+
+
+def test_an_unchanged_database_is_not_read_again(tmp_path: Path, source: Path) -> None:
+    assert CopyTree(HOST, str(source), str(tmp_path / "copy")).do(LocalShell(later(tmp_path / "bin")))
+    assert not (tmp_path / "bin/compared").exists()
+    assert (tmp_path / "copy/SHA256SUMS").read_text().count("./member/snap/db\n") == 1
+    assert is_intact(tmp_path / "copy")
+
+
+def test_a_write_that_keeps_size_and_modification_time_is_noticed(tmp_path: Path, source: Path) -> None:
+    db, once = source / "member/snap/db", tmp_path / "once"
+    write = f'touch -r "{db}" {once}; printf X | dd of="{db}" conv=notrunc status=none; touch -r {once} "{db}"'
+    stand_in(later(tmp_path / "bin"), "cp", f'/bin/cp "$@" || exit; [ -e {once} ] || {{ sleep 0.05; {write}; }}')
+    assert CopyTree(HOST, str(source), str(tmp_path / "copy")).do(LocalShell(tmp_path / "bin"))
+    assert (tmp_path / "copy/member/snap/db").read_bytes() == b"X" + (b"database" * 1000)[1:]
+    assert is_intact(tmp_path / "copy")
+
+
+def test_an_old_database_that_keeps_changing_fails_the_copy(tmp_path: Path, source: Path) -> None:
+    shell = writing(later(tmp_path / "bin"), source / "member/snap/db", 99)
+    with pytest.raises(ChangeFailedError, match="changed or could not be copied"):
+        CopyTree(HOST, str(source), str(tmp_path / "copy")).do(shell)
+
+
+def test_a_short_copy_is_not_accepted(tmp_path: Path, source: Path) -> None:
+    stand_in(later(tmp_path / "bin"), "cp", f'/bin/cp "$@" && truncate -s 100 {tmp_path}/copy.part/member/snap/db')
+    with pytest.raises(ChangeFailedError, match="changed or could not be copied"):
+        CopyTree(HOST, str(source), str(tmp_path / "copy")).do(LocalShell(tmp_path / "bin"))
+
+
+def test_a_write_error_of_the_early_sync_fails_the_copy(tmp_path: Path, source: Path) -> None:
+    once = tmp_path / "once"
+    fakes = stand_in(tmp_path / "bin", "sync", f"[ -e {once} ] && exit; touch {once}; echo I/O error >&2; exit 1")
+    with pytest.raises(ChangeFailedError, match="I/O error"):
+        CopyTree(HOST, str(source), str(tmp_path / "copy")).do(LocalShell(fakes))
+    assert not list(tmp_path.glob("copy*"))
+
+
+@pytest.mark.parametrize("file", ["member/snap/db", "snapshot.db"])
+def test_the_saved_status_is_used_until_the_file_changes(tmp_path: Path, source: Path, file: str) -> None:
+    calls, to = tmp_path / "calls", tmp_path / "copy"
+    stand_in(tmp_path / "bin", "etcdctl", SAVES)
+    shell = LocalShell(stand_in(tmp_path / "bin", "etcdutl", f"echo >> {calls}; wc -l < {calls}"))
+    if file == "snapshot.db":
+        SaveSnapshot(HOST, str(to), saves_status=True).do(shell)
+    else:
+        CopyTree(HOST, str(source), str(to), saves_status=True).do(shell)
+    assert is_intact(to)
+    assert FetchTree(HOST, str(to), str(tmp_path / "it.tar.gz")).do(shell)
+    assert shell.run(snapshot_status(str(to / file)), seconds=30).stdout == "1\n"
+    (to / file).write_text("damaged")
+    assert shell.run(snapshot_status(str(to / file)), seconds=30).stdout == "2\n"
+
+
+def test_a_failed_status_is_not_saved(tmp_path: Path, source: Path) -> None:
+    shell = LocalShell(stand_in(tmp_path / "bin", "etcdutl", "echo half; echo bad page >&2; exit 1"))
+    assert CopyTree(HOST, str(source), str(tmp_path / "copy"), saves_status=True).do(shell)
+    assert not (tmp_path / "copy" / STATUS).exists()
+    result = shell.run(snapshot_status(f"{tmp_path}/copy/member/snap/db"), seconds=30)
+    assert (result.exit, result.stderr) == (1, "bad page\n")
+
+
+@pytest.fixture
+def change(tmp_path: Path, source: Path, shell: LocalShell) -> FetchTree:
+    (source / "member/snap/db").write_bytes(b"database" * 500_000)
+    (source / "member/wal/0.wal").write_bytes(b"log" + bytes(1 << 20))
+    CopyTree(HOST, str(source), str(tmp_path / "copy")).do(shell)
+    return FetchTree(HOST, str(tmp_path / "copy"), str(tmp_path / "run/data.tar.gz"), size=LARGE)
+
+
+def test_an_uncompressed_transfer_gives_an_ordinary_archive(
+    change: FetchTree, shell: LocalShell, tmp_path: Path
+) -> None:
+    assert change.download(shell) == hashlib.sha256(Path(change.to).read_bytes()).hexdigest()
+    assert "gzip" not in shell.asked[-1]
+    assert change.is_intact()
+    subprocess.run(["tar", "-xzf", change.to], cwd=tmp_path / "run", check=True)
+    assert is_intact(tmp_path / "run")
+
+
+@pytest.mark.parametrize("host", [Garbled, Truncating])
+def test_damage_to_an_uncompressed_transfer_is_found(change: FetchTree, host: type[LocalShell]) -> None:
+    with pytest.raises(ChangeFailedError, match=r"truncated or damaged|does not match the host's checksums"):
+        change.do(host())
+    assert os.listdir(Path(change.to).parent) == []
+
+
+def test_a_slow_link_gets_compression(change: FetchTree, shell: LocalShell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fetch, "TRIAL_SECONDS", 0)
+    monkeypatch.setattr(fetch, "SLOW_LINK", 1e18)
+    assert change.do(shell)
+    assert change.is_intact()
+    assert os.path.getsize(change.to) < 100_000
+
+
+def test_a_cancelled_fetch_leaves_nothing(change: FetchTree, shell: LocalShell) -> None:
+    cancelled = threading.Event()
+    cancelled.set()
+    with pytest.raises(fetch.FetchCancelledError):
+        change.download(shell, cancelled)
+    assert os.listdir(Path(change.to).parent) == []
+
+
+def test_memory_does_not_grow_with_the_archive(tmp_path: Path, shell: LocalShell) -> None:
+    copy = tmp_path / "copy"
+    copy.mkdir()
+    (copy / "db").write_bytes(content := b"x" * (48 << 20))
+    (copy / "SHA256SUMS").write_text(f"{hashlib.sha256(content).hexdigest()}  ./db\n")
+    tracemalloc.start()
+    try:
+        FetchTree(HOST, str(copy), str(tmp_path / "it.tar.gz"), size=LARGE).do(shell)
+        assert tracemalloc.get_traced_memory()[1] < 16 << 20
+    finally:
+        tracemalloc.stop()
