@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 
 from requorum.audit.text import first_line, size
 from requorum.progress import BYTES, Update
@@ -11,8 +12,7 @@ RATE_SECONDS = 15.0
 """The rate is the average over about this long, so that it follows a link that slows down."""
 STALL_SECONDS = 5.0
 """After this long without progress, that is shown instead of a rate."""
-_BAR_WIDTHS = (8, 30)
-_FIGURES_WIDTH = len("999 MB of 999 MB, 999 MB/s, 99 min left")
+_MIN_BAR, _MAX_BAR = 8, 30
 
 
 class Meter:
@@ -63,14 +63,18 @@ class Meter:
             parts.append(f"{duration((total - done) / rate)} left" if total else f"{duration(age)} so far")
         return ", ".join(parts)
 
-    def bar(self, now: float, columns: int, label_width: int) -> str:
-        """Return one line of at most `columns` characters. In a narrow window, the bar goes first, then the label's end."""
-        figures = self.figures(now)
-        width = min(_BAR_WIDTHS[1], columns - label_width - _FIGURES_WIDTH - len(" [] "))
-        if width >= _BAR_WIDTHS[0]:
-            return f"{self.label:{label_width}} [{self._filling(now, width):{width}}] {figures}"[:columns]
-        room, label = max(columns - len(figures) - 2, 10), self.label
-        return f"{label if len(label) <= room else label[: room - 1] + '…'}  {figures}"[:columns]
+    @property
+    def figures_width(self) -> int:
+        """The most room that `figures` usually needs. It hardly changes, so that the bars keep their length."""
+        if self._last.unit == BYTES:
+            return len("999 MB of 999 MB, no progress for 99 min")
+        count = self._amount(max(self._last.total, self._last.done))
+        return len(f"{count} of {count} {self._last.unit}, no progress for 99 min")
+
+    def bar(self, now: float, width: int) -> str:
+        """Return the bar with `width` cells, unless those are too few, and the figures."""
+        bar = f"[{self._filling(now, width):{width}}] " if width >= _MIN_BAR else ""
+        return bar + self.figures(now)
 
     def _filling(self, now: float, width: int) -> str:
         if self._total:
@@ -80,6 +84,20 @@ class Meter:
 
     def _amount(self, count: float) -> str:
         return size(count) if self._last.unit == BYTES else f"{count:,.0f}"
+
+
+def lay_out(meters: Sequence[Meter], now: float, columns: int, rows: int) -> list[str]:
+    """Return aligned bars that fit this area. In a narrow window, each is on a line below its label."""
+    label_width = max(len(meter.label) for meter in meters)
+    room = columns - max(meter.figures_width for meter in meters) - len("[] ")
+    if (width := room - label_width - 1) >= _MIN_BAR:
+        blocks = [[f"{meter.label:{label_width}} {meter.bar(now, min(width, _MAX_BAR))}"] for meter in meters]
+    else:
+        blocks = [[meter.label, f"  {meter.bar(now, min(room - 2, _MAX_BAR))}"] for meter in meters]
+    if len(blocks) * len(blocks[0]) > rows:
+        shown = max(1, (rows - 1) // len(blocks[0]))
+        blocks[shown:] = [[f"and {len(blocks) - shown} more"]] if shown < len(blocks) else []
+    return [line[:columns] for block in blocks for line in block]
 
 
 def duration(seconds: float) -> str:

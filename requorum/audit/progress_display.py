@@ -11,7 +11,7 @@ from typing import TextIO
 
 from requorum import progress
 from requorum.audit.journal import utc_now
-from requorum.audit.meter import Meter
+from requorum.audit.meter import Meter, lay_out
 
 BAR_AFTER_SECONDS = 2.0
 """Shorter work gets no bar."""
@@ -60,6 +60,7 @@ class ProgressDisplay:
                 stopping.set()
                 thread.join()
                 with self._lock:
+                    self._pauses += 1  # for good: after an interrupt, some tasks never end
                     self._draw("")
 
     @contextmanager
@@ -121,12 +122,7 @@ class ProgressDisplay:
         columns = rows = 0
         with suppress(OSError):
             columns, rows = os.get_terminal_size(self._stream.fileno())
-        columns, room = (columns or 80) - 1, max(2, (rows or 24) // 2)
-        shown = meters if len(meters) <= room else meters[: room - 1]
-        label_width = max(len(meter.label) for meter in shown)
-        lines = [meter.bar(now, columns, label_width) for meter in shown]
-        if len(shown) < len(meters):
-            lines.append(f"and {len(meters) - len(shown)} more")
+        lines = lay_out(meters, now, (columns or 80) - 1, (rows or 24) // 2)
         body = "".join(f"{line}{_ERASE_LINE_END}\n" for line in lines)
         return f"\r{_WRAP_OFF}{body}{_WRAP_ON}{_ERASE_BELOW}\x1b[{len(lines)}A"
 

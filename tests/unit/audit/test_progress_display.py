@@ -7,7 +7,7 @@ import io
 import pytest
 
 from requorum import progress
-from requorum.audit.meter import Meter
+from requorum.audit.meter import Meter, lay_out
 from requorum.audit.progress_display import ProgressDisplay
 from requorum.progress import Update
 
@@ -49,15 +49,20 @@ def test_figures(updates: list[Update], now: float, expected: str) -> None:
     assert figures(updates, now) == expected
 
 
-@pytest.mark.parametrize("columns", [20, 59, 79, 200])
-def test_a_bar_fits_the_window(columns: int) -> None:
-    meter = Meter(update(10, 1000 * MB), 10)
-    line = meter.bar(10, columns, len(meter.label))
-    assert len(line) <= columns
-    assert line.endswith("10 s left") == (columns > 20)
-    if columns > 59:
-        inside = line[line.index("[") + 1 : line.index("]")]
-        assert inside.count("#") == len(inside) // 2
+@pytest.mark.parametrize("unit", ["bytes", "keys"])
+@pytest.mark.parametrize(("columns", "count"), [(79, 2), (200, 1)])
+def test_a_long_host_name_costs_neither_the_bar_nor_the_figures(columns: int, count: int, unit: str) -> None:
+    meter = Meter(update(10, MB, 2 * MB, host="master-0.prod.example.com", unit=unit), 10)
+    lines = lay_out([meter], 10, columns, 12)
+    assert len(lines) == count
+    assert lines[0].startswith("master-0.prod.example.com: Copy the data")
+    assert lines[-1].endswith("10 s left")
+    inside = lines[-1][lines[-1].index("[") + 1 : lines[-1].index("]")]
+    assert inside.count("#") == len(inside) // 2
+
+
+def test_no_line_is_wider_than_the_window() -> None:
+    assert lay_out([Meter(update(10, 1000 * MB), 10)], 10, 12, 12) == ["a: Copy the ", "  1.0 GB of "]
 
 
 def test_a_title_from_a_host_cannot_move_the_cursor() -> None:
@@ -121,6 +126,14 @@ def test_other_output_goes_above_the_bars_and_the_last_bar_is_erased() -> None:
     assert terminal.stream.getvalue() == f"{bars}\r\x1b[Ja step has ended\n{bars}"
     assert terminal.at(4, ENDED).endswith("\x1b[1A")
     assert terminal.at(5, Update("b", "", "b", "bytes", 0, 0, 0, has_ended=True)) == "\r\x1b[J"
+
+
+def test_unfinished_work_leaves_no_bar_below_the_summary() -> None:
+    terminal = Watched(FakeTerminal())
+    with terminal.display.running():
+        terminal.at(3, update(3, MB))
+    terminal.display.write("INTERRUPTED\n")
+    assert terminal.stream.getvalue().endswith("A\r\x1b[JINTERRUPTED\n")
 
 
 def test_the_bars_take_at_most_half_of_the_window() -> None:
