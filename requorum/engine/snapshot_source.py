@@ -14,7 +14,6 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, BackupError, list_backups, read_backup
-from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
 from requorum.engine.snapshot_archives import is_archive, read_archive, read_newest
 from requorum.engine.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
@@ -26,11 +25,6 @@ _IN_DIRECTORY = ("snapshot.db", "member/snap/db")
 """Where the data is in a directory that a recovery or an operator has saved."""
 
 Outcome = tuple[Snapshot | None, tuple[Problem, ...]]
-
-
-def seconds_to_transfer(size: int) -> int:
-    """Return how long a file may take to reach or leave a host. A tenth of the usual lowest rate allows for a VPN."""
-    return 120 + 10 * size // LOAD_BYTES_PER_SECOND
 
 
 class SnapshotSource:

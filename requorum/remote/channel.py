@@ -216,7 +216,6 @@ def execute(
     seconds: float,
     dialog: Dialog | None = None,
     file: BinaryIO | None = None,
-    last_progress: Callable[[], float] = float,
 ) -> int:
     """Run `command` on a new channel and return its exit code.
 
@@ -235,7 +234,6 @@ def execute(
             if (stdin or file) and is_ready:
                 threading.Thread(target=_send, args=(channel, stdin, file), daemon=True).start()
                 stdin, file = b"", None
-            deadline = max(deadline, last_progress() + seconds)
             remaining = deadline - time.monotonic()
             if remaining <= 0:
                 raise SessionLostError(f"no response in {seconds:g} s", timed_out=True)

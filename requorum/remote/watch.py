@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import re
 import shlex
-import time
 from typing import TYPE_CHECKING
 
 from requorum import progress
@@ -104,8 +103,6 @@ class Reports:
         self._host, self._sink = host, sink
         self._held = b""
         self._tasks: dict[bytes, progress.Task] = {}
-        self.last_progress = 0.0
-        """When the last progress line arrived, on the monotonic clock."""
 
     def write(self, data: bytes) -> None:
         """Accept the next bytes. The end is held back while it may be the start of a progress line."""
@@ -129,7 +126,6 @@ class Reports:
             if ended := self._tasks.pop(title, None):
                 ended.end()
             return b""
-        self.last_progress = time.monotonic()
         if title not in self._tasks:
             size = int(total) if total.isdigit() else 0
             # The first line comes a second after the work began.
