@@ -76,7 +76,8 @@ inside() {{  # in the network namespace
   # The backup directory may itself be below /mnt and is then hidden, so change into it first.
   cd "$scratch" && mount --bind "$scratch" /mnt || {{ echo "the sandbox directory cannot be mounted" >&2; return 1; }}
   (exec setpriv --reuid "$uid" --regid "$gid" --clear-groups env -i PATH="$PATH" \
-    ${{ETCD_UNSUPPORTED_ARCH:+ETCD_UNSUPPORTED_ARCH="$ETCD_UNSUPPORTED_ARCH"}} timeout -k 1 "$limit" ./{NAME} \
+    ${{ETCD_UNSUPPORTED_ARCH:+ETCD_UNSUPPORTED_ARCH="$ETCD_UNSUPPORTED_ARCH"}} \
+    ${{no_sync:+ETCD_UNSAFE_NO_FSYNC=true}} timeout -k 1 "$limit" ./{NAME} \
     --name scratch --data-dir /mnt/data --force-new-cluster --heartbeat-interval 10 --election-timeout 50 \
     --listen-client-urls "$endpoint" --advertise-client-urls "$endpoint" \
     --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 \
@@ -119,6 +120,9 @@ which nothing else trusts and which is removed with it.
 """
 
 
+_CP = "cp --reflink=auto --sparse=always"
+
+
 def prepare(scratch: str, owner: str, version: str, loading: int) -> str:
     """Return shell code that creates the empty sandbox directory, arranges its removal, and sets `$etcd` and `$etcdctl`.
 
@@ -144,20 +148,24 @@ mkdir -p "$(dirname "$scratch")" && mkdir -m 0700 "$scratch" && mkdir -p "$scrat
 def copy(snap: str, wal: str, database: str = "") -> str:
     """Return shell code that copies a member's data into the sandbox. Paths are quoted; `database` replaces that in `snap`."""
     match_db = "-false" if database else "-name db"
-    copy_db = f'\ncp --sparse=always {database} "$scratch/data/member/snap/db" || return 1' if database else ""
-    return f"""cd {snap} && find . -maxdepth 1 -type f \\( {match_db} -o -name '*.snap' -o -name '*.snap.db' \\) \
-  -print0 | xargs -0 -r cp -a --sparse=always -t "$scratch/data/member/snap" || return 1{copy_db}
-cd {wal} && find . -maxdepth 1 -type f -name '*.wal' -print0 |
-  xargs -0 -r cp -a --sparse=always -t "$scratch/data/member/wal" || return 1
-cd / || return 1"""
+    copy_db = f'\n  {_CP} {database} "$scratch/data/member/snap/db" || return 1' if database else ""
+    return f"""copy_data() {{
+  cd {snap} && find . -maxdepth 1 -type f \\( {match_db} -o -name '*.snap' -o -name '*.snap.db' \\) \
+    -print0 | xargs -0 -r {_CP} -a -t "$scratch/data/member/snap" || return 1{copy_db}
+  cd {wal} && find . -maxdepth 1 -type f -name '*.wal' -print0 |
+    xargs -0 -r {_CP} -a -t "$scratch/data/member/wal" || return 1
+}}
+total=$(du -scbL --exclude='*.tmp' {snap} {wal} 2>/dev/null | tail -n 1 | cut -f 1)
+rq_watch_size "Copy the data to the sandbox" "$total" "$scratch/data" copy_data && cd / || return 1"""
 
 
-def answer(flags: str = "", tls_if: str = "false") -> str:
+def answer(flags: str = "", tls_if: str = "false", *, syncs: bool = True) -> str:
     """Return shell code that starts etcd on the copy, and saves the output of the function `ask` in `$scratch/answer`.
 
     If the shell condition `tls_if` succeeds, `ask` must connect with CERTIFICATE, and is then the user root.
+    Without `syncs`, etcd 3.4.10 and later do not flush the copy to the disk, and its files must not be used afterwards.
     """
-    return f"""export flags={flags!r} endpoint=http://127.0.0.1:2379
+    return f"""export flags={flags!r} no_sync={"" if syncs else "true"} endpoint=http://127.0.0.1:2379
 if {tls_if}; then
 {_USE_TLS}
 fi

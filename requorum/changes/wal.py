@@ -4,25 +4,20 @@ from __future__ import annotations
 
 import base64
 from dataclasses import dataclass
+from typing import Protocol, cast
 
-from requorum.changes import sandbox
-from requorum.changes.base import LABELLED, Change, ChangeFailedError, Shell, quote
-from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_keys, unpacked
+from requorum.changes import sandbox, sandbox_queries
+from requorum.changes.base import LABELLED, Change, ChangeFailedError, CommandResult, Shell, quote
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
+from requorum.etcd.storage.replayed import PendingWrites
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import COMMITTED, RAN
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.runtime import TOOL
+from requorum.facts.wal_files import SHA256
 from requorum.remote.recording import recorded_errors
-
-_ASK = f"""
-ask() {{
-  local tls=()
-  [[ $endpoint != https:* ]] || tls=(--cacert={sandbox.CERTIFICATE} --cert={sandbox.CERTIFICATE} --key={sandbox.KEY})
-  ETCDCTL_API=3 ETCDCTL_USER=$etcd_login "$etcdctl" --endpoints="$endpoint" "${{tls[@]}}" --dial-timeout="${{limit}}s" \
-    --command-timeout="${{limit}}s" get "" --prefix --keys-only -w json
-}}
-"""
-"""Defines the shell function `ask`, which lists every key of the sandbox etcd."""
+from requorum.remote.watch import with_watch
 
 
 @dataclass(frozen=True)
@@ -50,8 +45,8 @@ class Append:
     def guard(self, wal_dir: str) -> str:
         """Return shell code that fails unless etcd is stopped and the segment is unchanged since it was read."""
         path = quote(f"{wal_dir}/{self.segment}")
-        same = f'[ "$(head -c {self.offset} {path} | sha256sum)" = "{self.sha256}  -" ]' if self.sha256 else "true"
-        return f"""{IS_RUNNING}
+        same = f'[ "$(sha256_of {self.offset} {path})" = {self.sha256} ]' if self.sha256 else "true"
+        return f"""{IS_RUNNING}{SHA256}
 ! etcd_lives || {{ echo "etcd is running, so its WAL was not changed" >&2; return 1; }}
 [ "$(stat -c %s {path})" = {self.size} ] && {same} || {{
   echo {path}" has changed since it was read" >&2; return 1; }}"""
@@ -114,7 +109,7 @@ mkdir -p "$parent" {aside} && chown --reference={quote(self.wal_dir)} "$parent" 
   chmod 0700 "$parent" {aside} || return 1
 {LABELLED} && chcon --reference={quote(self.wal_dir)} "$parent" {aside}
 new={quote(self.wal_dir + "/requorum.tmp")}  # the same file system, and a name that etcd does not read
-rm -f "$new" && cp -a --sparse=always {path} "$new" || {{ rm -f "$new"; return 1; }}
+rm -f "$new" && cp -a --reflink=auto --sparse=always {path} "$new" || {{ rm -f "$new"; return 1; }}
 if {LABELLED} && [ "$(stat -c %C {path})" != "$(stat -c %C "$new")" ]; then
   chcon --reference={path} "$new" || {{ rm -f "$new"; return 1; }}
 fi
@@ -133,6 +128,12 @@ stat -c '%i %y' "$new" >> {aside}/{COMMITTED} && sync {aside}/{COMMITTED} {aside
         return facts
 
 
+class _TakesInput(Protocol):
+    """A host's shell that has a standard input. Keys go there, because the journal records commands."""
+
+    def run(self, script: str, *, seconds: float, change: bool, stdin: bytes) -> CommandResult: ...
+
+
 @dataclass(frozen=True)
 class VerifyOnCopy(Change):
     """Start a sandbox etcd on a copy of the data with the record appended, and compare its keys with a prediction."""
@@ -143,16 +144,15 @@ class VerifyOnCopy(Change):
     scratch: str
     version: str
     """The etcd version that will be forced. The sandbox uses the same one, since versions fail in different ways."""
-    prediction: Prediction | None
+    prediction: PendingWrites | Prediction | None
     """None under `--plan`, where the change is only described."""
     loading: int = 0
     """Extra seconds for the sandbox to load the database."""
 
     def describe(self) -> str:
-        at = f" at revision {self.prediction.revision}" if self.prediction else ""
         return (
             f"copy the data to {quote(self.scratch)}, with the record; start etcd there with --force-new-cluster in its own "
-            f"network namespace; compare every key{at} with the prediction from the WAL; remove the copy"
+            f"network namespace; compare the keys with the prediction from the WAL; remove the copy"
         )
 
     def test(self) -> str:
@@ -161,41 +161,52 @@ class VerifyOnCopy(Change):
     def act(self) -> str:
         data, wal = quote(self.data_dir), quote(self.wal_dir)
         needs_login = self.prediction is not None and self.prediction.needs_login
+        ask = sandbox_queries.ALL_KEYS
+        if isinstance(self.prediction, PendingWrites):
+            ask = sandbox_queries.changes_since(self.prediction.db.revision)
         return f"""set -o pipefail
+queries=$(cat) || return 1
 {self.append.guard(self.wal_dir)}
 {sandbox.SAME}
 {sandbox.STOP}
 {sandbox.INSIDE}
-{_ASK}
+{ask}
 {sandbox.prepare(quote(self.scratch), data, self.version, self.loading)}
 {sandbox.copy(f"{data}/member/snap", wal)}
 {self.append.to(f'"$scratch/data/member/wal/{self.append.segment}"')} || return 1
-{sandbox.answer(tls_if='[ -z "$etcd_login" ]' if needs_login else "false")}
+{{ [ -z "$queries" ] || echo "$queries"; }} > "$scratch/queries" || return 1
+{sandbox.answer(tls_if='[ -z "$etcd_login" ]' if needs_login else "false", syncs=False)}
 cat "$scratch/answer" | {PACKED}"""
 
     @property
     def seconds(self) -> float:
-        """Allow for copying several gigabytes on a slow disk, and for the sandbox."""
+        """Allow for the sandbox and a slow disk. The deadline starts again while the copy grows."""
         return 900 + sandbox.SECONDS + self.loading
 
     def script(self) -> str:
-        return f"{TOOL}\nact() {{\n{self.act()}\n}}\nact\n"
+        return with_watch(f"{TOOL}\nact() {{\n{self.act()}\n}}\nact\n")
 
     def do(self, shell: Shell) -> bool:
         """Run the test. Raises ChangeFailedError if the sandbox does not start, or its keys differ from the prediction."""
         if self.prediction is None:
             raise ChangeFailedError("There is no prediction to compare with.")
         untouched = "The survivor's own data was not changed."
-        result = shell.run(self.script(), seconds=self.seconds + 30, change=True)
+        queries = self.prediction.queries if isinstance(self.prediction, PendingWrites) else b""
+        result = cast(_TakesInput, shell).run(self.script(), seconds=self.seconds + 30, change=True, stdin=queries)
         if result.exit != 0:
             raise ChangeFailedError(
                 f"exit {result.exit}: {recorded_errors(result.stderr).strip()[-2000:]}\n{untouched}"
             )
         try:
-            revision, keys = parse_keys(unpacked(result.stdout))
+            output = unpacked(result.stdout)
+            if isinstance(self.prediction, PendingWrites):
+                differences = self.prediction.differences(output)
+            else:
+                differences = self.prediction.differences(*parse_pages(output))
+        except DataError as error:
+            raise ChangeFailedError(f"The effect of the WAL cannot be predicted: {error}\n{untouched}") from None
         except ValueError as error:
             raise ChangeFailedError(f"The sandbox etcd's response cannot be parsed: {error}\n{untouched}") from None
-        differences = self.prediction.differences(revision, keys)
         if differences:
             details = "\n".join(differences)
             raise ChangeFailedError(

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import base64
-import gzip
 import os
 import shlex
-import shutil
-import zlib
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -22,9 +19,12 @@ from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import ExpectedState, Prediction, predict
 from requorum.etcd.storage.raft_snapshot import ConfState
+from requorum.etcd.storage.replayed import pending_writes, read_leases
 from requorum.etcd.storage.wal.log import Entries, Log
+from requorum.facts import transfer
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote, temp_directory
+from requorum.remote.watch import with_watch
 
 Value = TypeVar("Value")
 
@@ -34,12 +34,14 @@ LIMIT = 1 << 30
 """No older segments are fetched once this many bytes have arrived."""
 
 
-def read_database(remote: Remote, snap: str, reader: Generator[list[Range], list[bytes], Value]) -> Value:
+def read_database(
+    remote: Remote, snap: str, reader: Generator[list[Range], list[bytes], Value], name: str = "db"
+) -> Value:
     """Run `reader` on the database in a host's `snap` directory, transferring only the blocks it asks for.
 
     Raises DataError if the database cannot be read, and RemoteError if the host does not respond.
     """
-    path = f"{snap}/db"
+    path = f"{snap}/{name}"
     flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
     wanted = next(reader)
     while True:
@@ -108,10 +110,16 @@ def _describe_missing_snapshot(remote: Remote, snap: str, data: DataDir) -> str:
 def compute_expected_state(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> ExpectedState:
     """Return what a sandbox etcd must show after a stopped member's WAL has been committed up to index `commit`.
 
+    The database is fetched only in the rare cases that `pending_writes` lists.
     Raises DataError if no prediction is possible, and RemoteError if the WAL or the database cannot be fetched.
     """
     with _unapplied(remote, facts, data, commit) as found:
-        return ExpectedState(found.sha256, _predict(remote, facts, found, commit))
+        snap, _, name = found.database.rpartition("/")
+        db = read_database(remote, snap, read_db(), name)
+        pending = pending_writes(db, found.entries, commit, facts.machine.etcd_version)
+        if pending is not None and pending.uses_leases:
+            pending = replace(pending, leases=read_database(remote, snap, read_leases(), name))
+        return ExpectedState(found.sha256, pending or _predict(remote, facts, found, commit))
 
 
 def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Prediction:
@@ -131,8 +139,7 @@ class _Unapplied:
     sha256: str
     """The checksum of the records in the newest segment."""
     database: str
-    snapshot: int
-    """The index of the received snapshot whose file is `database`; 0 if that is the member's own."""
+    """The member's own, or a received snapshot with which etcd will replace it."""
 
 
 @contextmanager
@@ -144,6 +151,10 @@ def _unapplied(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> 
     _require_snapshot_applied(remote, snap, log, data.consistent_index, commit)
     received = log.snapshot_index if log.snapshot_index > data.consistent_index else 0
     path = f"{snap}/{received:016x}.snap.db" if received else f"{snap}/db"
+    if received and remote.run(f"[ -f {shlex.quote(path)} ]", seconds=60).exit:
+        raise DataError(
+            f"etcd cannot start: the database is behind snapshot {received} of the WAL, and {path} is missing"
+        )
     newest = SEGMENTS
     while True:
         with wal_cache.segments(remote, facts.conf.wal_dir, newest) as (segments, scan):
@@ -153,7 +164,7 @@ def _unapplied(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> 
             is_short = reread.needs_more or reread.first_index is None or reread.first_index > entries_from(data)
             if not is_short or len(segments) < newest:
                 sha256 = wal_cache.sha256_of(dict(segments)[log.end.segment], log.end.offset)
-                yield _Unapplied(entries, sha256, path, received)
+                yield _Unapplied(entries, sha256, path)
                 return
         newest *= 2
 
@@ -171,7 +182,7 @@ class _FileImage:
 
 def _predict(remote: Remote, facts: HostFacts, found: _Unapplied, commit: int) -> Prediction:
     with temp_directory() as directory:
-        image = fetch_database(remote, found.database, directory, snapshot=found.snapshot)
+        image = fetch_database(remote, found.database, directory)
         with image.open("rb") as file:
             return predict(_FileImage(file), found.entries, commit, facts.machine.etcd_version)
 
@@ -189,27 +200,19 @@ def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int,
         )
 
 
-def fetch_database(remote: Remote, path: str, directory: Path, *, snapshot: int = 0) -> Path:
+def fetch_database(remote: Remote, path: str, directory: Path) -> Path:
     """Download a whole database into a local directory, and return its path.
 
-    It is sent compressed, like its backup, so that it also gets through a slow link. `snapshot` is the index of the received
-    snapshot that the file belongs to, or 0. Raises RemoteError, and DataError if the file cannot be decompressed.
+    Raises RemoteError, and DataError if what arrived cannot be decompressed.
     """
-    sent, image = directory / "db.gz", directory / "db"
-    remote.fetch(_database_command(path, snapshot), sent, seconds=1800)
+    image, quoted = directory / "db", shlex.quote(path)
+    script = f'{transfer.SEND}\nrq_watch_read "Fetch the database" "$(stat -Lc %s {quoted})" send < {quoted}'
+    remote.fetch(with_watch(script), image, seconds=wal_cache.STALL_SECONDS)
     try:
-        with gzip.open(sent) as packed, image.open("wb") as file:
-            shutil.copyfileobj(packed, file, 1 << 20)
-    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+        transfer.decode(image)
+    except transfer.MALFORMED as error:
         raise DataError(f"{path} was fetched but cannot be decompressed: {error}") from None
     return image
-
-
-def _database_command(path: str, snapshot: int) -> str:
-    """Return the command that sends a database. For a received snapshot it explains that etcd needs the file."""
-    missing = f"etcd cannot start: the database is behind snapshot {snapshot} of the WAL, and {path} is missing"
-    guard = f"[ -f {shlex.quote(path)} ] || {{ echo {shlex.quote(missing)} >&2; exit 1; }}\n" if snapshot else ""
-    return f"{guard}gzip -1 < {shlex.quote(path)}"
 
 
 def entries_from(data: DataDir) -> int:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import gzip
 import io
+import shutil
 import zlib
+from pathlib import Path
 from typing import BinaryIO
 
 PROBE = 8 << 20
@@ -33,6 +35,23 @@ MALFORMED = (ValueError, EOFError, gzip.BadGzipFile, zlib.error)
 def received(file: BinaryIO) -> io.BufferedReader:
     """Return the input of `send`, given a file with its output."""
     return io.BufferedReader(_Decoder(file))
+
+
+def decode(path: Path) -> None:
+    """Replace a file that has the output of `send` with its input. Raises OSError, or one of `MALFORMED`."""
+    if path.stat().st_size <= PROBE + 1:
+        return
+    with path.open("rb") as file:
+        file.seek(PROBE + 1)
+        is_plain = file.read(1) == _PLAIN
+        file.seek(0)
+        target = (
+            path if is_plain else path.with_suffix(".decoded")
+        )  # in place, each byte is read before it is overwritten
+        with target.open("r+b" if is_plain else "wb") as decoded:
+            shutil.copyfileobj(received(file), decoded, 1 << 20)
+            decoded.truncate()
+    target.replace(path)
 
 
 class _Decoder(io.RawIOBase):

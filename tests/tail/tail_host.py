@@ -8,15 +8,17 @@ from pathlib import Path, PurePosixPath
 
 from requorum.changes import ChangeFailedError, CommitWal, VerifyOnCopy
 from requorum.diagnosis.survivor import candidates
-from requorum.engine.fetch import compute_expected_state, read_data
+from requorum.engine.fetch import compute_expected_state, predict_keys, read_data
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import Prediction
+from requorum.etcd.storage.replayed import PendingWrites
 from requorum.facts.host import HostFacts
 from requorum.operations.backup import BackupPaths
 from requorum.operations.etcd import commit_wal
 from requorum.remote import RemoteError
+from requorum.remote.watch import with_watch
 from tests.tail.tail_cluster import Etcd
 from tests.unit.builders import conf, facts
 
@@ -41,12 +43,16 @@ class LocalHost:
     def __init__(self, etcd: Etcd, around: tuple[str, ...] = ()) -> None:
         self._path, self._around = etcd.path, around
 
-    def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> CommandResult:
+    def run(
+        self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False, stdin: bytes = b""
+    ) -> CommandResult:
         isolated = ("unshare", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
         no_unit = "systemctl() { :; }\n"  # hide this machine's own etcd unit, if it has one
-        words = [*self._around, *isolated, "bash", "-c", no_unit + script]
+        words = [*self._around, *isolated, "bash", "-c", no_unit + with_watch(script)]
         environment = {"PATH": self._path, "LC_ALL": "C"}
-        done = subprocess.run(words, capture_output=True, text=True, timeout=seconds, check=False, env=environment)
+        done = subprocess.run(
+            words, input=stdin.decode(), capture_output=True, text=True, timeout=seconds, check=False, env=environment
+        )
         return CommandResult(done.returncode, done.stdout, done.stderr)
 
     def fetch(self, script: str, to: Path, *, seconds: float) -> str:
@@ -66,6 +72,8 @@ class Outcome:
     prediction: Prediction | None
     refused: str = ""
     unlike: str = ""
+    is_partial: bool = False
+    """The sandbox was asked only for the changes. `prediction` is always from the whole database."""
 
     @property
     def word(self) -> str:
@@ -75,7 +83,7 @@ class Outcome:
 
     @property
     def description(self) -> str:
-        return f"{self.word}: {self.unlike or self.refused or f'{self.kept} kept, {self.prediction}'}"
+        return f"{self.word}: {self.unlike or self.refused or f'{self.kept} kept, partial={self.is_partial}, {self.prediction}'}"
 
 
 def facts_of(data: Path) -> HostFacts:
@@ -106,6 +114,7 @@ def kept(etcd: Etcd, data: Path, around: tuple[str, ...] = ()) -> Outcome:
     commit = found.last_keepable_index
     place = BackupPaths(PurePosixPath(f"{data}.backup"), "r1", None)
     try:
+        prediction = predict_keys(host, one, found, commit)  # type: ignore[arg-type]
         proof = compute_expected_state(host, one, found, commit)  # type: ignore[arg-type]
         for change in commit_wal(one, found, place, whole=True, proof=proof):
             if isinstance(change, VerifyOnCopy | CommitWal):  # no unit runs this etcd, so there is none to fence
@@ -116,4 +125,4 @@ def kept(etcd: Etcd, data: Path, around: tuple[str, ...] = ()) -> Outcome:
         return Outcome(0, None, refused=str(error))
     except ChangeFailedError as error:
         return Outcome(0, None, unlike=str(error))
-    return Outcome(commit - (found.commit or 0), proof.prediction)
+    return Outcome(commit - (found.commit or 0), prediction, is_partial=isinstance(proof.prediction, PendingWrites))

@@ -36,6 +36,7 @@ def predicted(found: list[Trial]) -> list[Trial]:
 
 def test_a_sample_of_images(etcds: list[Etcd], seed: str, tmp_path: Path) -> None:
     found = run(etcds, seed, ("mixed", "plain"), 5 * len(etcds), tmp_path, 4)
+    assert any(one.outcome.is_partial for one in found)
     assert len(predicted(found)) > len(found) / 3
 
 

@@ -10,8 +10,9 @@ import zlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import TYPE_CHECKING, Any
 
-from requorum.etcd.storage.backend import buckets_of, read_image, revision_of
+from requorum.etcd.storage.backend import Db, buckets_of, read_image, revision_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
@@ -21,6 +22,9 @@ from requorum.etcd.storage.protobuf import parse, signed
 from requorum.etcd.storage.requests import Sender, read_request, read_sender
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
+
+if TYPE_CHECKING:
+    from requorum.etcd.storage.replayed import PendingWrites
 
 ALARMS = {"NOSPACE": NOSPACE, "CORRUPT": 2}
 SHOWN = 5
@@ -77,7 +81,7 @@ class ExpectedState:
 
     sha256: str
     """The checksum of the records in the newest segment."""
-    prediction: Prediction
+    prediction: PendingWrites | Prediction
 
 
 def predict(image: Image, entries: Iterable[Entry], commit: int, version: str = "") -> Prediction:
@@ -91,6 +95,12 @@ def predict(image: Image, entries: Iterable[Entry], commit: int, version: str = 
     applied = db.consistent_index or 0
     ranges = tuple(compared_ranges(read_request(e.data) for e in entries if applied < e.index <= commit and not e.type))
     store = read_keyspace(image, lambda key: any(key in one for one in ranges))
+    return apply_entries(store, db, entries, commit, version)
+
+
+def apply_entries(store: Keyspace, db: Db, entries: Iterable[Entry], commit: int, version: str) -> Prediction:
+    """Apply the entries that `db` lacks to `store`, which has its keys. Raises as `predict` does."""
+    applied = db.consistent_index or 0
     gate = Gate(store, db.auth, capabilities(version or NEWEST_REHEARSED))
     last = applied
     for entry in entries:
@@ -109,13 +119,18 @@ def predict(image: Image, entries: Iterable[Entry], commit: int, version: str = 
     return Prediction(store.revision, store.keys, needs_login=gate.auth is not None)
 
 
+def empty_keyspace(db: Db, wanted: Callable[[bytes], bool]) -> Keyspace:
+    """Return a store with the revision and alarms of a database, but none of its keys or leases."""
+    alarms = {(alarm.member_id, ALARMS[alarm.kind]) for alarm in db.alarms if alarm.kind in ALARMS}
+    return Keyspace(db.revision, db.compact_revision, {}, alarms=alarms, wants_value=wanted)
+
+
 def read_keyspace(image: Image, wanted: Callable[[bytes], bool]) -> Keyspace:
     """Load a complete database at its newest revision, with the values of the `wanted` keys. Raises DataError."""
     db = read_image(image)
     meta = newest_meta(image[:HEAD])
     buckets = buckets_of(list(scan(image, meta, Bucket(meta.root, None))))
-    alarms = {(alarm.member_id, ALARMS[alarm.kind]) for alarm in db.alarms if alarm.kind in ALARMS}
-    store = Keyspace(db.revision, db.compact_revision, {}, alarms=alarms, wants_value=wanted)
+    store = empty_keyspace(db, wanted)
     for _, item, value in scan(image, meta, buckets[b"key"]) if b"key" in buckets else ():
         main, tombstone = revision_of(item)
         found = parse(value)
@@ -147,17 +162,33 @@ def unpacked(output: str) -> str:
         raise ValueError(f"expected compressed keys in JSON, found {output[:200]!r} ({error})") from None
 
 
+def key_in(item: Any) -> tuple[bytes, Key]:
+    """Decode a key-value in etcdctl's JSON. That of a deletion has only its name and revision."""
+    created, version, lease = (int(item.get(name, 0)) for name in ("create_revision", "version", "lease"))
+    return base64.b64decode(item["key"]), Key(created, int(item["mod_revision"]), version, lease)
+
+
+def parse_pages(output: str) -> tuple[int, dict[bytes, Key]]:
+    """Return the revision and keys in the output of `sandbox_queries.ALL_KEYS`. Raises ValueError."""
+    keys: dict[bytes, Key] = {}
+    try:
+        first, *pages = output.splitlines()
+        page: Any = {"more": True}
+        for line in pages:
+            [page] = json.loads(line)["responses"][0]["Response"].values()
+            keys.update(map(key_in, page.get("kvs", ())))
+        if page.get("more"):
+            raise ValueError("the last page is missing")
+        return int(json.loads(first)["header"]["revision"]), keys
+    except (LookupError, TypeError, AttributeError, ValueError) as error:
+        raise ValueError(f"expected pages of keys in JSON, found {output[:200]!r} ({error})") from None
+
+
 def parse_keys(output: str) -> tuple[int, dict[bytes, Key]]:
     """Return the revision and keys in the output of `etcdctl get "" --prefix --keys-only -w json`. Raises ValueError."""
     try:
         answer = json.loads(output)
-        keys = {
-            base64.b64decode(kv["key"]): Key(
-                int(kv["create_revision"]), int(kv["mod_revision"]), int(kv["version"]), int(kv.get("lease", 0))
-            )
-            for kv in answer.get("kvs", ())
-        }
-        return int(answer["header"]["revision"]), keys
+        return int(answer["header"]["revision"]), dict(map(key_in, answer.get("kvs", ())))
     except (KeyError, TypeError, AttributeError, ValueError) as error:
         raise ValueError(f"expected keys in JSON, found {output[:200]!r} ({error})") from None
 

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import errno
+import gzip
 import json
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from requorum.engine.fetch import compute_expected_state, read_data
+from requorum.engine.fetch import compute_expected_state, predict_keys, read_data
 from requorum.engine.survey import Surveyor
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import read_entries
 from requorum.facts.host import HostFacts
+from requorum.facts.transfer import PROBE
 from requorum.remote import CONTROL_NODE_LABEL, LocalDiskFullError
 from tests.unit.builders import conf, facts
 from tests.unit.etcd.wal_writer import FIRST, Writer, snap_file
@@ -37,10 +39,10 @@ def test_the_expected_state_matches_the_recorded_keys(version: str, tmp_path: Pa
     host, sample = member(version, tmp_path), Sample(version)
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, read_image(sample.db("m0")))  # type: ignore[arg-type]
     assert data.error == ""
-    expected = compute_expected_state(LocalShell(), host, data, data.last_committed)  # type: ignore[arg-type]
+    prediction = predict_keys(LocalShell(), host, data, data.last_committed)  # type: ignore[arg-type]
     revision, keys = max(sample.keys().items())
-    assert expected.prediction.revision == revision
-    assert {name: key.changed for name, key in expected.prediction.keys.items()} == keys
+    assert prediction.revision == revision
+    assert {name: key.changed for name, key in prediction.keys.items()} == keys
 
 
 class Truncating(LocalShell):
@@ -48,8 +50,8 @@ class Truncating(LocalShell):
 
     def fetch(self, script: str, to: Path, *, seconds: float) -> str:
         super().fetch(script, to, seconds=seconds)
-        if to.name == "db.gz":
-            to.write_bytes(to.read_bytes()[:100])
+        if to.name == "db":
+            to.write_bytes(bytes(PROBE + 1) + b"z" + gzip.compress(to.read_bytes())[:100])
         return ""
 
 
@@ -57,7 +59,7 @@ def test_a_truncated_download_is_reported(tmp_path: Path) -> None:
     host = member("3.4.23", tmp_path)
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, read_image(Sample("3.4.23").db("m0")))  # type: ignore[arg-type]
     with pytest.raises(DataError, match="cannot be decompressed"):
-        compute_expected_state(Truncating(), host, data, data.last_committed)  # type: ignore[arg-type]
+        predict_keys(Truncating(), host, data, data.last_committed)  # type: ignore[arg-type]
 
 
 class Full(LocalShell):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.transfer import MALFORMED, PROBE, SEND, received
+from requorum.facts.transfer import MALFORMED, PROBE, SEND, decode, received
 
 SLOW_CLOCK = "date() { [ -e began ] && echo 9000 || { : > began; echo 0; }; }"
 STOPPED_CLOCK = "date() { echo 0; }"
@@ -25,6 +25,9 @@ def test_every_byte_arrives(size: int, clock: str, tmp_path: Path) -> None:
     data = (b"\0\n\xffz" * (size // 4 + 1))[:size]
     output = sent(data, clock, tmp_path)
     assert received(io.BytesIO(output)).read() == data
+    (tmp_path / "file").write_bytes(output)
+    decode(tmp_path / "file")
+    assert (tmp_path / "file").read_bytes() == data
     assert (len(output) < size) is (clock == SLOW_CLOCK and size > PROBE + 2)
 
 

@@ -1,0 +1,194 @@
+"""Check what a sandbox etcd made of the unapplied WAL entries, without reading the keys that they do not concern.
+
+Invariant: a key changes only with a new revision, and a watch reports every revision. So the events above the database's
+revision are all that changed, and their previous key-values are the state before. The keys that an entry depends on but
+did not change are asked for by name. Together that is the input of the model, whose result must equal etcd's.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Generator, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from requorum.etcd.storage.backend import Db, buckets_of
+from requorum.etcd.storage.bolt_pages import HEAD, Bucket
+from requorum.etcd.storage.bolt_reader import Range, Reader
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.expected_state import apply_entries, empty_keyspace, key_in
+from requorum.etcd.storage.mvcc import VALUE, Key, compared_ranges
+from requorum.etcd.storage.requests import (
+    V2,
+    Compact,
+    Delete,
+    Grant,
+    Operation,
+    Put,
+    Request,
+    Revoke,
+    Txn,
+    read_request,
+)
+from requorum.etcd.storage.wal.log import Entry
+
+MAX_BYTES = 48 << 20
+"""The most memory for the entries. etcd commits its database every 100 ms, so they normally take far less."""
+MAX_LEASES = 1000
+"""The most leases whose keys are asked for. Each takes one etcdctl process."""
+_ENTRY_OVERHEAD = 500
+_OPERATIONS = 128
+"""The most operations that etcd accepts in a transaction."""
+
+
+@dataclass(frozen=True)
+class PendingWrites:
+    """The entries that etcd will apply to a database, and what to ask etcd afterwards."""
+
+    db: Db = field(repr=False)
+    commit: int
+    version: str
+    entries: tuple[Entry, ...] = field(repr=False)
+    needs_login: bool
+    """Authentication is enabled after the last entry."""
+    reads: tuple[str, ...] = field(repr=False)
+    """Transactions in etcdctl's syntax, each on one line, with tabs between the operations."""
+    asked_leases: tuple[int, ...] = field(repr=False)
+    """The leases whose keys an entry depends on."""
+    uses_leases: bool
+    leases: frozenset[int] = field(default=frozenset(), repr=False)
+    """The leases in the database. The caller must fill them in if `uses_leases` is true."""
+
+    @property
+    def queries(self) -> bytes:
+        """The input of `sandbox_queries.changes_since`."""
+        lines = [*(f"txn {one}" for one in self.reads), *(f"lease {one:x}" for one in self.asked_leases)]
+        return "".join(f"{line}\n" for line in lines).encode()
+
+    def differences(self, output: str) -> list[str]:
+        """Return how etcd's answers to `queries` differ from the prediction; empty if they match.
+
+        Raises ValueError if `output` is malformed or incomplete, and DataError if no prediction is possible.
+        """
+        compared = tuple(compared_ranges(read_request(one.data) for one in self.entries))
+        store = empty_keyspace(self.db, lambda key: any(key in one for one in compared))
+        store.leases = set(self.leases)
+        try:
+            revision, changed = self._parse(output, store.keys, store.values)
+        except (LookupError, TypeError, AttributeError, StopIteration) as error:
+            raise ValueError(f"expected etcd's answers in JSON, found {type(error).__name__} {error}") from None
+        actual = {name: key for name, key in {**store.keys, **changed}.items() if key is not None}
+        return apply_entries(store, self.db, self.entries, self.commit, self.version).differences(revision, actual)
+
+    def _parse(
+        self, output: str, before: dict[bytes, Key], values: dict[bytes, bytes]
+    ) -> tuple[int, dict[bytes, Key | None]]:
+        """Fill in the keys and values at the database's revision. Return etcd's revision, and the keys that changed."""
+        answers: Iterator[Any] = map(json.loads, output.splitlines())
+        for _ in self.reads:
+            for response in next(answers)["responses"]:
+                [found] = response["Response"].values()
+                for item in found.get("kvs", ()):
+                    name, key = key_in(item)
+                    if key.changed <= self.db.revision:
+                        before[name] = key
+                        if "value" in item:
+                            values[name] = base64.b64decode(item["value"])
+        attached = {
+            base64.b64decode(name): lease for lease in self.asked_leases for name in next(answers)["keys"] or ()
+        }
+        revision = int(next(answers)["header"]["revision"])
+        changed: dict[bytes, Key | None] = {}
+        seen = self.db.revision
+        for event in (event for answer in answers for event in answer["Events"]):
+            name, key = key_in(event["kv"])
+            if key.changed > revision:  # a lease expired meanwhile
+                break
+            if not seen <= key.changed <= seen + 1:
+                raise ValueError(f"expected the events of revision {seen + 1}, found those of {key.changed}")
+            if name not in changed and "prev_kv" in event:
+                before[name] = key_in(event["prev_kv"])[1]
+            seen, changed[name] = key.changed, None if event.get("type") else key
+        if seen < revision:
+            raise ValueError(f"expected the events up to revision {revision}, found only those up to {seen}")
+        for name in attached.keys() - before.keys() - changed.keys():  # only the lease of such a key can matter
+            before[name] = Key(0, 0, 0, attached[name])
+        return revision, changed
+
+
+def read_leases() -> Generator[list[Range], list[bytes], frozenset[int]]:
+    """Read the IDs of a database's leases. The protocol is that of `read_db`."""
+    [head] = yield [(0, HEAD)]
+    reader = Reader(head)
+    buckets = buckets_of((yield from reader.items({b"": Bucket(reader.meta.root, None)}))[b""])
+    found = (yield from reader.items({b"": buckets[b"lease"]}))[b""] if b"lease" in buckets else []
+    return frozenset(int.from_bytes(key, "big", signed=True) for _, key, _ in found)
+
+
+def pending_writes(db: Db, entries: Iterable[Entry], commit: int, version: str) -> PendingWrites | None:
+    """Return the entries above the database's consistent index up to `commit`, with the questions that they raise.
+
+    Return None if only a prediction from the whole database can decide: if the entries compact the history that is
+    needed, are too many, or might be refused by the model.
+    """
+    kept: list[Entry] = []
+    requests: list[Request] = []
+    size = 0
+    try:
+        for entry in entries:
+            if not (db.consistent_index or 0) < entry.index <= commit:
+                continue
+            request = None if entry.type else read_request(entry.data)
+            if request is None or isinstance(request, V2):  # v2 writes never count as applied, so there can be many
+                kept.append(Entry(entry.index, entry.term, entry.type, b""))
+            else:
+                kept.append(entry)
+                requests.append(request)
+            size += 2 * len(kept[-1].data) + _ENTRY_OVERHEAD
+            if size > MAX_BYTES or (isinstance(request, Compact) and request.revision > db.revision):
+                return None
+        needs_login = apply_entries(empty_keyspace(db, lambda key: False), db, kept, commit, version).needs_login
+    except DataError:
+        return None
+    operations = list(_flattened(requests))
+    used = {one.lease for one in operations if isinstance(one, Put | Grant | Revoke)} - {0}
+    # With authentication, using a lease needs the permission to write all of its keys.
+    asked = used if db.auth else {one.lease for one in requests if isinstance(one, Revoke)} - {0}
+    # Most versions do not load a lease with a negative ID at their start, so they cannot name its keys.
+    if len(asked) > MAX_LEASES or min(used, default=0) < 0:
+        return None
+    reads = tuple(_reads(operations, db.revision))
+    return PendingWrites(db, commit, version, tuple(kept), needs_login, reads, tuple(sorted(asked)), bool(used))
+
+
+def _flattened(requests: Iterable[Request | Operation]) -> Iterator[Request | Operation]:
+    for one in requests:
+        yield one
+        if isinstance(one, Txn):
+            yield from _flattened((*one.success, *one.failure))
+
+
+def _reads(operations: list[Request | Operation], revision: int) -> Iterator[str]:
+    """Yield the transactions that read every key on which these operations depend."""
+    compares = [compare for one in operations if isinstance(one, Txn) for compare in one.compares]
+    puts = [one for one in operations if isinstance(one, Put)]
+    gets = [_get("--keys-only", one.key, one.end) for one in compares if one.target != VALUE]
+    gets += [_get("--keys-only", one.key, b"") for one in puts if one.keeps_value or one.keeps_lease]
+    # If a range has more keys left than were put, one of those that are listed shows that it was not deleted.
+    limit = f"--keys-only --limit={len(puts) + 1}"
+    gets += [_get(limit, one.key, one.end) for one in operations if isinstance(one, Delete)]
+    gets = [one for one in dict.fromkeys(gets) if one]
+    for at in range(0, len(gets), _OPERATIONS):
+        yield "\t".join(gets[at : at + _OPERATIONS])
+    # Values can be large, so each has a transaction of its own.
+    values = (_get(f"--rev={revision}", one.key, one.end) for one in compares if one.target == VALUE)
+    yield from filter(None, dict.fromkeys(values))
+
+
+def _get(options: str, key: bytes, end: bytes) -> str:
+    """Return a read in a transaction; empty if it cannot match. etcd refuses to read the empty key, and has none."""
+    if not key and not end:
+        return ""
+    quoted = ("".join(f"\\x{byte:02x}" for byte in one) for one in (key or b"\0", end) if one)
+    return f"get {options} -- " + " ".join(f'"{one}"' for one in quoted)

@@ -1,0 +1,97 @@
+"""The trial of step 41 on real etcd: it needs no copy of the database, and fails if an entry does not take effect."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path, PurePosixPath
+
+import pytest
+
+from requorum.changes import ChangeFailedError, VerifyOnCopy, sandbox_queries
+from requorum.engine import fetch
+from requorum.etcd.storage.backend import read_image
+from requorum.etcd.storage.expected_state import Prediction
+from requorum.etcd.storage.wal.hard_state import state_record
+from requorum.operations.backup import BackupPaths
+from requorum.operations.etcd import commit_wal
+from tests.tail.tail_cluster import Cluster, Etcd, b64, until
+from tests.tail.tail_host import LocalHost, facts_of, read
+from tests.tail.tail_images import commit_below
+
+ODD = (b"\0", b'-a "b"\t\\\n', b"\xff\0\xfe")
+LEASE = "77"
+
+
+def image(etcd: Etcd, folder: Path, last: str) -> Path:
+    """Return a member's data whose tail depends on keys in its database, and ends with the request `last`."""
+    data, old = folder / "data", folder / "db"
+    with Cluster.of(etcd, folder / "cluster", 1) as cluster:
+        [member] = cluster.members
+        call = member.client(30).call
+        call("lease/grant", ID=LEASE, TTL="9000")
+        call("kv/put", key=b64(b"leased"), lease=LEASE)
+        for key in (*ODD, b"range/1", b"range/2", b"changed"):
+            revision = int(call("kv/put", key=b64(key), value=b64(key))["header"]["revision"])
+
+        def is_saved() -> bool:
+            member.copy_database(old)
+            return read_image(old.read_bytes()).revision == revision
+
+        until("the database to be committed", is_saved)
+        compares = [{"key": b64(key), "target": "VALUE", "value": b64(key)} for key in ODD]
+        compares += [{"key": b64(key), "target": "VERSION", "version": "1"} for key in ODD]
+        assert call("kv/txn", compare=compares, success=[{"request_put": {"key": b64(b"changed")}}])["succeeded"]
+        if last == "put":
+            call("kv/put", key=b64(b"changed"), lease=LEASE)
+        elif last == "delete":
+            call("kv/deleterange", key=b64(b"range/"), range_end=b64(b"range0"))
+        elif last == "revoke":
+            call("kv/lease/revoke", ID=LEASE)
+        else:
+            call("kv/compaction", revision=str(revision + 1))
+            call("kv/put", key=b64(b"new"))
+        cluster.kill()
+        shutil.copytree(member.data, data, ignore=shutil.ignore_patterns("*.tmp"))
+    shutil.copy(old, data / "member/snap/db")
+    commit_below(data, (read_image(old.read_bytes()).consistent_index or 0) + 1)
+    return data
+
+
+def trials(etcd: Etcd, data: Path) -> tuple[VerifyOnCopy, VerifyOnCopy]:
+    """Return the trial, and one with a wrong record, which leaves the last entry uncommitted."""
+    host, facts = LocalHost(etcd), facts_of(data)
+    facts = replace(facts, machine=replace(facts.machine, etcd_version=etcd.version))
+    found = read(host, facts)
+    assert found.log, found.error
+    proof = fetch.compute_expected_state(host, facts, found, found.last_keepable_index)  # type: ignore[arg-type]
+    paths = BackupPaths(PurePosixPath(f"{data}.backup"), "r1", None)
+    trial = commit_wal(facts, found, paths, whole=True, proof=proof)[0]
+    assert isinstance(trial, VerifyOnCopy)
+    record = state_record(found.log.term, found.log.vote, found.log.last_index - 1, found.log.end.crc)
+    return trial, replace(trial, append=replace(trial.append, record=record))
+
+
+@pytest.mark.parametrize("last", ["revoke", *(pytest.param(one, marks=pytest.mark.full) for one in ("put", "delete"))])
+def test_a_dropped_entry_is_found_without_the_database(
+    etcds: list[Etcd], last: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(fetch, "fetch_database")
+    for etcd in etcds:
+        right, wrong = trials(etcd, image(etcd, tmp_path / etcd.version, last))
+        assert right.do(LocalHost(etcd))
+        with pytest.raises(ChangeFailedError, match="keys differ from the prediction"):
+            wrong.do(LocalHost(etcd))
+
+
+def test_after_a_compaction_every_key_is_compared_in_pages(
+    etcds: list[Etcd], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    one_by_one = sandbox_queries.ALL_KEYS.replace(f"--limit={sandbox_queries.PAGE}", "--limit=1")
+    monkeypatch.setattr(sandbox_queries, "ALL_KEYS", one_by_one)
+    for etcd in etcds:
+        right, wrong = trials(etcd, image(etcd, tmp_path / etcd.version, "compact"))
+        assert isinstance(right.prediction, Prediction)
+        assert right.do(LocalHost(etcd))
+        with pytest.raises(ChangeFailedError, match="keys differ from the prediction"):
+            wrong.do(LocalHost(etcd))
