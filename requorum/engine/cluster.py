@@ -445,6 +445,12 @@ class Cluster:
             [n for n in healthy if n not in stale or (has_survivor and self.is_member(self.member(n)))]
         )
 
+    def is_compared_next(self, joiner: str) -> bool:
+        """Return whether the comparison of all members follows this host's join, with no other join in between."""
+        added = self.run.added  # These join first.
+        in_order = sorted(self.run.hosts(Role.JOINERS), key=lambda name: name not in added)
+        return self.diagnosis.verdict is not Verdict.RESTORE and [joiner] == in_order[-1:]
+
     def differing(self, names: Sequence[str]) -> list[str]:
         """Compare these members with the survivor at a common revision, and describe those whose hash differs.
 

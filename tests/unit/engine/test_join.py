@@ -8,6 +8,7 @@ from typing import cast
 
 import pytest
 
+from requorum.diagnosis.verdict import Verdict
 from requorum.engine.cluster import Cluster
 from requorum.engine.join import Learner
 from requorum.engine.run import Run
@@ -132,3 +133,15 @@ def test_hashes_of_different_compactions_are_read_again() -> None:
 def test_the_survivor_alone_is_not_hashed() -> None:
     survivor = Etcd(0)
     assert (cluster(survivor, Etcd(1)).differing([name(0)]), survivor.asked) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("verdict", "added", "last"), [(Verdict.LOST, (), [2]), (Verdict.UNFINISHED, (2,), [1]), (Verdict.RESTORE, (), [])]
+)
+def test_only_the_last_joiner_is_left_to_the_final_comparison(
+    verdict: Verdict, added: tuple[int, ...], last: list[int]
+) -> None:
+    fixture = cluster(Etcd(0), Etcd(1))
+    vars(fixture.run).update(hosts=lambda _: (name(1), name(2)), added=set(map(name, added)))
+    vars(fixture.diagnosis).update(verdict=verdict)
+    assert [n for n in (1, 2) if fixture.is_compared_next(name(n))] == last

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -95,6 +96,25 @@ def test_cache_is_compared_with_etcd(
     problems = verifier(node).check_objects()
     assert [one.code for one in problems] == (["kubernetes-cache-differs"] if found else [])
     assert all(found in one.summary for one in problems), problems
+
+
+def test_bounds_split_the_requests_and_lose_no_key(tmp_path: Path) -> None:
+    (tmp_path / "history").write_text(json.dumps({20: STORED}))
+    (tmp_path / "etcdctl.py").write_text(ETCDCTL)
+    fake = f'echo >> {tmp_path}/requests; {sys.executable} -S {tmp_path}/etcdctl.py {tmp_path}/history "$@"'
+    env = {"PATH": f"{stand_in(tmp_path / 'tools', 'etcdctl', fake)}:/usr/bin:/bin"}
+    wanted = [(one, 0) for one in objects.RESOURCES if one.name == "configmaps"]
+
+    def listed(*bounds: bytes) -> objects.Listing:
+        command = ["bash", "-c", objects.stored_command("/registry", wanted, reads_bounds=True)]
+        return objects.parse(subprocess.check_output(command, input=objects.bounds_input(bounds), env=env).decode())[
+            "configmaps"
+        ]
+
+    inside = (b"/registry/configmaps/space-0/name-2", b"/registry/configmaps/space-1")
+    split = listed(b"/registry/apps", *inside, b"/registry/pods/a")
+    assert (tmp_path / "requests").read_text() == "\n" * 3
+    assert (split, split.count) == (listed(), len(STORED))
 
 
 def test_failed_list_is_not_an_empty_one(node: FakeHost, tmp_path: Path) -> None:
