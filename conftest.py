@@ -7,8 +7,13 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.engine.host import Host
-from requorum.plugin.state import run_of
+from requorum.cli.startup import quick_imports
+
+with quick_imports():
+    import requorum.api
+    import requorum.plugin.hooks  # noqa: F401
+    from requorum.engine.host import Host
+    from requorum.plugin.state import run_of
 
 pytest_plugins = ("requorum.plugin.hooks",)
 

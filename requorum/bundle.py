@@ -1,7 +1,8 @@
-"""Where the runbook, the checks, the example inventories and the documentation are."""
+"""Where the runbook, the checks, the example inventories the documentation and the cache are."""
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 _PACKAGE = Path(__file__).resolve().parent
@@ -11,6 +12,11 @@ IS_INSTALLED = (_PACKAGE / "_bundle").is_dir()
 
 ROOT = _PACKAGE / "_bundle" if IS_INSTALLED else _PACKAGE.parent
 """The directory that contains runbook/, checks/, inventories/, docs/ and conftest.py."""
+
+
+def cache_directory() -> Path:
+    """Return Requorum's directory in the user's cache, which may not exist. Nothing there is needed for a run."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")).absolute() / "requorum"
 
 
 def shown(path: str) -> str:

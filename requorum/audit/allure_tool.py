@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.audit.cache import cache_directory
+from requorum.bundle import cache_directory
 
 PINNED = Path(__file__).parent / "allure_cli"
 """The directory with package.json and its lock file."""

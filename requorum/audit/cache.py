@@ -1,20 +1,15 @@
-"""Requorum's directory in the user's cache, and the compiled templates in it. Nothing there is needed for a run."""
+"""The compiled templates in the user's cache. Nothing there is needed for a run."""
 
 from __future__ import annotations
 
 import os
 from contextlib import suppress
-from pathlib import Path
 
 import jinja2
 from jinja2.bccache import Bucket
 
 from requorum import __version__
-
-
-def cache_directory() -> Path:
-    """Return the directory, which may not exist."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")).absolute() / "requorum"
+from requorum.bundle import cache_directory
 
 
 class TemplateCache(jinja2.FileSystemBytecodeCache):

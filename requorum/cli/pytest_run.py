@@ -94,7 +94,10 @@ def run_pytest(args: argparse.Namespace, directory: str, *mode: str) -> int:
     for variable in ("PYTEST_ADDOPTS", "PYTEST_PLUGINS"):  # they are meant for the operator's own tests
         os.environ.pop(variable, None)
 
-    import pytest
+    from requorum.cli.startup import quick_imports
+
+    with quick_imports():
+        import pytest
 
     try:
         return int(pytest.main(pytest_arguments(args, directory, *mode)))

@@ -1,4 +1,7 @@
-"""The plugin's entry points and fixtures. It is active only if all paths are in runbook/, or all are in checks/."""
+"""The plugin's entry points and fixtures. It is active only if all paths are in runbook/, or all are in checks/.
+
+conftest.py imports this module before pytest loads it, and it has no assertions: PYTEST_DONT_REWRITE
+"""
 
 from __future__ import annotations
 
