@@ -1,6 +1,6 @@
 """Run pytest as an operator would: in its own process, with its own arguments, directory, environment and terminal.
 
-Most runs are forked from a server that has imported the library but no plugin, which saves a second each. `real` starts
+Most runs are forked from a server that has imported the library and the plugins, which saves a second each. `real` starts
 a new interpreter.
 """
 
@@ -30,7 +30,9 @@ TRACES = ("Traceback", "INTERNALERROR", ' File "', "Error:")
 """Signs of a traceback, which an operator must never see. pytest's own `ERROR:` is in capitals."""
 
 _SERVER = multiprocessing.get_context("forkserver")
-_SERVER.set_forkserver_preload(["pytest", "requorum.plugin", "requorum.engine.cluster", "requorum.audit"])
+_SERVER.set_forkserver_preload(
+    ["pytest", "requorum.api", "requorum.plugin.hooks", "requorum.audit.render", "allure_pytest.plugin", "xdist.plugin"]
+)
 _QUIET = ("-W", "ignore:Module already imported:pytest.PytestAssertRewriteWarning")
 """Hides the warning about modules that the server has already imported."""
 
