@@ -113,7 +113,7 @@ class _Writer:
     def result(self, result: TestResult) -> None:
         """Write one result in Allure's format, which omits empty fields."""
         data = attr.asdict(result, filter=lambda _, value: bool(value) or value is False or value == 0)
-        text = json.dumps(data, ensure_ascii=True, sort_keys=True, indent=1)
+        text = json.dumps(data, ensure_ascii=True, sort_keys=True)  # with an indent, json is several times slower
         (self.directory / TestResult.file_pattern.format(prefix=result.uuid)).write_text(text, encoding="utf-8")
 
     def command(self, command: CommandReport) -> TestStepResult:

@@ -1,7 +1,7 @@
 """Survey the hosts, without changing them.
 
 All hosts are read at once, each with one command for discovery and one batch for the rest.
-The data directories of unhealthy members are read afterwards.
+The data directory of an unhealthy member is read as soon as its facts are known.
 """
 
 from __future__ import annotations
@@ -112,10 +112,13 @@ class _Readers:
         with self._lock:
             return dict(self._pending)
 
+    def begin(self, name: str, what: str) -> None:
+        with self._lock:
+            self._pending[name] = PendingRead(what, time.monotonic())
+
     def each(self, names: Iterable[str], what: str, read: Callable[[str], Found]) -> dict[str, Found]:
         def tracked(name: str) -> Found:
-            with self._lock:
-                self._pending[name] = PendingRead(what, time.monotonic())
+            self.begin(name, what)
             try:
                 return read(name)
             finally:
@@ -156,12 +159,9 @@ class Surveyor:
         left out.
         """
         before, each = known or {}, self._readers.each
-        found = each(self.remotes, "facts", lambda name: self.one_or_unreachable(name, before.get(name)))
-        reached = {name: without_foreign_response(f) for name, f in found.items() if isinstance(f, HostFacts)}
-        unhealthy = [name for name, facts in reached.items() if facts.has_data and not facts.api.is_healthy]
-        db_only = [name for name, facts in reached.items() if not facts.has_data and facts.machine.has_database]
-        readers = dict.fromkeys(unhealthy, self._with_data) | dict.fromkeys(db_only, self._with_db_only_revision)
-        reached |= each(readers, "data", lambda name: readers[name](reached[name]))
+        found = each(self.remotes, "facts", lambda name: self._facts_and_data(name, before.get(name)))
+        reached = {name: facts for name, facts in found.items() if isinstance(facts, HostFacts)}
+        unhealthy = [name for name, facts in reached.items() if _is_unhealthy_member(facts)]
         quorum = any(facts.api.is_healthy for facts in reached.values())
         located = [name for name, facts in reached.items() if facts.machine.addresses]
         reached |= each(
@@ -181,6 +181,17 @@ class Surveyor:
         if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
             reached |= self._with_listening_peers(reached)
         return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
+
+    def _facts_and_data(self, name: str, known: HostFacts | UnreachableHost | None) -> HostFacts | UnreachableHost:
+        """Survey one host and go straight on to its data, while the connection to a dead host is still timing out."""
+        found = self.one_or_unreachable(name, known)
+        if not isinstance(found, HostFacts):
+            return found
+        facts = without_foreign_response(found)
+        self._readers.begin(name, "data")
+        if _is_unhealthy_member(facts):
+            return self._with_data(facts)
+        return self._with_db_only_revision(facts) if not facts.has_data and facts.machine.has_database else facts
 
     def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         return read_histories(self.remotes, reached, self.data)
@@ -385,6 +396,10 @@ class ClientHostSurveyor:
             return facts
         outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
         return replace(facts, clients=_parse_clients(facts.name, outputs, self.platforms, facts.clients))
+
+
+def _is_unhealthy_member(facts: HostFacts) -> bool:
+    return facts.has_data and not facts.api.is_healthy
 
 
 def _expand(names: Iterable[str], clients: Collection[str]) -> list[str]:

@@ -23,7 +23,7 @@ from requorum.inventory import Inventory
 from requorum.platforms.registry import platforms_for
 from requorum.plugin import barriers, last_block, options, signals
 from requorum.plugin.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
-from requorum.plugin.evidence import Evidence
+from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.failure import failure_block
 from requorum.plugin.layout import labelled, sentence
 from requorum.plugin.other_runs import refuse_if_locked
@@ -286,7 +286,7 @@ class Controller(StepRunner):
         """Survey again and return the diagnosis, or None if that fails or is interrupted."""
         deadline = time.monotonic() + (SETTLE_SECONDS if wait_for_election else 0)
         try:
-            with reporting_progress(self.run, self._write):
+            with reporting_progress(self.run, self._write), loading_renderers():
                 while True:
                     diagnosis = Cluster(self.run).diagnose_again()
                     if not (diagnosis.settling or diagnosis.down) or time.monotonic() >= deadline:

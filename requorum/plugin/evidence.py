@@ -6,10 +6,13 @@ The renderers are imported late, to keep the start fast.
 from __future__ import annotations
 
 import fcntl
+import importlib
 import os
 import shlex
 import shutil
-from contextlib import suppress
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,6 +29,18 @@ from requorum.inventory.ssh_client import home
 from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.layout import labelled
 from requorum.plugin.screen import Write
+
+RENDERERS = ("requorum.audit.render", "requorum.audit.allure_page")
+"""The modules that are imported late."""
+
+
+@contextmanager
+def loading_renderers() -> Iterator[None]:
+    """Import the renderers in another thread while the block waits for the hosts."""
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        for module in RENDERERS:
+            pool.submit(importlib.import_module, module)  # an error is raised again by the import that needs it
+        yield
 
 
 class Evidence:

@@ -34,6 +34,7 @@ from requorum.plugin import (
     plan_simulation,
     progress_hooks,
     signals,
+    wal_cache,
 )
 from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
 from requorum.plugin.readiness import ReadinessRunner
@@ -80,6 +81,7 @@ def pytest_configure(config: pytest.Config) -> None:
         progress_hooks.send_to_controller(config)
         # Safe to unpickle: our own controller has just sent it through a private pipe.
         run = pickle.loads(pickled)
+        wal_cache.share(config)
         alluredir.take_over(config)
         if run.changes:
             run.share_lock()
@@ -99,6 +101,7 @@ def pytest_configure(config: pytest.Config) -> None:
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names))
     sites = _load_sites(config, mode, inventory)
     passwords.prepare(config, [inventory])
+    wal_cache.share(config)
     _use_private_basetemp(config)
     _activate(config, Controller(config, mode, inventory), sites)
 

@@ -21,6 +21,7 @@ from requorum.audit.text import visible
 from requorum.engine.cluster_status import ClusterStatus, cluster_status
 from requorum.engine.run import Run
 from requorum.plugin import options, passwords, signals
+from requorum.plugin.evidence import RENDERERS
 from requorum.plugin.fleet import junit, output
 from requorum.plugin.fleet.entries import Entry, Findings, read_entries
 from requorum.plugin.fleet.forks import Forks
@@ -29,8 +30,6 @@ from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, UNCHANGED, tally
 from requorum.plugin.state import RUN
 from requorum.remote import jump_queue
 
-_SHARED_MODULES = ("requorum.api", "requorum.audit.render", "requorum.audit.allure_page")
-"""What every run imports later. Importing it before the fork saves that time for each cluster."""
 _OUTPUT, _FINDINGS, _JUNIT = "output.txt", "findings.pickle", "junit.xml"
 
 
@@ -48,7 +47,7 @@ def check_fleet(config: pytest.Config) -> int:
     config.pluginmanager.getplugin("capturemanager").stop_global_capturing()  # the children must not share its files
     if config.option.log_file and config.option.log_file_mode != "a":
         Path(config.option.log_file).write_bytes(b"")
-    for module in _SHARED_MODULES:
+    for module in RENDERERS:  # once, instead of in each child
         importlib.import_module(module)
     gc.freeze()  # a collection in a child would copy the shared pages
     with tempfile.TemporaryDirectory(prefix="requorum-") as directory:

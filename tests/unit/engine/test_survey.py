@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import threading
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
@@ -241,3 +242,23 @@ def test_old_copy_is_fetched_only_without_quorum(other: HostFacts, fetches: int)
     first = survey(other, replace(emptied(1), machine=copy))
     Scripted({name(0): TimingOut(), name(1): remote}, "/backup", first=first, on_disk=data(0)).all()  # type: ignore[dict-item]
     assert remote.fetches == fetches
+
+
+def test_data_is_read_while_a_dead_host_is_still_timing_out() -> None:
+    is_reading = threading.Event()
+
+    class WithDeadHost(Scripted):
+        def one_or_unreachable(
+            self, name: str, known: HostFacts | UnreachableHost | None = None
+        ) -> HostFacts | UnreachableHost:
+            assert isinstance(self.first[name], HostFacts) or is_reading.wait(10)
+            return self.first[name]
+
+        def data(self, facts: HostFacts) -> DataDir:
+            assert self.pending()[facts.name].what == "data"
+            is_reading.set()
+            return super().data(facts)
+
+    first = survey(replace(leaderless(0), data=None), unreachable(1))
+    found = WithDeadHost(dict.fromkeys(first), "/backup", first=first, on_disk=data(0)).all()  # type: ignore[arg-type]
+    assert (found[name(0)].data, found[name(1)]) == (data(0), unreachable(1))  # type: ignore[union-attr]
