@@ -18,6 +18,7 @@ from typing import TypeVar
 
 from requorum.changes.backup import SUMS, snapshot_status
 from requorum.changes.rollback import wal_written_since
+from requorum.diagnosis.capacity import seconds_to_load
 from requorum.diagnosis.kubeadm_certificates import check_client_certificates
 from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
@@ -43,6 +44,7 @@ from requorum.facts.shell import CTL, PROBE
 from requorum.operations.backup import BackupPaths, copy_of
 from requorum.problems import Problem
 from requorum.remote import filtered, harmless
+from requorum.remote.watch import STALL_SECONDS, watch_read
 from requorum.runtimes.registry import parse_unit
 
 Parsed = TypeVar("Parsed")
@@ -236,7 +238,7 @@ class EtcdMember:
     def damaged_files_in(self, copy: PurePosixPath) -> list[str]:
         """Return the output of `sha256sum` for the files of a backup that fail their checksum; empty if all are intact."""
         script = f"cd {shlex.quote(str(copy))} && {{ sha256sum --quiet --check {SUMS} 2>&1 || [ $? -eq 1 ]; }}"
-        return self._read(harmless(script), str.splitlines, seconds=300)
+        return self._read(harmless(watch_read("Verify the backup", 0, script)), str.splitlines, seconds=STALL_SECONDS)
 
     def peer_urls(self) -> set[str]:
         """Return this member's peer URLs according to the member list."""
@@ -316,7 +318,8 @@ ctl del "$key" >&2
 
     def snapshot_revision(self, path: str) -> int:
         """Return the revision of a snapshot or a copied database, according to `snapshot status`."""
-        return self._read(harmless(snapshot_status(path)), _snapshot_revision, seconds=300)
+        seconds = 300 + seconds_to_load(self.surveyed)
+        return self._read(harmless(snapshot_status(path)), _snapshot_revision, seconds=seconds)
 
     def listeners(self) -> tuple[Process, ...]:
         """Return the etcd processes if the peer port is open; otherwise nothing."""
