@@ -31,12 +31,18 @@ _STATUS = """
 stamp() {  # prints a line that changes whenever file $1 is written to, or the host boots
   stat -L -c "$(< /proc/sys/kernel/random/boot_id) %i %s %y %z" -- "$1" 2>/dev/null
 }
-status() {
-  local reader
+status() {  # runs `snapshot status` on file $1, and may use the directory $2 for a copy
+  local reader code
   reader=$(tool etcdutl || tool etcdctl) || { echo "expected etcdctl on this host; found none" >&2; return 127; }
-  ETCDCTL_API=3 "$reader" snapshot status "$1" -w json
+  # etcdctl 3.2 adds a free list to a newer database, which has none. That must not happen to a backup.
+  if [[ $reader == */etcdutl || $(od -An -j48 -N8 -tx8 "$1" 2>&1) != *ffffffffffffffff ||
+    $(ETCDCTL_API=3 "$reader" version 2>&1) != "etcdctl version: 3."[012].* ]]; then
+    ETCDCTL_API=3 "$reader" snapshot status "$1" -w json; return
+  fi
+  mkdir -p -m 0700 "$2" && cp --reflink=auto "$1" "$2/db" && ETCDCTL_API=3 "$reader" snapshot status "$2/db" -w json
+  code=$?; rm -rf "$2"; return $code
 }
-status_record() { stamp "$1" && status "$1"; } 2>/dev/null"""
+status_record() { stamp "$1" && status "$@"; } 2>/dev/null"""
 """Defines the shell functions `stamp`, `status` and `status_record`, which need `tool`."""
 
 _ALL_SUMS = rf"""
@@ -48,6 +54,12 @@ all_sums() {{  # checksum the files below the current directory in sha256sum's f
     find "${{files[@]}}" "${{large[@]}}" -print0 | xargs -0 -r openssl dgst -sha256 -r | sed 's/ [*]/  /'
 }}"""
 """Defines the shell function `all_sums`, which needs `set -o pipefail`."""
+
+
+def _status_scratch(backup: str) -> str:
+    """Return the quoted directory for `status`. It is named like a partial copy, so that a leftover is removed too."""
+    parent, _, name = backup.rpartition("/")
+    return quote(f"{parent}/etcd-status-{name}.part")
 
 
 @dataclass(frozen=True)
@@ -78,6 +90,7 @@ class CopyTree(Change):
 
     def act(self) -> str:
         source, to, part = quote(self.source), quote(self.to), quote(self.to + ".part")
+        check = f'exec {{checking}}< <(status_record "$db_copy" {_status_scratch(self.to)} && echo complete)'
         return f"""set -o pipefail
 {DIGEST}{_STATUS}{_ALL_SUMS}
 local before hashing db_sum flushing= checking= hashed=  # `hashed` is {_DATABASE} once `db_sum` is its checksum
@@ -140,7 +153,7 @@ copy() {{
     }}
     find {part} -path '*/member/wal/*.tmp' -delete || return 1  # etcd's preallocated next segment
     [ ! -f "$db_copy" ] || {{ flush & flushing=$!; }}
-    {'exec {checking}< <(status_record "$db_copy" && echo complete)' if self.saves_status else ""}
+    {check if self.saves_status else ""}
     rq_watch_read "Verify the copy" {self.size} is_unchanged && return 0
   done
   echo {source}" changed or could not be copied in each of five attempts${{output:+: $output}}" >&2
@@ -271,13 +284,16 @@ class SaveSnapshot(Change):
 
     def act(self) -> str:
         to = quote(self.to)
+        check = (
+            f"{{ status_record snapshot.db {_status_scratch(self.to)} > {STATUS} || rm -f {STATUS}; }} & checking=$!"
+        )
         return f"""set -o pipefail
 {DIGEST}{_STATUS}
 mkdir -p -m 0700 {to} && cd {to} && rm -f snapshot.db snapshot.db.part {STATUS} || return 1
 save() {{ {self._saved()}; }}
 sums() {{
   local sum file checking=
-  {f"{{ status_record snapshot.db > {STATUS} || rm -f {STATUS}; }} & checking=$!" if self.saves_status else ""}
+  {check if self.saves_status else ""}
   sum=$(digest < snapshot.db) && echo "$sum  ./snapshot.db" || return 1
   [ -z "$checking" ] || wait "$checking"
   for file in {" ".join(self._other_files())}; do [ ! -f "$file" ] || {{ sync "$file" && sha256sum "./$file"; }} || return 1; done
@@ -312,4 +328,5 @@ def snapshot_status(path: str) -> str:
     backup = path.removesuffix(f"/{_DATABASE}") if path.endswith(_DATABASE) else path.rpartition("/")[0]
     return f"""{TOOL}{_STATUS}
 file={quote(path)}
-{{ read -r saved && [ "$saved" = "$(stamp "$file")" ] && cat; }} 2>/dev/null < {quote(backup)}/{STATUS} || status "$file\""""
+{{ read -r saved && [ "$saved" = "$(stamp "$file")" ] && cat; }} 2>/dev/null < {quote(backup)}/{STATUS} ||
+  status "$file" {_status_scratch(backup)}"""

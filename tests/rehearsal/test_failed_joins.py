@@ -137,7 +137,7 @@ def test_quorum_is_lost_again_during_an_unfinished_recovery(lab3: Lab, tmp_path:
     done = run(lab3)
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert first.summary["recovery"] == done.summary["recovery"]
-    found = [e.record for e in entries(done) if isinstance(e.record, BackupVerified) and e.record.copy]
+    found = [e.record for e in entries(done) if isinstance(e.record, BackupVerified) and not e.record.copy]
     (copy,) = [one for one in found if one.step == f"test_back_up_data[{SURVIVOR}.example.com]"]
     assert int(copy.holds.removeprefix("revision ")) >= revision, copy
     backups = lab3.run(SURVIVOR, "ls -d /backup/etcd-data-*").stdout.split()

@@ -87,6 +87,17 @@ def test_a_failed_status_is_not_saved(tmp_path: Path, source: Path) -> None:
     assert (result.exit, result.stderr) == (1, "bad page\n")
 
 
+def test_an_old_etcdctl_does_not_rewrite_the_backup(tmp_path: Path, source: Path) -> None:
+    """Like etcdctl 3.2.21, the fake writes to a database whose header has no free list."""
+    (source / "member/snap/db").write_bytes(bytes(48) + b"\xff" * 8)
+    script = '[ "$1" = version ] && echo "etcdctl version: 3.2.21" || { echo more >> "$3"; echo read; }'
+    shell, to = LocalShell(stand_in(tmp_path / "bin", "etcdctl", script)), tmp_path / "backup/copy"
+    CopyTree(HOST, str(source), str(to)).do(shell)
+    assert shell.run(snapshot_status(f"{to}/member/snap/db"), seconds=30).stdout == "read\n"
+    assert is_intact(to)
+    assert os.listdir(to.parent) == ["copy"]
+
+
 @pytest.fixture
 def change(tmp_path: Path, source: Path, shell: LocalShell) -> FetchTree:
     (source / "member/snap/db").write_bytes(b"database" * 500_000)

@@ -77,6 +77,7 @@ def test_hosts_with_addresses(section: str, text: str) -> None:
         ("ssh:\t{user:\tops}\n\t# a comment\n\t", "ssh: {user: ops}"),
         ("ssh:\n\xa0\xa0user:\xa0ops", "ssh: {user: ops}"),
         ("confirm: 'no'\nbackup: {fetch: 0}", "confirm: false\nbackup: {fetch: false}"),
+        ("backup: {fetch: Before}", "backup: {fetch: before}"),
         ("  Keep-Tail: 'OFF'\n  runtime: Static_Pod", "  keep_tail: false\n  runtime: static-pod"),
         ("  survivor: AUTO", ""),
         ("  survivor: E0\n  rejoin: E1", "  survivor: e0\n  rejoin: [e1]"),

@@ -1,4 +1,4 @@
-# expect: 8 | backup.fetch | 'later' | true or false
+# expect: 8 | backup.fetch | 'later' | true, false or before
 cluster: prod
 etcd:
   hosts:

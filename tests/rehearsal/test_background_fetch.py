@@ -1,0 +1,103 @@
+"""A database that is large enough for the OpenSSH client is fetched while the recovery goes on."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from lab import Lab
+from lab.writer import Write
+from requorum.audit.records import BackupVerified, CommandRan, Noted, StepBegan
+from requorum.changes.archive import find_fault
+from tests.rehearsal.killed_runs import Point, entries, stopped
+from tests.rehearsal.runbook_runs import (
+    PROJECT,
+    Done,
+    assert_cluster_complete,
+    assert_outcome,
+    left_behind,
+    run,
+    state,
+    written,
+)
+
+pytestmark = pytest.mark.full
+
+SURVIVOR = "etcd-0.example.com"
+DATA = f"backup/{SURVIVOR}-data.tar.gz"
+MEGABYTES = 40
+
+
+def lost_with_much_data(lab: Lab) -> list[Write]:
+    def make() -> list[Write]:
+        lab.run("etcd-0", "head -c 750000 /dev/urandom | base64 -w0 > /root/value")
+        for number in range(MEGABYTES):
+            lab.etcdctl("etcd-0", f"put /large/{number} < /root/value")
+        writes = written(lab, 20)
+        lab.break_hosts(["etcd-1", "etcd-2"], "destroyed")
+        return writes
+
+    return state(lab, "lost-with-much-data", make)
+
+
+def assert_fetched(done: Done) -> int:
+    """Assert that a run has the survivor's data and verifies. Return the number of the archive's record."""
+    assert done.folder is not None
+    assert find_fault(done.folder / DATA) == ""
+    assert (done.folder / DATA).stat().st_size > MEGABYTES * 700_000
+    assert not list((done.folder / "backup").glob(".*"))
+    verify = [sys.executable, "-m", "requorum", "verify", str(done.folder)]
+    verified = subprocess.run(verify, cwd=PROJECT, capture_output=True, text=True, check=False)
+    assert re.search(r"\bintact\b", verified.stdout, re.IGNORECASE), verified.stdout + verified.stderr
+    [number] = [e.number for e in entries(done) if isinstance(e.record, BackupVerified) and e.record.copy == DATA]
+    return number
+
+
+def began(done: Done, step: str) -> int:
+    return next(e.number for e in entries(done) if isinstance(e.record, StepBegan) and e.record.step.startswith(step))
+
+
+def assert_recovered(lab: Lab, done: Done, writes: list[Write], verdict: str = "lost") -> None:
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
+    assert_cluster_complete(lab, writes)
+    assert left_behind(lab) == []
+
+
+@pytest.mark.parametrize("arguments", [(), ("-n", "3")], ids=["one process", "workers"])
+def test_the_data_is_fetched_after_the_first_write(lab3: Lab, arguments: tuple[str, ...]) -> None:
+    writes = lost_with_much_data(lab3)
+    done = run(lab3, *arguments)
+    assert_recovered(lab3, done, writes)
+    writable = next(e.number for e in entries(done) if isinstance(e.record, Noted) and e.record.topic == "writable")
+    assert writable < assert_fetched(done)
+    commands = (e.record for e in entries(done) if isinstance(e.record, CommandRan))
+    assert {one.step for one in commands if DATA in one.stdout} == {f"test_back_up_data[{SURVIVOR}]"}
+    assert find_fault(done.journal.parent / f"backup/{SURVIVOR}-snapshot-after.tar.gz") == ""
+
+
+def test_fetch_before_makes_the_forced_start_wait(lab3: Lab, tmp_path: Path) -> None:
+    writes, inventory = lost_with_much_data(lab3), tmp_path / "inventory.yaml"
+    text = re.sub(r"(?m)^backup:.*\n( .*\n)*", "", lab3.inventory_path.read_text(encoding="utf-8"))
+    inventory.write_text(f"{text}backup: {{fetch: before}}\n", encoding="utf-8")
+    done = run(lab3, inventory=inventory)
+    assert_recovered(lab3, done, writes)
+    assert assert_fetched(done) < began(done, "test_stop_survivor")
+
+
+@pytest.mark.parametrize("how", ["ctrl-c", "kill-group"])
+def test_an_interrupted_recovery_ends_with_the_archive(lab3: Lab, tmp_path: Path, how: str) -> None:
+    """Ctrl-C finishes the fetch. After a kill, another control node does."""
+    writes = lost_with_much_data(lab3)
+    point = Point("test_stop_survivor" if how == "ctrl-c" else "test_move_data_aside")
+    first = stopped(lab3, how, point.reached, output=tmp_path / "first")
+    assert "Traceback" not in first.output, first.output
+    if how == "ctrl-c":
+        assert first.exit == 2, first.output
+        assert_fetched(first)
+    again = run(lab3, reports=None if how == "ctrl-c" else tmp_path / "elsewhere")
+    assert_recovered(lab3, again, writes, "lost" if how == "ctrl-c" else "unfinished")
+    assert_fetched(again)
