@@ -30,6 +30,8 @@ _ATTRIBUTES_PATH = re.compile(rb"/0/members/([0-9a-f]{1,16})/attributes")
 _SET_ATTRIBUTES = 1301
 """A member announces its name and client URLs by a v2 write to that path or, in later releases, in this field."""
 _ATTRIBUTES_TAG = as_varint(_SET_ATTRIBUTES << 3 | 2)
+_WRITE_TAGS = (b"\x22", b"\x32")
+"""The first byte of a put and of a transaction, which fill most of a WAL."""
 
 EVERY = 32
 """One entry in this many is sampled. So are the first this many, because a new cluster has few entries."""
@@ -56,7 +58,7 @@ class BootstrapDetector:
             self.samples[index] = (term, crc32(data))
             start = 0 if kind else _process_start(data)
             self.first_start, self.last_start = self.first_start or start, max(self.last_start, start)
-        if not kind and (member := _announced_member(data)):
+        if not kind and data[:1] not in _WRITE_TAGS and (member := _announced_member(data)):
             self.announced.add(member)
         self.wrote = self.wrote or _may_write(kind, data)
 

@@ -9,7 +9,9 @@ Source: walpb (record.proto) and raftpb (raft.proto).
 
 from __future__ import annotations
 
+import re
 import struct
+from functools import lru_cache
 from mmap import MADV_DONTNEED, mmap
 from typing import TypeAlias
 
@@ -46,6 +48,7 @@ _FIRST, _SECOND, _THIRD = 0x08, 0x10, 0x18  # tags of the varint fields 1 to 3
 _ENTRY_DATA, _RECORD_DATA = 0x22, 0x1A
 _PREFIX_SIZE = 16
 _two_numbers = struct.Struct("<QQ").unpack_from
+_state_layout = re.compile(rb"(\x08%b\x10%b\x18)%b" % ((rb"[\x80-\xff]{0,9}[\x00-\x7f]",) * 3)).fullmatch
 
 
 def read_record(content: Content, at: int, end: int) -> RecordFields:
@@ -97,19 +100,18 @@ def read_entry(buffer: bytes) -> EntryFields:
 
 def read_state(buffer: bytes) -> StateFields:
     """Decode the raftpb.HardState in a record's data. Raises DataError if it is malformed."""
-    try:
-        if buffer[0] == _FIRST:
-            term, at = _varint(buffer, 1)
-            if buffer[at] == _SECOND:
-                vote, at = _varint(buffer, at + 1)
-                if buffer[at] == _THIRD:
-                    commit, at = _varint(buffer, at + 1)
-                    if at == len(buffer):
-                        return term, vote, commit
-    except IndexError:
-        pass
+    if found := _state_layout(buffer):
+        term, vote = _term_and_vote(found[1])
+        return term, vote, _varint(buffer, found.end(1))[0]
     message = parse(buffer)
     return message.number(1), message.number(2), message.number(3)
+
+
+@lru_cache(maxsize=64)
+def _term_and_vote(prefix: bytes) -> tuple[int, int]:
+    """Decode the start of a hard state, which changes only with an election."""
+    term, at = _varint(prefix, 1)
+    return term, _varint(prefix, at + 1)[0]
 
 
 def _varint(buffer: bytes, at: int) -> tuple[int, int]:
@@ -118,8 +120,12 @@ def _varint(buffer: bytes, at: int) -> tuple[int, int]:
     at += 1
     if value < 0x80:
         return value, at
-    value &= 0x7F
-    for shift in (7, 14, 21, 28, 35, 42, 49, 56, 63):
+    byte = buffer[at]
+    at += 1
+    if byte < 0x80:
+        return value & 0x7F | byte << 7, at
+    value = value & 0x7F | (byte & 0x7F) << 7
+    for shift in (14, 21, 28, 35, 42, 49, 56, 63):
         byte = buffer[at]
         at += 1
         if byte < 0x80:

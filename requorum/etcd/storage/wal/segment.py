@@ -85,6 +85,7 @@ def records(
 
     Raises DataError for a wrong checksum, unless etcd would treat it as a torn last record.
     """
+    extend, new = google_crc32c.extend, tuple.__new__  # faster than `crc32c` and `Record`, for millions of records
     last = start
     begun = start > 0
     stop: _Stop | None = None
@@ -96,14 +97,14 @@ def records(
             crc = _initial_crc(name, batch[0], crc)
             begun = True
         for at, end, kind, stored, data in batch:
-            expected = crc32c(b"" if kind == CRC else data, crc or 0)
+            expected = extend(crc or 0, b"" if kind == CRC else data)
             if stored != expected:
                 found = f"a record with the checksum {stored:08x} instead of {expected:08x}"
                 stop = _Stop(at, found, _has_zero_sector(content, at + 8, end))
                 break
             crc, last = expected, end
             if kind != CRC:
-                yield Record(at, kind, data)
+                yield new(Record, (at, kind, data))
         if stop:
             break
     if stop and (why := _why_damaged(content, stop, newest=newest)):
@@ -150,10 +151,11 @@ def _batches(content: Content, at: int = 0) -> Iterator[tuple[list[_Frame], _Sto
             yield found, _Stop(at, truncated, torn=length < MAX_RECORD)
             return
         try:
-            found.append((at, end, *read_record(content, at + 8, at + 8 + length)))
+            kind, crc, data = read_record(content, at + 8, at + 8 + length)
         except DataError as error:
             yield found, _Stop(at, f"no record ({error})", _has_zero_sector(content, at + 8, end))
             return
+        found.append((at, end, kind, crc, data))
         at = end
         if at >= full or len(found) >= BATCHED:
             release(content)
