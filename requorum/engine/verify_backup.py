@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import re
 import shlex
-from mmap import ACCESS_READ, mmap
 from pathlib import PurePosixPath
 
 from requorum.changes.backup import SUMS
 from requorum.engine.cluster import Cluster, EtcdMember, discard_advice
-from requorum.engine.fetch import fetch_database
+from requorum.engine.key_comparison import fetched_store
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.etcd.storage.backend import check_all_buckets, keys_at, read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
-from requorum.remote import harmless, temp_directory
+from requorum.remote import harmless
 
 __all__ = ["check_copy_complete", "discard_advice", "has_database", "has_wal", "verified_revision"]
 
@@ -76,12 +74,11 @@ def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPat
     if _reports_damage(failure):
         raise UnexpectedOutputError(etcd.name, expected=f"an intact {database}", found=failure, advice=advice)
     try:
-        with temp_directory() as directory:
-            image = fetch_database(cluster.run.remotes[etcd.name], str(database), directory)
-            with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
-                check_all_buckets(content)
-                count, revision = len(keys_at(content)), read_image(content).revision
-    except (DataError, ValueError) as error:  # ValueError: an empty file cannot be mapped
+        with fetched_store(cluster.run.remotes[etcd.name], str(database)) as store:
+            store.check_other_buckets()
+            store.hashes()  # reads every record
+            count, revision = store.key_count, store.db.revision
+    except DataError as error:
         raise UnexpectedOutputError(
             etcd.name, expected=f"an intact {database}", found=f"{failure}\n{error}", advice=advice
         ) from None

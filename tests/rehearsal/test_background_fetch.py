@@ -52,7 +52,7 @@ def assert_fetched(done: Done) -> int:
     assert not list((done.folder / "backup").glob(".*"))
     verify = [sys.executable, "-m", "requorum", "verify", str(done.folder)]
     verified = subprocess.run(verify, cwd=PROJECT, capture_output=True, text=True, check=False)
-    assert re.search(r"\bintact\b", verified.stdout, re.IGNORECASE), verified.stdout + verified.stderr
+    assert "Every sealed file is as" in verified.stdout, verified.stdout + verified.stderr
     [number] = [e.number for e in entries(done) if isinstance(e.record, BackupVerified) and e.record.copy == DATA]
     return number
 
