@@ -94,11 +94,12 @@ def run_pytest(args: argparse.Namespace, directory: str, *mode: str) -> int:
     for variable in ("PYTEST_ADDOPTS", "PYTEST_PLUGINS"):  # they are meant for the operator's own tests
         os.environ.pop(variable, None)
 
-    from requorum.cli.startup import quick_imports
+    from requorum.cli.startup import cache_rewritten_tests, quick_imports
 
     with quick_imports():
         import pytest
-
+    if bundle.IS_INSTALLED:
+        cache_rewritten_tests()
     try:
         return int(pytest.main(pytest_arguments(args, directory, *mode)))
     finally:

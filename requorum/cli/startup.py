@@ -43,6 +43,22 @@ def quick_imports() -> Iterator[None]:
             gc.enable()
 
 
+def cache_rewritten_tests() -> None:
+    """Make pytest keep its rewritten modules in the user's cache, not next to sources that are installed."""
+    from _pytest.assertion import rewrite
+
+    directory = bundle.cache_directory() / "rewritten"
+    with suppress(OSError):
+        directory.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        directory.mkdir(mode=0o700, exist_ok=True)
+        if _is_private(directory.parent.stat()) and _is_private(directory.stat()):
+            rewrite.get_cache_dir = lambda file_path: directory.joinpath(*file_path.parts[1:-1])
+
+
+def _is_private(status: os.stat_result) -> bool:
+    return status.st_uid == os.geteuid() and not status.st_mode & 0o022
+
+
 @contextmanager
 def _cached_dataclass_methods() -> Iterator[None]:
     """Reuse the bytecode of the methods that `dataclasses` generates. Compiling them is a third of the start.
@@ -73,7 +89,7 @@ def _load(file: Path) -> dict[str, bytes]:
     """Return the cache, unless it is damaged or another user could have written it."""
     with suppress(OSError, EOFError, ValueError, TypeError), file.open("rb") as stream:
         status, checksum, data = os.fstat(stream.fileno()), stream.read(4), stream.read()
-        if status.st_uid == os.geteuid() and not status.st_mode & 0o022 and checksum == _checksum(data):
+        if _is_private(status) and checksum == _checksum(data):
             return dict(marshal.loads(data))
     return {}
 
