@@ -16,6 +16,7 @@ from requorum.audit.journal import JOURNAL_REMEDY, JournalError
 from requorum.audit.records import Mode, StepOutcome
 from requorum.audit.text import visible
 from requorum.diagnosis.verdict import Diagnosis
+from requorum.engine.backup_fetch import BackgroundFetch
 from requorum.engine.cluster import Cluster
 from requorum.engine.lock import LockedError
 from requorum.engine.run import SETTLE_SECONDS, new_run
@@ -25,6 +26,7 @@ from requorum.plugin import barriers, last_block, options, signals
 from requorum.plugin.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.failure import failure_block
+from requorum.plugin.fetching import finish_fetching
 from requorum.plugin.layout import labelled, sentence
 from requorum.plugin.other_runs import refuse_if_locked
 from requorum.plugin.outcome import RERUN, UNCHANGED, end_of, has_begun, outcome, tally
@@ -72,6 +74,7 @@ class Controller(StepRunner):
         self._plan_writer: PlanWriter | None = None
         self._plan_lines: list[str] = []
         self._follower: Follower | None = None
+        self._fetching: BackgroundFetch | None = None
         self._stopped = self._journal_error_shown = False
         self._failed: list[pytest.TestReport] = []
         self._cut_short: list[pytest.TestReport] = []
@@ -124,6 +127,9 @@ class Controller(StepRunner):
                 readiness=self.run.checks_readiness,
             )
             self._follower.start()
+            if self.mode == "recovery" and self.run.acts and self.run.inventory.backup.fetch:
+                self._fetching = BackgroundFetch(self.run)
+                self._fetching.start()
 
     def _quieten_pytest(self) -> None:
         """Turn off pytest's header and its progress output, which the follower replaces."""
@@ -251,6 +257,8 @@ class Controller(StepRunner):
         if self._config.option.collectonly:
             return
         self._resolve_interrupted_steps()
+        if self._fetching:
+            finish_fetching(self._fetching, self._write)
         final: Diagnosis | None = self.run.current_diagnosis
         if self.run.changes and self.run.acts:
             # After an abort the cluster may be without quorum, as it was before the recovery.
