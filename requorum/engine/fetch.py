@@ -3,27 +3,26 @@
 from __future__ import annotations
 
 import base64
-import os
 import shlex
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import BinaryIO, TypeVar
+from typing import TypeVar
 
 from requorum.engine import wal_cache
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.bolt_reader import Range
+from requorum.etcd.storage.bolt_reader import FileImage, Range
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import ExpectedState, Prediction, predict
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.replayed import pending_writes, read_leases
 from requorum.etcd.storage.wal.log import Entries, Log
-from requorum.facts import transfer
 from requorum.facts.host import HostFacts
-from requorum.remote import Remote, temp_directory
+from requorum.remote import Remote, temp_directory, transfer
+from requorum.remote.client import BULK_BYTES
 from requorum.remote.watch import with_watch
 
 Value = TypeVar("Value")
@@ -32,6 +31,8 @@ SEGMENTS = 2
 """How many of the newest WAL segments are fetched first. The very newest may not contain an entry yet."""
 LIMIT = 1 << 30
 """No older segments are fetched once this many bytes have arrived."""
+_SMALL_ENTRY = 300
+"""The bytes that a short write takes in the WAL."""
 
 
 def read_database(
@@ -64,8 +65,9 @@ def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError) -> DataDi
     Raises RemoteError if the WAL cannot be fetched.
     """
     newest = SEGMENTS
+    written = max(db.size, (db.consistent_index or 0) * _SMALL_ENTRY) if isinstance(db, Db) else 0
     while True:
-        with wal_cache.segments(remote, wal, newest) as (segments, scan):
+        with wal_cache.segments(remote, wal, newest, written) as (segments, scan):
             data = inspect_data(segments, db, scan)
             is_exhausted = len(segments) < newest or sum(len(content) for _, content in segments) >= LIMIT
         if data.log is not None and data.db is not None and not data.has_bootstrap_entries:
@@ -169,22 +171,11 @@ def _unapplied(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> 
         newest *= 2
 
 
-class _FileImage:
-    """Slices of a file. Unlike those of a mapped one, they do not stay in this process's memory."""
-
-    def __init__(self, file: BinaryIO) -> None:
-        self._descriptor = file.fileno()
-
-    def __getitem__(self, part: slice, /) -> bytes:
-        start = part.start or 0
-        return os.pread(self._descriptor, part.stop - start, start)
-
-
 def _predict(remote: Remote, facts: HostFacts, found: _Unapplied, commit: int) -> Prediction:
     with temp_directory() as directory:
         image = fetch_database(remote, found.database, directory)
         with image.open("rb") as file:
-            return predict(_FileImage(file), found.entries, commit, facts.machine.etcd_version)
+            return predict(FileImage(file), found.entries, commit, facts.machine.etcd_version)
 
 
 def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int, commit: int) -> None:
@@ -207,7 +198,7 @@ def fetch_database(remote: Remote, path: str, directory: Path) -> Path:
     """
     image, quoted = directory / "db", shlex.quote(path)
     script = f'{transfer.SEND}\nrq_watch_read "Fetch the database" "$(stat -Lc %s {quoted})" send < {quoted}'
-    remote.fetch(with_watch(script), image, seconds=wal_cache.STALL_SECONDS)
+    remote.fetch(with_watch(script), image, seconds=wal_cache.STALL_SECONDS, size=BULK_BYTES)
     try:
         transfer.decode(image)
     except transfer.MALFORMED as error:

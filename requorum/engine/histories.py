@@ -11,15 +11,16 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import combinations
-from mmap import ACCESS_READ, mmap
 
 from requorum.diagnosis.bump import is_kubeadm
 from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
 from requorum.engine.fetch import SEGMENTS, fetch_database, read_data
 from requorum.engine.shared_history import find_unrelated
-from requorum.etcd.storage.backend import Db, DbMember, keys_at
+from requorum.etcd.storage.backend import Db, DbMember
+from requorum.etcd.storage.bolt_reader import FileImage
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.snapshot_store import SnapshotStore
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
@@ -123,9 +124,8 @@ def _count_keys(remote: Remote, facts: HostFacts) -> int | None:
             return int(remote.run(_COUNT_KEYS, seconds=30).stdout)
         if facts.data is not None and facts.data.unwritten:
             return 0
-        with temp_directory() as directory:
-            image = fetch_database(remote, f"{facts.conf.snap_dir}/db", directory)
-            with image.open("rb") as file, mmap(file.fileno(), 0, access=ACCESS_READ) as content:
-                return len(keys_at(content))
+        path = f"{facts.conf.snap_dir}/db"
+        with temp_directory() as directory, fetch_database(remote, path, directory).open("rb") as file:
+            return SnapshotStore(FileImage(file)).key_count
     except (RemoteError, DataError, ValueError):
         return None

@@ -22,13 +22,14 @@ from typing import IO
 
 from requorum.etcd.storage.data_dir import WalScan
 from requorum.etcd.storage.wal.decode import Content, Padded, release
-from requorum.facts import transfer, wal_files
+from requorum.facts import wal_files
 from requorum.facts.wal_files import NO_STAMP, Header, Known
-from requorum.remote import Remote, RemoteError, temp_directory
+from requorum.remote import Remote, RemoteError, temp_directory, transfer
 from requorum.remote.watch import watch_read
 
 STALL_SECONDS = 300
 """How long a transfer may make no progress."""
+SEGMENT_BYTES = 64_000_000
 DIRECTORIES = 8
 """The number of WAL directories whose copies are kept."""
 
@@ -113,10 +114,12 @@ _lock = threading.Lock()
 
 
 @contextmanager
-def segments(remote: Remote, wal_dir: str, newest: int) -> Iterator[tuple[list[tuple[str, Content]], WalScan]]:
+def segments(
+    remote: Remote, wal_dir: str, newest: int, written: int = 0
+) -> Iterator[tuple[list[tuple[str, Content]], WalScan]]:
     """Bring the copy of the newest segments up to date. Yield their names and contents, and the scan to continue.
 
-    Raises RemoteError.
+    `written` estimates how many bytes the member has ever written, to choose the transport. Raises RemoteError.
     """
     copy = _copy_of((remote.name, wal_dir))
     with copy.lock, temp_directory() as directory, ExitStack() as opened:
@@ -124,7 +127,8 @@ def segments(remote: Remote, wal_dir: str, newest: int) -> Iterator[tuple[list[t
             _adopt(copy, state)
         sent = directory / "wal"
         command = wal_files.command(wal_dir, newest, [one.known() for one in copy.files.values()])
-        remote.fetch(watch_read("Fetch the WAL", 0, command), sent, seconds=STALL_SECONDS)
+        size = min(written, max(0, newest - len(copy.files)) * SEGMENT_BYTES)
+        remote.fetch(watch_read("Fetch the WAL", 0, command), sent, seconds=STALL_SECONDS, size=size)
         try:
             with sent.open("rb") as file:
                 names = copy.receive(transfer.received(file))

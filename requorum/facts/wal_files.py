@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from requorum.facts.transfer import SEND
+from requorum.remote.transfer import SEND
 
 NAME = re.compile(r"[0-9a-f-]+[.]wal")
 

@@ -55,7 +55,7 @@ class LocalHost:
         )
         return CommandResult(done.returncode, done.stdout, done.stderr)
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
         with to.open("wb") as stream:
             words = ["bash", "-c", script]
             done = subprocess.run(words, stdout=stream, stderr=subprocess.PIPE, timeout=seconds, check=False)

@@ -1,4 +1,4 @@
-"""A WAL is read without loading it into memory. The tests limit anonymous memory and measure its peak.
+"""A WAL is read without loading it into memory. The tests limit its peak, counting mapped pages.
 
 They use a gigabyte of large entries, and as many small entries as time allows.
 """
@@ -19,7 +19,7 @@ from tests.unit.etcd.wal_writer import Writer, field, number
 
 MIB = 1 << 20
 LIMIT = 160 * MIB
-"""The limit on anonymous memory, including that of the interpreter and its libraries."""
+"""The limit on resident memory, including that of the interpreter and its libraries."""
 
 CHILD = """
 import resource, sys, threading, time
@@ -36,7 +36,7 @@ def look():
     global peak
     while not done.wait(0.02):
         with open("/proc/self/status") as status:
-            peak = max(peak, *(int(line.split()[1]) for line in status if line.startswith("RssAnon")))
+            peak = max(peak, *(int(line.split()[1]) for line in status if line.startswith("VmHWM")))
 threading.Thread(target=look).start()
 database = replace(read_image(Sample("3.4.23").db("m0")), consistent_index=1)
 resource.setrlimit(resource.RLIMIT_DATA, (int(sys.argv[2]), int(sys.argv[2])))
@@ -47,7 +47,8 @@ try:
 finally:
     done.set()
 print(data.error or data.log.last_index, data.tail.count, data.log.first_index, len(data.samples))
-print(f"{time.monotonic() - began:.1f} s, {peak >> 10} MiB of anonymous memory at most", file=sys.stderr)
+print(f"{time.monotonic() - began:.1f} s, {peak >> 10} MiB of resident memory at most", file=sys.stderr)
+sys.exit(peak << 10 > int(sys.argv[2]))
 """
 
 
@@ -88,6 +89,7 @@ def read_in_child(folder: Path, last: int, tail: int) -> str:
     done = subprocess.run(words, capture_output=True, text=True, check=False, env=environment)
     samples = min(last, EVERY) + max(0, last // EVERY - 1)
     assert done.stdout.split() == [str(last), str(tail), "1", str(samples)], done.stdout + done.stderr
+    assert done.returncode == 0, done.stderr
     return done.stderr.strip()
 
 

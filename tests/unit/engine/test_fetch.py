@@ -16,8 +16,8 @@ from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import read_entries
 from requorum.facts.host import HostFacts
-from requorum.facts.transfer import PROBE
 from requorum.remote import CONTROL_NODE_LABEL, LocalDiskFullError
+from requorum.remote.transfer import PROBE
 from tests.unit.builders import conf, facts
 from tests.unit.etcd.wal_writer import FIRST, Writer, snap_file
 from tests.unit.facts.samples import RECORDED, VERSIONS, Sample, segments, unpack
@@ -48,7 +48,7 @@ def test_the_expected_state_matches_the_recorded_keys(version: str, tmp_path: Pa
 class Truncating(LocalShell):
     """A host from which only the first bytes of a database arrive."""
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
         super().fetch(script, to, seconds=seconds)
         if to.name == "db":
             to.write_bytes(bytes(PROBE + 1) + b"z" + gzip.compress(to.read_bytes())[:100])
@@ -65,7 +65,7 @@ def test_a_truncated_download_is_reported(tmp_path: Path) -> None:
 class Full(LocalShell):
     """The control node's temporary directory is full."""
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
         raise OSError(errno.ENOSPC, "No space left on device")
 
 

@@ -79,7 +79,7 @@ class Counted(LocalShell):
         self.calls.append(known.get(script, "database" if f"{self.data}/member/snap/db" in script else script))
         return super().run(script, seconds=seconds)
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
         self.calls.append("log")
         return super().fetch(script, to, seconds=seconds)
 

@@ -54,8 +54,9 @@ class Member(LocalShell):
     def save(self, torn: bytes = b"") -> None:
         (self.wal / self.segment).write_bytes((self.writer.content + torn).ljust(SIZE, b"\0"))
 
-    def fetch(self, script: str, to: Path, *, seconds: float) -> str:
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
         super().fetch(f"PATH={self.stands_in}:$PATH\n{script}" if self.stands_in else script, to, seconds=seconds)
+        self.expected = size
         self.transferred = to.stat().st_size
         return ""
 
@@ -102,6 +103,14 @@ def test_only_new_records_are_sent_and_parsed(member: Member, parsed: list[int],
     assert parsed == list(range(1, 204))
     assert second == inspect_data([(path.name, path.read_bytes()) for path in member.wal.iterdir()], DB)
     assert first.last == (2, 200)
+
+
+def test_a_bulk_transfer_is_announced_only_for_the_first_read(member: Member) -> None:
+    large = replace(DB, size=2 << 30)
+    member.read(large)
+    assert member.expected == 2 * wal_cache.SEGMENT_BYTES
+    member.read(large)
+    assert member.expected == 0
 
 
 @pytest.mark.parametrize("position", [0, 1])

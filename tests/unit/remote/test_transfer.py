@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.facts.transfer import MALFORMED, PROBE, SEND, decode, received
+from requorum.remote.transfer import MALFORMED, PROBE, SEND, decode, received
 
 SLOW_CLOCK = "date() { [ -e began ] && echo 9000 || { : > began; echo 0; }; }"
 STOPPED_CLOCK = "date() { echo 0; }"
