@@ -97,10 +97,10 @@ def _earlier_archives(run: Run) -> dict[tuple[str, str], Path]:
 class _Fetch(FetchTree):
     """A fetch that happens once in a run, whichever thread or process gets to it first, and is journaled."""
 
-    complete: Callable[[_Fetch, Shell], bool] = field(kw_only=True, compare=False, repr=False)
+    complete: Callable[[Shell], bool] = field(kw_only=True, compare=False, repr=False)
 
     def do(self, shell: Shell) -> bool:
-        return self.complete(self, shell)
+        return self.complete(shell)
 
 
 class _Fetcher:
@@ -118,10 +118,12 @@ class _Fetcher:
             pending.place,
             str(self._run.folder / pending.copy),
             size=pending.size,
-            complete=lambda change, shell: self._complete(pending, change, shell),
+            complete=lambda shell: self.complete(pending, shell),
         )
 
-    def _complete(self, pending: FetchPending, change: FetchTree, shell: Shell) -> bool:
+    def complete(self, pending: FetchPending, shell: Shell) -> bool:
+        """Fetch and journal an archive, unless that is done. It only reads the host. Raises as `FetchTree.download` does."""
+        change = self.change(pending)
         try:
             with _locked(Path(change.to)):
                 if pending.copy in self.ledger.refresh().fetched:
@@ -299,6 +301,6 @@ class BackgroundFetch:
         remote = Remote(self._run.remotes[pending.host].host, on_command=record)
         try:
             with suppress(ChangeFailedError, RemoteError):
-                self._fetcher.change(pending).do(remote)
+                self._fetcher.complete(pending, remote)
         finally:
             remote.close()
