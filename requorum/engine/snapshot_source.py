@@ -147,7 +147,10 @@ class SnapshotSource:
             size, modified, path = _locate(remote, path)
             copy = self._temporary / "snapshot.db"
             remote.fetch(
-                watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}"), copy, seconds=STALL_SECONDS
+                watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}"),
+                copy,
+                seconds=STALL_SECONDS,
+                size=size,
             )
         except LocalDiskFullError:
             raise
