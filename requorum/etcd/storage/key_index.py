@@ -33,9 +33,12 @@ class KeyIndex:
         with self._using():
             self._sql.executescript(
                 f"PRAGMA journal_mode = OFF; PRAGMA cache_size = -{_CACHE_KIB};"
+                "CREATE TABLE records (key, number, place, size);"
                 "CREATE TABLE keys (key BLOB PRIMARY KEY, number, place, size) WITHOUT ROWID"
             )
-            self._sql.executemany("INSERT OR REPLACE INTO keys VALUES (?, ?, ?, ?)", records)
+            self._sql.executemany("INSERT INTO records VALUES (?, ?, ?, ?)", records)
+            # Sorting first is faster than inserting at random places of a table that exceeds the cache.
+            self._sql.execute("INSERT OR REPLACE INTO keys SELECT * FROM records ORDER BY key, number")
             self._sql.execute("DELETE FROM keys WHERE size < 0")
             self._sql.commit()
             self._count: int = self._sql.execute("SELECT count(*) FROM keys").fetchone()[0]

@@ -1,0 +1,38 @@
+"""A database that is too large to fetch quickly is compared by hashes, on its host."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from requorum.audit.records import CommandRan
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.killed_runs import entries
+from tests.rehearsal.restores import put
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, left_behind, run, written
+
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.parametrize(
+    ("release", "steps"),
+    [("bookworm", ["test_compare_with_backup"]), ("trixie", ["test_compare_with_backup", "test_bump_revision"])],
+)
+def test_hashes_are_enough(labs: Labs, release: str, steps: list[str]) -> None:
+    """The keys are those of Kubernetes, so an etcd that can bump the revision does."""
+    lab, rng = labs(release=release), random.Random(1)
+    for number in range(20):
+        put(lab, lab.host("etcd-0"), b"/registry/secrets/default/%d" % number, rng.randbytes(200_000))
+    writes = written(lab, 20)
+    lab.break_hosts(["etcd-1", "etcd-2"], "destroyed")
+    done = run(lab)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    commands = [entry.record for entry in entries(done) if isinstance(entry.record, CommandRan)]
+    for step in steps:
+        ran = [one for one in commands if one.step.startswith(f"{step}[")]
+        assert [one.exit for one in ran if "hash_copy" in one.command] == [0], ran
+        assert not [one for one in ran if "next_page" in one.command], "the keys were listed"
+    assert "not fully compared" not in done.flat
+    assert_cluster_complete(lab, writes)
+    assert left_behind(lab) == []
