@@ -56,6 +56,12 @@ status=$(ctl endpoint status -w json) || exit 0
 [[ $status == [[n]* ]] || { echo "this host's etcdctl does not support the v3 API" >&2; exit 0; }  # 2.x prints its help
 echo "status=$status"
 case $status in *'"leader":'[1-9]*) ;; *) echo "the member has no leader" >&2; exit 0;; esac
+# For two election timeouts after quorum is lost, a member still names its leader. Notice that before the long timeouts.
+[ -z "$with_health" ] || for _ in 1 2; do
+  ! PATIENCE=1s ctl get --consistency=l requorum/probe -w json > /dev/null 2>&1 || break
+  again=$(ctl endpoint status -w json 2>/dev/null) && [[ $again == *'"Status"'* && $again != *'"leader":'[1-9]* ]] &&
+    { echo "status=$again"; echo "the member has no leader" >&2; exit 0; }
+done
 [ -z "$with_health" ] || ctl endpoint health 2>&1 | sed 's/^/health=/' &
 {  # A linearizable read succeeds only through a leader that has quorum.
   ctl get --consistency=l requorum/probe -w json > /dev/null && echo linear=yes || exit 0
