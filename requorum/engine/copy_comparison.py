@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from requorum import progress
 from requorum.changes import copy_hash
 from requorum.engine.member_hash import hash_keys, hash_store, page_bounds, require_revision
+from requorum.engine.snapshot_store import with_bump_record
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.backend import Db
-from requorum.etcd.storage.snapshot_store import with_bump_record
 from requorum.facts.api import parse_hash
 from requorum.facts.host import HostFacts
 from requorum.facts.key_pages import encode_bounds

@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from requorum.engine import wal_cache
+from requorum.engine.file_image import FileImage
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.bolt_reader import FileImage, Range
+from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import ExpectedState, Prediction, predict

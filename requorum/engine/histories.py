@@ -15,12 +15,12 @@ from itertools import combinations
 from requorum.diagnosis.bump import is_kubeadm
 from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
 from requorum.engine.fetch import SEGMENTS, fetch_database, read_data
+from requorum.engine.file_image import FileImage
 from requorum.engine.shared_history import find_unrelated
+from requorum.engine.snapshot_store import SnapshotStore
 from requorum.etcd.storage.backend import Db, DbMember
-from requorum.etcd.storage.bolt_reader import FileImage
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.snapshot_store import SnapshotStore
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory

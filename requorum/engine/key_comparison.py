@@ -17,10 +17,10 @@ from itertools import islice, pairwise
 
 from requorum import progress
 from requorum.engine.fetch import fetch_database
+from requorum.engine.file_image import FileImage
+from requorum.engine.snapshot_store import KeyValue, SnapshotStore
 from requorum.engine.snapshot_upload import DIGEST
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.etcd.storage.bolt_reader import FileImage
-from requorum.etcd.storage.snapshot_store import KeyValue, SnapshotStore
 from requorum.facts import key_pages
 from requorum.facts.shell import CTL
 from requorum.remote import Remote, temp_directory

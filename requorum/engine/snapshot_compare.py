@@ -13,8 +13,8 @@ from requorum import progress
 from requorum.engine.cluster import Cluster
 from requorum.engine.key_comparison import KeyComparison, SavedKeys
 from requorum.engine.snapshot_file import SnapshotError, open_store
+from requorum.engine.snapshot_store import with_bump_record
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.snapshot_store import with_bump_record
 from requorum.facts.api import hash_command, parse_hash
 from requorum.problems import Problem
 from requorum.remote import Remote, harmless

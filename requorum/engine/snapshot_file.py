@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import BinaryIO
 
 from requorum import progress
+from requorum.engine.snapshot_store import SnapshotStore
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.snapshot_store import SnapshotStore
 from requorum.problems import Problem
 
 ANOTHER_COPY = "Copy the file again from where it was saved, or restore another snapshot."

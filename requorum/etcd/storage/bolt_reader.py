@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Generator, Iterator
-from typing import BinaryIO, Protocol, TypeAlias
+from typing import Protocol, TypeAlias
 
 from requorum.etcd.storage.bolt_pages import Bucket, Item, Meta, Page, newest_meta, page
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
@@ -23,17 +22,6 @@ class Image(Protocol):
     """The complete content of a file, such as `bytes` or an `mmap`."""
 
     def __getitem__(self, part: slice, /) -> bytes: ...
-
-
-class FileImage:
-    """A file that is read on demand. Unlike a mapping, it adds nothing to the process's memory, and cannot raise SIGBUS."""
-
-    def __init__(self, file: BinaryIO) -> None:
-        self._descriptor = file.fileno()
-
-    def __getitem__(self, part: slice, /) -> bytes:
-        start = part.start or 0
-        return os.pread(self._descriptor, part.stop - start, start)
 
 
 class Reader:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from requorum.etcd.storage.snapshot_store import KUBERNETES_PREFIXES
+KUBERNETES_PREFIXES = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/", b"compact_rev_key")
+"""The default prefixes of Kubernetes and OpenShift, and a key that every API server writes whatever its prefix is."""
+
 from requorum.etcd.storage.wal.decode import Content, Padded, release
 
 _KEY_TAG = 0x0A

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from typing import cast
 
 from requorum.engine.cluster import Cluster, EtcdMember
+from requorum.engine.snapshot_store import KeyValue
 from requorum.engine.stale_members import compare_stale_member
-from requorum.etcd.storage.snapshot_store import KeyValue
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import PROBE
 from tests.unit.builders import conf, data, emptied, healthy, name, stopped

@@ -14,9 +14,9 @@ from requorum.engine import verify_survivor
 from requorum.engine.cluster import Cluster
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
+from requorum.engine.snapshot_store import KeyValue
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.engine.verify_survivor import compare_with_backup
-from requorum.etcd.storage.snapshot_store import KeyValue
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import Marker
 from requorum.operations.backup import BackupPaths

@@ -6,17 +6,15 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 
+from requorum.engine.key_index import KeyIndex
 from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.key_index import KeyIndex
+from requorum.etcd.storage.kubernetes import KUBERNETES_PREFIXES
 from requorum.etcd.storage.protobuf import parse, signed
 from requorum.etcd.storage.wal.segment import crc32c
 from requorum.etcd.versions import release_of, shown
-
-KUBERNETES_PREFIXES = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/", b"compact_rev_key")
-"""The default prefixes of Kubernetes and OpenShift, and a key that every API server writes whatever its prefix is."""
 
 _KEYS = b"key"
 _INDEX_BITS = 16
