@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from requorum.etcd.storage.wal.decode import Content, Padded, release
+
 KUBERNETES_PREFIXES = (b"/registry/", b"/kubernetes.io/", b"/openshift.io/", b"compact_rev_key")
 """The default prefixes of Kubernetes and OpenShift, and a key that every API server writes whatever its prefix is."""
-
-from requorum.etcd.storage.wal.decode import Content, Padded, release
 
 _KEY_TAG = 0x0A
 """The protobuf tag of a request's key. A length of one or two bytes follows it."""
