@@ -106,8 +106,10 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         else:
             assert host.service(runtime.unit).is_running, f"{runtime.unit} is not active."
             assert host.service(runtime.unit).is_enabled, f"{runtime.unit} is not enabled."
-    with postcondition("the member is in the survivor's cluster and has the same data", otherwise=otherwise):
-        wait_for(lambda: cluster.differing([survivor.name, host.name]), [], timeout=60)
+    # After step 58.5 this member may be the leader, so it has to be compared before that.
+    if cluster.run.hosts(Role.RESTARTED_LAST) or not cluster.is_compared_next(host.name):
+        with postcondition("the member is in the survivor's cluster and has the same data", otherwise=otherwise):
+            wait_for(lambda: cluster.differing([survivor.name, host.name]), [], timeout=60)
 
 
 @step(58, "Remove the certificate requests", on=Role.HAS_CERTIFICATE_REQUESTS, when=ACTS)

@@ -6,6 +6,7 @@ from typing import Literal
 
 from requorum.api import (
     ACTS,
+    LOST,
     RESTORE,
     Cluster,
     Host,
@@ -41,6 +42,17 @@ def test_master_remaining_members(host: Host, cluster: Cluster, masters: Masters
         executor.apply(masters.set_endpoints(host.client, masters.remaining, restart=restart))
     with postcondition("master-config.yaml lists exactly the remaining members"):
         assert masters.endpoint_hosts(host.client) == set(masters.remaining)
+
+
+@step(44.5, "Restart the API server early", on=Role.EARLY_MASTERS, when=LOST, blocks=False)
+def test_restart_api_early(host: Host, cluster: Cluster, masters: Masters) -> None:
+    """As step 48, but before the long comparisons. The API server uses the survivor already, with a stale cache."""
+    with precondition("the survivor has reached the revision of its backup", after=44):
+        assert cluster.survivor.revision() >= cluster.surveyed_revision(cluster.survivor)
+    with precondition("the API server of every earlier master is verified", after=44.5):
+        require(masters.check_restart_order(host.client, "api"))
+    restart(host, masters, "api")
+    verify_watch_cache(host, masters)
 
 
 @step(48, "Restart the API server", on=Role.MASTERS, when=ACTS - RESTORE, blocks=False)

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
+from requorum.diagnosis.capacity import database_bytes
 from requorum.diagnosis.certificates import CertificateOrder
 from requorum.diagnosis.preflight import manual_force_flags
 from requorum.diagnosis.rollback import RollbackPlan
@@ -117,6 +118,8 @@ class Role(str, Enum):
     pod without quorum, those without usable data."""
 
     # Clients of etcd
+    EARLY_MASTERS = "early masters"
+    """The OpenShift masters, if a large database is compared after the forced start and no bump follows."""
     MASTERS = "masters"
     """The reachable hosts with a client in use that declares this role (`ClientState.role`)."""
     FLANNEL = "flannel"
@@ -205,6 +208,7 @@ class Roles:
             Role.PROBED_MEMBERS: self._probed_members(),
             Role.PROBED_SURVIVOR: self._probed_survivor(),
             Role.EMPTIED: self._emptied() | set(diagnosis.other_cluster),
+            Role.EARLY_MASTERS: self._with_client(Role.MASTERS) if self._is_large and not bumped else set(),
             Role.MASTERS: self._with_client(Role.MASTERS),
             Role.FLANNEL: self._with_client(Role.FLANNEL),
             Role.KUBERNETES: self._with_client(Role.KUBERNETES),
@@ -217,6 +221,12 @@ class Roles:
     @property
     def _is_quorum_lost(self) -> bool:
         return self.diagnosis.verdict is Verdict.LOST
+
+    @property
+    def _is_large(self) -> bool:
+        """Whether comparing the survivor's database takes long enough to delay its clients."""
+        survivor = self.reached.get(self.diagnosis.survivor)
+        return survivor is not None and database_bytes(survivor) >= 100_000_000
 
     def _with_client(self, role: Role) -> set[str]:
         return {name for name, facts in self.all_reached.items() if role.value in client_roles(facts)}

@@ -41,6 +41,7 @@ import pytest
 
 from requorum.changes import Change
 from requorum.changes.executor import Executor
+from requorum.engine.backup_fetch import BackgroundFetch
 from requorum.engine.run import Run
 from requorum.plugin.state import run_of
 from requorum.remote import client as sending
@@ -88,6 +89,7 @@ def pytest_configure(config: pytest.Config) -> None:
         sink = stdout if watch is None else _Watched(stdout, lambda: watch(channel))
         return execute(channel, *arguments, stdout=sink, **options)
 
+    BackgroundFetch.start = lambda self: None  # its commands would belong to no point; step 78 fetches instead
     Executor._execute = flagged
     Remote._attempt = sabotaged
     sending.execute = executed
