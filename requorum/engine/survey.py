@@ -578,6 +578,11 @@ def _parse(
         advice = _RERUN
         if isinstance(error, marker.DamagedMarkerError):
             advice = error.advice
+        elif output.exit in TIMEOUT_EXITS:
+            found, advice = (
+                "no complete output in time",
+                "Check whether the host is overloaded, then rerun this command.",
+            )
         raise UnexpectedOutputError(
             name, expected=f"valid information about {fact}", found=found, advice=advice
         ) from None

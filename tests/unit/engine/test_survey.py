@@ -153,7 +153,7 @@ def test_reprovisioned_host_counts_as_unreachable_if_declared_lost() -> None:
         Surveyor(data_there, "/backup", lost=lost).all()  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("fact", ["process", "mark", "lock"])
+@pytest.mark.parametrize("fact", ["process", "mark", "lock", "machine"])
 def test_timeout_is_not_parsed_as_a_fact(fact: FactName) -> None:
     """Empty output would mean that no etcd is running, no recovery is under way, and the lock is free."""
     with pytest.raises(UnexpectedOutputError, match="no complete output in time"):
