@@ -15,9 +15,9 @@ class DelayProxy:
     The connection to the server is opened a round trip late, which stands for the TCP handshake.
     """
 
-    def __init__(self, address: str, port: int, round_trip: float = 0.0) -> None:
+    def __init__(self, address: str, port: int, round_trip: float) -> None:
         self.round_trip = round_trip
-        """In seconds. It may be changed at any time."""
+        """In seconds."""
         self._server = (address, port)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port: int = self._listener.getsockname()[1]
