@@ -10,6 +10,7 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
+from functools import lru_cache
 
 from requorum.parsing.secrets import redact_assignment
 from requorum.parsing.shell_words import ShellCommand, ShellSyntaxError, commands, read_word
@@ -54,6 +55,7 @@ class Assignment(Word):
     """A shell assigns it with `export`."""
 
 
+@lru_cache(maxsize=128)  # every check of an edit parses the same few files again
 def assignments(
     text: str, path: str, dialect: Dialect = Dialect.SYSTEMD, systemd_version: int | None = None
 ) -> tuple[Assignment, ...]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 
 from requorum.parsing.words import PLAIN, Word, WordBuilder, line_at, splice
 
@@ -51,6 +52,7 @@ class Command:
     """Without the name for the process that follows the executable if the prefix has `@`."""
 
 
+@lru_cache(maxsize=128)  # every check of an edit parses the same few files again
 def directives(text: str, path: str, systemd_version: int | None = None) -> tuple[Directive, ...]:
     """Return the directives in order, without the lines that systemd ignores.
 
