@@ -16,7 +16,6 @@ from requorum.api import (
     Role,
     action,
     becomes_true,
-    check_not_forced,
     dropped_voter,
     note,
     operations,
@@ -134,8 +133,8 @@ def test_restart_survivor(host: Host, cluster: Cluster) -> None:
         executor.apply(operations.etcd.restart_if_forced(host.etcd.read_facts("process"), seconds_to_load(host.facts)))
     with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
         wait_until(host.etcd.is_healthy, timeout=60)
-    with postcondition("--force-new-cluster is neither configured nor in use"):
-        require(check_not_forced(host.etcd.read_facts("unit", "process")))
+    with postcondition("etcd is running without --force-new-cluster"):
+        assert not host.etcd.is_forced(), "etcd is running with the flag."
 
 
 def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 from requorum.diagnosis.capacity import seconds_to_load
 from requorum.diagnosis.preflight import LEAVE_OUT
@@ -112,4 +113,6 @@ def is_restarted_later(cluster: Cluster, survivor: HostFacts) -> bool:
 def unhealthy_peers(cluster: Cluster, etcd: EtcdMember) -> list[str]:
     """Return the other members that are unhealthy now. Restarting `etcd` while there are any may lose quorum."""
     others = [name for name in cluster.run.hosts(Role.FINAL_MEMBERS) if name != etcd.name]
-    return [name for name in others if not cluster.member(name).is_healthy()]
+    with ThreadPoolExecutor(max_workers=max(1, len(others))) as pool:
+        health = list(pool.map(lambda name: cluster.member(name).is_healthy(), others))
+    return [name for name, is_healthy in zip(others, health, strict=True) if not is_healthy]

@@ -165,7 +165,7 @@ def test_rerun_clears_the_alarm_after_a_killed_run(lab3: Lab) -> None:
     writes = _quota_reached(lab3)
     for host in lab3.hosts:
         write_conf(lab3, host, "ETCD_QUOTA_BACKEND_BYTES", "8589934592")
-    first = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 5", "how": "before"})
+    first = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 6", "how": "before"})
     assert first.returncode == -9, first.stdout
     assert "NOSPACE" in lab3.etcdctl("etcd-0", "alarm list").stdout
     says = ["the NOSPACE alarm is now cleared", "3 of 3 members"]

@@ -48,6 +48,7 @@ POINTS: dict[int, tuple[Point, ...]] = {
         Point("test_force_new_cluster", 5),
         Point("test_restart_without_force"),
         Point("test_restart_without_force", 4),
+        Point("test_restart_without_force", 5),
     ),
     5: (Point("test_move_data_aside"), *(Point("test_join", change) for change in (1, 2, 3, 5, 6, 7, 9))),
     6: (Point("test_restart_survivor"), Point("test_restart_survivor", 2)),
@@ -90,7 +91,7 @@ def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, worke
 
 
 COMPARISON = "test_compare_with_backup[etcd-0.example.com]"
-AFTER_THE_FORCE = "test_restart_without_force[etcd-0.example.com] change 4"
+AFTER_THE_FORCE = "test_restart_without_force[etcd-0.example.com] change 5"
 """After a kill here the test stops the survivor, so it does not respond to the rerun's survey."""
 NOT_COMPARED = "The survivor's data was not fully compared with the backup"
 
@@ -250,7 +251,7 @@ def test_leftover_fence_on_a_healthy_member_is_removed(lab3: Lab, reloaded: bool
 def test_marker_of_another_cluster_is_refused(lab3: Lab, tmp_path: Path) -> None:
     """A recovery is killed after its forced start. The next inventory lists the same hosts under another cluster name."""
     broken(lab3, LOST, "destroyed")
-    killed = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 4", "how": "after"})
+    killed = sabotaged(lab3, {"point": "test_restart_without_force[etcd-0.example.com] change 5", "how": "after"})
     assert killed.returncode == -9, killed.stdout
     name = lab3.record.spec.name
     inventory = edited(lab3, tmp_path / "i.yaml", (f"cluster: {name}\n", "cluster: other\n"))

@@ -21,7 +21,7 @@ CHANGES = {
     ("test_list_only_survivor", "etcd-0"): 1,
     ("test_stop_survivor", "etcd-0"): 1,
     ("test_force_new_cluster", "etcd-0"): 8,
-    ("test_restart_without_force", "etcd-0"): 4,
+    ("test_restart_without_force", "etcd-0"): 5,
     ("test_move_data_aside", "etcd-4"): 1,
     ("test_join", "etcd-4"): 7,
     ("test_restart_survivor", "etcd-0"): 2,
