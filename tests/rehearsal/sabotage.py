@@ -162,19 +162,21 @@ def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callabl
     if how in FULL:
         _assert_full_disk_reported(lab, first, point.host if how == "disk-full" else "the control node")
     again = run(lab, reports=folder / "elsewhere" if how == "elsewhere" else reports)
-    _assert_rerun_succeeded(first, again)
+    _assert_rerun_succeeded(first, again, point)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     return timing
 
 
-def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done) -> None:
+def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done, point: Point) -> None:
     details = f"the rerun exited with {again.exit}; the sabotaged run:\n{first.stdout}\nthe rerun:\n{again.output}"
     assert again.exit == 0, details
     verdict = str(again.summary["verdict"])
     assert verdict in ("lost", "unfinished", "healthy", "degraded"), details
     assert_outcome(again, exit=0, outcome="healthy" if verdict == "healthy" else "recovered", verdict=verdict)
-    if verdict != "healthy":
+    if point.step.startswith("test_restart_survivor["):  # If etcd-0 is down, the rerun works through another voter.
+        assert verdict in ("unfinished", "healthy"), details
+    elif verdict != "healthy":
         assert again.summary["survivor"] == "etcd-0.example.com", details
 
 
