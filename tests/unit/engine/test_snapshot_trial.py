@@ -16,6 +16,7 @@ from requorum.engine.run import Run
 from requorum.engine.snapshot_trial import distribute_snapshot
 from requorum.etcd.snapshot import Snapshot
 from requorum.remote import ConnectionLostError
+from requorum.remote.watch import with_watch
 from tests.unit.builders import facts, machine, name
 from tests.unit.local_shell import Said
 
@@ -43,7 +44,7 @@ class FakeHost:
         if file and self.drops_uploads:
             raise ConnectionLostError(self.name, expected="a result", found="the connection ended", advice="Rerun.")
         self.uploads += bool(file)
-        command = ["bash", "-c", script.replace(DIRECTORY, str(self.directory))]
+        command = ["bash", "-c", with_watch(script).replace(DIRECTORY, str(self.directory))]
         done = subprocess.run(command, stdin=file or subprocess.DEVNULL, capture_output=True, text=True, check=False)
         return Said(done.returncode, done.stdout, done.stderr)
 
