@@ -91,7 +91,7 @@ def test_an_old_etcdctl_does_not_rewrite_the_backup(tmp_path: Path, source: Path
     """Like etcdctl 3.2.21, the fake writes to a database whose header has no free list."""
     (source / "member/snap/db").write_bytes(bytes(48) + b"\xff" * 8)
     script = '[ "$1" = version ] && echo "etcdctl version: 3.2.21" || { echo more >> "$3"; echo read; }'
-    shell, to = LocalShell(stand_in(tmp_path / "bin", "etcdctl", script)), tmp_path / "backup/copy"
+    shell, to = LocalShell(stand_in(tmp_path / "bin", "etcdctl", script), alone=True), tmp_path / "backup/copy"
     CopyTree(HOST, str(source), str(to)).do(shell)
     assert shell.run(snapshot_status(f"{to}/member/snap/db"), seconds=30).stdout == "read\n"
     assert is_intact(to)
