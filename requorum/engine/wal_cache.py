@@ -152,7 +152,7 @@ def segments(
 
 def _copy_of(key: tuple[str, str]) -> WalCopy:
     with _lock:
-        copy = _copies[key] = _copies.pop(key, None) or WalCopy()
+        copy = _copies[key] = _copies.pop(key) if key in _copies else WalCopy()
         for old in list(_copies)[:-DIRECTORIES]:
             del _copies[old]
         return copy
