@@ -40,7 +40,7 @@ def test_each_inventory_gets_its_own_site_checks(tmp_path: Path) -> None:
             (here / name / "i.yaml").write_text(
                 f"cluster: {name}\nssh: {{port: {closed.getsockname()[1]}}}\netcd: {{hosts: {hosts}}}\nsteps: [site]\n"
             )
-        result = call(venv, here, "requorum check -i one/i.yaml -i two/i.yaml -n 2")
+        result = call(venv, here, "requorum check -i one/i.yaml -i two/i.yaml -n 2 -v")
     result.assert_output(1, "ok 11.1 control node: Here")
     for name in ("one", "two"):
         [directory] = (path.parent for path in here.glob(f"reports/{name}/*/summary.json"))

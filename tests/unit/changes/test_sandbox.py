@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import sandbox
+from requorum.remote.watch import with_watch
 from tests.unit.local_shell import stand_in
 
 ETCD = """exec python3 -c '
@@ -54,7 +55,7 @@ def test_a_backup_directory_below_mnt_on_a_host_with_shared_mounts(tmp_path: Pat
         copy=sandbox.copy(f"{data}/member/snap", f"{data}/member/wal"), answer=sandbox.answer(), scratch=directory,
     )  # fmt: skip
     result = subprocess.run(
-        ["/usr/bin/unshare", "--mount", "bash", "-c", script],
+        ["/usr/bin/unshare", "--mount", "bash", "-c", with_watch(script)],
         capture_output=True, text=True, check=False, timeout=60, env={"PATH": f"{tools}:/usr/sbin:/usr/bin:/sbin:/bin"},
     )  # fmt: skip
     assert (result.returncode, result.stdout) == (0, "db\n1\n"), result.stderr
