@@ -6,7 +6,7 @@ from functools import partial
 
 from requorum.api import (
     ACTS,
-    LOST,
+    RESTORE,
     Authority,
     Cluster,
     EtcdMember,
@@ -120,7 +120,7 @@ def test_remove_certificate_requests(host: Host) -> None:
         assert not host.file(paths.CERTIFICATE_REQUESTS).exists, f"{paths.CERTIFICATE_REQUESTS} still exists."
 
 
-@step(58.5, "Restart the survivor", on=Role.RESTARTED_LAST, when=LOST)
+@step(58.5, "Restart the survivor", on=Role.RESTARTED_LAST, when=ACTS - RESTORE)
 def test_restart_survivor(host: Host, cluster: Cluster) -> None:
     """Replace the forced process. It hands over the leadership as it stops, and the other members keep accepting writes."""
     with precondition(

@@ -22,6 +22,8 @@ HEADROOM = 64 << 20
 """The bytes that must be free below a quota if NOSPACE was raised, or if the survivor's quota is larger."""
 SEGMENT = 64 << 20
 """The bytes that a new member preallocates for its WAL."""
+LARGE_BYTES = 100_000_000
+"""From this size on, loading, sending or comparing a database takes seconds or more."""
 LOAD_BYTES_PER_SECOND = 5_000_000
 """The lowest rate at which a member is assumed to receive or read a database: about half of 100 Mbit/s."""
 _DEFAULT_QUOTA = 2 << 30
@@ -210,6 +212,11 @@ def database_bytes(facts: HostFacts) -> int:
 def quota_bytes(facts: HostFacts) -> int | None:
     """Return the member's quota; None if the limit is disabled."""
     return None if (quota := _quota(facts)) == _UNLIMITED else quota
+
+
+def has_large_database(facts: HostFacts) -> bool:
+    """Return whether this member's database has `LARGE_BYTES` or more."""
+    return database_bytes(facts) >= LARGE_BYTES
 
 
 def seconds_to_load(through: HostFacts) -> int:

@@ -9,12 +9,10 @@ from contextlib import contextmanager, suppress
 
 from requorum import progress
 from requorum.audit.journal import JournalError
-from requorum.diagnosis.capacity import database_bytes
+from requorum.diagnosis.capacity import LARGE_BYTES, database_bytes
 from requorum.engine.cluster import Cluster, EtcdMember
 from requorum.remote import Remote, RemoteError, harmless
 
-LARGE_BYTES = 100_000_000
-"""A smaller database arrives too quickly to be worth the extra commands."""
 POLL_SECONDS = 2.0
 
 

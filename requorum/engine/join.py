@@ -101,11 +101,11 @@ class Learner:
 def is_restarted_later(cluster: Cluster, survivor: HostFacts) -> bool:
     """Return whether a later step replaces the forced process. `survivor` has the current unit and processes.
 
-    This applies only in the run that forced it. A resumed run cannot always tell which timers the process has.
+    A resumed run restarts a single voter at once, because it cannot always tell which timers the process has.
     """
-    if cluster.diagnosis.verdict is not Verdict.LOST or not survivor.forced:
+    if not survivor.forced:
         return False
-    if cluster.run.hosts(Role.BUMPED):
+    if cluster.diagnosis.verdict is Verdict.LOST and cluster.run.hosts(Role.BUMPED):
         return True
     return bool(cluster.run.hosts(Role.RESTARTED_LAST)) and is_started_only_by_systemd(survivor)
 

@@ -6,14 +6,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from requorum.diagnosis.capacity import database_bytes
+from requorum.diagnosis.capacity import has_large_database
 from requorum.diagnosis.certificates import CertificateOrder
 from requorum.diagnosis.preflight import manual_force_flags
 from requorum.diagnosis.rollback import RollbackPlan
 from requorum.diagnosis.runtime import is_killed_without_quorum, is_kubeadm_pod, probe_needs_all_members
 from requorum.diagnosis.start_failures import lacks_usable_data
 from requorum.diagnosis.verdict import Diagnosis, Verdict
-from requorum.engine.survivor_restart import can_restart_last
+from requorum.engine.survivor_restart import can_restart_last, has_led_a_join
 from requorum.facts.bump import is_bump_pending
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import client_roles
@@ -65,7 +65,7 @@ class Role(str, Enum):
     BUMPED = "bumped"
     """The survivor, if its revision is still to be bumped after the forced start."""
     RESTARTED_LAST = "restarted last"
-    """The survivor, if this run forces it and restarts it only when the other members carry the quorum."""
+    """The survivor, if its forced process is restarted only after the joins, when the others carry the quorum."""
 
     # Hosts that the recovery changes
     AFFECTED = "touched"
@@ -226,7 +226,7 @@ class Roles:
     def _is_large(self) -> bool:
         """Whether comparing the survivor's database takes long enough to delay its clients."""
         survivor = self.reached.get(self.diagnosis.survivor)
-        return survivor is not None and database_bytes(survivor) >= 100_000_000
+        return survivor is not None and has_large_database(survivor)
 
     def _with_client(self, role: Role) -> set[str]:
         return {name for name, facts in self.all_reached.items() if role.value in client_roles(facts)}
@@ -280,10 +280,12 @@ class Roles:
         return {survivor} if is_pending or self._is_quorum_lost else set()
 
     def _restarted_last(self, final: set[str]) -> set[str]:
-        survivor = self.reached.get(self.diagnosis.survivor) if self._is_quorum_lost else None
+        if (survivor := self.reached.get(self.diagnosis.survivor)) is None:
+            return set()
+        if not self._is_quorum_lost:
+            return {survivor.name} if has_led_a_join(survivor) else set()
         members = [facts for name, facts in self.reached.items() if name in final]
-        is_possible = survivor is not None and can_restart_last(survivor, members, list(self.all_reached.values()))
-        return {self.diagnosis.survivor} if is_possible else set()
+        return {survivor.name} if can_restart_last(survivor, members, list(self.all_reached.values())) else set()
 
     def _with_v2(self) -> set[str]:
         """Return the hosts with the v2 API enabled whose keys can be read: from etcd, or without quorum from disk."""

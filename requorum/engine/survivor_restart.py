@@ -36,6 +36,21 @@ def can_restart_last(survivor: HostFacts, members: Sequence[HostFacts], hosts: S
     )
 
 
+def has_led_a_join(survivor: HostFacts) -> bool:
+    """Return whether an earlier run has left the forced process running with other voters.
+
+    They may need it for the quorum, so its restart waits until this run has completed the joins.
+    """
+    listed = survivor.api.members
+    return (
+        survivor.forced
+        and listed is not None
+        and len(listed.voters) > 1
+        and survivor.unit.runtime.kind == "service"
+        and is_started_only_by_systemd(survivor)
+    )
+
+
 def is_started_only_by_systemd(facts: HostFacts) -> bool:
     """Return whether etcd is its unit's main process. For a stopped etcd, `Type=notify` suggests that it will be."""
     if facts.processes:

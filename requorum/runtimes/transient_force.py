@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from requorum.changes import Change, ReloadUnits, RemoveFile, WriteFile
 from requorum.changes.copies import AssembleFile
+from requorum.diagnosis.capacity import has_large_database
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import (
@@ -87,14 +88,15 @@ def _timers(facts: HostFacts, *, leads_joins: bool) -> Mapping[str, str]:
 
     They stay if a flag sets one, because etcd 3.4 refuses a flag with its variable. A leader steps down if its followers
     are silent for an election timeout, so a process that leads the joins gets nothing shorter than etcd's defaults. It may
-    also become a follower, so its timeout has to span two of the configured heartbeats.
+    also become a follower, so its timeout has to span two of the configured heartbeats. With a large database it keeps
+    the configured timers: the joins then take long and load the disks, and a second hardly matters.
     """
     if any(facts.has_flag(flag) for flag in FAST_ELECTION):
         return {}
     if not leads_joins:
         return FAST_ELECTION
     configured = [facts.conf.get(name) or default for name, default in DEFAULT_ELECTION.items()]
-    if not all(value.isdecimal() for value in configured):
+    if has_large_database(facts) or not all(value.isdecimal() for value in configured):
         return {}
     heartbeat, election = map(int, configured)
     return DEFAULT_ELECTION if 2 * heartbeat <= int(DEFAULT_ELECTION["election-timeout"]) < election else {}

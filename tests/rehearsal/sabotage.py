@@ -162,21 +162,24 @@ def one_round(lab: Lab, point: Point, how: str, folder: Path, broken_by: Callabl
     if how in FULL:
         _assert_full_disk_reported(lab, first, point.host if how == "disk-full" else "the control node")
     again = run(lab, reports=folder / "elsewhere" if how == "elsewhere" else reports)
-    _assert_rerun_succeeded(first, again, point)
+    _assert_rerun_succeeded(first, again, point, how)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     return timing
 
 
-def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done, point: Point) -> None:
+def _assert_rerun_succeeded(first: subprocess.CompletedProcess[str], again: Done, point: Point, how: str) -> None:
     details = f"the rerun exited with {again.exit}; the sabotaged run:\n{first.stdout}\nthe rerun:\n{again.output}"
     assert again.exit == 0, details
     verdict = str(again.summary["verdict"])
     assert verdict in ("lost", "unfinished", "healthy", "degraded"), details
     assert_outcome(again, exit=0, outcome="healthy" if verdict == "healthy" else "recovered", verdict=verdict)
-    if point.step.startswith("test_restart_survivor["):  # If etcd-0 is down, the rerun works through another voter.
+    is_at_restart = point.step.startswith("test_restart_survivor[")
+    if is_at_restart:
         assert verdict in ("unfinished", "healthy"), details
-    elif verdict != "healthy":
+    # If the fault has left etcd-0 stopped or still starting, the rerun works through another voter.
+    was_untouched = how == "before" and (point.kind == "read" or point.ordinal == 1)
+    if verdict != "healthy" and (was_untouched or not is_at_restart):
         assert again.summary["survivor"] == "etcd-0.example.com", details
 
 

@@ -10,8 +10,8 @@ import pytest
 
 from lab import Lab, writer
 from tests.rehearsal.meetings import run_with_pause
-from tests.rehearsal.runbook_runs import assert_outcome, broken, left_behind
-from tests.rehearsal.sabotage import LOST
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind
+from tests.rehearsal.sabotage import LOST, sabotaged
 from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unexpected_errors
 
 RESTART = "test_restart_survivor[etcd-0.example.com] change 1"
@@ -40,4 +40,21 @@ def test_the_other_members_accept_writes_during_the_restart(lab3: Lab, tmp_path:
     assert max(later - earlier for earlier, later in pairwise(ends)) < ELECTION_SECONDS
     stored = writer.read_all(lab3, "etcd-0")
     assert all(put.key.encode() in stored for put in puts if put.revision is not None)
+    assert left_behind(lab3) == []
+
+
+@pytest.mark.full
+def test_a_resumed_run_does_not_restart_one_of_two_voters(lab3: Lab, tmp_path: Path) -> None:
+    writes = broken(lab3, LOST, "destroyed")
+    killed = sabotaged(lab3, {"point": "test_join[etcd-2.example.com] change 1", "how": "before"})
+    assert killed.returncode == -9, killed.stdout
+    forced = lab3.run("etcd-0", f"{FORCED} && pidof etcd").stdout
+    at_restart = []
+    done = run_with_pause(
+        lab3, RESTART, lambda: at_restart.append(lab3.run("etcd-0", "pidof etcd").stdout), tmp_path / "meet"
+    )
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+    assert at_restart == [forced]
+    assert lab3.run("etcd-0", FORCED, check=False).returncode == 1
+    assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []

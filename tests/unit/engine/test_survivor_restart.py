@@ -9,6 +9,7 @@ from types import SimpleNamespace as Fake
 import pytest
 
 from requorum.changes import WriteFile
+from requorum.diagnosis.capacity import LARGE_BYTES
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.engine.cluster import Cluster
 from requorum.engine.join import is_restarted_later
@@ -26,8 +27,10 @@ from tests.unit.builders import (
     healthy,
     inventory,
     machine,
+    members,
     name,
     process,
+    recovery_marker,
     stopped,
     survey,
     unreachable,
@@ -61,10 +64,21 @@ def test_two_members_keep_the_early_restart(tmp_path: Path) -> None:
     assert not is_restarted_later(Cluster(run), FORCED)
 
 
-def test_a_resumed_run_restarts_the_forced_process_at_once(tmp_path: Path) -> None:
-    run = run_on(tmp_path, healthy(0), healthy(1), emptied(2))
-    assert run.hosts(Role.RESTARTED_LAST) == ()
-    assert not is_restarted_later(Cluster(run), FORCED)
+@pytest.mark.parametrize(("voters", "is_later"), [((0,), False), ((0, 1), True), ((0, 1, 2), True)])
+def test_a_resumed_run_keeps_a_forced_process_that_other_voters_need(
+    tmp_path: Path, voters: tuple[int, ...], is_later: bool
+) -> None:
+    """etcd-2 is down in each case, so a restart at once would stop writes."""
+    listed, marker = members(*voters), recovery_marker()
+    forced = replace(FORCED, api=healthy(0, listed).api, marker=marker, forced_by=marker)
+    second = healthy(1, listed, marker=marker) if 1 in voters else emptied(1, marker=marker)
+    run = run_on(tmp_path, forced, second, emptied(2, marker=marker))
+    assert run.hosts(Role.RESTARTED_LAST) == (name(0),) * is_later
+    assert is_restarted_later(Cluster(run), forced) is is_later
+
+
+def test_a_process_without_the_flag_is_not_restarted(tmp_path: Path) -> None:
+    assert run_on(tmp_path, healthy(0), healthy(1), emptied(2)).hosts(Role.RESTARTED_LAST) == ()
 
 
 @pytest.mark.parametrize(
@@ -97,3 +111,11 @@ def test_a_process_that_leads_the_joins_gets_no_short_timers(heartbeat: str, ele
     [written] = [one for one in force_new_cluster(host, leads_joins=True) if one.writes == ENVIRONMENT]
     assert isinstance(written, WriteFile)
     assert written.content == f"ETCD_FORCE_NEW_CLUSTER=true\n{timers}"
+
+
+def test_a_large_database_keeps_the_configured_timers() -> None:
+    api = healthy(0).api
+    large = replace(api, status=replace(api.status, db_bytes=LARGE_BYTES))
+    host = replace(SURVIVOR, api=large, conf=conf(0, ETCD_HEARTBEAT_INTERVAL="500", ETCD_ELECTION_TIMEOUT="2500"))
+    [written] = [one for one in force_new_cluster(host, leads_joins=True) if one.writes == ENVIRONMENT]
+    assert written.content == "ETCD_FORCE_NEW_CLUSTER=true\n"
