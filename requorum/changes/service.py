@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
 from requorum.changes.base import Change, quote
@@ -19,6 +19,7 @@ _SYSTEMD_SECONDS = 90
 """systemd's DefaultTimeoutStartSec."""
 _JOB_SECONDS = 10
 """How long to wait on the start job before polling the unit: enough for two elections."""
+_RECEIVING_PERIODS = 10
 DROP_INS = "/run/systemd/system"
 """The directory for drop-ins that a reboot removes."""
 
@@ -56,6 +57,34 @@ def _extend_start_timeout(unit: str, seconds: int) -> str:
 trap restore_timeout EXIT
 trap 'exit 1' HUP INT TERM
 mkdir -p "$(dirname {path})" && printf '[Service]\\nTimeoutStartSec={seconds}\\n' > {path} && systemctl daemon-reload || return 1
+"""
+
+
+@dataclass(frozen=True)
+class Start(Change):
+    """A change that starts etcd and waits for it. The wait goes on while a joiner is receiving the database."""
+
+    receives_in: str = field(default="", kw_only=True, compare=False, repr=False)
+    """The directory in which a large database will arrive; empty if none will."""
+
+    @property
+    def periods(self) -> int:
+        """How many times the wait may start over. A member that receives the database again and again must still fail."""
+        return _RECEIVING_PERIODS if self.receives_in else 1
+
+    def define_is_receiving(self) -> str:
+        """Return the shell function `is_receiving`, which succeeds if the wait is to start over."""
+        if not self.receives_in:
+            return "is_receiving() { return 1; }\n"
+        return f"""largest() {{  # etcd receives a snapshot under one name, and renames it twice
+  {{ echo 0; find -H {quote(self.receives_in)} -maxdepth 1 -type f -printf '%s\\n' 2>/dev/null; }} | sort -n | tail -n 1
+}}
+arrived=$(largest) period=1
+is_receiving() {{
+  local before=$arrived
+  arrived=$(largest)
+  [ $((arrived - before)) -gt {1 << 20} ] && [ $((++period)) -le {self.periods} ]
+}}
 """
 
 
@@ -150,7 +179,7 @@ done"""
 
 
 @dataclass(frozen=True)
-class StartEtcd(Change):
+class StartEtcd(Start):
     """Start etcd's unit and wait until etcd is ready. With Type=notify, that means that it has a leader.
 
     A forced start keeps the fence in place, in case the host reboots before the election. Once etcd is ready, the same
@@ -171,15 +200,16 @@ class StartEtcd(Change):
 
     def act(self) -> str:
         seconds = int(self.patience)
-        extend_timeout = _extend_start_timeout(self.unit, seconds) if seconds > _SYSTEMD_SECONDS else ""
+        extend_timeout = _extend_start_timeout(self.unit, int(self.seconds)) if self.seconds > _SYSTEMD_SECONDS else ""
         runtime = RuntimeFacts(unit=self.unit)
-        return f"""{extend_timeout}systemctl reset-failed {self.unit} 2>/dev/null
+        return f"""{self.define_is_receiving()}{extend_timeout}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
 end=$((SECONDS + {seconds}))
+is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
 # Join the start job, so that systemd reports its end without polling. The result is checked below.
 timeout --foreground {min(seconds, _JOB_SECONDS)} systemctl start {self.unit} 2>/dev/null
 until holds; do
-  if [ $SECONDS -ge $end ] || [ "$state" = ActiveState=failed ]; then
+  if [ "$state" = ActiveState=failed ] || is_late; then
     # A panic logs hundreds of lines, with the reason first.
     journalctl -u {self.unit} -n 400 --no-pager -o cat | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
     journalctl -u {self.unit} -n 8 --no-pager -o cat >&2
@@ -196,8 +226,8 @@ left=$(ls -d {ENVIRONMENT} {runtime.force} {runtime.guard} {runtime.fence} 2>/de
 
     @property
     def seconds(self) -> float:
-        """The same as `patience`."""
-        return self.patience
+        """The longest wait."""
+        return self.patience * self.periods
 
     def after(self, facts: HostFacts) -> HostFacts:
         return started(facts)

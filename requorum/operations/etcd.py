@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 from requorum.changes import (
     Append,
@@ -18,7 +19,8 @@ from requorum.changes import (
     RestoreWal,
     VerifyOnCopy,
 )
-from requorum.diagnosis.capacity import NOSPACE, has_alarm, seconds_to_load
+from requorum.changes.service import Start
+from requorum.diagnosis.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
 from requorum.diagnosis.runtime import is_kubeadm_pod
 from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
@@ -212,7 +214,10 @@ def change_settings(facts: HostFacts, values: Mapping[str, str]) -> list[Change]
 def start_joiner(facts: HostFacts, through: HostFacts) -> list[Change]:
     """Enable and start etcd. It is not ready until it has received the database of `through`, so the timeout allows for that."""
     runtime = runtime_of(facts)
-    return [*runtime.start_at_boot(facts), *runtime.start(facts, seconds_to_load(through))]
+    starts = runtime.start(facts, seconds_to_load(through))
+    if has_large_database(through):
+        starts = [replace(one, receives_in=facts.conf.snap_dir) if isinstance(one, Start) else one for one in starts]
+    return [*runtime.start_at_boot(facts), *starts]
 
 
 def enable_at_boot(facts: HostFacts) -> list[Change]:

@@ -8,7 +8,7 @@ from typing import ClassVar
 from requorum.changes.base import Change, atomic_copy, quote
 from requorum.changes.config import force_only_once
 from requorum.changes.files import EditFile
-from requorum.changes.service import CLOSE_STALLED, SERVES
+from requorum.changes.service import CLOSE_STALLED, SERVES, Start
 from requorum.facts import manifest
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
@@ -107,7 +107,7 @@ done"""
 
 
 @dataclass(frozen=True)
-class StartPod(Change):
+class StartPod(Start):
     """Start etcd by moving its manifest back, and wait until etcd serves.
 
     A container that failed earlier may be in back-off for up to five minutes. Restarting the node service ends the back-off
@@ -128,7 +128,7 @@ class StartPod(Change):
 
     def act(self) -> str:
         return f"""{_MOVE}{LOG}
-trap '' PIPE  # the connection may be lost, and --force-new-cluster must still be removed
+{self.define_is_receiving()}trap '' PIPE  # the connection may be lost, and --force-new-cluster must still be removed
 {_require_node_service(self.node)}
 move_manifest {MANIFEST} || return 1
 begun=$SECONDS restarted=
@@ -139,7 +139,7 @@ until holds; do
       "It may also be waiting for an API server that has no etcd yet, about 30 s per request."
     systemctl restart {self.node}
   fi
-  if [ $((SECONDS - begun)) -ge {int(self.patience)} ]; then
+  if [ $((SECONDS - begun)) -ge {int(self.patience)} ] && ! {{ is_receiving && begun=$SECONDS; }}; then
     etcd_log 400 2>&1 | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
     etcd_log 8 >&2
     {FORCE_SHELL}
@@ -151,7 +151,7 @@ done{force_only_once(self.host) if self.serves else ""}"""
 
     @property
     def seconds(self) -> float:
-        return self.patience
+        return self.patience * self.periods
 
     def after(self, facts: HostFacts) -> HostFacts:
         return after_move_back(facts, serves=self.serves)

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from requorum.changes.base import Change, quote
 from requorum.changes.config import SetManifestForce
-from requorum.changes.service import CLOSE_STALLED, SERVES
+from requorum.changes.service import CLOSE_STALLED, SERVES, Start
 from requorum.facts.host import HostFacts
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.process import IS_RUNNING
@@ -136,7 +136,7 @@ class ReturnManifest(Change):
 
 
 @dataclass(frozen=True)
-class RunPod(Change):
+class RunPod(Start):
     """Move the manifest back, start the kubelet if it is stopped, and wait until etcd serves.
 
     A forced manifest stays in the manifest directory only until the process has started. The kubelet is then stopped, so that it
@@ -160,7 +160,7 @@ class RunPod(Change):
 
     def act(self) -> str:
         return f"""{_MOVE}{LOG}{_AWAIT_PORT}
-trap '' PIPE HUP  # the connection may be lost, and --force-new-cluster must still be removed
+{self.define_is_receiving()}trap '' PIPE HUP  # the connection may be lost, and --force-new-cluster must still be removed
 kubelet() {{ systemctl reset-failed {self.node} 2>/dev/null; systemctl $1 {self.node}; }}
 remove_force() {{
 {self._unforce.act()}
@@ -179,7 +179,7 @@ move_manifest {_HOME} || return 1
 kubelet start || {{ give_up "{self.node} does not start. Run: journalctl -u {self.node}"; return 1; }}
 begun=$SECONDS restarted=$SECONDS interval={RETRY_SECONDS} held=
 until etcd_lives && {{ [ -z "$forced" ] || [ -n "$held" ]; }}{" && await_port && serves" if self.serves else ""}; do
-  if [ $((SECONDS - begun)) -ge {int(self.patience)} ]; then
+  if [ $((SECONDS - begun)) -ge {int(self.patience)} ] && ! {{ is_receiving && begun=$SECONDS; }}; then
     give_up "etcd is not serving after {int(self.patience)} s. If it has no log, run: journalctl -u {self.node}"
     return 1
   elif [ -n "$held" ]; then
@@ -203,7 +203,7 @@ move_manifest {_HOME}"""
 
     @property
     def seconds(self) -> float:
-        return self.patience
+        return self.patience * self.periods
 
     def after(self, facts: HostFacts) -> HostFacts:
         running = after_move_back(facts, serves=self.serves)

@@ -169,6 +169,22 @@ def test_hanging_start_ends_at_its_deadline(tmp_path: Path) -> None:
         StartEtcd(HOST, patience=1).do(systemctl(tmp_path, STARTS.replace("{end}", "activating")))
 
 
+@pytest.mark.parametrize(("arriving", "succeeds"), [("$((polls * 2))M", True), ("2M", False)], ids=["grows", "stalls"])
+def test_a_joiner_gets_more_time_while_its_database_grows(tmp_path: Path, arriving: str, succeeds: bool) -> None:
+    """The fake is ready after 50 polls, which take more than twice the start's patience."""
+    (tmp_path / "snap").mkdir()
+    job = f"""case $1 in show)
+  echo >> polls; polls=$(wc -l < polls); truncate -s {arriving} snap/tmp1
+  if [ $polls -gt 50 ]; then echo ActiveState=active; else echo ActiveState=activating; fi;;
+esac"""
+    start, shell = StartEtcd(HOST, patience=2, receives_in=str(tmp_path / "snap")), systemctl(tmp_path, job)
+    if succeeds:
+        assert start.do(shell)
+    else:
+        with pytest.raises(ChangeFailedError, match="the log says why"):
+            start.do(shell)
+
+
 def test_activating_is_not_active(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("activating")
     assert StartEtcd(HOST).do(systemctl(tmp_path, STARTS.replace("{end}", "active")))
