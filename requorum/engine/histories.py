@@ -26,7 +26,7 @@ from requorum.facts.shell import CTL
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 
 _COUNT_KEYS = harmless(
-    f"{CTL}listed=$(ctl get '' --prefix --keys-only --limit=1 -w json) || exit\n"
+    f"{CTL}listed=$(PATIENCE=25s ctl get '' --prefix --keys-only --limit=1 -w json) || exit\n"
     """[[ $listed =~ \\"count\\":([0-9]+) ]] && echo "${BASH_REMATCH[1]}" || echo 0"""
 )
 

@@ -72,6 +72,7 @@ Found = TypeVar("Found")
 TIMEOUT_EXITS = (124, 137)
 """The exit codes of a command that ran out of time."""
 
+SLOW_MACHINE_SECONDS = 60
 _RERUN = "Correct this on the host, then rerun this command."
 
 
@@ -247,11 +248,18 @@ class Surveyor:
     ) -> HostFacts:
         """Run a batch. If it shows that the variables in `bound` were out of date, run it again with the current ones."""
         remote, quick = self.remotes[name], _quick_facts(self.platforms)
-        found = parse(remote.batch(batch, together=quick))
+
+        def outputs() -> Mapping[str, Output]:
+            said = remote.batch(batch, together=quick)
+            if "machine" in said and said["machine"].exit in TIMEOUT_EXITS:  # It searches the disks, which may be busy.
+                said |= remote.batch({"machine": batch["machine"]}, seconds=SLOW_MACHINE_SECONDS)
+            return said
+
+        found = parse(outputs())
         if "conf" in batch:
             remote.variables = found.variables
             if len(batch) > 1 and found.variables != bound:
-                found = parse(remote.batch(batch, together=quick))
+                found = parse(outputs())
         return self._with_remapped_data(found) if "machine" in batch else found
 
     def _commands(self, host: str, source: ConfigSource, *, again: bool) -> dict[str, str]:
@@ -569,8 +577,8 @@ def _parse(
     """Parse the output for one fact. Raises UnexpectedOutputError."""
     output = outputs[fact]
     try:
-        if (quick or fact in QUICK_FACTS) and _is_incomplete(output):
-            # Empty output would parse as a valid fact: no process, no marker, no lock.
+        if (quick or fact in QUICK_FACTS or fact == "machine") and _is_incomplete(output):
+            # Empty output would parse as a valid fact: no process, no marker, no lock, no saved WAL segment.
             raise ValueError("no complete output in time")
         return parse(output.stdout)
     except ValueError as error:

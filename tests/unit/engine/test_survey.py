@@ -161,6 +161,25 @@ def test_timeout_is_not_parsed_as_a_fact(fact: FactName) -> None:
 
 
 @dataclass
+class CutShort:
+    """A remote whose first `times` commands time out just before their output is complete."""
+
+    times: int
+
+    def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
+        self.times -= 1
+        return dict.fromkeys(commands, Output(124, "partial", "") if self.times >= 0 else Output(0, "whole", ""))
+
+
+def test_machine_facts_that_time_out_are_read_again_and_never_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Their last lines say whether a recovery has saved a WAL segment, and would parse as "no" if they were missing."""
+    monkeypatch.setattr("requorum.facts.machine.parse", lambda text, known: machine(0, hostname=text))
+    assert Surveyor({name(0): CutShort(1)}, "/backup").again(facts(0), "machine").machine.hostname == "whole"
+    with pytest.raises(UnexpectedOutputError, match="no complete output in time"):
+        Surveyor({name(0): CutShort(2)}, "/backup").again(facts(0), "machine")
+
+
+@dataclass
 class WithConfig(TimingOut):
     """A remote that has this etcd.conf."""
 
