@@ -52,7 +52,13 @@ from requorum.diagnosis.restore_preflight import check_restorable
 from requorum.diagnosis.runtime import initial_cluster_tasks, probe_needs_all_members
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine import paths
-from requorum.engine.backup_fetch import check_fetch_space, check_fetched, fetch_later, finish_fetches
+from requorum.engine.backup_fetch import (
+    check_fetch_space,
+    check_fetched,
+    fetch_later,
+    finish_fetches,
+    temporary_space_notes,
+)
 from requorum.engine.backup_store import inspect_newest_backup
 from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
 from requorum.engine.ca import Authority
@@ -221,6 +227,7 @@ __all__ = [
     "skip",
     "step",
     "stop_manually_advice",
+    "temporary_space_notes",
     "unhealthy_peers",
     "unknown_version_notes",
     "verified_revision",

@@ -34,6 +34,7 @@ from requorum.api import (
     require,
     step,
     stop_manually_advice,
+    temporary_space_notes,
     unknown_version_notes,
     wait_for,
     wait_until,
@@ -96,6 +97,8 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
         require(problems)
     note_each(unknown_version_notes(facts))
     note_each(consistent_index_notes(facts))
+    if host.name == diagnosis.survivor:
+        note_each(temporary_space_notes(cluster.run))
 
 
 @step(13, "Check that the host can join", on=Role.INCOMING, when=ACTS, parallel=True)

@@ -10,6 +10,7 @@ import fcntl
 import os
 import re
 import shutil
+import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -225,7 +226,10 @@ def check_fetch_space(run: Run) -> list[Problem]:
     paths = BackupPaths(run.inventory.backup.directory, run.recovery, None)
     needed = RESERVE + database_bytes(reached[diagnosis.survivor]) * (1 if is_lost else 2)  # the snapshots
     for host in run.hosts(Role.AFFECTED if is_lost else Role.NEW_MEMBERS):
-        needed += sum(one.size for one in data_copies(reached[host], paths) if (host, str(one.place)) not in earlier)
+        copies = [one for one in data_copies(reached[host], paths) if (host, str(one.place)) not in earlier]
+        data = reached[host].data
+        newest_segment = data.log.end.offset if copies and data and data.log else 0  # a copy's size leaves it out
+        needed += sum(one.size for one in copies) + newest_segment
     if (free := shutil.disk_usage(run.folder).free) >= needed:
         return []
     summary = f"{run.folder.parent} on the control node has {size(free)} free. The fetched backups need {size(needed)}."
@@ -234,6 +238,21 @@ def check_fetch_space(run: Run) -> list[Problem]:
         "To keep the backups only on the hosts, set `backup.fetch: false`."
     )
     return [Problem("backup-no-space", "", summary, remedy)]
+
+
+def temporary_space_notes(run: Run) -> list[str]:
+    """Return a warning if the survivor's database would not fit in TMPDIR, where a comparison key by key needs it."""
+    survivor = run.reached.get(run.current_diagnosis.survivor)
+    if survivor is None or run.current_diagnosis.verdict is not Verdict.LOST:
+        return []
+    with suppress(OSError):
+        directory, needed = tempfile.gettempdir(), database_bytes(survivor)
+        if (free := shutil.disk_usage(directory).free) < needed:
+            return [
+                f"{directory} on the control node has {size(free)} free, and the database has {size(needed)}. "
+                "If a check has to fetch the database, the run stops there. To prevent that, set TMPDIR to a larger disk."
+            ]
+    return []
 
 
 class BackgroundFetch:

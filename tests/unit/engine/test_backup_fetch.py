@@ -21,7 +21,14 @@ from requorum.changes import CopyTree
 from requorum.changes.executor import ChangeStoppedError, Executor, Model
 from requorum.diagnosis.verdict import Verdict
 from requorum.engine import backup_fetch
-from requorum.engine.backup_fetch import BackgroundFetch, check_fetch_space, check_fetched, fetch_later, finish_fetches
+from requorum.engine.backup_fetch import (
+    BackgroundFetch,
+    check_fetch_space,
+    check_fetched,
+    fetch_later,
+    finish_fetches,
+    temporary_space_notes,
+)
 from requorum.operations.backup import Copy
 from requorum.plugin.fetching import finish_fetching
 from tests.unit.builders import healthy, name
@@ -220,3 +227,13 @@ def test_the_control_node_needs_room_for_the_data_and_a_snapshot(
     run.reached[HOST] = replace(facts, api=replace(facts.api, status=replace(facts.api.status, db_bytes=2 << 30)))
     monkeypatch.setattr("shutil.disk_usage", lambda path: SimpleNamespace(free=gigabytes << 30))
     assert [problem.code for problem in check_fetch_space(run)] == codes
+
+
+@pytest.mark.parametrize(("gigabytes", "warnings"), [(3, 0), (1, 1)])
+def test_a_temporary_directory_without_room_for_the_database_is_reported(
+    world: World, monkeypatch: pytest.MonkeyPatch, gigabytes: int, warnings: int
+) -> None:
+    run, facts = world.run(fetch=False), healthy(0)
+    run.reached[HOST] = replace(facts, api=replace(facts.api, status=replace(facts.api.status, db_bytes=2 << 30)))
+    monkeypatch.setattr("shutil.disk_usage", lambda path: SimpleNamespace(free=gigabytes << 30))
+    assert ["set TMPDIR" in one for one in temporary_space_notes(run)] == [True] * warnings
