@@ -20,7 +20,11 @@ OTHER_FILES = "other-files"
 
 STATUS = "snapshot-status.txt"
 """The output of `snapshot status` in a backup. Its first line is the `stamp` that the database had then."""
+KEYS_HASH = "keys-hash.txt"
+"""The output of `endpoint hashkv` from the member whose database was copied, after the `stamp` of the copy."""
 _DATABASE = "member/snap/db"
+_HASH_RATE = 200_000_000
+"""The bytes per second that etcd hashes at least, unless its host is overloaded."""
 
 DIGEST = """digest() {  # prints the SHA-256 of its input; openssl is several times faster than sha256sum
   if type -P openssl > /dev/null; then openssl dgst -sha256 -r; else sha256sum; fi | cut -c 1-64
@@ -81,6 +85,8 @@ class CopyTree(Change):
     """The expected number of bytes, for the progress display and the deadline."""
     saves_status: bool = field(default=False, kw_only=True, compare=False, repr=False)
     """Run `snapshot status` on the copied database while waiting for the disk, and save its output in `STATUS`."""
+    saves_hash: bool = field(default=False, kw_only=True, compare=False, repr=False)
+    """Have the running member hash its keys meanwhile. If its database has not changed, save that in `KEYS_HASH`."""
 
     def describe(self) -> str:
         return f"cp -a {quote(self.source)}/. {quote(self.to)}/"
@@ -91,9 +97,12 @@ class CopyTree(Change):
     def act(self) -> str:
         source, to, part = quote(self.source), quote(self.to), quote(self.to + ".part")
         check = f'exec {{checking}}< <(status_record "$db_copy" {_status_scratch(self.to)} && echo complete)'
+        # A login would need quorum. The forced start waits for this copy, so a slow answer is given up on.
+        hash_keys = f"PATIENCE={2 + self.size // _HASH_RATE}s ctl endpoint hashkv -w json < /dev/null 2>/dev/null"
+        ask = f'[ -z "$before" ] || [ -n "$etcd_login" ] || exec {{asking}}< <({hash_keys})'
         return f"""set -o pipefail
 {DIGEST}{_STATUS}{_ALL_SUMS}
-local before hashing db_sum flushing= checking= hashed=  # `hashed` is {_DATABASE} once `db_sum` is its checksum
+local before hashing db_sum asking= flushing= checking= hashed=  # `hashed` is {_DATABASE} once `db_sum` is its checksum
 mkdir -p "$(dirname {to})" || return 1
 listed() {{  # list the files that $1 has in the copy's directories (which may be symlinks), except those that may change
   (cd {part} && find . -type d -printf '%p/\\0') | (cd "$1" && xargs -0 -r sh -c '
@@ -140,11 +149,12 @@ copy() {{
   local attempt output db={source}/{_DATABASE} db_copy={part}/{_DATABASE}
   for attempt in 1 2 3 4 5; do
     [ -z "$flushing" ] || wait "$flushing"
-    before= flushing= hashed=
+    before= asking= flushing= hashed=
     rm -rf {part} && mkdir -m 0700 {part} || return 1
     # File times are coarse: a write soon after the previous one may not change them. Such a database is compared instead.
     [ ! -f "$db" ] || [ $(($(date +%s) - $(stat -L -c %Z "$db"))) -le 2 ] || before=$(stamp "$db")
     [ -z "$before" ] || exec {{hashing}}< <(digest 2>/dev/null < "$db" && echo complete)
+    {ask if self.saves_hash else ""}
     output=$(rq_watch_size "Copy the data" {self.size} {part} copy_files) || {{
       case $output in
         *"No space left"*|*"quota exceeded"*) echo "$output" >&2; return 1;;
@@ -168,6 +178,10 @@ is_unchanged() {{
 flush() {{ find {part} -type f -print0 | xargs -0 -r sync; }}
 seal() {{
   local sums record
+  if [ -n "$asking" ] && record=$(cat <&"$asking") && [ -n "$record" ] && [ -n "$hashed" ] &&
+    [ "$(stamp {source}/{_DATABASE})" = "$before" ]; then
+    {{ stamp {part}/{_DATABASE} && echo "$record"; }} > {part}/{KEYS_HASH} || return 1
+  fi
   sums=$(cd {part} && rq_watch_read "Verify the copy" 0 all_sums "$hashed") || return 1
   [ -z "$hashed" ] || sums+=$'\\n'"$db_sum  ./$hashed"
   if [ -n "$checking" ] && record=$(cat <&"$checking") && [[ $record == *complete ]]; then
@@ -330,3 +344,11 @@ def snapshot_status(path: str) -> str:
 file={quote(path)}
 {{ read -r saved && [ "$saved" = "$(stamp "$file")" ] && cat; }} 2>/dev/null < {quote(backup)}/{STATUS} ||
   status "$file" {_status_scratch(backup)}"""
+
+
+def saved_hash(database: str) -> str:
+    """Return the command that prints the `KEYS_HASH` of a copied database. It fails if there is none, or the copy has changed."""
+    backup = database.removesuffix(f"/{_DATABASE}")
+    return f"""#: read the hash that was saved with the copy
+{_STATUS}
+{{ read -r saved && [ "$saved" = "$(stamp {quote(database)})" ] && cat; }} 2>/dev/null < {quote(backup)}/{KEYS_HASH}"""

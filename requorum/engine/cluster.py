@@ -24,7 +24,7 @@ from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.authentication import is_auth_enabled
 from requorum.engine.fetch import compute_expected_state
-from requorum.engine.member_hash import hash_keys, hash_store, page_bounds
+from requorum.engine.member_hash import COMPACTED, hash_keys, hash_store, page_bounds
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.survey import UnexpectedOutputError
@@ -462,9 +462,14 @@ class Cluster:
         if set(names) <= {self.diagnosis.survivor}:
             return []
         bounds = () if _has_hashkv(self.run) else _survivor_bounds(self.run)
-        for _ in range(2):  # A compaction between two reads changes the hash, and a caller's time may be up by then.
+        for is_last in (False, True):  # A compaction spoils the hashes, and a caller's time may be up by then.
             revision = min(self._each(names, EtcdMember.revision).values())
-            hashes = self._each(names, partial(EtcdMember.hash_at, revision=revision, bounds=bounds))
+            try:
+                hashes = self._each(names, partial(EtcdMember.hash_at, revision=revision, bounds=bounds))
+            except UnexpectedOutputError as error:
+                if is_last or COMPACTED not in error.found:
+                    raise
+                continue
             if len(set(hashes.values())) == 1 or len({one.compact_revision for one in hashes.values()}) == 1:
                 break
         expected = hashes.get(self.diagnosis.survivor)

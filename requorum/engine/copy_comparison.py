@@ -1,21 +1,24 @@
 """Show that a member has the same data as a database file, without transferring either.
 
-A sandbox etcd hashes the file on its host, and the member hashes its own store. This can only confirm. After any other
-result, the caller fetches the file and compares the keys.
+The member hashes its own store. The file's hash was saved when it was copied, or else a sandbox etcd computes it on the
+file's host. This can only confirm. After any other result, the caller fetches the file and compares the keys.
 """
 
 from __future__ import annotations
 
+import json
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 
 from requorum import progress
 from requorum.changes import copy_hash
+from requorum.changes.backup import saved_hash
 from requorum.engine.member_hash import hash_keys, hash_store, page_bounds, require_revision
 from requorum.engine.snapshot_store import with_bump_record
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.backend import Db
-from requorum.facts.api import parse_hash
+from requorum.facts.api import Hash, parse_hash
 from requorum.facts.host import HostFacts
 from requorum.facts.key_pages import encode_bounds
 from requorum.remote import Remote, RemoteError, harmless
@@ -35,6 +38,14 @@ class DatabaseFile:
     db: Db
     scratch: str
     """The sandbox directory."""
+
+    def saved_hash(self) -> Hash | None:
+        """Return the hash that etcd reported while this file was copied from under it, if any. Raises RemoteError."""
+        said = self.remote.run(harmless(saved_hash(self.path)), seconds=30).stdout
+        with suppress(ValueError, LookupError, TypeError):
+            if json.loads(said)[0]["HashKV"]["header"]["revision"] == self.db.revision:
+                return parse_hash(said)
+        return None
 
     def ask(self, query: str, stdin: bytes = b"") -> str:
         """Return the answer of a sandbox etcd on a copy of the file; empty if it fails. Raises RemoteError."""
@@ -73,6 +84,9 @@ def _compare_hashkv(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped
         return None
     if served.compact_revision < db.compact_revision:
         return None
+    earlier = None if bumped_to else file.saved_hash()
+    if earlier and (earlier.value, earlier.compact_revision) == (served.value, served.compact_revision):
+        return True
     saved = parse_hash(file.ask(copy_hash.hashkv_query(db, db.revision if bumped_to else served.compact_revision)))
     if served.value == (with_bump_record(saved.value, bumped_to) if bumped_to else saved.value):
         return True

@@ -18,6 +18,7 @@ from itertools import islice, pairwise
 from requorum import progress
 from requorum.engine.fetch import fetch_database
 from requorum.engine.file_image import FileImage
+from requorum.engine.member_hash import COMPACTED
 from requorum.engine.snapshot_store import KeyValue, SnapshotStore
 from requorum.engine.snapshot_upload import DIGEST
 from requorum.engine.survey import UnexpectedOutputError
@@ -26,7 +27,7 @@ from requorum.facts.shell import CTL
 from requorum.remote import Remote, temp_directory
 
 KEYS_SHOWN = 10
-COMPACTED, FUTURE = "revision has been compacted", "future revision"
+FUTURE = "future revision"
 _KEY_OVERHEAD = 100
 _PAGES_PER_COMMAND = 32
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 
 from requorum import progress
@@ -11,9 +12,11 @@ from requorum.facts import key_pages
 from requorum.facts.api import Hash, checksum_command, hash_command, parse_hash
 from requorum.facts.host import HostFacts
 from requorum.facts.shell import CTL, PROBE
-from requorum.remote import Remote, harmless
+from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.result import Result
 from requorum.remote.watch import watch_read
+
+COMPACTED = "revision has been compacted"
 
 
 def page_bounds(remote: Remote, facts: HostFacts) -> list[bytes]:
@@ -38,6 +41,16 @@ def require_revision(remote: Remote, revision: int) -> None:
         raise UnexpectedOutputError(
             remote.name, expected=f"the keys at revision {revision}", found=found, advice=advice
         )
+
+
+def count_keys(remote: Remote, facts: HostFacts, revision: int) -> int | None:
+    """Return the number of keys at a revision, which etcd takes from its index; None if it does not answer."""
+    seconds = int(progress.seconds_for(database_bytes(facts), base=20))
+    command = f"{CTL}PATIENCE={seconds}s ctl get '' --prefix --keys-only --limit=1 --rev={revision} -w json"
+    try:  # not recorded: the output has a key
+        return int(json.loads(remote.run(command, seconds=seconds + 10).stdout).get("count", 0))
+    except (RemoteError, ValueError, AttributeError):
+        return None
 
 
 def hash_store(remote: Remote, facts: HostFacts, revision: int, *, or_current: bool = True) -> Hash:

@@ -12,7 +12,7 @@ from requorum.engine.cluster import Cluster
 from requorum.engine.copy_comparison import DatabaseFile, has_same_hash
 from requorum.engine.fetch import read_database
 from requorum.engine.key_comparison import KeyComparison, SavedKeys, fetched_store
-from requorum.engine.member_hash import page_bounds
+from requorum.engine.member_hash import count_keys, page_bounds
 from requorum.engine.survey import UnexpectedOutputError
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
@@ -95,11 +95,15 @@ def _compare(cluster: Cluster, database: str, at: int) -> tuple[list[str], str]:
     try:
         # Not `snapshot status`: it reports the last record, which a compaction at a deletion removes.
         db = read_database(remote, database.removesuffix("/db"), read_db())
+        # The survivor is asked first, because the rest can outlast Kubernetes' compaction. That would hide missing keys.
+        count = count_keys(remote, facts, at or db.revision)
         if has_same_hash(remote, facts, DatabaseFile(remote, facts, database, db, str(cluster.backup.sandbox)), at):
             return [], ""
         with fetched_store(remote, database) as store:
             comparison = KeyComparison(remote, SavedKeys(store, page_bounds(remote, facts)), "backup")
             differing, left_out = retry_once(lambda: comparison.describe(at or db.revision))
+            if left_out is not None and count not in (None, store.key_count):
+                differing.append(f"{count} keys instead of {store.key_count}, before the revision was compacted")
     except (DataError, OSError) as error:
         raise UnexpectedOutputError(
             survivor.name, expected=f"a readable {database}", found=str(error), advice=inspect_copy_advice()

@@ -128,7 +128,7 @@ def segments(
         sent = directory / "wal"
         command = wal_files.command(wal_dir, newest, [one.known() for one in copy.files.values()])
         size = min(written, max(0, newest - len(copy.files)) * SEGMENT_BYTES)
-        remote.fetch(watch_read("Fetch the WAL", 0, command), sent, seconds=STALL_SECONDS, size=size)
+        remote.fetch(watch_read("Fetch the WAL", size, command), sent, seconds=STALL_SECONDS, size=size)
         try:
             with sent.open("rb") as file:
                 names = copy.receive(transfer.received(file))

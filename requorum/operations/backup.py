@@ -182,10 +182,14 @@ def back_up_data(facts: HostFacts, paths: BackupPaths) -> list[Change]:
     """Copy a member's database and WAL, if it has any."""
     data = facts.on_disk
     is_readable = data is not None and data.db is not None and not data.error
+    can_hash = facts.api.status is not None and facts.supports_hash
     changes: list[Change] = []
     for label, place, size in data_copies(facts, paths):
         source = facts.conf.own_wal_dir if label == "wal" else facts.conf.data_dir
-        copy = CopyTree(facts.name, source, str(place), size=size, saves_status=is_readable and label == "data")
+        has_database = is_readable and label == "data"
+        copy = CopyTree(
+            facts.name, source, str(place), size=size, saves_status=has_database, saves_hash=has_database and can_hash
+        )
         changes += [copy, *_fetch(facts, place, label, paths, size)]
     return changes
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
 import pytest
 
+from lab import wait
+from requorum.changes import CopyTree
 from requorum.engine import copy_comparison
 from requorum.engine.copy_comparison import DatabaseFile, has_same_hash
 from requorum.etcd.snapshot import Snapshot
@@ -61,6 +64,30 @@ def test_only_the_same_data_is_confirmed(etcds: list[Etcd], tmp_path: Path) -> N
             assert [confirmed_by(member, other) for other in others] == ["", ""]
             ctl(member, "compact", "--physical", str(written))
             assert confirmed_by(member, snapshot) == ""
+
+
+def test_the_hash_that_was_saved_with_a_copy_replaces_the_sandbox(etcds: list[Etcd], tmp_path: Path) -> None:
+    for etcd in (one for one in etcds if one.supports_hash):
+        folder = tmp_path / etcd.version
+        snapshot, other = filled(etcd, folder), filled(etcd, folder / "other", changed={b"k/0200": b"another"})
+        copy = folder / "copy/member/snap/db"
+
+        def compared(member: Member, copy: Path = copy) -> tuple[bool, bool]:
+            """Return whether the member is confirmed, and whether that took a sandbox."""
+            fake, own = FakeRemote(member), facts_of(member)
+            file = DatabaseFile(fake, own, str(copy), read_image(copy.read_bytes()), str(tmp_path / "scratch"))
+            return has_same_hash(fake, own, file), bool(fake.count("in a sandbox"))
+
+        with restored(etcd, snapshot, folder / "restored") as member:
+            database = member.data / "member/snap/db"
+            wait.until(lambda at=database: time.time() - at.stat().st_ctime > 4, "etcd has stopped writing", 30)
+            CopyTree("etcd-0", str(member.data), str(folder / "copy"), saves_hash=True).do(FakeRemote(member))
+            put(member, {b"k/0005": b"a client's write"})
+            assert compared(member) == (True, False)
+            with restored(etcd, other, folder / "differs") as different:
+                assert compared(different) == (False, True)
+            copy.write_bytes(Path(other.local_path).read_bytes())
+            assert compared(member) == (False, True), "the saved hash is not that of the new file"
 
 
 def test_a_copy_with_users_is_hashed(etcds: list[Etcd], tmp_path: Path) -> None:

@@ -34,6 +34,8 @@ class FakeMember(LocalShell):
             return super().run(script, seconds=seconds, **options)
         if isinstance(keys := self.served[int(asked[1])], str):
             return Said(1, "", f"Error: {keys}\n")
+        if "--keys-only --limit=1" in script:
+            return Said(0, _as_json(keys), "")
         words = stdin.split(b"\0")[:-1]
         pages = [
             (_as_json(one for one in keys if start <= one.key and (not end or one.key < end)), int(length))

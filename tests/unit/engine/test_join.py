@@ -130,6 +130,16 @@ def test_hashes_of_different_compactions_are_read_again() -> None:
     assert cluster(survivor, joiner).differing([name(0), name(1)]) == []
 
 
+def test_a_hash_that_a_compaction_interrupts_is_read_again() -> None:
+    survivor, joiner = Etcd(0), Etcd(1)
+    refusals, run = [Said(1, "", "Error: etcdserver: mvcc: required revision has been compacted")], joiner.run
+    joiner.run = lambda script, seconds: (
+        refusals.pop() if refusals and "hashkv" in script else run(script, seconds=seconds)
+    )
+    assert cluster(survivor, joiner).differing([name(0), name(1)]) == []
+    assert refusals == []
+
+
 def test_the_survivor_alone_is_not_hashed() -> None:
     survivor = Etcd(0)
     assert (cluster(survivor, Etcd(1)).differing([name(0)]), survivor.asked) == ([], [])

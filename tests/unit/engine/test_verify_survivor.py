@@ -167,6 +167,20 @@ def test_after_a_compaction_the_unchanged_keys_are_still_compared(tmp_path: Path
     assert f"revision {REVISION} has been compacted" in note
 
 
+@pytest.mark.parametrize("missing", [0, 3])
+def test_a_compaction_during_the_fetch_does_not_hide_missing_keys(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, missing: int
+) -> None:
+    served, fetch = {REVISION: KEYS[missing:], 0: KEYS[missing:]}, verify_survivor.fetched_store
+    monkeypatch.setattr(
+        verify_survivor, "fetched_store", lambda *given: served.update({REVISION: COMPACTED}) or fetch(*given)
+    )
+    found, note = compared(tmp_path, served)
+    lost = f"{len(KEYS) - missing} keys instead of {len(KEYS)}, before the revision was compacted"
+    assert found == [lost] * bool(missing)
+    assert "has been compacted" in note
+
+
 def test_a_survivor_behind_its_copy_is_a_difference(tmp_path: Path) -> None:
     [difference], _ = compared(tmp_path, {REVISION: "etcdserver: mvcc: required revision is a future revision"})
     assert f"has not reached revision {REVISION}" in difference
@@ -183,7 +197,7 @@ def test_a_failed_listing_stops_the_run_only_if_etcd_is_unhealthy(tmp_path: Path
 def test_a_copy_that_hashes_confirm_is_not_fetched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(verify_survivor, "has_same_hash", lambda *_: True)
     monkeypatch.setattr(verify_survivor, "fetched_store", lambda *_: pytest.fail("the copy was fetched"))
-    assert compared(tmp_path, {}) == ([], "")
+    assert compared(tmp_path, {REVISION: []}) == ([], "")
 
 
 def test_a_transient_error_does_not_skip_the_comparison() -> None:
