@@ -14,9 +14,11 @@ from pathlib import Path, PurePosixPath
 from typing import IO, BinaryIO, cast
 
 from requorum.changes.backup import SUMS, sha256_of
+from requorum.remote.atomic_file import start_writing_out
 
 _BLOCK = 4 << 20
 _WAITING_BLOCKS = 3
+_WRITE_OUT_BYTES = 32 << 20
 
 
 class _Blocks(io.RawIOBase):
@@ -65,6 +67,7 @@ class ArchiveWriter:
         self._file, self._is_compressed = file, is_compressed
         self._framing = None if is_compressed else zlib.compressobj(0, zlib.DEFLATED, 16 + zlib.MAX_WBITS)
         self._hash, self._blocks = hashlib.sha256(), _Blocks()
+        self._unflushed = 0
         self._fault = "could not be verified"
         self._thread = threading.Thread(target=self._verify, name="requorum-archive", daemon=True)
         self._thread.start()
@@ -84,6 +87,10 @@ class ArchiveWriter:
     def _store(self, data: bytes) -> None:
         self._file.write(data)
         self._hash.update(data)
+        self._unflushed += len(data)
+        if self._unflushed >= _WRITE_OUT_BYTES:
+            self._unflushed = 0
+            start_writing_out(self._file)
 
     def finish(self) -> str:
         """Wait for the verification, and return what is wrong, to follow the archive's name; empty if nothing."""

@@ -304,7 +304,13 @@ class SaveSnapshot(Change):
         return f"""set -o pipefail
 {DIGEST}{_STATUS}
 mkdir -p -m 0700 {to} && cd {to} && rm -f snapshot.db snapshot.db.part {STATUS} || return 1
-save() {{ {self._saved()}; }}
+write_out() {{  # flushes the file as it grows, until the input ends. One flush at the end would take seconds, and stall etcd.
+  while read -r -t 1; [ $? -gt 128 ]; do
+    {{ dd of=/dev/stdin count=0 conv=notrunc,fdatasync status=none 2>&3 || return 1; }} 3>&2 2>/dev/null < snapshot.db.part
+  done
+  return 0
+}}
+save() {{ ({self._saved()} >&2; exit) | write_out; }}
 sums() {{
   local sum file checking=
   {check if self.saves_status else ""}

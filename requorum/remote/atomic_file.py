@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
@@ -34,3 +35,13 @@ def atomic_file(to: Path, *, sync: bool = True) -> Iterator[BinaryIO]:
         os.fsync(directory)
     finally:
         os.close(directory)
+
+
+def start_writing_out(file: BinaryIO) -> None:
+    """Have Linux begin to write a growing file to the disk, and drop what it has written from the cache.
+
+    The final flush then has little left to do. It is still needed, and reports any error.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError):
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)

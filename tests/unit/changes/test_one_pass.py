@@ -150,3 +150,19 @@ def test_memory_does_not_grow_with_the_archive(tmp_path: Path, shell: LocalShell
         assert tracemalloc.get_traced_memory()[1] < 16 << 20
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize("flush_exit", [0, 1])
+def test_a_growing_snapshot_is_flushed_and_a_write_error_fails_it(tmp_path: Path, flush_exit: int) -> None:
+    """Linux reports a write error only once, so etcdctl's own flush may not see it."""
+    flushed, to = tmp_path / "flushed", tmp_path / "snapshot"
+    waits = f"&& timeout 30 sh -c 'until [ -e {flushed} ]; do sleep 0.05; done' && mv"
+    fakes = stand_in(tmp_path / "bin", "etcdctl", SAVES.replace("&& mv", waits))
+    stand_in(fakes, "dd", f'/bin/dd "$@" && touch {flushed} && exit {flush_exit}')
+    if flush_exit:
+        with pytest.raises(ChangeFailedError):
+            SaveSnapshot(HOST, str(to)).do(LocalShell(fakes))
+        assert list(to.iterdir()) == []
+    else:
+        assert SaveSnapshot(HOST, str(to)).do(LocalShell(fakes))
+        assert (to / "snapshot.db").read_text() == "snapshot"
