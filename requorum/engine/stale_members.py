@@ -22,9 +22,9 @@ from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.cluster import Cluster, EtcdMember
 from requorum.engine.copy_comparison import DatabaseFile, has_same_hash
 from requorum.engine.fetch import read_database
-from requorum.engine.key_comparison import COMPACTED, KeyComparison, SavedKeys, fetched_store
+from requorum.engine.key_comparison import KeyComparison, SavedKeys, fetched_store
 from requorum.engine.lock import LockedError
-from requorum.engine.member_hash import page_bounds, require_revision
+from requorum.engine.member_hash import COMPACTED, page_bounds, require_revision
 from requorum.engine.run import Run
 from requorum.engine.survey import ReprovisionedError, Surveyor, UnexpectedOutputError, as_unreachable, foreign_urls
 from requorum.etcd.storage.backend import Db, read_db
