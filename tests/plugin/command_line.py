@@ -1,7 +1,7 @@
 """Run pytest as an operator would: in its own process, with its own arguments, directory, environment and terminal.
 
-Most runs are forked from a server that has imported the library and the plugins, which saves a second each. `real` starts
-a new interpreter.
+Most runs are forked from a server that has imported the library, which saves a second each. `real` starts a new
+interpreter.
 """
 
 from __future__ import annotations
@@ -30,8 +30,9 @@ TRACES = ("Traceback", "INTERNALERROR", ' File "', "Error:")
 """Signs of a traceback, which an operator must never see. pytest's own `ERROR:` is in capitals."""
 
 _SERVER = multiprocessing.get_context("forkserver")
+# Not xdist: it gives its workers the import path from the time of its own import.
 _SERVER.set_forkserver_preload(
-    ["pytest", "requorum.api", "requorum.plugin.hooks", "requorum.audit.render", "allure_pytest.plugin", "xdist.plugin"]
+    ["pytest", "requorum.api", "requorum.plugin.hooks", "requorum.audit.render", "allure_pytest.plugin"]
 )
 _QUIET = ("-W", "ignore:Module already imported:pytest.PytestAssertRewriteWarning")
 """Hides the warning about modules that the server has already imported."""

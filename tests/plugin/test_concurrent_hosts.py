@@ -58,7 +58,7 @@ def test_ctrl_c_ends_the_step_on_every_host_without_waiting(project: Project) ->
     assert "Traceback" not in result.output
     found = outcomes(project)
     assert found["test_others[b]"] == found["test_others[c]"] == "interrupted"
-    assert [one.host for one in project.records(PhaseEnded) if one.outcome == "interrupted"] == ["b", "c"]
+    assert sorted(one.host for one in project.records(PhaseEnded) if one.outcome == "interrupted") == ["b", "c"]
     assert [one.exit for one in project.records(Ended)] == [2]
 
 

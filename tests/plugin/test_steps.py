@@ -227,7 +227,8 @@ def test_a_run_goes_through_its_steps_in_order(project: Project) -> None:
     result = project.run()
     result.assert_output(0, "3 of 3 members", "report.html")
     assert project.applied == ORDER
-    assert [record.host for record in project.records(StepEnded)] == ["bastion", "b", "c", "a", "b", "c"]
+    hosts = [record.host for record in project.records(StepEnded)]  # b and c work at the same time
+    assert [hosts[0], sorted(hosts[1:3]), hosts[3], sorted(hosts[4:])] == ["bastion", ["b", "c"], "a", ["b", "c"]]
     assert [(record.result, record.exit) for record in project.records(Ended)] == [("recovered", 0)]
 
 
