@@ -85,3 +85,8 @@ def plural(count: int, noun: str) -> str:
 def unique(messages: Iterable[str]) -> tuple[str, ...]:
     """Return the messages in order, without empty ones and repeats."""
     return tuple(dict.fromkeys(message for message in messages if message.strip()))
+
+
+def status_and_number(status: str, number: float | str, width: int) -> str:
+    """Return a status with a step's number aligned to the right. A number such as 58.5 takes room from the status."""
+    return f"{status} {number:>{max(0, width - len(status) - 1)}}"

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from requorum.audit.records import Noted, PhaseEnded, Planned, PlannedStep, Record, StepEnded, StepOutcome
-from requorum.plugin.layout import unique, wrap
+from requorum.plugin.layout import status_and_number, unique, wrap
 from requorum.plugin.readiness import NO_PRECONDITIONS
 
 ASSUMPTION = "Quorum is lost one day. Each member is tried as the survivor and as a joiner."
@@ -63,7 +63,7 @@ class _Result:
         return lines
 
     def _line(self, status: str, text: str) -> str:
-        prefix = f"{_LABELS.get(status, status):8} {self.hosts[0].number:>3}  "
+        prefix = f"{status_and_number(_LABELS.get(status, status), self.hosts[0].number, 12)}  "
         return wrap(text, prefix, _INDENT).replace(_UNBROKEN, " ")
 
     def _detail(self, row: _Row) -> str:

@@ -25,7 +25,7 @@ from requorum.audit.records import (
 )
 from requorum.audit.text import title_of
 from requorum.engine.roles import CONTROL_NODE
-from requorum.plugin.layout import LABEL_WIDTH, WIDTH, is_command, labelled, plural, wrap
+from requorum.plugin.layout import LABEL_WIDTH, WIDTH, is_command, labelled, plural, status_and_number, wrap
 from requorum.plugin.readiness_output import Readiness
 from requorum.plugin.screen import Write
 
@@ -118,7 +118,7 @@ class Follower:
     def _prefix(self, status: str, entry: Entry, step: str) -> str:
         planned = self._steps.get(step)
         number, host = (planned.number, display_name(planned.host)) if planned else ("", "")
-        return f"{entry.at[11:19]}Z {status:7} {number:>3}  {host}: "
+        return f"{entry.at[11:19]}Z {status_and_number(status, number, 11)}  {host}: "
 
     def _print_message(self, status: str, entry: Entry, step: str, text: str) -> None:
         self._write(wrap(text, self._prefix(status, entry, step), _INDENT), "")

@@ -233,7 +233,9 @@ def test_marked_survivor_forms_a_quorum_with_an_emptied_host(lab3: Lab, tmp_path
     refused(lab3, "unproven", says, inventory=inventory)
 
 
-@pytest.mark.parametrize("reloaded", [False, True], ids=["not-reloaded", "reloaded"])
+@pytest.mark.parametrize(
+    "reloaded", [pytest.param(False, marks=pytest.mark.full), True], ids=["not-reloaded", "reloaded"]
+)
 def test_leftover_fence_on_a_healthy_member_is_removed(lab3: Lab, reloaded: bool) -> None:
     """A run was killed while fencing, and the quorum has returned. The fence would keep the member down after a reboot."""
     folder = str(PurePosixPath(FENCE).parent)

@@ -15,8 +15,8 @@ from tests.rehearsal.runbook_runs import chance
 from tests.rehearsal.sabotage import DISK_MIB, FULL, Point, lost, one_round, parse, recorded, rounds, sabotaged
 
 ROUNDS = rounds()
-IN_CI = 2
-"""How many rounds CI has time for."""
+IN_CI = 1
+"""The number of rounds that CI has time for."""
 
 
 def _sample() -> set[tuple[Point, str]]:

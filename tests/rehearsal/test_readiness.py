@@ -29,7 +29,7 @@ def evaluated(lab: Lab, *arguments: str, inventory: Path | None = None) -> Done:
         changes = [line for line in changes if ": etcd revision:" not in line]
     assert changes == []
     assert done.summary["changes_made"] == 0
-    lines = Counter(re.findall(r"^(passed|FAILED|deferred) +\d+  ", done.output, re.MULTILINE))
+    lines = Counter(re.findall(r"^(passed|FAILED|deferred) +[\d.]+  ", done.output, re.MULTILINE))
     counts = f"{lines['passed']} passed, {lines['FAILED']} failed, {lines['deferred']} deferred"
     assert f"preconditions: {counts}" in done.flat, done.output
     assert f" {counts} in " in done.output.splitlines()[-1], done.output
@@ -43,7 +43,8 @@ def test_a_healthy_cluster_is_ready_until_it_has_obstacles(lab3: Lab) -> None:
         "deferred 30 quorum has not returned since the survey (needs lost quorum)",
         "deferred 41 etcd is stopped on the survivor (step 40 establishes it)",
         "deferred 42 no fenced host has regained its data (needs lost quorum)",
-        "preconditions: 8 passed, 0 failed, 18 deferred",
+        "passed 58.5 every other member is healthy, so this one can restart (3 hosts)",
+        "preconditions: 9 passed, 0 failed, 18 deferred",
     ]
     assert_outcome(evaluated(lab3), exit=0, outcome="preconditions", verdict="healthy", says=says)
 

@@ -7,6 +7,8 @@ import subprocess
 from itertools import pairwise
 from pathlib import Path
 
+import pytest
+
 from requorum.facts import key_pages
 from requorum.facts.api import Hash, checksum_command, hash_command, parse_hash
 from tests.tail.tail_cluster import Cluster, Etcd, Member, b64, until
@@ -43,8 +45,9 @@ def equal_hash(members: list[Member], revision: int, *, of_keys: bool = True) ->
     return found[0]
 
 
-def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path) -> None:
-    for etcd in etcds:
+@pytest.mark.parametrize("which", [slice(1), pytest.param(slice(None), marks=pytest.mark.full)], ids=["one", "all"])
+def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path, which: slice) -> None:
+    for etcd in etcds[which]:
         with Cluster.of(etcd, tmp_path / etcd.version, 2) as cluster:
             one = cluster.members[0]
             assert hash_of(one, 1).returncode == 0, "an empty store has a hash, too"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.plugin.layout import flatten, labelled, sentence, wrap
+from requorum.plugin.layout import flatten, labelled, sentence, status_and_number, wrap
 from requorum.plugin.terminal import without_file_contents
 
 PATH = "/var/lib/" + "a-long-directory/" * 6 + "member"
@@ -50,3 +50,8 @@ def test_diffs_are_reduced_to_their_file_names_and_commands_stay() -> None:
     shown = "--- /dev/null\n+++ /a\n@@ -0,0 +1 @@\n+x\n--- /b\n+++ /b\n@@ -1 +1 @@\n y\n\n-z\nsystemctl daemon-reload"
     assert without_file_contents(shown) == ["create /a", "edit /b", "systemctl daemon-reload"]
     assert without_file_contents("--- /c\n+++ /dev/null\n-x") == ["remove /c"]
+
+
+def test_step_numbers_end_in_one_column() -> None:
+    lines = [status_and_number(*one, 11) for one in (("ok", 51), ("ok", 58.5), ("FAILED", 58.5), ("skipped", 58.5))]
+    assert lines == ["ok       51", "ok     58.5", "FAILED 58.5", "skipped 58.5"]
