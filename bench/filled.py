@@ -7,6 +7,7 @@ addresses, so it fits only a lab with the same network number.
 from __future__ import annotations
 
 import json
+import os
 import random
 import shutil
 import time
@@ -82,8 +83,7 @@ class Filled:
             if is_in_the_way:
                 self._say(f"removing {self.directory} to make room")
                 shutil.rmtree(self.directory)
-        lab.boot(*lab.hosts)
-        lab.wait_healthy(within=self.patience)
+        self._start()
 
     def differences(self, host: Host) -> list[str]:
         """Describe how a member differs from the loaded data: by key count, a sample of values, and etcd's hash."""
@@ -100,6 +100,21 @@ class Filled:
                 f"{host.name} has the hash {found} at revision {self.content.revision}, not {self.content.hash}"
             )
         return wrong
+
+    def _start(self) -> None:
+        """Boot the hosts, and wait until every member serves.
+
+        etcd reads its whole database when it starts. If the databases do not fit in the machine's memory together, the
+        first host boots last, so that they do not evict each other's pages. The hosts end with their usual start timeout.
+        """
+        lab = self.lab
+        fits = len(lab.hosts) * self.size.bytes < 0.8 * os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+        no_timeout = rf"mkdir -p {_DROP_IN} && printf '[Service]\nTimeoutStartSec=infinity\n' > {_DROP_IN}/load.conf"
+        for hosts in [lab.hosts] if fits else [lab.hosts[1:], lab.hosts[:1]]:
+            lab.boot(*hosts)
+            in_parallel(lambda host: lab.run(host, f"{no_timeout} && systemctl daemon-reload"), hosts)
+            lab.wait_healthy(hosts, within=self.patience)
+        in_parallel(lambda host: lab.run(host, f"rm -r {_DROP_IN} && systemctl daemon-reload"), lab.hosts)
 
     def _free_bytes(self) -> int:
         return shutil.disk_usage(state.base()).free
