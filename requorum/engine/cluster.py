@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from requorum.changes.backup import SUMS, snapshot_status
 from requorum.changes.rollback import wal_written_since
-from requorum.diagnosis.capacity import seconds_to_load
+from requorum.diagnosis.capacity import database_bytes, seconds_to_load
 from requorum.diagnosis.kubeadm_certificates import check_client_certificates
 from requorum.diagnosis.survivor import candidates
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
@@ -306,11 +306,11 @@ ctl del "$key" >&2
         All members must use the same kind of hash. If one lacks `endpoint hashkv` (etcd 3.2), all hash a list of their
         keys. Its pages begin at `bounds`, by default at those of the survivor's data.
         """
+        size = max(map(database_bytes, self._run.reached.values()))  # A joined member was surveyed without its data.
         if _has_hashkv(self._run):
-            return hash_store(self._remote, self.surveyed, revision)
-        return hash_keys(
-            self._remote, self.surveyed, revision, _survivor_bounds(self._run) if bounds is None else bounds
-        )
+            return hash_store(self._remote, self.surveyed, revision, size=size)
+        bounds = _survivor_bounds(self._run) if bounds is None else bounds
+        return hash_keys(self._remote, self.surveyed, revision, bounds, size=size)
 
     def uses_host_binary(self) -> bool:
         """Return whether the host's etcd binary is used because the image's binary could not be extracted."""

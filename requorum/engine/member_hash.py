@@ -53,17 +53,24 @@ def count_keys(remote: Remote, facts: HostFacts, revision: int) -> int | None:
         return None
 
 
-def hash_store(remote: Remote, facts: HostFacts, revision: int, *, or_current: bool = True) -> Hash:
-    """Return etcd's own hash up to a revision. `or_current` is that of `hash_command`. Raises RemoteError."""
-    seconds = int(progress.seconds_for(database_bytes(facts), base=60))
+def hash_store(remote: Remote, facts: HostFacts, revision: int, *, size: int = 0, or_current: bool = True) -> Hash:
+    """Return etcd's own hash up to a revision. Raises RemoteError.
+
+    `size` is that of the database, for a member that has joined since `facts` were read. `or_current` is that of
+    `hash_command`.
+    """
+    seconds = int(progress.seconds_for(size or database_bytes(facts), base=60))
     command = harmless(hash_command(revision, seconds=seconds, or_current=or_current))
     with progress.task("Hash the data", facts.name):
         return _parse(facts, remote.run(command, seconds=2 * seconds + 30))
 
 
-def hash_keys(remote: Remote, facts: HostFacts, revision: int, bounds: Sequence[bytes]) -> Hash:
-    """Return a checksum of the keys at a revision. It is comparable only for the same bounds. Raises RemoteError."""
-    in_json = database_bytes(facts) * 4 // 3
+def hash_keys(remote: Remote, facts: HostFacts, revision: int, bounds: Sequence[bytes], *, size: int = 0) -> Hash:
+    """Return a checksum of the keys at a revision. It is comparable only for the same bounds. Raises RemoteError.
+
+    `size` is that of `hash_store`.
+    """
+    in_json = (size or database_bytes(facts)) * 4 // 3
     command = harmless(watch_read("Hash the keys", in_json, checksum_command(revision)))
     return _parse(facts, remote.run(command, seconds=120, stdin=key_pages.encode_bounds(bounds)))
 

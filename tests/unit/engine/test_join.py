@@ -13,7 +13,7 @@ from requorum.engine.cluster import Cluster
 from requorum.engine.join import Learner
 from requorum.engine.run import Run
 from requorum.engine.survey import UnexpectedOutputError
-from requorum.facts.api import LIST_COMMAND, STATUS_COMMAND
+from requorum.facts.api import LIST_COMMAND, STATUS_COMMAND, Api, Status
 from tests.unit.builders import conf, facts, member, name, node
 from tests.unit.local_shell import Said
 
@@ -138,6 +138,16 @@ def test_a_hash_that_a_compaction_interrupts_is_read_again() -> None:
     )
     assert cluster(survivor, joiner).differing([name(0), name(1)]) == []
     assert refusals == []
+
+
+def test_a_joined_member_gets_as_long_for_its_hash_as_the_survivor() -> None:
+    """Regression: the joiner had no database in the survey, so it got 60 s to hash 8 GB."""
+    survivor, joiner = Etcd(0), Etcd(1)
+    fixture = cluster(survivor, joiner)
+    status = Status(1, node(0), "3.4.23", node(0), 7, 2, 9, db_bytes=8_000_000_000, is_learner=False)
+    fixture.run.survey[name(0)] = facts(0, api=Api(None, status, linear=False, error=""))
+    assert fixture.differing([name(0), name(1)]) == []
+    assert ["PATIENCE=2060s" in one.asked[-1] for one in (survivor, joiner)] == [True, True]
 
 
 def test_the_survivor_alone_is_not_hashed() -> None:
