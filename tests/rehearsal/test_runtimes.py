@@ -112,7 +112,10 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     changed = {line for host, lines in files(lab).items() for line in set(lines) ^ set(before[host])}
-    assert {line.split()[0] for line in changed} <= {"/etc/etcd/etcd.conf"}
+    # Kubernetes data gets a revision bump where etcd supports it, and the record of that stays.
+    is_bumped = lab.record.spec.topology in ON_MASTERS and etcd_of(lab.record.spec).startswith("3.5.")
+    record = {"/var/lib/requorum/restored.json"} if is_bumped else set()
+    assert {line.split()[0] for line in changed} - {"/etc/etcd/etcd.conf"} == record
     if lab.record.spec.topology == "static-pod":
         assert (done.summary["verdict"] == "lost") == (NO_OC in done.flat)
         assert_saved_by_oc(lab, done)
