@@ -10,6 +10,7 @@ import pytest
 
 from lab import Lab, checksums, masters
 from lab.spec import ON_MASTERS
+from requorum.parsing.urls import HIDDEN
 from tests.ansible_core import Ansible, assert_left
 from tests.rehearsal.killed_runs import Point, stopped
 from tests.rehearsal.runbook_runs import (
@@ -124,7 +125,8 @@ def test_two_hosts_lose_their_data(lab3: Lab, tmp_path: Path) -> None:
     assert not_undone(before, lab3.checksums(), ran_on=True) == []
 
     planned = run(lab3, "--plan", "-v", inventory=inventories.requorum)
-    assert_outcome(planned, exit=0, outcome="plan", verdict="lost", says=[f"+{SURVIVOR}   openshift_master=no"])
+    assert_outcome(planned, exit=0, outcome="plan", verdict="lost", says=[f"+{SURVIVOR} openshift_master={HIDDEN}"])
+    assert "openshift_master=no" not in planned.output
     inventories.assert_unchanged()
     done = run(lab3, inventory=inventories.requorum)
     first = f"etcd-0.example.com, the first host of [etcd], is removed until it is a member again. {SURVIVOR}"
