@@ -105,7 +105,8 @@ class Filled:
         """Boot the hosts, and wait until every member serves.
 
         etcd reads its whole database when it starts. If the databases do not fit in the machine's memory together, the
-        first host boots last, so that they do not evict each other's pages. The hosts end with their usual start timeout.
+        first host boots last, so that they do not evict each other's pages. systemd's start timeout is disabled until all
+        members serve, and then restored.
         """
         lab = self.lab
         fits = len(lab.hosts) * self.size.bytes < 0.8 * os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
