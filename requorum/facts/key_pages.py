@@ -15,6 +15,10 @@ from collections.abc import Iterable
 SMALLEST_PAGE, LARGEST_PAGE = 1 << 19, 8 << 20
 _PAGES, _SAMPLES_PER_PAGE = 128, 8
 
+# The file consists of blocks of 4 kB. A stride of whole blocks would hit only their headers, whatever the sizes of the
+# records. One that is short by the golden section of a block spreads the samples evenly over all offsets.
+_BLOCK, _SHORT_BY = 4096, 1565
+
 # A record is 0x0a, the key's length, the key, 0x10, create_revision, 0x18, mod_revision, 0x20 and so on (mvccpb.KeyValue).
 # So it begins a line, and any number in it may end that line.
 _RECORD = r"^.[^\x10]{1,2000}(?=\x10[\x80-\xff]*(?:$|[\x01-\x7f]\x18[\x80-\xff]*(?:$|[\x01-\x7f]\x20)))"
@@ -63,8 +67,9 @@ export LC_ALL=C
 set -o pipefail
 size=$(stat -Lc %s {shlex.quote(database)}) || exit
 page=$(({share})); page=$((page > {LARGEST_PAGE} ? {LARGEST_PAGE} : page))
+stride=$((page / {_SAMPLES_PER_PAGE} / {_BLOCK} * {_BLOCK} - {_SHORT_BY}))
 {{ grep -aboP '{_RECORD}' {shlex.quote(database)} || [ $? = 1 ]; }} | tr '\\0' '\\020' |
-  awk -v size="$size" -v stride=$((page / {_SAMPLES_PER_PAGE})) '{_SAMPLE}' | base64 -w0"""
+  awk -v size="$size" -v stride="$stride" '{_SAMPLE}' | base64 -w0"""
 
 
 def parse_bounds(output: str) -> list[bytes]:
