@@ -15,8 +15,8 @@ from collections.abc import Iterable
 SMALLEST_PAGE, LARGEST_PAGE = 1 << 19, 8 << 20
 _PAGES, _SAMPLES_PER_PAGE = 128, 8
 
-# The file consists of blocks of 4 kB. A stride of whole blocks would hit only their headers, whatever the sizes of the
-# records. One that is short by the golden section of a block spreads the samples evenly over all offsets.
+# The database file consists of 4 kB blocks. If the distance between samples were a multiple of that, every sample would
+# hit a block header. So the distance is shortened by 38 % of a block, which spreads the samples evenly within the blocks.
 _BLOCK, _SHORT_BY = 4096, 1565
 
 # A record is 0x0a, the key's length, the key, 0x10, create_revision, 0x18, mod_revision, 0x20 and so on (mvccpb.KeyValue).
