@@ -146,6 +146,13 @@ class Member:
         held = self.client(30).call("kv/range", key=b64(b"\0"), range_end=b64(b"\0"), revision=str(revision))
         return zlib.crc32(json.dumps(held.get("kvs", [])).encode())
 
+    def wait_for_wal(self) -> None:
+        """Wait until every acknowledged write is in the WAL.
+
+        Alone in its cluster, etcd 3.3 acknowledges a write while it is still logging it. A linearizable read waits for that.
+        """
+        until("a linearizable read", self.serves)
+
     def copy_database(self, to: Path) -> None:
         """Copy the database while etcd is paused. It commits every 100 ms, faster than a large database can be read."""
         assert self.process

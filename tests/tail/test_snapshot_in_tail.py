@@ -25,6 +25,7 @@ def with_snapshot_in_tail(etcd: Etcd, data: Path, earlier: Path) -> int:
                 member.copy_database(earlier)
         until("a snapshot", lambda: "saved snapshot" in (member.folder / f"{member.name}.log").read_text())
         client.call("kv/put", key=b64(b"last"), value=b64(b"v"))
+        member.wait_for_wal()
         cluster.kill()
         shutil.copytree(member.data, data, ignore=shutil.ignore_patterns("*.tmp"))
     [snapshot] = data.glob("member/snap/*.snap")

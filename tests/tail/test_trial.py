@@ -51,6 +51,7 @@ def image(etcd: Etcd, folder: Path, last: str) -> Path:
         else:
             call("kv/compaction", revision=str(revision + 1))
             call("kv/put", key=b64(b"new"))
+        member.wait_for_wal()
         cluster.kill()
         shutil.copytree(member.data, data, ignore=shutil.ignore_patterns("*.tmp"))
     shutil.copy(old, data / "member/snap/db")

@@ -32,6 +32,7 @@ def write_data(etcd: Etcd, data: Path, v2_writes: int, flags: tuple[str, ...]) -
             answer.read()
         for number in range(V3_WRITES):
             member.client().call("kv/put", key=b64(b"%d" % number), value=b64(b"v"))
+        member.wait_for_wal()
         cluster.kill()
         shutil.copytree(member.data, data, ignore=shutil.ignore_patterns("*.tmp"))
 
