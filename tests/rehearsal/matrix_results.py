@@ -191,8 +191,8 @@ def not_reached() -> Iterator[str]:
         (elsewhere if files else nowhere).append(f"- {step}: {', '.join(f'`{f}`' for f in files)}" if files else step)
     yield from _NOT_COVERED
     yield from ("", *elsewhere, "")
-    yield from textwrap.wrap(f"No rehearsal names these steps as the point of a kill: {', '.join(nowhere)}.", 120)
-    yield "The rehearsals of a restore, a revision bump and kubeadm interrupt some of them by the name of a change instead."
+    yield from textwrap.wrap(f"No rehearsal selects these steps by name to interrupt them: {', '.join(nowhere)}.", 120)
+    yield "Some are still interrupted: the restore, revision bump and kubeadm rehearsals kill a run after a given change."
 
 
 def _acting_steps() -> list[tuple[int, str]]:

@@ -149,7 +149,8 @@ class Member:
     def wait_for_wal(self) -> None:
         """Wait until every acknowledged write is in the WAL.
 
-        Alone in its cluster, etcd 3.3 acknowledges a write while it is still logging it. A linearizable read waits for that.
+        In a cluster of one member, etcd 3.3 can acknowledge a write before it is in the WAL. A linearizable read returns
+        only after the WAL has been written.
         """
         until("a linearizable read", self.serves)
 
