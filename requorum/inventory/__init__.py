@@ -2,7 +2,7 @@
 
 Example:
     inventory = load(Path("prod.yaml"))  # raises InventoryError with every problem at once
-    problems = unresolvable(inventory)  # resolves the addresses but contacts no host
+    problems = find_duplicates(inventory)  # resolves the addresses but contacts no host
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from requorum.inventory.model import (
     match_host_name,
 )
 from requorum.inventory.problem import InventoryError, InventoryProblem
-from requorum.inventory.resolve import unresolvable
+from requorum.inventory.resolve import find_duplicates
 from requorum.inventory.schema import read_inventory
 
 __all__ = [
@@ -46,9 +46,9 @@ __all__ = [
     "Nodes",
     "Runtime",
     "Ssh",
+    "find_duplicates",
     "load",
     "match_host_name",
-    "unresolvable",
 ]
 
 

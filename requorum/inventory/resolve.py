@@ -1,21 +1,21 @@
-"""Resolve every address in an inventory, concurrently and with a deadline. No host is contacted."""
+"""Resolve names with a deadline, and find hosts that are one machine. No host is contacted."""
 
 from __future__ import annotations
 
 import socket
 import threading
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from concurrent.futures import Future, wait
 from dataclasses import dataclass
 
 from requorum.inventory.address import canonical_address
 from requorum.inventory.model import EtcdHost, Inventory, MasterHost, NodeHost
-from requorum.inventory.problem import InventoryProblem, printable, quoted
+from requorum.inventory.problem import InventoryProblem, quoted
 from requorum.inventory.ssh_config import Settings, look_up
 
 _Host = EtcdHost | MasterHost | NodeHost
 
-Resolver = Callable[[str], frozenset[str]]
+Resolver = Callable[[str], Collection[str]]
 """Return the addresses of a name. Raises OSError if it has none."""
 
 
@@ -27,69 +27,54 @@ class _Target:
     port: int
 
 
-@dataclass(frozen=True, slots=True)
-class _Lookup:
-    """The result of resolving one name. Both fields are empty until the resolver responds."""
-
-    addresses: frozenset[str] = frozenset()
-    fault: str = ""
-
-
-def resolve_name(name: str) -> frozenset[str]:
-    """Return the addresses of a name from the system resolver. Raises OSError if it has none."""
-    return frozenset(
-        canonical_address(str(found[4][0])) for found in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    )
+def resolve_name(name: str) -> tuple[str, ...]:
+    """Return the addresses of a name from the system resolver, in its order. Raises OSError if it has none."""
+    try:
+        found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    except UnicodeError:
+        raise socket.gaierror(socket.EAI_NONAME, "it is not a valid host name") from None
+    # Unlike the first field of an address, getnameinfo keeps the interface of a link-local one.
+    return tuple(socket.getnameinfo(one[4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0] for one in found)  # type: ignore[arg-type]
 
 
-def unresolvable(
+def resolve_within(name: str, seconds: float) -> Collection[str]:
+    """Return the addresses of a name. Raises OSError if it has none, or if the resolver does not respond in time."""
+    lookup = _start_lookup(name, resolve_name)
+    if not wait([lookup], seconds).done:
+        raise socket.gaierror(socket.EAI_AGAIN, f"no response from the resolver within {seconds:g} s")
+    return lookup.result()
+
+
+def find_duplicates(
     inventory: Inventory, *, deadline: float = 10.0, resolver: Resolver = resolve_name
 ) -> tuple[InventoryProblem, ...]:
-    """Return a problem for every host whose address does not resolve, or resolves to another host's.
+    """Return a problem for every host whose address resolves to another host's.
+
+    A name that does not resolve is no fault of the inventory: a dead host may be gone from DNS. The login reports that
+    host as unreachable.
 
     `deadline` is in seconds, for all lookups together. A host behind a jump host or a proxy command is skipped, because
-    its name is resolved at the far end. A HostName in ssh_config replaces the address. A host declared lost does not
-    have to resolve.
+    its name is resolved at the far end. A HostName in ssh_config replaces the address.
     """
     targets = _targets(inventory)
-    lookups = _resolve_all(sorted({target.name for target in targets.values()}), deadline, resolver)
+    lookups = {name: _start_lookup(name, resolver) for name in {target.name for target in targets.values()}}
+    resolved = {lookup for lookup in wait(lookups.values(), deadline).done if lookup.exception() is None}
     problems: list[InventoryProblem] = []
-    earlier: list[_Host] = []
+    owners: dict[tuple[str, int], _Host] = {}
     for host in (*inventory.etcd.hosts, *inventory.client_hosts):
         target = targets.get(host.name)
-        if target is None:
+        if target is None or lookups[target.name] not in resolved:
             continue
-        lookup = lookups[target.name]
-        lost = isinstance(host, EtcdHost) and host.lost
-        if not lookup.addresses and not lost:  # a lost host may already be gone from DNS
-            fault = lookup.fault or f"no response from the resolver within {deadline:g} s"
-            fix = "correct the name, write an IP address in the field 'address', or add the name to /etc/hosts"
-            problems.append(
-                InventoryProblem(
-                    inventory.path,
-                    host.line,
-                    _field(host),
-                    "an address that resolves on the control node",
-                    f"{quoted(target.name)}: {printable(fault)}",
-                    fix,
+        for address in sorted(map(canonical_address, lookups[target.name].result())):
+            other = owners.setdefault((address, target.port), host)
+            if other is not host:
+                found = (
+                    f"{quoted(target.name)}, which resolves to {address} like {quoted(other.name)} in line {other.line}"
                 )
-            )
-        for other in earlier:
-            same = lookup.addresses & lookups[targets[other.name].name].addresses
-            if same and target.port == targets[other.name].port:
-                found = f"{quoted(target.name)}, which resolves to {min(same)} like {quoted(other.name)} in line {other.line}"
-                problems.append(
-                    InventoryProblem(
-                        inventory.path,
-                        host.line,
-                        _field(host),
-                        "a different machine for every host",
-                        found,
-                        "correct one of the two addresses, or their DNS records",
-                    )
-                )
+                expected = "a different machine for every host"
+                fix = "correct one of the two addresses, or their DNS records"
+                problems.append(InventoryProblem(inventory.path, host.line, _field(host), expected, found, fix))
                 break
-        earlier.append(host)
     return tuple(problems)
 
 
@@ -110,21 +95,15 @@ def _targets(inventory: Inventory) -> dict[str, _Target]:
     }
 
 
-def _resolve_all(names: list[str], deadline: float, resolver: Resolver) -> dict[str, _Lookup]:
-    """Resolve the names in daemon threads, because a lookup can block for minutes if the name server is down."""
-    lookups = {name: _Lookup() for name in names}
+def _start_lookup(name: str, resolver: Resolver) -> Future[Collection[str]]:
+    """Resolve a name in a daemon thread, because a lookup can block for minutes if the name server is down."""
+    lookup: Future[Collection[str]] = Future()
 
-    def resolve_one(name: str) -> None:
+    def run() -> None:
         try:
-            lookups[name] = _Lookup(addresses=resolver(name))
-        except (OSError, UnicodeError) as error:
-            reason = error.strerror if isinstance(error, OSError) else None
-            lookups[name] = _Lookup(fault=reason or str(error) or "no response")
+            lookup.set_result(resolver(name))
+        except OSError as error:
+            lookup.set_exception(error)
 
-    threads = [threading.Thread(target=resolve_one, args=(name,), daemon=True) for name in names]
-    for thread in threads:
-        thread.start()
-    end_time = time.monotonic() + deadline
-    for thread in threads:
-        thread.join(max(0.0, end_time - time.monotonic()))
-    return dict(lookups)
+    threading.Thread(target=run, daemon=True).start()
+    return lookup

@@ -12,7 +12,7 @@ import pytest
 
 from requorum import bundle, invocation
 from requorum.audit.records import Mode
-from requorum.inventory import Inventory, InventoryError, load, unresolvable
+from requorum.inventory import Inventory, InventoryError, find_duplicates, load
 from requorum.plugin.layout import wrap
 
 PROJECT = bundle.ROOT
@@ -327,7 +327,7 @@ def inventory_of(config: pytest.Config) -> Inventory:
         )
     try:
         inventory = load(config.invocation_params.dir / given[0])
-        if problems := unresolvable(inventory):
+        if problems := find_duplicates(inventory):
             raise InventoryError(problems)
     except InventoryError as error:
         raise usage_error("The inventory is invalid. Nothing was changed.", str(error)) from None

@@ -9,11 +9,12 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
 import paramiko
 
+from requorum.inventory.resolve import resolve_within
 from requorum.remote.auth import OnLocked, OutOfAttemptsError, log_in
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import (
@@ -30,6 +31,7 @@ from requorum.remote.known_hosts import lookup
 KEEPALIVE_SECONDS = 15
 TCP_TIMEOUT_SECONDS = 30  # the kernel drops the connection after this long without an acknowledgement
 LOGIN_SECONDS = 60  # a login may wait for a DNS or LDAP server that went down with the cluster
+RESOLVE_SECONDS = 20  # long enough for the resolver to pass over two name servers that are down
 RETRY_DELAY_SECONDS = 1  # before the single retry when a host closes the connection early
 
 _jump_queues: dict[tuple[str, int], JumpQueue] = {}
@@ -85,14 +87,23 @@ def _unreachable(endpoint: Endpoint, found: str, advice: str) -> UnreachableErro
     return UnreachableError(endpoint.host, expected=f"an SSH server at {where}", found=found, advice=advice)
 
 
+def _open_socket(endpoint: Endpoint, seconds: float) -> socket.socket:
+    """Connect to the first of a host's addresses that responds. Raises OSError."""
+    *others, last = resolve_within(endpoint.address, RESOLVE_SECONDS)
+    for address in others:
+        with suppress(OSError):
+            return socket.create_connection((address, endpoint.port), timeout=seconds)
+    return socket.create_connection((last, endpoint.port), timeout=seconds)
+
+
 def _dial(endpoint: Endpoint, seconds: float) -> socket.socket:
     where = f"{endpoint.address} port {endpoint.port}"
     console = "Check on the host's console that it is up and has this address."
     try:
-        sock = socket.create_connection((endpoint.address, endpoint.port), timeout=seconds)
+        sock = _open_socket(endpoint, seconds)
     except socket.gaierror as error:
         found = f"the name {endpoint.address!r} does not resolve ({error.strerror})"
-        advice = "Give the host an `address:` in the inventory, or correct its name."
+        advice = "If the host still exists, correct its name or give it an `address:` in the inventory."
         raise _unreachable(endpoint, found, advice) from None
     except ConnectionRefusedError:
         found = f"{where} refuses connections"

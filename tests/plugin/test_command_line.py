@@ -80,7 +80,7 @@ INVENTORIES = [
         inventory_text(A, more="ssh: {known_hosts: /nowhere}\n").encode(),
         ["ssh.known_hosts", "/nowhere"],
     ),
-    ("name unresolved", inventory_text("no-such-host.invalid: {}").encode(), ["no-such-host.invalid", "address"]),
+    ("one machine twice", inventory_text("a: {address: 127.0.0.1}", "localhost: {}").encode(), ["different machine"]),
     ("python object", b"!!python/object:os.system {}\n", ["the tag", "only plain YAML"]),
     ("backup in root", inventory_text(A, more="backup: {directory: /}\n").encode(), ["backup.directory"]),
 ]

@@ -24,6 +24,17 @@ def _loopback_only(monkeypatch):
         monkeypatch.setattr(socket.socket, name, guarded(getattr(socket.socket, name)))
 
 
+@pytest.fixture(autouse=True)
+def _no_dns(monkeypatch):
+    """Resolve only IP addresses and localhost, so that no query is sent for a made-up name."""
+    real = socket.getaddrinfo
+
+    def getaddrinfo(host, port, family=0, type=0, proto=0, flags=0):
+        return real(host, port, family, type, proto, flags if host == "localhost" else flags | socket.AI_NUMERICHOST)
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+
+
 def _is_loopback(host):
     try:
         return ipaddress.ip_address(host).is_loopback

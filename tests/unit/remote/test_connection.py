@@ -6,6 +6,7 @@ import logging
 import os
 import socket
 import subprocess
+import threading
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -35,6 +36,20 @@ def test_wrong_port(sshd: Sshd, connect_to: Connect, reported: list[CommandEnded
 def test_name_that_does_not_resolve(sshd: Sshd, connect_to: Connect) -> None:
     with pytest.raises(UnreachableError, match="does not resolve"):
         connect_to(replace(sshd.host(), address="no-such-host.invalid")).run("true")
+
+
+def test_a_resolver_that_hangs(sshd: Sshd, connect_to: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
+    end = threading.Event()
+    monkeypatch.setattr("requorum.inventory.resolve.resolve_name", lambda _: end.wait(30) and ())
+    monkeypatch.setattr("requorum.remote.connection.RESOLVE_SECONDS", 0.05)
+    with pytest.raises(UnreachableError, match="no response from the resolver"):
+        connect_to(sshd.host()).run("true")
+    end.set()
+
+
+def test_each_address_of_a_name_is_tried(sshd: Sshd, connect_to: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("requorum.inventory.resolve.resolve_name", lambda _: ("127.0.0.2", "127.0.0.1"))
+    assert connect_to(sshd.host()).run("echo in").stdout == "in\n"
 
 
 def test_a_port_that_accepts_but_sends_nothing(sshd: Sshd) -> None:
