@@ -28,7 +28,8 @@ _ANY_HOST = "requorum.invalid"
 """A name that only catch-all blocks such as `Host *` match."""
 _PROXY = ("proxyjump", "proxycommand")
 _KEY_FILES = ("identityfile", "certificatefile")
-_DEFAULT_IDENTITY = re.compile(r"~/\.ssh/id_[a-z0-9_]+")
+_PLACEHOLDER_KEY = "/requorum-placeholder"
+"""ssh prints its built-in list of key files only if it has no IdentityFile. Given this one, it adds only the user's."""
 
 
 class Host(Protocol):
@@ -119,7 +120,8 @@ def _effective(name: str, arguments: Sequence[str], deadline: float) -> Options:
     with _shared_locks.setdefault(key, Lock()):
         if key not in _shared:
             try:
-                _shared[key] = _without_default_keys(effective(name, arguments, deadline))
+                options = effective(name, ["-o", f"IdentityFile={_PLACEHOLDER_KEY}", *arguments], deadline)
+                _shared[key] = _without_placeholder(options)
             except SshConfigError as error:
                 _shared[key] = error
     found = _shared[key]
@@ -128,11 +130,9 @@ def _effective(name: str, arguments: Sequence[str], deadline: float) -> Options:
     return found
 
 
-def _without_default_keys(options: Options) -> Options:
-    """Remove the built-in list of key files, which ssh prints if no IdentityFile is set. It has four or more."""
-    files = options.get("identityfile", ())
-    is_default = len(files) > 3 and "~/.ssh/id_ecdsa" in files and all(map(_DEFAULT_IDENTITY.fullmatch, files))
-    return {keyword: values for keyword, values in options.items() if not (is_default and keyword == "identityfile")}
+def _without_placeholder(options: Options) -> Options:
+    files = tuple(file for file in options.get("identityfile", ()) if file != _PLACEHOLDER_KEY)
+    return {keyword: values for keyword, values in {**options, "identityfile": files}.items() if values}
 
 
 def _for_any_host(arguments: Sequence[str], deadline: float) -> Options:

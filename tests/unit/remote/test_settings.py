@@ -198,3 +198,11 @@ def test_a_uid_without_a_name_needs_no_client(config: Path, monkeypatch: pytest.
 def test_a_home_without_ssh_files_is_ignored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     assert ssh_client.home() == Path(pwd.getpwuid(os.getuid()).pw_dir)
+
+
+@pytest.mark.parametrize("names", [[], ["id_ecdsa"], ["id_work", "id_rsa", "id_ecdsa", "id_ed25519"]])
+@pytest.mark.parametrize("address", ["", "192.0.2.1"])
+def test_key_files_with_the_usual_names_are_kept(with_config: Resolve, names: list[str], address: str) -> None:
+    found = with_config("".join(f"IdentityFile ~/.ssh/{name}\n" for name in names), address=address)
+    assert [path.name for path in found.identities] == names
+    assert bool(found.default_identities) == (not names)
