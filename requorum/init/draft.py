@@ -20,6 +20,13 @@ class DraftHost:
     is_guess: bool = False
     """The source does not determine the address, so the host is not contacted."""
 
+    @property
+    def login(self) -> str:
+        """The host as `[USER@]HOST[:PORT]`."""
+        user, port = self.ssh.user, self.ssh.port
+        address = f"[{self.address}]" if ":" in self.address else self.address
+        return f"{f'{user}@' if user else ''}{address}{f':{port}' if port else ''}"
+
     def with_remark(self, remark: str) -> DraftHost:
         """Return the host with one more comment."""
         return replace(self, remarks=(*self.remarks, remark))

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from functools import cache
 from pathlib import Path
 
+from requorum.init.ansible.bastion import route_through_bastion
 from requorum.init.ansible.config import read_defaults
 from requorum.init.ansible.login import Translator, is_true
 from requorum.init.ansible.source import Source, read_source
@@ -55,6 +56,8 @@ def draft_from_ansible(
         notes.append(f"{error} Its login settings were not copied.")
     translator = Translator(options, defaults, path.absolute().parent, cache(key_fault))
     hosts = {name: translator.host(name, resolver.variables(name)) for name in wanted}
+    hosts, route_notes = route_through_bastion(hosts, source, resolver, translator)
+    notes += route_notes
     machines: dict[tuple[str, int], DraftHost] = {}
     for name, host in hosts.items():  # Ansible may know one machine under a name for each of its roles
         same = machines.setdefault((canonical_address(host.address), host.ssh.port or 22), host)

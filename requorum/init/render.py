@@ -18,6 +18,7 @@ _SSH_EXAMPLES = {
     "port": ("22", ""),
     "identity_file": ("~/.ssh/id_ed25519", "relative paths start at this file's directory"),
     "known_hosts": ("~/.ssh/known_hosts", "a host whose key is not listed is refused"),
+    "jump_host": ("ops@gate.example.com", "default: ProxyJump in your ssh_config"),
     "sudo": ("true", "needed unless the user is root"),
 }
 

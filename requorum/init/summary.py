@@ -18,11 +18,11 @@ def describe(draft: Draft, cluster: str, path: Path, probes: Mapping[str, Probe]
     """Return the hosts, what could not be detected, what to review, and the next command."""
     lines = ["", f"{'wrote':{LABEL_WIDTH}}{printable(str(path))}", f"{'cluster':{LABEL_WIDTH}}{cluster}"]
     shown = draft.hosts[:_MAX_ROWS]
-    name_width, login_width = (max(len(column(host)) for host in shown) for column in (lambda h: h.name, _login))
+    name_width, login_width = max(len(host.name) for host in shown), max(len(host.login) for host in shown)
     for host in shown:
         role = "etcd" if host in draft.etcd else "master" if host.name in draft.masters else "node"
         access = _access(host, probes.get(host.name))
-        lines.append(f"{role:{LABEL_WIDTH}}{host.name:{name_width}}  {_login(host):{login_width}}  {access}")
+        lines.append(f"{role:{LABEL_WIDTH}}{host.name:{name_width}}  {host.login:{login_width}}  {access}")
     if len(draft.hosts) > len(shown):
         lines.append(f"{'':{LABEL_WIDTH}}and {len(draft.hosts) - len(shown)} more")
     failures = [(name, found, found.error) for name, found in probes.items() if found.error is not None]
@@ -35,12 +35,6 @@ def describe(draft: Draft, cluster: str, path: Path, probes: Mapping[str, Probe]
         lines += ["", labelled("review", printable(note))]
     step = "Edit the file, then run:" if any(host.is_guess for host in draft.hosts) else "Run:"
     return "\n".join([*lines, "", labelled("next", step, f"  {printable(next_command)}")])
-
-
-def _login(host: DraftHost) -> str:
-    user, port = host.ssh.user, host.ssh.port
-    address = f"[{host.address}]" if port and ":" in host.address else host.address
-    return f"{f'{user}@' if user else ''}{address}{f':{port}' if port else ''}"
 
 
 def _access(host: DraftHost, found: Probe | None) -> str:

@@ -23,7 +23,7 @@ ETCD_FIELDS = (
 AUTH_FIELDS = ("user", "password_env", "password_file", "cert", "key")
 HOST_FIELDS = ("address", "lost", "certificates", "ssh", "unit", "bin_dir")
 CLIENT_FIELDS = ("address", "ssh")
-SSH_FIELDS = ("user", "port", "identity_file", "known_hosts", "sudo")
+SSH_FIELDS = ("user", "port", "identity_file", "known_hosts", "sudo", "jump_host")
 BACKUP_FIELDS = ("directory", "fetch", "to", "max_age")
 
 PASSWORD_FIX = (
@@ -47,6 +47,7 @@ _SYNONYMS = {
     "identity_file": "identity key keyfile sshkey privatekey privatekeyfile ansiblesshprivatekeyfile ansibleprivatekeyfile",
     "known_hosts": "knownhostsfile userknownhostsfile",
     "sudo": "become usesudo ansiblebecome ansiblesudo",
+    "jump_host": "jump proxyjump bastion bastionhost",
     "hosts": "host members servers nodes",
     "cluster": "name clustername",
     "directory": "dir path",

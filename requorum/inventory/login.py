@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import re
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
@@ -11,10 +12,12 @@ from pathlib import Path
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
 
+from requorum.inventory.address import address_fault
 from requorum.inventory.hints import SSH_FIELDS
 from requorum.inventory.model import Ssh
 from requorum.inventory.paths import read_file_path
 from requorum.inventory.problem import printable
+from requorum.inventory.ssh_config import JUMP
 from requorum.inventory.value import Value
 
 _PUBLIC_KEY_PREFIXES = (b"ssh-", b"ecdsa-sha2-", b"sk-", b"---- BEGIN SSH2 PUBLIC KEY")
@@ -32,6 +35,7 @@ class Login:
     identity_file: Path | None = None
     known_hosts: Path | None = None
     sudo: bool | None = None
+    jump_host: str | None = None
 
     def with_defaults(self, defaults: Login) -> Ssh:
         """Return these settings, taking those that are not set from `defaults`."""
@@ -41,6 +45,7 @@ class Login:
             identity_file=self.identity_file or defaults.identity_file,
             known_hosts=self.known_hosts or defaults.known_hosts,
             sudo=next((given for given in (self.sudo, defaults.sudo) if given is not None), False),
+            jump_host=self.jump_host or defaults.jump_host,
         )
 
 
@@ -57,6 +62,7 @@ def read_login(value: Value | None, base_dir: Path) -> Login:
         identity_file=_identity(identity, base_dir) if identity else None,
         known_hosts=_known_hosts(known, base_dir) if known else None,
         sudo=sudo.boolean(_SUDO_FIX, "another value") if sudo else None,
+        jump_host=_jump_host(jump) if (jump := fields.get("jump_host")) else None,
     )
 
 
@@ -74,6 +80,25 @@ def _user(value: Value) -> str | None:
         value.reject("a user name", fix, "text with a colon" if ":" in user else "")  # as in user:password
         return None
     return user
+
+
+def _jump_host(value: Value) -> str | None:
+    expected = "[USER@]HOST[:PORT]"
+    route = value.text(expected)
+    if route is None or all(_is_jump(hop.strip()) for hop in route.split(",")):
+        return route
+    fix = "write it as for `ssh -J`, such as ops@gate.example.com:2222"
+    value.reject(expected, fix, "other text" if ":" in route else "")  # it may be user:password@host
+    return None
+
+
+def _is_jump(text: str) -> bool:
+    match = JUMP.fullmatch(text)
+    if match is None:
+        return False
+    user, bracketed, plain, port = match.groups()
+    is_user_valid = user is None or bool(re.fullmatch(r"\w[\w.@\\$-]*", user))
+    return is_user_valid and address_fault(bracketed or plain) is None and 0 < int(port or 22) < 1 << 16
 
 
 def _identity(value: Value, base_dir: Path) -> Path | None:

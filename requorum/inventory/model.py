@@ -20,6 +20,8 @@ class Ssh:
     identity_file: Path | None = None
     known_hosts: Path | None = None
     sudo: bool = False
+    jump_host: str | None = None
+    """The route, written as for ssh's ProxyJump. `none` means a direct connection."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,8 @@ from requorum.inventory.ssh_client import Options, SshConfigError, effective, se
 
 DEFAULT_USER = "root"  # ssh defaults to the local user name, but most of our commands need root
 MAX_JUMPS = 8
+JUMP = re.compile(r"(?:ssh://)?(?:(.+)@)?(?:\[([^]]+)]|([^:@]+))(?::(\d{1,5}))?/?")
+"""One host of a ProxyJump. The groups are the user, an address in brackets, any other host, and the port."""
 LOOKUP_SECONDS = 20.0
 """The deadline for the lookups of all hosts together. Each host adds `_SECONDS_PER_HOST`."""
 
@@ -95,11 +97,11 @@ def look_up(hosts: Sequence[Host]) -> dict[str, Settings | SshConfigError]:
     deadline = time.monotonic() + LOOKUP_SECONDS + _SECONDS_PER_HOST * len(hosts)
 
     def key(host: Host) -> tuple[object, ...]:
-        return host.name, host.address, host.ssh.user, host.ssh.port
+        return host.name, host.address, host.ssh.user, host.ssh.port, host.ssh.jump_host
 
     def add(host: Host) -> None:
         try:
-            lookups[key(host)] = _for_host(host, deadline)
+            lookups[key(host)] = _with_jumps(_with_route(_for_host(host, deadline), host.ssh.jump_host), 0, deadline)
         except SshConfigError as error:
             lookups[key(host)] = error
 
@@ -147,12 +149,22 @@ def _for_host(host: Host, deadline: float) -> Settings:
     if user is None:
         found = _for_either_name(host, arguments, deadline)
         if found.user == DEFAULT_USER or found.user != current_user():
-            return _with_jumps(found, 0, deadline)
+            return found
         pinned = [*arguments, *_pin(found.hostname)] if host.address != host.name else arguments
         is_set = any(sets_user(name, pinned, deadline) for name in dict.fromkeys((host.name, host.address)))
         user = found.user if is_set else DEFAULT_USER
     found = _for_either_name(host, [*arguments, "-l", user], deadline)
-    return _with_jumps(replace(found, user=user), 0, deadline)
+    return replace(found, user=user)
+
+
+def _with_route(settings: Settings, jump_host: str | None) -> Settings:
+    """Return the settings with the inventory's jump host, if it has one, in place of the route in ssh_config."""
+    if jump_host is None:
+        return settings
+    options = {keyword: values for keyword, values in settings.options.items() if keyword not in _PROXY}
+    if jump_host.lower() != "none":
+        options["proxyjump"] = (jump_host,)
+    return replace(settings, options=options)
 
 
 def _pin(hostname: str) -> list[str]:
@@ -227,7 +239,7 @@ def _with_jumps(settings: Settings, depth: int, deadline: float) -> Settings:
 
 def _jump(behind: Settings, jump: str, more: Iterable[str], deadline: float) -> Settings:
     """Return the settings for a ProxyJump entry, ``[user@]host[:port]`` or ``ssh://...``."""
-    match = re.fullmatch(r"(?:ssh://)?(?:(.+)@)?(?:\[([^]]+)]|([^:@]+))(?::(\d+))?/?", jump.strip())
+    match = JUMP.fullmatch(jump.strip())
     if match is None:
         raise _invalid_jump(behind, f"ProxyJump {jump!r} is not [user@]host[:port]")
     user, bracketed, plain, port = match.groups()

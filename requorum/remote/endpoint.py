@@ -150,4 +150,16 @@ def resolve(host: Host) -> Endpoint:
         endpoint = replace(endpoint, identities=(identity.expanduser(),), only_identities=True, use_keys=True)
     if known := host.ssh.known_hosts:
         endpoint = replace(endpoint, known_hosts=(known.expanduser(),))
+    if host.ssh.jump_host:
+        endpoint = replace(endpoint, jumps=tuple(_with_files_of(host, jump) for jump in endpoint.jumps))
     return endpoint
+
+
+def _with_files_of(host: Host, jump: Endpoint) -> Endpoint:
+    """Return a jump host that the inventory names, with the inventory's key and known hosts in addition to its own."""
+    if identity := host.ssh.identity_file:
+        own = jump.identities or filter(os.path.exists, jump.default_identities)
+        jump = replace(jump, identities=tuple(dict.fromkeys((identity.expanduser(), *own))))
+    if known := host.ssh.known_hosts:
+        jump = replace(jump, known_hosts=(known.expanduser(), *jump.known_hosts))
+    return jump

@@ -135,7 +135,8 @@ class Translator:
         for name in _SSH_ARGUMENTS:
             if isinstance(value := variables.get(name), str) and _ROUTE.search(value):
                 self._note(
-                    host, f"{name} was not copied. If it sets a jump host, add that to ~/.ssh/config as ProxyJump."
+                    host,
+                    f"{name} was not copied. If it sets a jump host, set `jump_host`, or ProxyJump in ~/.ssh/config.",
                 )
         for name, supported, note in (
             ("ansible_connection", _SSH_CONNECTIONS, "is not ssh, but Requorum reaches every host over SSH."),

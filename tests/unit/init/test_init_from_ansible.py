@@ -261,3 +261,20 @@ def test_source_that_is_no_file(init: Init, name: str, says: str) -> None:
     done = init("--from-ansible", name)
     assert done.exit == 4
     assert says in done.output
+
+
+@pytest.mark.parametrize(
+    ("bastion", "routes", "note"),
+    [
+        ("[bastion]\nbastion ansible_host=192.0.2.9 ansible_user=jump", ["jump@192.0.2.9"] * 2, "jump@192.0.2.9"),
+        ("[all]\nbastion ansible_host=2001:db8::9 ansible_port=23", ["ops@[2001:db8::9]:23"] * 2, "the bastion"),
+        ("[bastion]\ngate1\ngate2", ["ops@gate1"] * 2, "first of the 2"),
+        ("[bastion]\na", [None, "ops@a"], "the bastion"),
+        ("[bastion]\ngate ansible_host='{{ ip }}'", [None, None], "gate is unknown"),
+        ("[bastion]", [None, None], "requorum check"),
+    ],
+)
+def test_the_bastion_becomes_the_jump_host(init: Init, bastion: str, routes: list[str | None], note: str) -> None:
+    done = convert(init, {"hosts": f"[etcd]\na\nb\n{bastion}\n"}, "--user", "ops")
+    assert [host.ssh.jump_host for host in done.inventory.etcd.hosts] == routes
+    assert note in done.output

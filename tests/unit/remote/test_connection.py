@@ -178,6 +178,14 @@ def test_proxy_jump(sshd: Sshd, connect_to: Connect, operator_home: Path, hops: 
     assert remote.run("echo in").stdout == "in\n"
 
 
+def test_the_inventorys_jump_host_wins_and_gets_its_key(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
+    config(operator_home, f"Host {NAME}\n  ProxyCommand false\nHost jump\n  HostName 127.0.0.1\n")
+    for route, hops in ((f"jump:{sshd.port}", 1), ("none", 0)):
+        remote = connect_to(sshd.host(jump_host=route))
+        assert len(resolve(remote.host).jumps) == hops
+        assert remote.run("echo in").stdout == "in\n"
+
+
 def test_jump_host_that_refuses_is_named(sshd: Sshd, connect_to: Connect, operator_home: Path) -> None:
     config(operator_home, f"Host {NAME}\n  ProxyJump nobody@127.0.0.1:{free_port()}\n")
     with pytest.raises(
