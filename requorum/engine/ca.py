@@ -163,9 +163,11 @@ def _handshake_script(url: str, certificates: Certificates) -> str:
     # `2>&1` covers the whole substitution: an open stderr would keep SSH waiting for s_client.
     # The kill goes to timeout's process group, because timeout alone can leave a just-started s_client behind.
     # A host without openssl uses curl. With neither, the certificates have been checked on the control node only.
+    # The peer port offers HTTP/2 but does not speak it. A curl that is too old for --http1.1 never tries HTTP/2.
     return (
         "type -P openssl > /dev/null || { type -P curl > /dev/null || exit 0\n"
-        f"  curl -q -sSg --noproxy '*' -m {_HANDSHAKE_SECONDS} --cert {cert} --key {key} --cacert {trusted} "
+        "  http=--http1.1; curl -q $http --version > /dev/null 2>&1 || http=\n"
+        f"  curl -q $http -sSg --noproxy '*' -m {_HANDSHAKE_SECONDS} --cert {cert} --key {key} --cacert {trusted} "
         f"{shlex.quote(f'{url}/version')} 2>&1 > /dev/null | head -n 4; exit; }}\n"
         f"{VALID}exec 3< <(exec 2>&1; exec timeout {_HANDSHAKE_SECONDS} openssl s_client {target} -partial_chain {identity} "
         f"-CAfile <(valid {trusted}) -quiet < <(printf 'GET /version HTTP/1.0\\r\\n\\r\\n'))\n"
