@@ -41,6 +41,7 @@ from requorum.facts import (
     leader_loss,
     machine,
     marker,
+    pod,
     ports,
     preamble,
     process,
@@ -279,11 +280,30 @@ class Surveyor:
     ) -> HostFacts | UnreachableHost:
         """Return the facts of one host, or why it is unreachable. Raises UnexpectedOutputError."""
         try:
-            return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
+            return _or_unreachable(
+                name, lambda: self._settled(self.again(known) if isinstance(known, HostFacts) else self.one(name))
+            )
         except ReprovisionedError as error:
             if name not in self.lost:
                 raise
             return as_unreachable(name, error, alive=False)
+
+    def _settled(self, facts: HostFacts) -> HostFacts:
+        """Wait for a node service that is between two states, and read the host again.
+
+        After a boot, the kubelet often exits once because the container runtime is not ready, and systemd restarts it.
+        """
+        runtime = facts.unit.runtime
+        if runtime.node not in pod.SETTLING:
+            return facts
+        waited = self.remotes[facts.name].run(
+            harmless(pod.settle_command(runtime.unit)), seconds=pod.SETTLE_SECONDS + 15
+        )
+        fresh = self.one(facts.name)
+        if waited.exit == 0:
+            return fresh
+        # This reading may have caught the moment in which a failing service is active.
+        return replace(fresh, unit=replace(fresh.unit, runtime=replace(fresh.unit.runtime, node=runtime.node)))
 
     def _with_fresh_status(self, facts: HostFacts) -> HostFacts:
         """Query a healthy member again. Keep its earlier status if it is no longer healthy."""

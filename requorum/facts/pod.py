@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import shlex
 from dataclasses import dataclass
 
 from requorum.etcd.config.env_file import PATH
@@ -67,6 +68,27 @@ static_pod() {{  # uses unit states: active, activating (starting or in back-off
 }}
 """
 """Shell: `static_pod` prints the pod's state like `systemctl show`. Needs `inspect_files`, `etcd_lives`, `find_runtime`."""
+
+SETTLING = ("activating", "deactivating", "reloading")
+"""The states that a unit leaves by itself."""
+SETTLE_SECONDS = 30
+"""How long a node service gets for that. kubeadm's is restarted 10 s after each exit."""
+
+
+def settle_command(unit: str, seconds: int = SETTLE_SECONDS) -> str:
+    """Return a command that waits until a unit keeps a lasting state, and fails if it does not in time.
+
+    A service that exits at every start is active for a moment each time, so one reading is not enough.
+    """
+    return f"""#: wait for the node service to settle
+end=$((SECONDS + {seconds})) since=$SECONDS before=
+while [ $SECONDS -lt $end ]; do
+  now=$(systemctl show {shlex.quote(unit)} -p ActiveState -p MainPID)
+  [[ $now == "$before" && ! $now =~ ActiveState=({"|".join(SETTLING)}) ]] || before=$now since=$SECONDS
+  [ $((SECONDS - since)) -lt 3 ] || exit 0
+  sleep 0.25
+done
+exit 1"""
 
 
 @dataclass(frozen=True, slots=True)
