@@ -17,7 +17,6 @@ from requorum.api import (
     action,
     check_advertised_address,
     check_backup_not_shared,
-    check_capacity,
     check_fetch_space,
     check_forceable,
     check_host,
@@ -25,6 +24,7 @@ from requorum.api import (
     check_quota,
     check_reaches_peer,
     check_restored_host,
+    check_storage,
     check_unreachable_stopped,
     consistent_index_notes,
     note_each,
@@ -71,7 +71,7 @@ def test_fence_stale_member(host: Host) -> None:
 
 @step(12, "Check that the host can be changed", on=Role.AFFECTED, when=ACTS, parallel=True)
 def test_can_be_changed(host: Host, cluster: Cluster) -> None:
-    """Check root access, etcdctl, the service, room for the backup, and that etcd has not been forced manually.
+    """Check root access, programs, the service, room for the backup, and that etcd has not been forced manually.
 
     The survivor must also be able to restart with its data, certificates and service, and then to accept writes.
     """
@@ -84,6 +84,7 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
             survivor=diagnosis.survivor,
             assumed=cluster.is_outage_assumed,
             restores=restores,
+            fetches=cluster.run.inventory.backup.fetch,
         )
         problems += check_backup_not_shared(facts, cluster.run.backed_up, cluster.backup.directory)
         if host.name in diagnosis.members if restores else host.name == diagnosis.survivor:
@@ -103,7 +104,7 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
 
 @step(13, "Check that the host can join", on=Role.INCOMING, when=ACTS, parallel=True)
 def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
-    """Check certificates, version, name, clock, disk space and network before anything changes.
+    """Check certificates, version, name, clock, disk space, permissions and network before anything changes.
 
     Step 39 issues missing certificates if the CA is available.
     """
@@ -118,8 +119,8 @@ def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
             problems = check_restored_host(cluster, facts, certificate_problems, made=made)
         else:
             problems = check_joinable(facts, survivor.surveyed, certificate_problems, made=made)
-            if host.name in cluster.diagnosis.others or not facts.has_data:  # Otherwise it keeps the data it has.
-                problems += check_capacity(facts, survivor.surveyed)
+            keeps_data = facts.has_data and host.name not in cluster.diagnosis.others
+            problems += check_storage(facts, survivor.surveyed, keeps_data=keeps_data)
         require(problems)
     note_each(authority.notes(host.etcd))
     if restores:

@@ -192,7 +192,7 @@ def needs_version_check(host: Host, cluster: Cluster) -> bool:
     """Return whether etcd will be started here although the survey could not confirm its version or the survivor's."""
     unconfirmed, diagnosis = host.facts.version_unconfirmed, cluster.diagnosis
     if host.name == diagnosis.survivor or host.name in cluster.run.hosts(Role.RESTORED):
-        return unconfirmed
+        return unconfirmed or host.facts.machine.tools_assumed
     return host.name in diagnosis.joiners and (unconfirmed or cluster.survivor.surveyed.version_unconfirmed)
 
 

@@ -86,6 +86,7 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         executor.apply(operations.etcd.clear_leftover_force(host.facts))
         listed = survivor.read_facts("members")
         executor.apply(operations.etcd.list_members_for_joiner(host.etcd.read_facts("conf"), listed))
+        executor.apply(operations.etcd.give_directories(host.facts))
         executor.apply(operations.fence.unfence_host(host.facts))
         executor.apply(operations.membership.add_voter(survivor.surveyed, host.facts, members))
         # The host's old data is out of use now, so no abort needs the record that it was once forced.

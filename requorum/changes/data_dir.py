@@ -74,13 +74,41 @@ class CreateDataDir(Change):
         # The directory gets its name last, so that a kill cannot leave it with the wrong owner.
         return f"""path={quote(self.path)} owner={quote(self.owner)}
 [ ! -L "$path" ] || {{ echo "$path is a symlink to a directory that does not exist" >&2; return 1; }}
-group=$(id -g "$owner") && install -d -m 0700 -o "$owner" -g "$group" "$path.requorum.new" &&
+group=$(id -g "$owner" 2>/dev/null || echo 0) && install -d -m 0700 -o "$owner" -g "$group" "$path.requorum.new" &&
   mv -T "$path.requorum.new" "$path" || return 1
 if {LABELLED}; then restorecon "$path"; fi
 sync "$(dirname "$path")\""""
 
     def after(self, facts: HostFacts) -> HostFacts:
         return replace(facts, machine=replace(facts.machine, data_exists=True))
+
+
+@dataclass(frozen=True)
+class GiveDirectory(Change):
+    """Make etcd's user the owner of a directory, such as the root of a new disk. A missing directory is created."""
+
+    path: str
+    owner: str
+    """A name or a user ID."""
+    mode: str = "u=rwx,go="
+
+    def describe(self) -> str:
+        return f"chown {quote(self.owner)} {quote(self.path)} && chmod {self.mode} {quote(self.path)}"
+
+    def test(self) -> str:
+        return f'[ -n "$(find -H {quote(self.path)} -maxdepth 0 -user {quote(self.owner)} -perm -u=rwx 2>/dev/null)" ]'
+
+    def act(self) -> str:
+        # The owner comes last, so that a change that was killed does not count as applied.
+        return f"""path={quote(self.path)}
+mkdir -p "$path" && chmod {self.mode} "$path" || return 1
+if {LABELLED} && [[ $(stat -L -c %C "$path") =~ :(unlabeled|file)_t ]]; then restorecon -R "$path/"; fi
+chown -- {quote(self.owner)} "$path" && sync "$path\""""
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        found = facts.machine.provisions
+        found = replace(found, denied=tuple(one for one in found.denied if one.path != self.path))
+        return replace(facts, machine=replace(facts.machine, provisions=found))
 
 
 @dataclass(frozen=True)

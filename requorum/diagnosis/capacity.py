@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 
+from requorum.diagnosis.requirements import Use, check_space
 from requorum.diagnosis.wording import etcdctl, lines
 from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig, variable_of
@@ -21,7 +22,9 @@ QUOTA = "quota-backend-bytes"
 HEADROOM = 64 << 20
 """The bytes that must be free below a quota if NOSPACE was raised, or if the survivor's quota is larger."""
 SEGMENT = 64 << 20
-"""The bytes that a new member preallocates for its WAL."""
+"""The size of a WAL segment."""
+_NEW_WAL = Use("wal", 2 * SEGMENT, "a new WAL")
+"""A running etcd has preallocated the next segment too."""
 LARGE_BYTES = 100_000_000
 """From this size on, loading, sending or comparing a database takes seconds or more."""
 LOAD_BYTES_PER_SECOND = 5_000_000
@@ -122,30 +125,25 @@ def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
 
     A joining member receives the survivor's whole database file, including its free pages.
     """
-    needed, free = database_bytes(survivor) + SEGMENT, joiner.machine.data_free
+    uses = [Use("data", database_bytes(survivor), f"the data of {survivor.name}"), _NEW_WAL]
+    if joiner.has_data and joiner.marker is None:  # an earlier run may have taken this space already
+        uses.append(Use("backup", joiner.machine.data_used, "the backup of its own data"))
     problems = [_nested_mount(joiner, path) for path in reversed(joiner.machine.mounted_within)]  # innermost first
-    if free < needed:
-        problems.append(
-            Problem(
-                "data-no-space",
-                joiner.name,
-                f"The data directory {joiner.conf.data_dir} has {free} bytes free. "
-                f"The data of {survivor.name} and a new WAL need {needed}.",
-                "Free space on that file system, or enlarge it.",
-            )
-        )
-    return problems
+    return problems + check_space(joiner, [*uses, *_moved_wal(joiner)])
+
+
+def _moved_wal(facts: HostFacts) -> list[Use]:
+    """Return the space that a WAL on another file system takes in the data directory, and frees, when it is moved aside."""
+    size = facts.machine.provisions.wal_used
+    return [Use("data", size, "the old WAL"), Use("wal", -size, "")] if size else []
 
 
 def check_room_for_snapshot(facts: HostFacts, size: int, *, is_staged: bool) -> list[Problem]:
     """Return why a host cannot move its data aside and run on a snapshot of this size. `is_staged`: it has the copy."""
     problems = [_nested_mount(facts, path) for path in reversed(facts.machine.mounted_within)]
-    needed, free = 2 * SEGMENT + size, facts.machine.data_free  # a running etcd also preallocates the next segment
-    if free < needed and not is_staged:
-        summary = (
-            f"The data directory {facts.conf.data_dir} has {free} bytes free. The snapshot and a new WAL need {needed}."
-        )
-        problems.append(Problem("data-no-space", facts.name, summary, "Free space on that file system, or enlarge it."))
+    if not is_staged:
+        upload = Use("backup", 0 if facts.marker else size, "the copy of the snapshot")
+        problems += check_space(facts, [Use("data", size, "the restored data"), _NEW_WAL, upload, *_moved_wal(facts)])
     if size >= (quota := _quota(facts)):
         summary = (
             f"The snapshot has {size} bytes, and the quota on this host is {quota}. "

@@ -8,11 +8,14 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+from requorum.diagnosis.capacity import check_capacity
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
+from requorum.diagnosis.requirements import check_programs, check_sandbox, check_user_access
 from requorum.diagnosis.runtime import runtime_obstacles
-from requorum.diagnosis.snapshot_versions import check_etcdutl
+from requorum.diagnosis.snapshot_versions import check_etcdutl, restore_tool_version
 from requorum.diagnosis.start_failures import (
     check_not_masked,
+    check_ownership,
     port_conflicts,
     start_obstacles,
     stray_processes,
@@ -49,7 +52,13 @@ _WAL_ENTRY = re.compile(rf".*\.(wal|tmp|broken|bak|old)|({BACKUP_STEM}|lost\+fou
 
 
 def check_host(
-    facts: HostFacts, backup: PurePosixPath, *, survivor: str = "", assumed: bool = False, restores: bool = False
+    facts: HostFacts,
+    backup: PurePosixPath,
+    *,
+    survivor: str = "",
+    assumed: bool = False,
+    restores: bool = False,
+    fetches: bool = False,
 ) -> list[Problem]:
     """Return why nothing may be changed on this host.
 
@@ -61,6 +70,7 @@ def check_host(
         assumed: The outage is only assumed. The survivor would then be restarted although it is healthy now, and may
             have uncommitted WAL entries.
         restores: A snapshot is restored. There is no survivor then, and the data is moved aside without a copy.
+        fetches: The backups are sent to the control node.
     """
     survivor = "" if restores else survivor
     will_start = facts.name == survivor and (assumed or facts.forced or not facts.api.is_healthy)
@@ -71,7 +81,7 @@ def check_host(
         problems += check_binaries(facts)
     problems += [*runtime_obstacles(facts), *_check_no_strays(facts, will_start=will_start)]
     if will_start:
-        problems += start_obstacles(facts)
+        problems += [*start_obstacles(facts), *check_user_access(facts, creates_wal=False, repairs=False)]
     elif not facts.unit.is_running:
         problems += port_conflicts(facts)
     problems += _check_no_yaml_config(facts)
@@ -80,7 +90,7 @@ def check_host(
     problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
     if facts.name == survivor:
         problems += [*_check_member_name(facts), *check_etcdutl(facts)]
-    problems += _check_access(facts)
+    problems += [*_check_access(facts), *check_programs(facts, fetches=fetches)]
     return problems if restores else problems + _check_backup_space(facts, may_have_tail=assumed)
 
 
@@ -273,26 +283,16 @@ def _check_backup_space(facts: HostFacts, *, may_have_tail: bool) -> list[Proble
     if facts.has_data and facts.enables_v2:
         needed += machine.data_used + SANDBOX_BYTES
         purpose = f"A backup, a backup of the v2 data, and a sandbox etcd to read them need {needed} bytes."
-        problems += _check_sandbox_tools(facts, "reads the backup of the v2 data")
+        problems += check_sandbox(facts, "reads the backup of the v2 data")
     elif may_have_tail or (facts.data is not None and facts.data.has_tail):
         needed += SANDBOX_BYTES
         purpose = f"A backup and a sandbox etcd that runs on a second copy need {needed} bytes."
-        problems += _check_sandbox_tools(facts, "verifies the uncommitted WAL entries")
+        problems += check_sandbox(facts, "verifies the uncommitted WAL entries")
     if machine.backup_free < needed:
         summary = f"The backup directory has {machine.backup_free} bytes free. {purpose}"
         remedy = "Free space there, or set another `backup.directory` in the inventory."
         problems.append(Problem("backup-no-space", facts.name, summary, remedy))
     return problems
-
-
-def _check_sandbox_tools(facts: HostFacts, purpose: str) -> list[Problem]:
-    if not facts.machine.missing:
-        return []
-    summary = (
-        f"These commands are not installed: {', '.join(facts.machine.missing)}. "
-        f"They isolate the sandbox etcd that {purpose}."
-    )
-    return [Problem("sandbox-tools-missing", facts.name, summary, "Install util-linux and iproute2.")]
 
 
 def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], backup: PurePosixPath) -> list[Problem]:
@@ -404,11 +404,22 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) ->
             f"etcd is {version}. The recovery was planned before this version was known. No etcd has been stopped."
         )
         problems = [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
+    elif not problems and read.name == survivor.name and _can_bump(survivor) and not _can_bump(read):
+        summary = (
+            f"The recovery was planned before the programs in the image {read.image} could be run. "
+            "They lack the restore tool that the plan assumed. No etcd has been stopped."
+        )
+        problems = [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
     if joins and not problems:
         problems = _check_same_release(read, survivor)
     if problems and (note := host_binary_note(read)):
         problems[-1] = replace(problems[-1], remedy=f"{problems[-1].remedy}\n{note}")
     return problems
+
+
+def _can_bump(facts: HostFacts) -> bool:
+    version = restore_tool_version(facts)
+    return bool(version) and capabilities(version).bumps_revision
 
 
 def manual_force_flags(facts: HostFacts) -> list[str]:
@@ -478,6 +489,12 @@ def check_joinable(
         remedy = "Mount the disk that the symlink leads to, or create its target, owned by etcd's user."
         problems.append(Problem("data-dir-missing", name, summary, remedy))
     return problems + _check_no_unrelated_files(joiner)
+
+
+def check_storage(joiner: HostFacts, survivor: HostFacts, *, keeps_data: bool) -> list[Problem]:
+    """Return why a joining host's etcd could not use the data that it keeps, or could not store the survivor's."""
+    problems = check_ownership(joiner) if keeps_data else check_capacity(joiner, survivor)
+    return problems + check_user_access(joiner, creates_wal=not keeps_data)
 
 
 def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:

@@ -35,14 +35,43 @@ def check_not_newer(snapshot: Snapshot, hosts: Iterable[HostFacts]) -> list[Prob
     ]
 
 
-def check_etcdutl(facts: HostFacts) -> list[Problem]:
-    """Return a problem if this etcd version reads snapshots only with etcdutl, and the host has none.
+def restore_tool_version(facts: HostFacts) -> str:
+    """Return the version of the program that runs `snapshot restore` on a host; empty if there is none.
 
-    An image's etcdutl cannot be seen until it is extracted, so such a host is not checked.
+    The survey has run that program, unless `Machine.tools_assumed` is set. The image is then taken to be complete, and
+    this is checked once its programs are extracted, before anything is stopped.
     """
     machine = facts.machine
-    if not capabilities(machine.etcd_version).needs_etcdutl or machine.etcdutl_version or facts.unit.runtime.uses_image:
+    can = capabilities(machine.etcd_version)
+    utility = machine.etcdutl_version or (machine.etcd_version if machine.tools_assumed else "")
+    if can.needs_etcdutl:  # that of an older release does not know the storage format
+        return utility if release_of(utility) >= release_of(machine.etcd_version) else ""
+    return (utility if can.has_etcdutl else "") or machine.etcdctl_version
+
+
+def check_etcdutl(facts: HostFacts) -> list[Problem]:
+    """Return a problem if this etcd version restores snapshots only with etcdutl, and the host has no suitable one."""
+    machine = facts.machine
+    if not capabilities(machine.etcd_version).needs_etcdutl or restore_tool_version(facts):
         return []
-    summary = f"etcdutl is not installed, or does not run. etcd {machine.etcd_version} needs it to verify or restore a snapshot."
-    remedy = f"Install the etcdutl of etcd {machine.etcd_version} next to etcd, or in a directory of root's PATH."
+    found = "is not installed, or does not run"
+    if machine.etcdutl_version:
+        found = f"has the older version {machine.etcdutl_version}"
+    elif facts.unit.runtime.uses_image:
+        found = f"is neither in the image {facts.image} nor on the host"
+    summary = f"etcdutl {found}. etcd {machine.etcd_version} needs its etcdutl to restore a snapshot."
+    remedy = f"Install the etcdutl of etcd {machine.etcd_version} on the host, for example as /usr/local/bin/etcdutl."
     return [Problem("etcdutl-missing", facts.name, summary, remedy)]
+
+
+def check_restore_tool(facts: HostFacts, *, bumps: bool) -> list[Problem]:
+    """Return why the programs that were extracted from an image cannot make the restore that was planned."""
+    version = restore_tool_version(facts)
+    if (problems := check_etcdutl(facts)) or not bumps or capabilities(version).bumps_revision:
+        return problems
+    summary = f"The restore was planned with a revision bump, which this host's restore tool ({version}) cannot make."
+    remedy = (
+        f"Install the etcdctl or etcdutl of etcd {facts.machine.etcd_version} on the host, "
+        "or set `etcd.bump_revision: false` in the inventory."
+    )
+    return [Problem("version-found-late", facts.name, summary, remedy)]

@@ -160,10 +160,11 @@ def start_obstacles(facts: HostFacts) -> list[Problem]:
 
     This applies even while etcd is running: it may have started before the problem arose, and it will be restarted.
     """
-    return [*check_not_masked(facts), *_check_ownership(facts), *port_conflicts(facts), *_check_certificates(facts)]
+    return [*check_not_masked(facts), *check_ownership(facts), *port_conflicts(facts), *_check_certificates(facts)]
 
 
-def _check_ownership(facts: HostFacts) -> list[Problem]:
+def check_ownership(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd's user cannot use the data that the host has."""
     loaded, path = facts.unit.load == "loaded", facts.machine.wrong_owner
     runs_as_root = facts.unit.runtime.manifest_missing or (loaded and facts.unit.user in ("", "root"))
     if not path or runs_as_root:
@@ -197,7 +198,7 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
         )
     return [
         *problems,
-        *_check_ownership(facts),
+        *check_ownership(facts),
         *facts.unit.advisor.config_problems(facts),
         *port_conflicts(facts),
         *_check_certificates(facts),

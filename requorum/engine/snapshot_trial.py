@@ -16,7 +16,8 @@ from requorum.audit.text import size
 from requorum.changes import sandbox
 from requorum.changes.snapshot_trial import trial_script
 from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
-from requorum.diagnosis.snapshot_versions import check_not_newer
+from requorum.diagnosis.requirements import check_sandbox
+from requorum.diagnosis.snapshot_versions import check_not_newer, check_restore_tool
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.engine.sandbox_programs import sandbox_programs
@@ -76,7 +77,9 @@ class _Distribution:
         return self.run.inventory.backup.directory
 
     def carry_out(self) -> tuple[list[Problem], list[str]]:
-        if problems := self._on_all(self._check_space):
+        tried = (facts for facts in self.hosts if facts.name in self.tried)
+        problems = [problem for facts in tried for problem in check_sandbox(facts, "tests the snapshot")]
+        if problems := problems + self._on_all(self._check_space):
             return problems, []
         if self.run.mode != "recovery":
             return [], ["A recovery copies the snapshot to the hosts, and starts it in a sandbox before any change."]
@@ -120,7 +123,9 @@ class _Distribution:
         if facts.name not in self.tried:
             return []
         with sandbox_programs(self.run.remotes[facts.name], facts) as (current, adapt):
-            return check_not_newer(self.snapshot, [current]) or self._try(current, adapt)
+            bump = self.run.restore_bump
+            problems = check_restore_tool(current, bumps=bool(bump and bump.amount))
+            return check_not_newer(self.snapshot, [current]) or problems or self._try(current, adapt)
 
     def _try(self, facts: HostFacts, adapt: Callable[[str], str]) -> list[Problem]:
         snapshot, version = self.snapshot, facts.machine.etcd_version

@@ -174,6 +174,15 @@ class Certificates:
                 problems += self._check_pair(host, pair, urls, now)
         return problems if problems or but or self.has_client_certificate else self._check_local_access(host, conf)
 
+    @property
+    def needs_server_certificate(self) -> bool:
+        """The member must be queried with its server certificate, because the clients' CA has not signed the peer's."""
+        server, peer = (self.certificates_in(PAIRS[kind].cert) for kind in ("server", "peer"))
+        if self.has_client_certificate or not server or not peer:
+            return False
+        bundle = self.certificates_in(PAIRS["server"].ca)
+        return bool(trusted_by(server, bundle)) and not trusted_by(peer, bundle)
+
     def _check_local_access(self, host: str, conf: EtcdConfig) -> list[Problem]:
         """Check that the member accepts the certificate with which Requorum queries it (see `requorum.facts.shell`)."""
         server = PAIRS["server"]

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
+from requorum.facts import requirements
 from requorum.facts.addresses import OWN_ADDRESSES, parse_addresses
 from requorum.facts.image_files import IMAGE_FILES
 from requorum.facts.nearby_data import NEARBY
 from requorum.facts.process import IS_RUNNING
+from requorum.facts.requirements import Provisions
 from requorum.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
 from requorum.facts.shell import NEEDED
 
@@ -38,11 +40,15 @@ def parse_ports(output: str) -> frozenset[int]:
 
 _IMAGE_VERSIONS = r"""
 print_versions() {  # of the programs in the image whose root is $1, in the form that `parse_versions` reads
-  local name path output
-  path=$(program_in "$1" etcd) && output=$(etcd_version "$path") && [ -n "$output" ] || return 1
-  printf '%s\n' "etcd=$output" etcd_from=
-  for name in etcdctl etcdutl; do
-    path=$(program_in "$1" $name) && output=$(ETCDCTL_API=3 "$path" version 2>/dev/null)
+  local name path output version given
+  path=$(program_in "$1" etcd) && version=$(etcd_version "$path") && [ -n "$version" ] || return 1
+  printf '%s\n' "etcd=$version" etcd_from=
+  for name in etcdctl etcdutl; do  # the same choice as `tool` makes once the programs are extracted
+    given=${name}_path output=
+    path=${!given}
+    [[ -x $path && $path != */requorum/tools* ]] || path=$(program_in "$1" $name) ||
+      [[ $name == etcdctl || $version == 3.[0-5].* ]] || path=$(type -P etcdutl)
+    [ -z "$path" ] || output=$(ETCDCTL_API=3 "$path" version 2>/dev/null)
     [[ $output =~ $name' version: '([^[:space:]]+) ]] && echo "$name=${BASH_REMATCH[1]}" || [ $name = etcdutl ] || echo $name=
   done
 }
@@ -75,6 +81,7 @@ utility=
 etcdutl=$(tool etcdutl) && utility=$("$etcdutl" version 2>/dev/null)
 [[ $utility == *'etcdutl version: '* ]] || utility=
 utility=${utility#*'etcdutl version: '}; utility=${utility%%$'\n'*}
+[[ -n $from || -e $binary ]] || ! of_image "$shown" || from=assumed
 printf '%s\n' "etcd=$etcd" "etcd_from=$from" "etcdctl=$client" ${utility:+"etcdutl=$utility"}
 fi
 """
@@ -96,7 +103,8 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
 
     Args:
         backup_directory: Where to measure free space for backups. If it does not exist, its nearest parent is used.
-        versions: Also ask the binaries for their versions. That is the slowest part, and they do not change in a recovery.
+        versions: Also ask the binaries for their versions, and read `Provisions`. These are the slowest parts, and only
+            the first survey needs them.
     """
     return (
         "#: inspect the machine: disk space, directories, ports, clock, tools\n"
@@ -223,6 +231,9 @@ config_places=()
 for file in "${config_files[@]}"; do  # a packaged unit is overridden by a drop-in, so /usr may be read-only
   [[ $file != /* || $file == /usr/lib/* || $file == /lib/* ]] || config_places+=("${file%/*}")
 done
+for file in /etc/origin/master/master-config.yaml /etc/sysconfig/flanneld /etc/kubernetes/manifests/kube-apiserver.yaml; do
+  [ ! -e $file ] || config_places+=("${file%/*}")  # of etcd's clients
+done
 for place in "${config_places[@]}" $of_pods /etc/systemd/system /run /var/lib "${data:-/var/lib/etcd}" "$wal" "$backup"; do
   [[ //$unwritable != *"//$place//"* ]] || continue
   # A dangling link in `member` is moved aside with it before anything is written there.
@@ -251,9 +262,9 @@ for kept in "$data"/$aside_prefix*/wal{,-ran-*}/*.wal.*[0-9]; do
 done
 echo "kept_log=$kept_log"
 echo "ran_logs=$ran_logs"
-for tool in unshare setpriv ip; do command -v $tool > /dev/null || missing="$missing $tool"; done
-echo "missing=$missing"
 """
+            + requirements.MISSING
+            + (requirements.COMMAND if versions else "")
         )
     )
 
@@ -300,7 +311,7 @@ class Machine:
     unwritable: tuple[str, ...] = ()
     """The paths that a recovery must write to but cannot: read-only, not a directory, or immutable."""
     missing: tuple[str, ...] = ()
-    """The required commands of util-linux and iproute2 that are not installed."""
+    """The programs of `requirements.PACKAGE_OF` that are not installed."""
     saved_segment: str = ""
     """The WAL segment that a recovery saved before its first commit record, if etcd has not run since."""
     ran_after_commit: tuple[str, ...] = ()
@@ -345,6 +356,9 @@ class Machine:
     """The IP addresses of its interfaces; empty if they are unknown."""
     etcdutl_version: str = ""
     """Empty if etcdutl was not found."""
+    tools_assumed: bool = False
+    """The image's programs could not be run. Their versions come from its tag or log, and it may have an etcdutl."""
+    provisions: Provisions = field(default_factory=Provisions)
 
     @property
     def data_hidden(self) -> str:
@@ -396,7 +410,7 @@ def parse(output: str, known: Machine | None = None) -> Machine:
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     if known is not None:
         tools = {"etcd": known.etcd_version, "etcdctl": known.etcdctl_version, "etcdutl": known.etcdutl_version}
-        tools["etcd_from"] = "host" if known.uses_host_binary else ""
+        tools["etcd_from"] = "host" if known.uses_host_binary else "assumed" if known.tools_assumed else ""
         values = tools | values
     try:
         return Machine(
@@ -437,6 +451,8 @@ def parse(output: str, known: Machine | None = None) -> Machine:
             is_master=values.get("master") == "yes",
             addresses=parse_addresses(values.get("addresses", "")),
             etcdutl_version=values.get("etcdutl", ""),
+            tools_assumed=values.get("etcd_from") == "assumed",
+            provisions=known.provisions if known else requirements.parse(output),
         )
     except (KeyError, ValueError) as error:
         raise ValueError(f"expected machine facts, found {output[:300]!r} ({error!r})") from None
@@ -447,7 +463,9 @@ def parse_versions(output: str, known: Machine) -> Machine:
     values = dict(line.partition("=")[::2] for line in output.splitlines() if "=" in line)
     try:
         of_host = values.get("etcd_from") == "host"
-        known = replace(known, etcdutl_version=values.get("etcdutl", ""))
+        known = replace(
+            known, etcdutl_version=values.get("etcdutl", ""), tools_assumed=values.get("etcd_from") == "assumed"
+        )
         return replace(known, etcd_version=values["etcd"], etcdctl_version=values["etcdctl"], uses_host_binary=of_host)
     except KeyError as error:
         raise ValueError(f"expected the versions of etcd and etcdctl, found {output[:300]!r} ({error!r})") from None

@@ -42,6 +42,8 @@ class Manifest:
     """The liveness probe fails without a quorum. Those of current kubeadm releases do not."""
     startup_seconds: int = 0
     """How long etcd has to become ready before the startup probe may kill it; 0 if there is no such probe."""
+    user: str = ""
+    """The `runAsUser` of the container, or else of the pod; empty if neither has one."""
 
     @property
     def sha256(self) -> str:
@@ -105,6 +107,7 @@ def parse(text: str, path: str) -> Manifest:
     image = next((str(value.value) for key, value in container.value if key.value == "image"), "")
     probe_command = " ".join(word for key, value in container.value if key.value == PROBE for word in _scalars(value))
     command = " ".join(" ".join(map(str, words)).split())
+    user = child(container, "securityContext", "runAsUser") or child(root, "spec", "securityContext", "runAsUser")
     return Manifest(
         text,
         command,
@@ -114,6 +117,7 @@ def parse(text: str, path: str) -> Manifest:
         volumes=volumes_of(root, container, path),
         liveness_needs_quorum=_needs_quorum(child(container, PROBE)),
         startup_seconds=_patience(child(container, "startupProbe")),
+        user=str(user.value) if user else "",
     )
 
 

@@ -122,8 +122,11 @@ tool() {{  # prints the path of etcd, etcdctl or etcdutl: the host's, else the e
   if [ "$etcd_unit" = {KUBELET} ]; then  # what the host's distribution packages may be years older than the image
     [ ! -x {TOOLS}/"$1" ] || {{ echo {TOOLS}/"$1"; return; }}
     beside_etcd "$1" apart && return
-    # Some images of 3.5 have no etcdutl. Their etcdctl does the same work, and has the member's version.
-    [ "$1" != etcdutl ] || ! {{ [ -x {TOOLS}/etcdctl ] || beside_etcd etcdctl apart > /dev/null; }} || return 1
+    # Some images have no etcdutl. Before 3.6 their etcdctl does the same work, and has the member's version.
+    if [ "$1" = etcdutl ] && type -P etcdutl > /dev/null &&
+      {{ discovered={TOOLS}/etcdctl; [ -x $discovered ] || discovered=$(beside_etcd etcdctl apart); }}; then
+      [[ $(ETCDCTL_API=3 "$discovered" version 2>/dev/null) =~ 'etcdctl version: 3.'([6-9]|[1-9][0-9]) ]] || return 1
+    fi
   fi
   type -P "$1" && return
   if [ -L "$etcd_path" ]; then  # only etcd itself may have been linked into PATH

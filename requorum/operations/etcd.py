@@ -19,8 +19,10 @@ from requorum.changes import (
     RestoreWal,
     VerifyOnCopy,
 )
+from requorum.changes.data_dir import GiveDirectory
 from requorum.changes.service import Start
 from requorum.diagnosis.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
+from requorum.diagnosis.requirements import denied_directories, owner_of
 from requorum.diagnosis.runtime import is_kubeadm_pod
 from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
@@ -283,6 +285,13 @@ def move_data_aside(facts: HostFacts, recovery: str) -> list[Change]:
     moves = [MoveAside(facts.name, source, to, needed=source == data_dir) for source, to in _moves(facts, recovery)]
     create = [] if facts.machine.data_exists else [CreateDataDir(facts.name, data_dir, facts.unit.user or "root")]
     return [*create, *moves]
+
+
+def give_directories(facts: HostFacts, *, creates_wal: bool = True) -> list[Change]:
+    """Give etcd's user the directories that it cannot use, provided that only etcd uses them."""
+    denied = [one for one in denied_directories(facts, creates_wal=creates_wal) if one.is_dedicated]
+    modes = {one.path: GiveDirectory.mode if one.kind == "own" else "u=rwx" for one in denied}
+    return [GiveDirectory(facts.name, path, owner_of(facts), mode) for path, mode in sorted(modes.items())]
 
 
 def _moves(facts: HostFacts, recovery: str) -> list[tuple[str, str]]:

@@ -14,6 +14,7 @@ from requorum.changes.restore import (
     StageRestore,
 )
 from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
+from requorum.diagnosis.requirements import owner_of
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
@@ -64,7 +65,8 @@ def start(facts: HostFacts, recovery: str, restore: Restore, size: int) -> list[
     """
     runtime, staging = runtime_of(facts), staging_directory(facts, recovery)
     return [
-        CommitRestore(facts.name, staging, _members(restore), owner_of(facts), separate_wal_dir(facts)),
+        *etcd.give_directories(facts, creates_wal=False),
+        CommitRestore(facts.name, staging, _members(restore)),
         *marker.retire_force_marker(facts),
         *runtime.unfence(facts),
         *runtime.start(facts, size // LOAD_BYTES_PER_SECOND),
@@ -97,14 +99,6 @@ def remove_staging(facts: HostFacts) -> list[Change]:
     if facts.marker is None or facts.restore is None:
         return []
     return [RemoveStaging(facts.name, staging_directory(facts, facts.marker.recovery))]
-
-
-def owner_of(facts: HostFacts) -> str:
-    """Return the user that must own etcd's files; empty to use the owner of the data directory.
-
-    The user of a container's unit is the one that runs the Docker client, not etcd.
-    """
-    return "" if facts.unit.runtime.uses_image or facts.unit.user == "root" else facts.unit.user
 
 
 def separate_wal_dir(facts: HostFacts) -> str:

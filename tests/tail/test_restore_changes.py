@@ -109,7 +109,7 @@ def test_every_version_serves_the_snapshot_under_a_new_id_and_accepts_writes(
     for number, (etcd, snapshot) in enumerate(snapshots.items()):
         host = Host(Member(etcd, tmp_path, f"m{number}"), snapshot, other_disk / f"{number}" if number % 2 else None)
         host.replace_data()
-        host.apply(CommitRestore(HOST, host.staging, (), wal_dir=host.wal_dir))
+        host.apply(CommitRestore(HOST, host.staging, ()))
         try:
             host.start()
             reply = host.member.client().call("kv/range", key=b64(b"key"))

@@ -195,7 +195,7 @@ is_abandoned() {{  # sets `version` to the resourceVersion of component $1's lea
   [[ $lease =~ \"resourceVersion\":\"([0-9]+) ]] && version=${{BASH_REMATCH[1]}} || return 1
   [[ $lease =~ \"renewTime\":\"([^\"]+) ]] && renewed=$(date -d "${{BASH_REMATCH[1]}}" +%s) || return 1
   pid=$(pids_of $1) && [[ $pid =~ ^[0-9]+$ ]] && read -r -a stat < /proc/$pid/stat || return 1
-  started=$(($(sed -n 's/^btime //p' /proc/stat) + stat[21] / $(getconf CLK_TCK)))
+  started=$(($(sed -n 's/^btime //p' /proc/stat) + stat[21] / $(getconf CLK_TCK 2>/dev/null || echo 100)))
   [ $renewed -lt $started ] && [ $((renewed + 5)) -lt $(date +%s) ]
 }}
 """

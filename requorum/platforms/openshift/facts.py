@@ -84,7 +84,7 @@ for component in {" ".join(COMPONENTS)}; do
   script={_SCRIPT}
   ! back=$(moved_out "$component") || echo "moved $back"
 done
-for tool in $script oc curl; do
+for tool in $script oc curl ss; do
   command -v "$tool" >/dev/null || [ -x "/usr/local/bin/$tool" ] || echo "missing $tool"
 done
 [ -r {KUBECONFIG} ] || echo 'missing {KUBECONFIG}'

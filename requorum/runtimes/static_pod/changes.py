@@ -222,7 +222,8 @@ is_current() {{  # compares the old process's age with the manifest's, in millis
   local up now edited
   read -r up _ < /proc/uptime && now=$(date +%s%3N) && edited=$(stat -c %.3Y {MANIFEST}) || return 1
   edited=$((now - ${{edited/[.,]/}}))
-  [ $((10#${{up/./}} * 10 - {self.started} * 1000 / $(getconf CLK_TCK))) -lt $edited ] || [ $edited -ge {RESTART_SECONDS}000 ]
+  [ $((10#${{up/./}} * 10 - {self.started} * 1000 / $(getconf CLK_TCK 2>/dev/null || echo 100))) -lt $edited ] ||
+    [ $edited -ge {RESTART_SECONDS}000 ]
 }}
 if old; then {"is_current" if self.may_stay else "false"}; else etcd_lives; fi"""
 

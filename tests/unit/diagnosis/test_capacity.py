@@ -156,12 +156,13 @@ def test_quota_flag_in_a_variable_that_exec_start_expands(quota: int, refused: b
 
 def test_joiner_needs_space_for_the_survivors_data() -> None:
     survivor = of_size(3 * GIB, leaderless(0))
-    need = 3 * GIB + SEGMENT
+    need = 3 * GIB + 2 * SEGMENT
     for free, refused in ((need, False), (need - 1, True)):
         found = check_capacity(replace(emptied(1), machine=machine(1, data_free=free)), survivor)
-        assert [f"has {free} bytes free. The data of {survivor.name}" in problem.summary for problem in found] == [
-            True
-        ] * refused
+        assert [
+            f"has {free} bytes free. It needs {need} for the data of {survivor.name}" in problem.summary
+            for problem in found
+        ] == [True] * refused
 
 
 @pytest.mark.parametrize(

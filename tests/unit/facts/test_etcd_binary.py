@@ -174,9 +174,9 @@ def test_versions_on_a_host_without_binaries(host: Host) -> None:
     (host.root / OTHER.lstrip("/")).unlink()
     assert host.versions == {"etcd": "", "etcd_from": "", "etcdctl": ""}
     of_image(host, "container")
-    assert host.versions == {"etcd": "3.2.26", "etcd_from": "", "etcdctl": "3.2.26"}
+    assert host.versions == {"etcd": "3.2.26", "etcd_from": "assumed", "etcdctl": "3.2.26"}
     host.program("/usr/bin/etcdctl", "3.5.16")
-    assert host.versions == {"etcd": "3.2.26", "etcd_from": "", "etcdctl": "3.5.16"}
+    assert host.versions == {"etcd": "3.2.26", "etcd_from": "assumed", "etcdctl": "3.5.16"}
 
 
 @pytest.mark.parametrize("kind", ["container", "static-pod", "etcd.service"])
@@ -188,7 +188,7 @@ def test_container_exits_while_its_versions_are_read(host: Host, kind: str, when
     host.log = "etcdmain: etcd Version: 3.4.23"
     says = "" if when == "before its etcd is asked" else "echo etcd Version: 3.4.23"
     host.put("/proc/7/root/usr/bin/etcd", f"#!/bin/bash\n{says}\n{shutil.which('rm')} -r {host.root}/proc/7\n", 0o755)
-    assert host.versions == {"etcd": "3.4.23", "etcd_from": "", "etcdctl": "3.4.23"}
+    assert host.versions == {"etcd": "3.4.23", "etcd_from": "assumed", "etcdctl": "3.4.23"}
 
 
 @pytest.mark.parametrize("image_lacks_it", [True, False])
@@ -207,7 +207,7 @@ def test_host_binary_counts_only_after_extraction_has_failed(host: Host, kind: s
     """With no container and an empty log (master-logs exits 0), it would be mistaken for the member's."""
     of_image(host, kind)
     host.log = ""
-    assert host.versions == {"etcd": "", "etcd_from": "", "etcdctl": ""}
+    assert host.versions == {"etcd": "", "etcd_from": "assumed", "etcdctl": ""}
     host.put(NO_TOOLS, "7")
     assert host.versions == {"etcd": "3.5.16", "etcd_from": "host", "etcdctl": ""}
     read = machine.parse_versions(host.run(machine.VERSIONS_COMMAND).stdout, known())

@@ -67,10 +67,27 @@ def test_survey_reads_the_versions_from_the_image_and_leaves_nothing(host: FakeS
     assert (leftovers(host), (host.root / "var").exists()) == ([], False)
 
 
+@pytest.mark.parametrize(("version", "expected"), [("3.5.21", ""), ("3.6.5", "3.6.4")])
+def test_hosts_etcdutl_is_used_only_if_the_images_etcdctl_cannot_restore(
+    host: FakeSystemdHost, version: str, expected: str
+) -> None:
+    """The survey must find the same program as the steps do after the extraction."""
+    install(host, "ctr", is_pulled=True)
+    folder = host.root / "image/usr/local/bin"
+    (folder / "etcdutl").unlink()
+    stand_in(folder, "etcd", f"echo 'etcd Version: {version}'")
+    stand_in(folder, "etcdctl", f"echo 'etcdctl version: {version}'")
+    stand_in(host.root / "fakes", "etcdutl", "echo 'etcdutl version: 3.6.4'")
+    surveyed = machine.parse_versions(run(host, machine.VERSIONS_COMMAND), b.machine(0))
+    assert (surveyed.etcdutl_version, surveyed.tools_assumed) == (expected, False)
+    run(host, ExtractTools("h", IMAGE).script())
+    assert machine.parse_versions(run(host, machine.VERSIONS_COMMAND, "ctr"), b.machine(0)) == surveyed
+
+
 def test_survey_pulls_nothing_and_takes_the_tag(host: FakeSystemdHost) -> None:
     install(host, "ctr", "crictl")
     found = machine.parse_versions(run(host, machine.VERSIONS_COMMAND), b.machine(0))
-    assert (found.etcd_version, found.etcdctl_version) == ("3.5.16", "3.5.16")
+    assert (found.etcd_version, found.etcdctl_version, found.tools_assumed) == ("3.5.16", "3.5.16", True)
     assert (leftovers(host), (host.root / "pulled").exists()) == ([], False)
 
 

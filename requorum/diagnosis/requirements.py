@@ -1,0 +1,142 @@
+"""Check before the first change that a host has the programs, permissions and space that the later steps need.
+
+Nothing that could have been known may fail after the point of no return. What a step repairs is not a problem here.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from requorum.facts.host import HostFacts
+from requorum.facts.requirements import PACKAGE_OF, Denied
+from requorum.facts.runtime import docker_options
+from requorum.problems import Problem
+
+_SANDBOX = ("unshare", "setpriv", "mount", "ip")
+_FETCH = ("tar", "gzip")
+_ALWAYS = tuple(program for program in PACKAGE_OF if program not in (*_SANDBOX, *_FETCH, "openssl"))
+_MIN_INODES = 32
+"""Enough for a member's files, and for the directories that receive its old data."""
+
+
+def check_programs(facts: HostFacts, *, fetches: bool) -> list[Problem]:
+    """Return which programs that have no fallback are missing. `fetches`: backups are sent to the control node."""
+    problems = _check_installed(facts, _ALWAYS, "Every recovery uses them.")
+    if fetches:
+        alternative = " To leave the backups on the hosts instead, set `backup.fetch: false`."
+        problems += _check_installed(facts, _FETCH, "They send the backups to the control node.", alternative)
+    if facts.certificates.needs_server_certificate:
+        purpose = "Clients have their own CA here, and openssl finds the certificate with which etcd can be queried."
+        alternative = (
+            " You can instead name a client certificate in the inventory, as `cert` and `key` under etcd.auth."
+        )
+        problems += _check_installed(facts, ["openssl"], purpose, alternative)
+    return problems
+
+
+def check_sandbox(facts: HostFacts, purpose: str) -> list[Problem]:
+    """Return why a sandbox etcd cannot run on a host. `purpose` completes the words "the sandbox etcd that"."""
+    use = f"They isolate the sandbox etcd that {purpose}."
+    problems = _check_installed(facts, _SANDBOX, use, code="sandbox-tools-missing")
+    if error := facts.machine.provisions.sandbox_error:
+        summary = f"The sandbox etcd that {purpose} cannot be isolated: {error}"
+        remedy = (
+            "It needs the directory /mnt, and network and mount namespaces. This command must succeed as root:\n"
+            "  unshare --net --mount -- ls -d /mnt/."
+        )
+        problems.append(Problem("sandbox-unavailable", facts.name, summary, remedy))
+    return problems
+
+
+def _check_installed(
+    facts: HostFacts, programs: Iterable[str], purpose: str, alternative: str = "", *, code: str = "programs-missing"
+) -> list[Problem]:
+    missing = [program for program in programs if program in facts.machine.missing]
+    if not missing:
+        return []
+    packages = " and ".join(dict.fromkeys(PACKAGE_OF[program] for program in missing))
+    summary = f"These commands are not installed: {', '.join(missing)}. {purpose}"
+    return [Problem(code, facts.name, summary, f"Install {packages}.{alternative}")]
+
+
+def owner_of(facts: HostFacts) -> str:
+    """Return the name or ID of the user that must own etcd's files; empty to use the owner of the data directory.
+
+    The user of a container's unit runs the Docker client, not etcd. The container's own user ID may be mapped to another
+    on the host, so it counts only if the directory belongs to root, as that of a new disk does.
+    """
+    unit, disk = facts.unit, facts.machine.provisions.disk("data")
+    if not unit.runtime.uses_image:
+        return "" if unit.user == "root" else unit.user
+    if unit.pod:
+        user = unit.pod.manifest.user
+    else:
+        options = dict(docker_options(unit.exec_start)[0])
+        user = (options.get("--user") or options.get("-u", "")).strip("\"'").partition(":")[0]
+    return user if user.isdecimal() and user != "0" and disk is not None and disk.owner == 0 else ""
+
+
+def denied_directories(facts: HostFacts, *, creates_wal: bool) -> list[Denied]:
+    """Return the directories that etcd's user cannot use. `creates_wal`: etcd will start without data."""
+    if facts.unit.runtime.uses_image:  # the parents of a volume do not matter
+        return [Denied(facts.conf.data_dir, "own")] if owner_of(facts) else []
+    return [one for one in facts.machine.provisions.denied if creates_wal or one.kind != "wal-parent"]
+
+
+def check_user_access(facts: HostFacts, *, creates_wal: bool, repairs: bool = True) -> list[Problem]:
+    """Return why etcd's user cannot reach its directories. With `repairs`, it is given those that only etcd uses."""
+    if user := facts.machine.provisions.unknown_user:
+        summary = f"{facts.unit.runtime.unit} runs etcd as the user {user}, who does not exist."
+        remedy = f"Create the user:\n  useradd --system --shell /sbin/nologin {shlex.quote(user)}"
+        return [Problem("etcd-user-missing", facts.name, summary, remedy)]
+    parents = [one for one in denied_directories(facts, creates_wal=creates_wal) if one.kind != "own"]
+    return [_access_problem(facts, one) for one in parents if not (repairs and one.is_dedicated)]
+
+
+def _access_problem(facts: HostFacts, denied: Denied) -> Problem:
+    user, conf = facts.unit.user, facts.conf
+    if denied.kind == "parent":
+        summary = f"The user {user} cannot enter {denied.path}, so etcd cannot reach its data."
+        remedy = f"Allow that, for example with:\n  chmod a+x {shlex.quote(denied.path)}"
+    else:
+        summary = (
+            f"The user {user} cannot write to {denied.path}, where etcd creates a new WAL before it renames it to "
+            f"{conf.wal_dir}. That directory has other uses, so Requorum does not change its owner."
+        )
+        remedy = f"Let {user} write to it, or set {conf.locate('wal-dir')} to a subdirectory of a new directory."
+    return Problem("data-permissions", facts.name, summary, remedy)
+
+
+@dataclass(frozen=True, slots=True)
+class Use:
+    """Space that a step will take and keep. A negative size is space that it frees first."""
+
+    place: str
+    """`data`, `wal` or `backup`."""
+    size: int
+    what: str
+
+
+def check_space(facts: HostFacts, uses: Iterable[Use]) -> list[Problem]:
+    """Return which of etcd's file systems cannot hold these uses. Uses that share a file system are added up."""
+    found, problems = facts.machine.provisions, []
+    data, wal = found.disk("data"), found.disk("wal")
+    devices = {disk.place: disk.device for disk in found.disks}
+    devices.setdefault("wal", devices.setdefault("data", -1))
+    places = [(f"data directory {facts.conf.data_dir}", devices["data"], facts.machine.data_free, data)]
+    if wal is not None and wal.device != devices["data"]:
+        places.append((f"WAL directory {facts.conf.wal_dir}", wal.device, wal.free, wal))
+    wanted = [use for use in uses if use.size]
+    for name, device, free, disk in places:
+        here = [use for use in wanted if devices.get(use.place) == device]
+        if free < (needed := sum(use.size for use in here)):
+            purposes = " and ".join(use.what for use in here if use.size > 0)
+            summary = f"The {name} has {free} bytes free. It needs {needed} for {purposes}."
+        elif disk is not None and disk.free_inodes is not None and disk.free_inodes < _MIN_INODES:
+            summary = f"The {name} has {disk.free_inodes} free inodes, so etcd cannot create its files."
+        else:
+            continue
+        problems.append(Problem("data-no-space", facts.name, summary, "Free space on that file system, or enlarge it."))
+    return problems
