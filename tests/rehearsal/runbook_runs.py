@@ -113,6 +113,7 @@ def run(
     inventory: Path | None = None,
     reports: Path | None = None,
     beside: Mapping[str, str] | None = None,
+    checkout: Path = PROJECT,
 ) -> Done:
     """Run `pytest runbook/ --inventory ... ARGUMENTS` to its end. Raises TimeoutExpired if it hangs.
 
@@ -122,9 +123,10 @@ def run(
         inventory: an inventory other than the lab's own.
         reports: another reports directory, to simulate another operator's control node.
         beside: extra environment variables.
+        checkout: the checkout whose runbook and library run.
     """
     words = command(lab, *arguments, inventory=inventory, reports=reports)
-    return _finish(lab, words, PROJECT, environment() | dict(beside or {}), reports)
+    return _finish(lab, words, checkout, environment() | dict(beside or {}), reports)
 
 
 def run_installed(lab: Lab, venv: Path, directory: Path, *arguments: str) -> Done:

@@ -1,132 +1,147 @@
-"""Compatibility with the first release as it is in git: its steps still work, and its data can still be read."""
+"""Compatibility with each release as it is in git: its steps still work, and what it stored can still be used."""
 
 from __future__ import annotations
 
 import json
 import shutil
 import subprocess
-import sys
+import tempfile
 from pathlib import Path
 
 import pytest
+import yaml
 
 from lab import Lab
 from requorum.audit.verify import Status, verify
+from tests.rehearsal.released_runs import Release, python_in
+from tests.rehearsal.restores import assert_restored, assert_succeeded, erase, fill, ids_of
 from tests.rehearsal.runbook_runs import (
-    HANGS,
     PROJECT,
     assert_cluster_complete,
     assert_outcome,
     assert_undone,
     broken,
-    command,
-    environment,
-    folders,
     left_behind,
     not_undone,
     run,
 )
+from tests.releases import FIRST, RELEASES, SECOND
 
-RELEASE = "ca055b3"
 LOST = ["etcd-1", "etcd-2"]
+BEFORE_THE_FORCED_START = "test_force_new_cluster[etcd-0.example.com] read 1"
 
 
-@pytest.fixture
-def released(tmp_path: Path) -> Path:
-    """A checkout of the first release."""
-    checkout = tmp_path / "released"
-    checkout.mkdir()
-    archive = subprocess.run(["git", "archive", RELEASE], cwd=PROJECT, capture_output=True, check=True).stdout
-    subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
-    return checkout
+@pytest.fixture(params=RELEASES)
+def release(request: pytest.FixtureRequest, tmp_path: Path) -> Release:
+    return Release(request.param, tmp_path)
 
 
-def run_in(checkout: Path, lab: Lab, *arguments: str, killed_before: str = "") -> subprocess.CompletedProcess[str]:
-    """Run pytest in another checkout, which then imports that checkout's library."""
-    variables = environment()
-    if killed_before:
-        arguments += ("-p", "saboteur")
-        variables["PYTHONPATH"] = str(checkout / "tests/rehearsal")
-        variables["REQUORUM_SABOTAGE"] = json.dumps({"point": killed_before, "how": "before"})
-    return subprocess.run(
-        command(lab, *arguments),
-        cwd=checkout,
-        env=variables,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        timeout=HANGS,
-        check=False,
-    )
-
-
-def assert_fully_readable(folder: Path, checkout: Path) -> None:
+def assert_fully_readable(folder: Path, release: Release, status: Status) -> None:
     """Assert that today's reader finds everything in a run directory of the release that the release's own reader finds."""
+    assert verify(folder).status is status, verify(folder).findings
+    # A reader renders only what is missing, and under a seal only what comes out with the sealed hash.
+    derived = shutil.ignore_patterns("allure-results", "report.html", "summary.json", "seal.json*")
     summaries = []
-    for reader in (checkout, PROJECT):
-        copy = shutil.copytree(folder, checkout.parent / f"read-{len(summaries)}" / folder.name)
-        assert verify(copy).status is Status.UNSEALED, verify(copy).findings
-        shutil.rmtree(copy / "allure-results", ignore_errors=True)  # today's reader renders only what is missing
-        for name in ("report.html", "summary.json"):
-            (copy / name).unlink(missing_ok=True)
-        done = subprocess.run(
-            [sys.executable, "-m", "requorum.audit", copy], cwd=reader, capture_output=True, text=True, check=False
-        )
-        assert done.returncode == 0, done.stdout + done.stderr
-        summary = json.loads((copy / "summary.json").read_text(encoding="utf-8"))
-        summaries.append(summary | {"allure results": len(list(copy.glob("allure-results/*-result.json")))})
-        assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
+    for reader in (release.checkout, PROJECT):
+        with tempfile.TemporaryDirectory() as directory:
+            copy = shutil.copytree(folder, Path(directory, folder.name), ignore=derived)
+            python_in(reader, "-m", "requorum.audit", copy)
+            summary = json.loads((copy / "summary.json").read_text(encoding="utf-8"))
+            summaries.append(summary | {"allure results": len(list(copy.glob("allure-results/*-result.json")))})
+            assert (copy / "journal.jsonl").read_bytes() == (folder / "journal.jsonl").read_bytes()
     then, now = summaries
     assert {key: now[key] for key in then} == then
 
 
-def use_todays_library(checkout: Path) -> None:
-    shutil.rmtree(checkout / "requorum")
-    shutil.copytree(PROJECT / "requorum", checkout / "requorum")
-
-
-def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, released: Path) -> None:
-    use_todays_library(released)
-    healthy = run_in(released, lab3, "--preconditions")
-    assert healthy.returncode == 0, healthy.stdout
-    assert "a host that can be changed safely (3 hosts)" in healthy.stdout
+def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, release: Release) -> None:
+    release.use_todays_library()
+    healthy = release.run(lab3, "--preconditions")
+    assert healthy.exit == 0, healthy.output
+    title = "a host that can be changed safely" if release.commit == FIRST else "Check that the host can be changed"
+    assert f"{title} (3 hosts)" in healthy.output
     writes = broken(lab3, LOST, "destroyed", reboot_survivor=True)
     for arguments in (["--plan"], [], ["checks/"]):
-        done = run_in(released, lab3, *arguments)
-        assert done.returncode == 0, done.stdout
-        assert done.stdout.count("DeprecationWarning") <= 1, done.stdout
+        done = release.run(lab3, *arguments)
+        assert done.exit == 0, done.output
+        assert done.output.count("DeprecationWarning") <= 1, done.output
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
 
 
-def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, released: Path) -> None:
+def test_the_released_runbook_aborts_with_todays_library(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
-    killed = run_in(released, lab3, killed_before="test_force_new_cluster[etcd-0.example.com] read 1")
-    assert killed.returncode == -9, killed.stdout
-    use_todays_library(released)
-    done = run_in(released, lab3, "--abort")
-    assert done.returncode == 0, done.stdout
+    release.kill(lab3, before=BEFORE_THE_FORCED_START)
+    release.use_todays_library()
+    done = release.run(lab3, "--abort")
+    assert done.exit == 0, done.output
     assert not_undone(before, lab3.checksums()) == []
 
 
-def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, released: Path) -> None:
-    writes, earlier = broken(lab3, LOST, "destroyed", reboot_survivor=True), folders(lab3)
-    killed = run_in(released, lab3, killed_before="test_data_is_the_backups[etcd-0.example.com] read 1")
-    assert killed.returncode == -9, killed.stdout
-    [folder] = folders(lab3) - earlier
-    done = run(lab3)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
-    assert done.summary["recovery"] == folder.name
+def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
+    writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
+    if release.commit != FIRST:  # which had no plan.json
+        options = [f"--plan-file={release.run(lab3, '--plan').folder / 'plan.json'}"]
+    step = "test_data_is_the_backups" if release.commit == FIRST else "test_compare_with_backup"
+    killed = release.kill(lab3, *options, before=f"{step}[etcd-0.example.com] read 1")
+    done = run(lab3, *options)
+    assert_outcome(
+        done, exit=0, outcome="recovered", verdict="unfinished", says=["resumes under it"] if options else []
+    )
+    assert done.summary["recovery"] == killed.folder.name
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
-    assert_fully_readable(folder, released)
+    assert_fully_readable(killed.folder, release, Status.UNSEALED)
 
 
-def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, released: Path) -> None:
+def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Release) -> None:
     broken(lab3, LOST, "destroyed", reboot_survivor=True)
     before = lab3.checksums()
-    killed = run_in(released, lab3, killed_before="test_force_new_cluster[etcd-0.example.com] read 1")
-    assert killed.returncode == -9, killed.stdout
+    release.kill(lab3, before=BEFORE_THE_FORCED_START)
     assert_undone(lab3, before)
+
+
+def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, tmp_path: Path) -> None:
+    release, key, signers = Release(SECOND, tmp_path), tmp_path / "key", tmp_path / "signers"
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
+    signers.write_text(f"approver@example.com {key.with_suffix('.pub').read_text()}")
+    writes = broken(lab3, LOST, "destroyed", reboot_survivor=True)
+    folder = release.run(lab3, "--plan", beside={"REQUORUM_SIGNING_KEY": str(key)}).folder
+    assert "approver@example.com" in python_in(
+        PROJECT, "-m", "requorum", "verify", folder, "--allowed-signers", signers
+    )
+    assert_fully_readable(folder, release, Status.INTACT)
+    assert_outcome(run(lab3, f"--plan-file={folder / 'plan.json'}"), exit=0, outcome="recovered", verdict="lost")
+    assert_cluster_complete(lab3, writes)
+
+
+def test_a_backup_of_the_release_is_checked_and_its_restore_is_resumed(lab3: Lab, tmp_path: Path) -> None:
+    release, original, inventory = Release(SECOND, tmp_path), fill(lab3), tmp_path / "inventory.yaml"
+    settings = yaml.safe_load(lab3.inventory_path.read_text(encoding="utf-8"))
+    settings.setdefault("backup", {})["to"] = str(tmp_path / "backups")
+    inventory.write_text(yaml.safe_dump(settings, sort_keys=False), encoding="utf-8")
+    release.python("-m", "requorum", "backup", "-i", inventory)
+    [backup] = [manifest.parent for manifest in tmp_path.glob("backups/*/manifest.json")]
+    checked = run(lab3, "checks/", "-k", "newest_backup", inventory=inventory)
+    assert_outcome(checked, exit=0, outcome="checks", verdict="healthy")
+    erase(lab3, lab3.hosts)
+    killed = release.kill(lab3, "--restore", str(backup), after="StageRestore")
+    done = run(lab3, "--restore", str(backup))
+    assert_succeeded(done, "3 of 3 members")
+    assert done.summary["recovery"] == killed.folder.name
+    assert_restored(lab3, original)
+    assert_fully_readable(killed.folder, release, Status.UNSEALED)
+
+
+@pytest.mark.full
+def test_a_finished_run_of_the_release_is_read_and_its_backup_is_restored(lab3: Lab, release: Release) -> None:
+    original = fill(lab3)
+    lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)
+    recovered = release.run(lab3)
+    assert recovered.exit == 0, recovered.output
+    assert_fully_readable(recovered.folder, release, Status.UNSEALED if release.commit == FIRST else Status.INTACT)
+    between = ids_of(lab3, lab3.hosts)
+    erase(lab3, lab3.hosts)
+    assert_succeeded(run(lab3, "--restore", str(recovered.folder / "backup")), "3 of 3 members")
+    assert_restored(lab3, original)
+    assert ids_of(lab3, lab3.hosts) & between == set()

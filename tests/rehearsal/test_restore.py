@@ -29,13 +29,10 @@ from tests.rehearsal.runbook_runs import (
     assert_outcome,
     assert_undone,
     declared_lost,
-    folders,
     left_behind,
     not_undone,
     run,
 )
-from tests.rehearsal.sabotage import LOST
-from tests.rehearsal.test_compatibility import released, run_in  # noqa: F401 - `released` is a fixture
 from tests.rehearsal.test_hazards_users import (
     BY_PASSWORD,
     EXPORTED,
@@ -144,20 +141,6 @@ def test_host_that_was_away_is_taken_in(lab3: Lab, tmp_path: Path) -> None:
     assert_outcome(done, exit=0, outcome="recovered", verdict=str(done.summary["verdict"]), says=["3 of 3 members"])
     assert_restored(lab3, original)
     lab3.run(away, f"grep -r 'only on the host that is away' /var/lib/etcd/{MOVED_ASIDE}/member/wal")
-
-
-@pytest.mark.full
-def test_backup_of_a_released_run_is_restored(lab3: Lab, released: Path) -> None:  # noqa: F811
-    original, earlier = fill(lab3), folders(lab3)
-    lab3.break_hosts(LOST, "destroyed", reboot_survivor=True)
-    recovered = run_in(released, lab3)
-    assert recovered.returncode == 0, recovered.stdout
-    [folder] = folders(lab3) - earlier
-    between = ids_of(lab3, lab3.hosts)
-    erase(lab3, lab3.hosts)
-    assert_succeeded(run(lab3, "--restore", str(folder / "backup")), "3 of 3 members")
-    assert_restored(lab3, original)
-    assert ids_of(lab3, lab3.hosts) & between == set()
 
 
 @pytest.mark.full

@@ -5,10 +5,12 @@ Types are inferred from annotations: those of a step's fixtures, and those of th
 
 from __future__ import annotations
 
+import abc
 import ast
 import builtins
+import enum
+import functools
 import inspect
-import re
 import sys
 import types
 import typing
@@ -17,13 +19,19 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
 
+import testinfra.host
+import testinfra.modules
+
 from requorum import _compat
+from requorum.api import Problem
 
 UNANNOTATED = {
     "AnsibleGroup.surveyed": "requorum.platforms.ansible.facts.AnsibleFile",
+    "BumpCheck.record": "requorum.facts.marker.Restore",
     "Cluster.backup": "requorum.operations.backup.BackupPaths",
     "Cluster.diagnosis": "requorum.diagnosis.verdict.Diagnosis",
     "Cluster.run": "requorum.engine.run.Run",
+    "Restoration.snapshot": "requorum.etcd.snapshot.Snapshot",
     "Run.ansible": "requorum.platforms.ansible.facts.AnsibleFile",
     "Run.inventory": "requorum.inventory.Inventory",
     "Run.undoing": "requorum._compat._Undoing",
@@ -45,6 +53,8 @@ class Method:
 
 
 UNKNOWN = Instance(None)
+FOREIGN = Instance(object)
+"""A value that comes from Python or testinfra. Its attributes do not depend on the library."""
 
 
 def instance_of(annotation: Any) -> Instance:
@@ -61,30 +71,86 @@ def annotation_of(owner: Any, name: str) -> Any:
     return eval(annotation, vars(sys.modules[owner.__module__])) if isinstance(annotation, str) else annotation
 
 
-class Checker(ast.NodeVisitor):
-    """Find the attributes that do not exist, the calls that do not fit, and the problems that reach an old step."""
+def is_ours(value: Any) -> bool:
+    return str(getattr(value, "__module__", "")).startswith("requorum")
 
-    def __init__(self, path: Path, module: types.ModuleType) -> None:
+
+def element_of(iterable: Any) -> Instance:
+    if iterable == FOREIGN:
+        return FOREIGN
+    arguments = typing.get_args(iterable.type) if isinstance(iterable, Instance) else ()
+    return instance_of(arguments[0]) if arguments else UNKNOWN
+
+
+@functools.cache
+def assigned_attributes(owner: type) -> set[str]:
+    """Return the names that a class's methods assign to on `self`."""
+    return {
+        node.attr
+        for node in ast.walk(ast.parse(inspect.getsource(owner)))
+        if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == "self"
+    }
+
+
+class Checker(ast.NodeVisitor):
+    """Find the attributes that do not exist and the calls that do not fit.
+
+    With `expects_strings`, as for the first release, a `Problem` that reaches a step is a fault too.
+    """
+
+    def __init__(self, path: Path, module: types.ModuleType, *, expects_strings: bool) -> None:
+        self._expects_strings = expects_strings
         self.faults: set[str] = set()
         self.checked = 0
         self._path, self._globals, self._locals = path, vars(module), dict[str, Any]()
-        self.visit(ast.parse(path.read_text(encoding="utf-8")))
+        tree = ast.parse(path.read_text(encoding="utf-8"))
+        self._used_as_value = {
+            child
+            for node in ast.walk(tree)
+            if isinstance(node, (ast.Assert, ast.If, ast.BoolOp, ast.UnaryOp, ast.Compare, ast.FormattedValue, ast.For))
+            for child in ast.iter_child_nodes(node)
+        }
+        self.visit(tree)
 
     def visit_FunctionDef(self, node: ast.FunctionDef) -> None:
-        self._locals = {
-            one.arg: instance_of(eval(ast.unparse(one.annotation), self._globals)) for one in node.args.args
+        outer = self._locals
+        self._locals = outer | {
+            one.arg: instance_of(eval(ast.unparse(one.annotation), self._globals))
+            for one in (*node.args.args, *node.args.kwonlyargs)
         }
         for child in (*node.decorator_list, *node.body):
             self.visit(child)
+        self._locals = outer
+
+    def visit_Lambda(self, node: ast.Lambda, annotation: Any = None) -> Instance:
+        """Take the types of the parameters from the `Callable` that the called function expects."""
+        outer, names = self._locals, [one.arg for one in node.args.args]
+        expected = next(iter(typing.get_args(instance_of(annotation).type)), None)
+        if not isinstance(expected, list):
+            expected = [None] * len(names)
+        if len(expected) != len(names):
+            self._fault(node, f"it is called with {len(expected)} arguments")
+        self._locals = outer | dict(zip(names, map(instance_of, expected), strict=False))
+        self.visit(node.body)
+        self._locals = outer
+        return UNKNOWN
+
+    def visit_NamedExpr(self, node: ast.NamedExpr) -> Any:
+        self._bind(node.target, self.visit(node.value))
+        return self.visit(node.target)
+
+    def visit_JoinedStr(self, node: ast.JoinedStr) -> Instance:
+        self.generic_visit(node)
+        return Instance(str)
 
     def visit_Assign(self, node: ast.Assign) -> None:
-        self._bind(node.targets[0], self.visit(node.value))
+        value = self.visit(node.value)
+        if node.col_offset:  # The module's own names have their actual values.
+            self._bind(node.targets[0], value)
 
     def visit_For(self, node: ast.For | ast.comprehension) -> None:
-        iterable = self.visit(node.iter)
-        arguments = typing.get_args(iterable.type) if isinstance(iterable, Instance) else ()
-        self._bind(node.target, instance_of(arguments[0]) if arguments else UNKNOWN)
-        for child in node.body if isinstance(node, ast.For) else node.ifs:
+        self._bind(node.target, element_of(self.visit(node.iter)))
+        for child in (*node.body, *node.orelse) if isinstance(node, ast.For) else node.ifs:
             self.visit(child)
 
     def visit_withitem(self, node: ast.withitem) -> None:
@@ -124,19 +190,28 @@ class Checker(ast.NodeVisitor):
 
     def visit_Call(self, node: ast.Call) -> Instance:
         called = self.visit(node.func)
-        arguments = [self.visit(argument) for argument in node.args]
-        keywords = {keyword.arg: self.visit(keyword.value) for keyword in node.keywords}
+        arguments = [value for argument in node.args for value in self._arguments(argument)]
+        keywords = {keyword.arg: self._arguments(keyword.value)[0] for keyword in node.keywords}
         if called is replace:
             for name in keywords:
                 self._attribute_of(node, arguments[0].type, name)
             return arguments[0]
         function = called.function if isinstance(called, Method) else called
-        if isinstance(function, Instance) or not str(getattr(function, "__module__", "")).startswith("requorum"):
-            return UNKNOWN
+        if isinstance(function, Instance) or not is_ours(function):
+            for value in (*arguments, *keywords.values()):
+                self._check_argument(node, value, None)
+            if isinstance(function, Instance) and function not in (FOREIGN, UNKNOWN):
+                kind = typing.get_origin(function.type) or function.type
+                if not any("__call__" in vars(base) for base in getattr(kind, "__mro__", ())):
+                    self._fault(node, "it cannot be called")
+            return FOREIGN if function == FOREIGN else UNKNOWN
         try:
-            inspect.signature(function).bind(*[None] * isinstance(called, Method), *arguments, **keywords)
+            bound = inspect.signature(function).bind(*[None] * isinstance(called, Method), *arguments, **keywords)
         except TypeError as error:
             self._fault(node, str(error))
+        else:
+            for name, value in bound.arguments.items():
+                self._check_argument(node, value, annotation_of(function, name))
         if isinstance(function, type):
             return Instance(function)
         if not isinstance(called, Method):
@@ -145,6 +220,23 @@ class Checker(ast.NodeVisitor):
         if isinstance(result, typing.TypeVar):  # The method is inherited from a generic base class.
             result = typing.get_args(called.owner.__orig_bases__[0])[0]
         return instance_of(result)
+
+    def _arguments(self, node: ast.expr) -> list[Any]:
+        """Return the values that one argument stands for. A lambda stays a node until its parameter is known."""
+        if isinstance(node, ast.Starred):
+            values = self.visit(node.value)
+            return list(values) if isinstance(values, tuple) else [UNKNOWN]
+        return [node if isinstance(node, ast.Lambda) else self.visit(node)]
+
+    def _check_argument(self, node: ast.Call, value: Any, annotation: Any) -> None:
+        """Compare an argument with its parameter, if both have a plain class and one of those is the library's."""
+        if isinstance(value, ast.Lambda):
+            self.visit_Lambda(value, annotation)
+        elif isinstance(value, Instance) and value != FOREIGN:
+            pair = (str if self._expects_strings and value.type is Problem else value.type, annotation)
+            is_plain = all(type(one) in (type, abc.ABCMeta, enum.EnumMeta) for one in pair)
+            if is_plain and any(map(is_ours, pair)) and not issubclass(*pair):
+                self._fault(node, f"it passes {value.type.__name__} for {annotation.__name__}")
 
     def visit_Attribute(self, node: ast.Attribute) -> Any:
         self.checked += 1
@@ -165,24 +257,28 @@ class Checker(ast.NodeVisitor):
             if member._replaced is None:
                 return self._attribute_of(node, owner, member._new.rpartition(".")[2], converted=True)
             member, converted = member._replaced, True
-        if not owner.__module__.startswith("requorum"):
-            return UNKNOWN
+        if not is_ours(owner):
+            if owner.__module__ == "builtins" and owner is not object and not hasattr(owner, name):
+                self._fault(node, f"{owner.__name__} has no attribute {name}")
+            return FOREIGN if owner in (object, str) else UNKNOWN  # A container may hold the library's values.
+        if issubclass(owner, testinfra.host.Host) and name in (*testinfra.modules.modules, "check_output"):
+            return FOREIGN
         known = UNANNOTATED.get(f"{owner.__name__}.{name}")
         fallback = Instance(resolve_name(known)) if known else UNKNOWN
         if inspect.isfunction(member):
             self._reject_problems(node, member, converted=converted)
+            if node in self._used_as_value:
+                self._fault(node, "it is a method, and is not called")
             return Method(member, owner)
         if getter := getattr(member, "fget", None) or getattr(member, "func", None):
             self._reject_problems(node, getter, converted=converted)
             return fallback if known else instance_of(annotation_of(getter, "return"))
         for base in owner.__mro__[:-1]:
             if name in vars(base).get("__annotations__", {}):
-                if "Problem" in str(base.__annotations__[name]) and not converted:
+                if self._expects_strings and "Problem" in str(base.__annotations__[name]) and not converted:
                     self._fault(node, "it contains problems, not strings")
                 return instance_of(annotation_of(base, name))
-            if base.__module__.startswith("requorum") and re.search(
-                rf"self\.{name}\b[^=\n(]* = ", inspect.getsource(base)
-            ):
+            if is_ours(base) and (name in vars(base) or name in assigned_attributes(base)):
                 return fallback
         if owner is _compat._Undoing:
             return self._attribute_of(node, resolve_name("requorum.diagnosis.rollback.RollbackPlan"), name)
@@ -190,7 +286,11 @@ class Checker(ast.NodeVisitor):
         return UNKNOWN
 
     def _reject_problems(self, node: ast.AST, function: Any, *, converted: bool) -> None:
-        if not converted and "Problem" in str(getattr(function, "__annotations__", {}).get("return")):
+        if (
+            self._expects_strings
+            and not converted
+            and "Problem" in str(getattr(function, "__annotations__", {}).get("return"))
+        ):
             self._fault(node, "it returns problems, not strings")
 
     def _bind(self, target: ast.expr, value: Any) -> None:

@@ -1,4 +1,4 @@
-"""The runbook, checks and conftest.py of the first release work with today's library.
+"""The runbook, checks and conftest.py of each release work with today's library.
 
 Importing an old module adds old names to today's classes, so these tests do that in separate processes.
 tests/rehearsal/test_compatibility.py runs the released steps against a lab.
@@ -6,11 +6,12 @@ tests/rehearsal/test_compatibility.py runs the released steps against a lab.
 
 from __future__ import annotations
 
+import inspect
 import os
 import subprocess
 import sys
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from importlib import import_module
 from importlib.util import module_from_spec, spec_from_file_location
@@ -25,28 +26,24 @@ import pytest
 
 from requorum import _compat, api
 from requorum.plugin.step import ATTRIBUTE
+from tests.releases import FIRST, PROJECT, RELEASES, SECOND, check_out
 from tests.unit.released_steps import Checker
 
-RELEASE = "ca055b3"
-PROJECT = Path(__file__).parents[2]
+COLLECTED = {FIRST: 88, SECOND: 118}
 PROBLEM = api.Problem("example", "etcd-0", "It is broken.", "Repair it.")
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The released steps, without the released library."""
-    directory = tmp_path_factory.mktemp("released")
-    command = ["git", "archive", RELEASE, "runbook", "checks", "conftest.py", "pytest.ini"]
-    archive = subprocess.run(command, cwd=PROJECT, capture_output=True, check=True).stdout
-    subprocess.run(["tar", "-x"], cwd=directory, input=archive, check=True)
-    return directory
+@pytest.fixture(scope="module", params=RELEASES)
+def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The released steps, without the released library. The directory has the name of the commit."""
+    paths = ("runbook", "checks", "conftest.py", "pytest.ini")
+    return check_out(request.param, tmp_path_factory.mktemp("released"), *paths)
 
 
-@pytest.fixture(scope="module")
-def isolated() -> Iterator[Callable[..., Any]]:
-    """Call a function of this module in another process."""
+def isolated(function: Callable[..., Any], *arguments: Any) -> Any:
+    """Call a function of this module in a new process, so that one release's old names cannot stand in for another's."""
     with ProcessPoolExecutor(1, get_context("spawn"), warnings.simplefilter, ("ignore", DeprecationWarning)) as pool:
-        yield lambda function, *arguments: pool.submit(function, *arguments).result()
+        return pool.submit(function, *arguments).result()
 
 
 def python(*arguments: str, cwd: Path = PROJECT) -> subprocess.CompletedProcess[str]:
@@ -65,18 +62,18 @@ def load(path: Path) -> ModuleType:
     return module
 
 
-def find_faults(directory: Path) -> tuple[list[str], int]:
-    checkers = [Checker(path, load(path)) for path in sorted(directory.glob("**/test_*.py"))]
+def find_faults(directory: Path, expects_strings: bool) -> tuple[list[str], int]:
+    checkers = [Checker(path, load(path), expects_strings=expects_strings) for path in sorted(directory.rglob("*.py"))]
     return sorted(fault for one in checkers for fault in one.faults), sum(one.checked for one in checkers)
 
 
-def test_every_name_that_the_released_steps_use_exists(released: Path, isolated: Callable[..., Any]) -> None:
-    faults, checked = isolated(find_faults, released)
+def test_every_name_that_the_released_steps_use_exists(released: Path) -> None:
+    faults, checked = isolated(find_faults, released, released.name == FIRST)
     assert not faults, "\n".join(faults)
     assert checked > 900
 
 
-def test_the_checker_finds_what_would_break(tmp_path: Path, isolated: Callable[..., Any]) -> None:
+def test_the_checker_finds_what_would_break(tmp_path: Path) -> None:
     (tmp_path / "test_broken.py").write_text(
         "from requorum.live import Cluster\n"
         "def test(cluster: Cluster):\n"
@@ -84,26 +81,53 @@ def test_the_checker_finds_what_would_break(tmp_path: Path, isolated: Callable[.
         "    cluster.member()\n"
         "    cluster.check_survivor_data()\n"
     )
-    faults, _ = isolated(find_faults, tmp_path)
+    faults, _ = isolated(find_faults, tmp_path, True)
     assert [fault.split(":")[1] for fault in faults] == ["3", "4", "5"]
 
 
+def test_the_checker_follows_lambdas_inner_functions_and_arguments(tmp_path: Path) -> None:
+    (tmp_path / "test_broken.py").write_text(
+        "from requorum.api import Cluster, Host, describe_left_out, unhealthy_peers\n"
+        "def test(host: Host, cluster: Cluster):\n"
+        "    def inner(): return cluster.missing\n"
+        "    describe_left_out(cluster, lambda facts: facts.missing)\n"
+        "    unhealthy_peers(host.etcd, host.etcd)\n"
+        "    unhealthy_peers(cluster, host.etcd, missing=1)\n"
+        "    host.is_etcd_host()\n"
+        "    assert host.etcd.is_healthy\n"
+        "    assert host.file('/').exists and describe_left_out(cluster, lambda facts: facts.name)\n"
+    )
+    faults, _ = isolated(find_faults, tmp_path, False)
+    assert [fault.split(":")[1] for fault in faults] == ["3", "4", "5", "6", "7", "8"]
+
+
+def test_what_the_released_manual_adds_to_the_steps_exists(tmp_path: Path) -> None:
+    (tmp_path / "test_documented.py").write_text(
+        "from requorum.api import Cluster, Host\n"
+        "def test(host: Host, cluster: Cluster):\n"
+        "    host.is_etcd_host, host.is_control_node, host.client.surveyed, cluster.is_outage_assumed\n"
+        "    host.etcd.processes, host.etcd.conf, host.etcd.unit.forced, host.etcd.unit.probed, host.etcd.is_forced()\n"
+        "    host.run('true', timeout=300, record=True)\n"
+    )
+    assert isolated(find_faults, tmp_path, False)[0] == []
+
+
 def check_roles_and_fixtures(directory: Path) -> None:
-    hooks = import_module("requorum.plugin.hooks")
+    fixtures = {*vars(import_module("requorum.plugin.hooks")), *vars(load(directory / "conftest.py"))}
     for path in directory.glob("*/test_*.py"):
         for function in vars(load(path)).values():
             if step := getattr(function, ATTRIBUTE, None):
                 api.Role(step.on)
-                assert all(hasattr(hooks, name) for name in function.__annotations__ if name != "return"), step
+                assert set(inspect.signature(function).parameters) <= fixtures, step
 
 
-def test_the_released_roles_and_fixtures_exist(released: Path, isolated: Callable[..., Any]) -> None:
+def test_the_released_roles_and_fixtures_exist(released: Path) -> None:
     isolated(check_roles_and_fixtures, released)
 
 
 def test_the_released_steps_are_collected(released: Path) -> None:
     output = python("-m", "pytest", "--collect-only", "-q", "runbook", "checks", cwd=released).stdout
-    assert "88 tests collected" in output
+    assert f"{COLLECTED[released.name]} tests collected" in output
 
 
 def test_the_tables_list_only_names_that_exist() -> None:
@@ -150,7 +174,7 @@ def check_result_types() -> None:
     assert _compat._old_result(([PROBLEM], "a note"), "any other") == ([str(PROBLEM)], "a note")
 
 
-def test_old_steps_get_strings_and_new_steps_get_problems(isolated: Callable[..., Any]) -> None:
+def test_old_steps_get_strings_and_new_steps_get_problems() -> None:
     isolated(check_result_types)
 
 
@@ -162,7 +186,7 @@ def old_notes() -> list[tuple[str, str]]:
     return [call.args for call in new_note.call_args_list]
 
 
-def test_old_notes_get_their_topic(isolated: Callable[..., Any]) -> None:
+def test_old_notes_get_their_topic() -> None:
     assert isolated(old_notes) == [
         ("writes are possible again", "writable"),
         ("restart the routers", "manual-task"),
@@ -177,5 +201,5 @@ def check_changed_arguments() -> None:
     restart.assert_called_once_with("facts", 10)
 
 
-def test_old_keyword_arguments_are_accepted(isolated: Callable[..., Any]) -> None:
+def test_old_keyword_arguments_are_accepted() -> None:
     isolated(check_changed_arguments)

@@ -1,0 +1,80 @@
+"""Run an earlier release on a lab, and kill it at a chosen point.
+
+Example:
+    killed = Release(SECOND, tmp_path).kill(lab, after="MoveAside")
+    assert run(lab).summary["recovery"] == killed.folder.name
+"""
+
+from __future__ import annotations
+
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+
+from lab import Lab
+from tests.rehearsal.runbook_runs import HANGS, PROJECT, Done, environment, for_saboteur, run
+from tests.releases import check_out
+
+
+class Release:
+    """A checkout of a released commit. Its runs import its own library, and share the lab's reports directory."""
+
+    def __init__(self, commit: str, directory: Path) -> None:
+        self.commit, self.checkout = commit, check_out(commit, directory)
+        imported = self.python("-c", "import requorum; print(requorum.__file__)")
+        assert Path(imported.strip()).is_relative_to(self.checkout.resolve()), imported
+
+    def run(
+        self, lab: Lab, *arguments: str, inventory: Path | None = None, beside: Mapping[str, str] | None = None
+    ) -> Done:
+        """Run the release's runbook to its end. The arguments are those of `runbook_runs.run`."""
+        return run(lab, *arguments, inventory=inventory, beside=beside, checkout=self.checkout)
+
+    def kill(
+        self,
+        lab: Lab,
+        *arguments: str,
+        before: str = "",
+        after: str = "",
+        inventory: Path | None = None,
+        beside: Mapping[str, str] | None = None,
+    ) -> Done:
+        """Run the release's runbook, and assert that it is killed either `before` or `after` one command.
+
+        The command is a point, such as `test_fence[etcd-0.example.com] change 1`. From the second release on, it may also
+        be a regular expression for a change, such as `MoveAside`. saboteur.py describes both.
+        """
+        [(how, where)] = [(how, where) for how, where in (("before", before), ("after", after)) if where]
+        variables = for_saboteur({"point" if where.startswith("test_") else "change": where, "how": how})
+        variables["PYTHONPATH"] = str(self.checkout / "tests/rehearsal")
+        done = self.run(lab, *arguments, "-p", "saboteur", inventory=inventory, beside={**variables, **(beside or {})})
+        assert done.exit == -signal.SIGKILL, done.output
+        return done
+
+    def python(self, *arguments: str | Path) -> str:
+        """Run Python with the release's library, assert that it succeeds, and return its output."""
+        return python_in(self.checkout, *arguments)
+
+    def use_todays_library(self) -> None:
+        """Replace the library, and keep the release's runbook, checks and conftest.py."""
+        shutil.rmtree(self.checkout / "requorum")
+        shutil.copytree(PROJECT / "requorum", self.checkout / "requorum")
+
+
+def python_in(checkout: Path, *arguments: str | Path) -> str:
+    """Run Python in a checkout, assert that it succeeds, and return its output."""
+    done = subprocess.run(
+        [sys.executable, *arguments],
+        cwd=checkout,
+        env=environment(),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        encoding="utf-8",
+        timeout=HANGS,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout

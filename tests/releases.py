@@ -1,0 +1,19 @@
+"""The commits that count as released. CONTRIBUTING.md says what is promised about them."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+FIRST, SECOND = RELEASES = ("ca055b3", "beb47358")
+PROJECT = Path(__file__).parents[1]
+
+
+def check_out(commit: str, directory: Path, *paths: str) -> Path:
+    """Unpack a release, or only these paths of it, into a new subdirectory of `directory`. Return that subdirectory."""
+    archive = subprocess.run(["git", "archive", commit, *paths], cwd=PROJECT, capture_output=True, check=False)
+    assert archive.returncode == 0, f"This test needs a clone with the full history: {archive.stderr.decode()}"
+    checkout = directory / commit
+    checkout.mkdir()
+    subprocess.run(["tar", "-x"], cwd=checkout, input=archive.stdout, check=True)
+    return checkout
