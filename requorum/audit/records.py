@@ -112,6 +112,8 @@ class SnapshotGiven:
     taken_at: str = ""
     etcd_version: str = ""
     notes: tuple[str, ...] = ()
+    modified_at: str = ""
+    """The file's modification time, which may be that of a copy."""
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 
 from requorum.changes.backup import SUMS
 from requorum.engine.snapshot_file import SnapshotError, damaged, read_file
+from requorum.engine.snapshot_unpack import read_any, require_within_limit
 from requorum.etcd.snapshot import Snapshot
 from requorum.problems import Problem
 
@@ -25,6 +26,11 @@ def is_archive(path: Path) -> bool:
     return path.name.endswith(tuple(_CONTENT))
 
 
+def newest_candidates(archives: list[Path]) -> list[Path]:
+    """Return those of a run's archives among which the highest revision is the newest data."""
+    return [path for path in archives if path.name.endswith(_AFTER)] or archives
+
+
 def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
     """Return the newest data in the archives of one run. Raises SnapshotError, and OSError if `temporary` is full.
 
@@ -32,10 +38,9 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
     Otherwise the highest revision does. A damaged copy of a member is left out, since that may be why the run was needed.
     A damaged snapshot is refused, because older data must not take its place unnoticed.
     """
-    final = [path for path in archives if path.name.endswith(_AFTER)]
     usable: list[Snapshot] = []
     skipped: list[Problem] = []
-    for archive in final or archives:
+    for archive in newest_candidates(archives):
         try:
             usable.append(read_archive(archive, temporary))
         except SnapshotError as error:
@@ -51,7 +56,7 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
     if not usable:
         raise SnapshotError(replace(skipped[0], summary="\n".join(problem.summary for problem in skipped)))
     [newest] = usable
-    why = "the snapshot from the end of that run" if final else "which has the highest revision"
+    why = "the snapshot from the end of that run" if newest.label.endswith(_AFTER) else "which has the highest revision"
     chosen = f"The newest data in {archives[0].parent} is {Path(newest.label).name}, {why}."
     left_out = (f"{problem.summary} It was left out." for problem in skipped)
     return replace(newest, notes=(chosen, *left_out, *newest.notes))
@@ -66,6 +71,7 @@ def read_archive(archive: Path, temporary: Path) -> Snapshot:
     try:
         with tarfile.open(archive, "r:gz") as tar:
             for entry in tar:
+                require_within_limit(label, entry.offset_data + entry.size)
                 name = str(PurePosixPath(entry.name))
                 if name not in (wanted, SUMS) or not (entry.isfile() or entry.islnk()):
                     continue
@@ -79,9 +85,11 @@ def read_archive(archive: Path, temporary: Path) -> Snapshot:
                 modified = entry.mtime
     except (tarfile.TarError, gzip.BadGzipFile, EOFError, zlib.error, KeyError) as error:
         raise damaged(label, f"the archive cannot be read ({error})") from None
+    if not sums:  # an operator's own archive, such as etcd-data.tar.gz
+        return read_any(archive, label, lambda: temporary)
     if modified is None:
         raise damaged(label, f"the archive contains no {wanted}")
     snapshot = read_file(copy, label)
     if not {f"{snapshot.sha256}  {wanted}", f"{snapshot.sha256}  ./{wanted}"} & set(sums):
         raise damaged(label, f"{wanted} does not have the checksum that the archive's {SUMS} lists")
-    return replace(snapshot, taken_at=modified)
+    return replace(snapshot, taken_at=modified, modified_at=None)

@@ -13,19 +13,19 @@ from typing import BinaryIO
 from requorum import progress
 from requorum.engine.snapshot_store import SnapshotStore
 from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.errors import DataError
 from requorum.problems import Problem
 
 ANOTHER_COPY = "Copy the file again from where it was saved, or restore another snapshot."
 SOURCES = (
-    "Give `--restore` a file from `etcdctl snapshot save`, HOST:PATH for such a file on a host, "
+    "Give `--restore` a file from `etcdctl snapshot save` or an archive of one, HOST:PATH for such a file on a host, "
     "a directory from `requorum backup`, or the `backup` directory of an earlier run."
 )
 
 _SECTOR, _CHECKSUM = 512, hashlib.sha256().digest_size
 _BLOCK = 4 << 20
-_COMPRESSORS = {b"\x1f\x8b": "gzip", b"\xfd7zXZ\0": "xz", b"BZh": "bzip2", b"\x28\xb5\x2f\xfd": "zstd"}
 
 
 class SnapshotError(Exception):
@@ -73,6 +73,12 @@ def open_store(snapshot: Snapshot) -> Iterator[SnapshotStore]:
         raise damaged(snapshot.label, f"it has changed since it was verified ({error})") from None
 
 
+def read_summary(path: Path) -> Db:
+    """Return a database's revision and members without verifying it. Raises OSError and DataError."""
+    with path.open("rb") as file:
+        return read_image(_FileImage(file))
+
+
 def read_file(path: Path, label: str) -> Snapshot:
     """Verify the checksum and every record of a regular file, and describe it. Raises SnapshotError."""
     try:
@@ -102,7 +108,7 @@ def read_file(path: Path, label: str) -> Snapshot:
         revision=db.revision,
         key_count=store.key_count,
         has_checksum=has_checksum,
-        taken_at=status.st_mtime,
+        modified_at=status.st_mtime,
         is_kubernetes=store.is_kubernetes,
         auth_enabled=db.auth_enabled,
         etcd_version=version,
@@ -127,12 +133,6 @@ def _check_shape(head: bytes, size: int, label: str) -> bool:
     """Return whether a file ends with a checksum. Raises SnapshotError unless it is a database of the right size."""
     if not size:
         raise damaged(label, "the file is empty")
-    for magic, program in _COMPRESSORS.items():
-        if head.startswith(magic):
-            remedy = (
-                f"Decompress it with `{program} -dk`, and restore the result. If that is a tar archive, extract it too."
-            )
-            raise SnapshotError(Problem("snapshot-compressed", "", f"{label} is compressed with {program}.", remedy))
     try:
         meta = newest_meta(head)
     except DataError:

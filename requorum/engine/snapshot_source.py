@@ -6,16 +6,19 @@ import difflib
 import re
 import shlex
 import threading
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, BackupError, list_backups, read_backup
+from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, BackupError, read_backup
+from requorum.diagnosis.found_snapshots import FoundSnapshot, list_snapshots
+from requorum.engine.find_snapshots import search_control_node, search_host, search_runs
 from requorum.engine.snapshot_archives import is_archive, read_archive, read_newest
 from requorum.engine.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.engine.snapshot_unpack import read_any
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
@@ -78,7 +81,7 @@ class SnapshotSource:
                 if (path / MANIFEST).exists():
                     return self._from_backup(path)
                 archives = _archives_in(path)
-                path = archives[0] if archives else self._file_in(path)
+                path = archives[0] if archives else self._snapshot_in(path)
             elif path.is_file():
                 archives = []
             else:
@@ -90,7 +93,9 @@ class SnapshotSource:
             raise unreadable(str(error.filename or path), error) from None
         if archives:
             return read_newest(archives, self._temporary)
-        return read_archive(path, self._temporary) if is_archive(path) else read_file(path, str(path))
+        if is_archive(path):
+            return read_archive(path, self._temporary)
+        return read_any(path, str(path), lambda: self._temporary)
 
     def _not_found(self) -> SnapshotError:
         summary, remedy = f"{self._text} does not exist on the control node.", SOURCES
@@ -102,18 +107,16 @@ class SnapshotSource:
             remedy += f"\n--restore {shlex.quote(f'{near[0]}:{found[2]}')}" if near else ""
         return SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
 
-    def _file_in(self, directory: Path) -> Path:
+    def _snapshot_in(self, directory: Path) -> Path:
         """Return the data in a directory that is not a backup. Raises SnapshotError, which lists what could be meant."""
         for name in _IN_DIRECTORY:
             if (directory / name).is_file():
                 return directory / name
-        meant = [backup.directory for backup in list_backups(directory, self._cluster)]
-        meant += sorted({path.parent for path in directory.glob("*/backup/*") if is_archive(path)}, reverse=True)
-        meant += sorted(filter(Path.is_file, directory.glob("*.db")), key=lambda path: -path.stat().st_mtime)
-        options = [f"--restore {shlex.quote(str(path))}" for path in meant[:5]]
-        remedy = "\n".join(["Name one of those in it. The newest is first:", *options]) if options else SOURCES
-        summary = f"The directory {directory} is not a backup with a snapshot or a member's database."
-        raise SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
+        found = [*search_control_node(directory, self._cluster), *search_runs(directory)]
+        # Requorum adds to its own directories of backups and runs, so one of those must be named even if it is alone.
+        if len(found) == 1 and Path(found[0].source).is_file():
+            return Path(found[0].source)
+        raise _no_single_snapshot(str(directory), "", found)
 
     def _from_backup(self, directory: Path) -> Snapshot:
         try:
@@ -145,7 +148,8 @@ class SnapshotSource:
         remote = self._remotes[host]
         try:
             size, modified, path = _locate(remote, path)
-            copy = self._temporary / "snapshot.db"
+            copy = self._temporary / "fetched" / "snapshot.db"
+            copy.parent.mkdir()
             remote.fetch(
                 watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}"),
                 copy,
@@ -158,7 +162,11 @@ class SnapshotSource:
             summary = f"{path} cannot be fetched. Expected {error.expected}; found: {error.found}"
             remedy = f"{error.advice}\nIf you have a copy of the file, give that to `--restore`."
             raise SnapshotError(Problem("snapshot-unreadable", host, summary, remedy)) from None
-        snapshot = read_file(copy, f"{host}:{path}")
+        snapshot = read_any(copy, f"{host}:{path}", lambda: self._temporary)
+        snapshot = replace(snapshot, modified_at=modified, origin_host=host)
+        if not copy.samefile(snapshot.local_path):  # it was packed
+            copy.unlink()
+            return snapshot
         original = PurePosixPath(path)
         if snapshot.path_in(original.parent) == original:
             kept = original.with_name(original.name.replace(UPLOAD_PREFIX, "snapshot-"))
@@ -167,7 +175,17 @@ class SnapshotSource:
             )
             remedy = f"Copy it on this host, and restore the copy:\ncp -p {shlex.quote(path)} {shlex.quote(str(kept))}"
             raise SnapshotError(Problem("snapshot-temporary", host, summary, remedy))
-        return replace(snapshot, taken_at=modified, origin_host=host, origin_path=path)
+        return replace(snapshot, origin_path=path)
+
+
+def _no_single_snapshot(directory: str, host: str, found: Sequence[FoundSnapshot]) -> SnapshotError:
+    if not found:
+        summary = f"No snapshot and no member's database was found in the directory {directory}."
+        return SnapshotError(Problem("snapshot-not-found", host, summary, SOURCES))
+    text, best = list_snapshots(found)
+    summary = f"The directory {directory} is a collection of snapshots or backups, and you must choose one."
+    remedy = f"{text}\nName one of them, such as:\n--restore {shlex.quote((best or found[0]).source)}"
+    return SnapshotError(Problem("snapshot-not-found", host, summary, remedy))
 
 
 def _is_backup(directory: Path) -> bool:
@@ -189,7 +207,8 @@ def _locate(remote: Remote, path: str) -> tuple[int, float, str]:
     script = f"""path={shlex.quote(path.rstrip("/") or "/")}
 for name in {" ".join(_IN_DIRECTORY)}; do [ ! -f "$path/$name" ] || path=$path/$name; done
 status=$(stat -L -c '%s %Y' -- "$path") || exit 1
-[ -f "$path" ] || {{ echo "$path is neither a file nor a directory with {" or ".join(_IN_DIRECTORY)}" >&2; exit 1; }}
+[ ! -d "$path" ] || exit 0
+[ -f "$path" ] || {{ echo "$path is neither a file nor a directory" >&2; exit 1; }}
 printf '%s %s' "$status" "$path\""""
     result = remote.run(harmless(script))
     if result.exit != 0:
@@ -198,5 +217,10 @@ printf '%s %s' "$status" "$path\""""
         raise SnapshotError(
             Problem("snapshot-not-found", remote.name, summary, f"Check the path on this host. {SOURCES}")
         )
+    if not result.stdout:
+        inside = search_host(remote, path)
+        if len(inside) != 1:
+            raise _no_single_snapshot(path, remote.name, inside)
+        return _locate(remote, inside[0].source.partition(":")[2])
     size, modified, found = result.stdout.split(" ", 2)
     return int(size), float(modified), found

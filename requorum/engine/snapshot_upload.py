@@ -66,7 +66,8 @@ echo $there $((free + left)) $missing"""
     def send(self) -> None:
         """Copy the snapshot to the host. The host that it came from copies its own file. Raises SnapshotError and RemoteError."""
         snapshot = self.snapshot
-        if snapshot.origin_host == self.remote.name and not self._receive(snapshot.origin_path):
+        has_own_file = snapshot.origin_host == self.remote.name and snapshot.origin_path
+        if has_own_file and not self._receive(snapshot.origin_path):
             return
         # The host's own file may have been replaced since it was read, as a nightly snapshot is.
         if error := self._receive(""):

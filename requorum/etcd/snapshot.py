@@ -26,7 +26,7 @@ class Snapshot:
     has_checksum: bool = True
     """It ends with the SHA-256 that `snapshot save` appends. Otherwise `snapshot restore` needs `--skip-hash-check`."""
     taken_at: float | None = None
-    """Unix time, from a backup's records or else the file's modification time; None if it is unknown."""
+    """Unix time, from a backup's records; None if it is unknown. A snapshot does not contain its time."""
     is_kubernetes: bool = False
     auth_enabled: bool = False
     etcd_version: str = ""
@@ -46,11 +46,13 @@ class Snapshot:
     origin_host: str = ""
     """For `HOST:PATH`, the host's name in the inventory."""
     origin_path: str = ""
-    """For `HOST:PATH`, the path on that host."""
+    """For `HOST:PATH`, the path on that host; empty if that file is packed."""
     local_path: str = ""
     """The file on the control node: the operator's own, or a temporary copy. It is only read."""
     notes: tuple[str, ...] = ()
     """What the operator should know, in full sentences: which file of a backup was chosen, or that it has no checksum."""
+    modified_at: float | None = None
+    """The file's modification time. A copy has a new one, so the snapshot may be much older."""
 
     def path_in(self, backup_directory: PurePosixPath) -> PurePosixPath:
         """Return where a host has the file during a restore. A file of this name is complete and has been verified."""

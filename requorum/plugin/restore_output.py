@@ -55,7 +55,8 @@ def snapshot_record(run: Run) -> SnapshotGiven | None:
         size=snapshot.size,
         keys=snapshot.key_count,
         has_checksum=snapshot.has_checksum,
-        taken_at=_taken_at(snapshot),
+        taken_at=_as_text(snapshot.taken_at),
+        modified_at=_as_text(snapshot.modified_at),
         etcd_version=snapshot.etcd_version,
         notes=snapshot.notes,
     )
@@ -139,16 +140,22 @@ def point_of_no_return(run: Run, *, has_site_steps: bool) -> str:
     return f"The point of no return is starting the restored cluster.\nUntil then, {undone}. After that, it cannot."
 
 
-def _taken_at(snapshot: Snapshot) -> str:
-    return "" if snapshot.taken_at is None else journal_time(datetime.fromtimestamp(snapshot.taken_at, timezone.utc))
+def _as_text(moment: float | None) -> str:
+    return "" if moment is None else journal_time(datetime.fromtimestamp(moment, timezone.utc))
 
 
 def _when(snapshot: Snapshot) -> str:
-    if snapshot.taken_at is None:
+    if snapshot.taken_at is not None:
+        return _with_age(snapshot.taken_at)
+    if snapshot.modified_at is None:
         return "at an unknown time."
-    seconds = time.time() - snapshot.taken_at
+    return f"at an unknown time. The file was written or copied {_with_age(snapshot.modified_at)}"
+
+
+def _with_age(moment: float) -> str:
+    seconds = time.time() - moment
     since = f"{age(max(seconds, 0))} ago" if seconds > -60 else "which is in the future by this machine's clock"
-    return f"{date_and_clock(_taken_at(snapshot))}, {since}."
+    return f"{date_and_clock(_as_text(moment))}, {since}."
 
 
 def _keys(count: int, noun: str) -> str:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import bz2
 import gzip
 import hashlib
 import io
+import lzma
 import os
 import pickle
 import tarfile
 import tempfile
+import zipfile
 from collections.abc import Callable
 from datetime import datetime, timezone
 from pathlib import Path
@@ -17,6 +20,7 @@ from typing import cast
 import pytest
 
 from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, Manifest, SavedFile
+from requorum.engine import snapshot_unpack
 from requorum.engine.snapshot_source import SnapshotSource
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import keys_at, read_image
@@ -95,6 +99,59 @@ def archive(path: Path, content: bytes, listed: bytes | None = None) -> Path:
     return path
 
 
+def zipped(**files: bytes) -> bytes:
+    with zipfile.ZipFile(buffer := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as packed:
+        for name, content in files.items():
+            packed.writestr(name, content)
+    return buffer.getvalue()
+
+
+def tarred(**files: bytes) -> bytes:
+    with tarfile.open(fileobj=(buffer := io.BytesIO()), mode="w") as tar:
+        for name, content in files.items():
+            entry = tarfile.TarInfo(f"../{name}")
+            entry.size = len(content)
+            tar.addfile(entry, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+PACKERS: dict[str, Callable[[bytes], bytes]] = {
+    "a.zip": lambda content: zipped(state=b"{}", snapshot=content),
+    "a.gz": gzip.compress,
+    "a.xz": lzma.compress,
+    "a.bz2": bz2.compress,
+    "a.zst": snapshot_unpack.zstd.compress,
+    "a.tar": lambda content: tarred(snapshot=content),
+    "a.tgz": lambda content: gzip.compress(tarred(snapshot=gzip.compress(content), pki=gzip.compress(tarred(a=b"a")))),
+    "etcd-data.tar.gz": lambda content: gzip.compress(tarred(snapshot=content)),
+}
+
+
+@pytest.mark.parametrize("name", PACKERS)
+def test_a_packed_snapshot_is_unpacked(name: str, tmp_path: Path, temporary: Path) -> None:
+    path = write(tmp_path / "saved" / name, packed := PACKERS[name](GOOD))
+    write(tmp_path / "saved/resources.tar.gz", gzip.compress(tarred(a=b"a")))
+    for found in map(accepted, (path, path.parent)):
+        assert (found.label, found.sha256) == (str(path), hashlib.sha256(GOOD).hexdigest())
+        assert (found.taken_at, found.modified_at) == (None, path.stat().st_mtime)
+    assert refused(write(path, packed[: len(packed) // 2])).code == "snapshot-damaged"
+    assert not list(temporary.iterdir())
+
+
+@pytest.mark.parametrize("name", PACKERS)
+def test_unpacking_stops_at_the_size_limit(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshot_unpack, "MAX_BYTES", 2 * len(GOOD))
+    assert "larger than the limit" in refused(write(tmp_path / name, PACKERS[name](GOOD * 3))).summary
+
+
+def test_no_snapshot_is_chosen_among_several_even_if_only_one_is_intact(tmp_path: Path) -> None:
+    intact = write(tmp_path / "all/monday", GOOD)
+    cut = write(tmp_path / "all/tuesday", GOOD[:-5])
+    remedy = refused(tmp_path / "all").remedy
+    assert f"{cut} (file modified" in remedy
+    assert remedy.endswith(f"--restore {intact}")
+
+
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_snapshot_is_described_as_etcd_reported_it(version: str, tmp_path: Path) -> None:
     sample = Sample(version)
@@ -103,7 +160,7 @@ def test_a_snapshot_is_described_as_etcd_reported_it(version: str, tmp_path: Pat
     found, revision = accepted(path), sample.said["snapshot"]["revision"]
     assert (found.revision, found.key_count) == (revision, len(sample.keys()[revision]))
     assert (found.size, found.sha256) == (path.stat().st_size, hashlib.sha256(sample.snapshot()).hexdigest())
-    assert (found.etcd_version, found.taken_at) == (version[:3], TAKEN.timestamp())
+    assert (found.etcd_version, found.taken_at, found.modified_at) == (version[:3], None, TAKEN.timestamp())
     assert (found.has_checksum, found.auth_enabled, found.notes) == (True, False, ())
     assert pickle.loads(pickle.dumps(found)) == found
     assert path.read_bytes() == sample.snapshot()
@@ -136,7 +193,11 @@ def test_a_copy_of_the_database_gets_a_warning(tmp_path: Path) -> None:
         (lambda: without_root_page(GOOD[:-32]), "snapshot-damaged", "expected page"),
         (lambda: GOOD[:-32].replace(b"key", b"kex"), "snapshot-damaged", "lacks etcd's buckets"),
         (lambda: b"cluster: prod\n" * 500, "snapshot-not-a-database", "not an etcd"),
-        (lambda: gzip.compress(GOOD), "snapshot-compressed", "gzip"),
+        (lambda: gzip.compress(flipped(GOOD, len(GOOD) - 1)), "snapshot-damaged", "checksum"),
+        (lambda: flipped(gzip.compress(tarred(db=GOOD[:-32])), -6), "snapshot-damaged", "CRC"),
+        (lambda: gzip.compress(bytes(1 << 20)), "snapshot-not-a-database", "contains no etcd"),
+        (lambda: zipped(a=LOW, b=HIGH), "snapshot-compressed", "such as a and b"),
+        (lambda: flipped(one := zipped(a=GOOD), one.rindex(b"PK\1\2") + 8), "snapshot-compressed", "encrypted"),
     ],
 )
 def test_a_bad_file_is_refused(make: Callable[[], bytes], code: str, text: str, tmp_path: Path) -> None:

@@ -71,6 +71,7 @@ def test_the_confirmation_describes_the_snapshot_and_the_new_cluster(tmp_path: P
         ({"v2_keys": 0}, "The backup has no v2 keys"),
         ({"v2_keys": None}, "Any v2 keys will be lost"),
         ({"taken_at": None}, "Taken: at an unknown time"),
+        ({"taken_at": None, "modified_at": 1e9}, "Taken: at an unknown time. The file was written or copied 2001"),
         ({"taken_at": 2.0**33}, "in the future"),
     ],
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import lzma
 import random
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
@@ -78,7 +79,7 @@ def test_a_snapshot_is_fetched_from_a_host(remote: Remote, tmp_path: Path) -> No
     snapshot, problems = source.result()
     assert snapshot is not None, problems
     assert (snapshot.origin_host, snapshot.origin_path) == (remote.name, str(path))
-    assert snapshot.taken_at == int(path.stat().st_mtime)
+    assert (snapshot.taken_at, snapshot.modified_at) == (None, int(path.stat().st_mtime))
     assert Path(snapshot.local_path).read_bytes() == path.read_bytes()
     source.close()
     assert not Path(snapshot.local_path).exists()
@@ -87,7 +88,30 @@ def test_a_snapshot_is_fetched_from_a_host(remote: Remote, tmp_path: Path) -> No
     _, [problem] = SnapshotSource(f"{remote.name}:{temporary}", "prod", {remote.name: remote}).result()
     assert problem.code == "snapshot-temporary"
 
-    for wrong, text in ((tmp_path / "none", "No such file"), (tmp_path, "neither a file")):
+    for wrong, text in (
+        (tmp_path / "none", "No such file"),
+        (path.parent, "No snapshot"),
+        ("/dev/null", "neither a file"),
+    ):
         _, [problem] = SnapshotSource(f"{remote.name}:{wrong}", "prod", {remote.name: remote}).result()
         assert (problem.code, problem.host) == ("snapshot-not-found", remote.name)
         assert text in problem.summary
+
+
+def test_the_only_snapshot_in_a_hosts_directory_is_fetched_and_unpacked(remote: Remote, tmp_path: Path) -> None:
+    path, content = tmp_path / "saved/at 02:00.xz", Sample("3.4.23").snapshot()
+    path.parent.mkdir()
+    path.write_bytes(lzma.compress(content))
+    path.with_name("log.xz").write_bytes(lzma.compress(b"saved"))
+    arguments = (f"{remote.name}:{path.parent}", "prod", {remote.name: remote})
+    snapshot, problems = (source := SnapshotSource(*arguments)).result()
+    assert snapshot is not None, problems
+    assert snapshot.label == f"{remote.name}:{path}"
+    upload = Upload(remote, snapshot, PurePosixPath(tmp_path / "backup"))
+    upload.send()
+    source.close()
+    assert Path(upload.path).read_bytes() == content
+
+    path.with_name("second").write_bytes(content)
+    _, [problem] = SnapshotSource(*arguments).result()
+    assert problem.remedy.count(f"(revision {snapshot.revision}, ") == 2
