@@ -245,13 +245,13 @@ def test_compare_stale_member(host: Host, cluster: Cluster) -> None:
 def test_bump_revision(host: Host, cluster: Cluster) -> None:
     """A client that has seen a higher revision would miss events. After the bump it gets "compacted", and lists again.
 
-    etcd can bump only in `snapshot restore`. The member is stopped first, so that it acknowledges no further write.
+    The bump is made and tried on a copy. The member is stopped first, so that it acknowledges no further write.
     """
     facts, bump = host.facts, BumpCheck(cluster)
     with precondition("the survivor is the only voting member", after=42):
         assert host.etcd.voter_names() == [facts.conf.name]
     with action(
-        "stop etcd, restore its database with a higher revision, and start it", otherwise=bump.advice
+        "stop etcd, replace its data with a copy at a higher revision, and start it", otherwise=bump.advice
     ) as executor:
         try:
             executor.apply(operations.fence.fence_host(host.etcd.read_facts("unit", "mark")))
@@ -267,7 +267,7 @@ def test_bump_revision(host: Host, cluster: Cluster) -> None:
         wait_until_writable(host.etcd)
     with postcondition("--force-new-cluster is neither configured nor in use"):
         require(check_not_forced(host.etcd.read_facts("unit", "process")))
-    with postcondition("the survivor has the new cluster ID, and a revision that is higher by the bump"):
+    with postcondition("the survivor has the expected cluster ID, and a revision that is higher by the bump"):
         status = host.etcd.status
         assert status.cluster_id == bump.record.cluster_id
         assert status.revision >= bumped_revision > bump.record.bump

@@ -23,6 +23,7 @@ _VOLATILE = tuple(
         (r"(save the original segment as \S+/)\S+", r"\1<last segment>"),
         (r"(compare every key) at revision \d+", r"\1"),
         (r"(--bump-revision) \d+", r"\1 <amount>"),  # it grows while a cluster that is to be replaced accepts writes
+        (r"(compacted revision by) \d+", r"\1 <amount>"),
         (r"(has replaced process) \d+", r"\1 <PID>"),
         (r"\b\d{4}-?\d\d-?\d\d[T _-]?\d\d:?\d\d:?\d\d(\.\d+)?Z?", "<time>"),
     )

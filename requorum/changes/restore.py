@@ -36,11 +36,20 @@ def _path(staging: str, stage: Stage) -> str:
     return quote(f"{staging}.{stage.value}")
 
 
-def _at_stage(facts: HostFacts, staging: str, stage: Stage | None) -> HostFacts:
+def at_stage(facts: HostFacts, staging: str, stage: Stage | None) -> HostFacts:
+    """Return a host's facts with the staging directory at this stage; without that directory if `stage` is None."""
     name = staging.rpartition("/")[2]
     others = tuple(entry for entry in facts.machine.data_entries if entry.rpartition(".")[0] != name)
     entries = (*others, f"{name}.{stage.value}") if stage else others
     return replace(facts, machine=replace(facts.machine, data_entries=entries))
+
+
+def finish_staging(user: str) -> str:
+    """Return shell code that gives `$part` etcd's owner, mode and SELinux label, syncs it, and renames it to `$staged`."""
+    return f"""{_OWNER}data=${{part%/*}}
+chown -R "$(owner_for "$data" {quote(user)})" "$part" && chmod -R u+rwX,go= "$part" || return 1
+if {LABELLED}; then chcon -R --reference="$data/." "$part"; fi
+find "$part" -exec sync {{}} + && mv -T "$part" "$staged" && sync "$data\""""
 
 
 @dataclass(frozen=True)
@@ -90,22 +99,19 @@ class StageRestore(Change):
   [ "$(cat {_path(self.staging, Stage.STAGED)}/options 2>/dev/null)" = {quote(self._options())} ]"""
 
     def act(self) -> str:
-        return f"""{_OWNER}{_DATABASE_STATE}
+        return f"""{_DATABASE_STATE}
 {define_restore(self.version)}
 part={_path(self.staging, Stage.PARTIAL)} staged={_path(self.staging, Stage.STAGED)}
-data=${{part%/*}}
 rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
 output=$(rq_watch_size "Restore the snapshot" {self.size} "$part/member/snap" \\
   restore {quote(self.snapshot)} {self._options()} --data-dir "$part" 2>&1) || {{
   printf '%s\\n' "$output" | grep -E '^(Error|panic)' >&2 || printf '%s\\n' "$output" | tail -n 5 >&2
   rm -rf "$part"; return 1; }}
-database_state "$part" > "$part/database" && printf '%s\\n' {quote(self._options())} > "$part/options" &&
-  chown -R "$(owner_for "$data" {quote(self.user)})" "$part" && chmod -R u+rwX,go= "$part" || return 1
-if {LABELLED}; then chcon -R --reference="$data/." "$part"; fi
-find "$part" -exec sync {{}} + && mv -T "$part" "$staged" && sync "$data\""""
+database_state "$part" > "$part/database" && printf '%s\\n' {quote(self._options())} > "$part/options" || return 1
+{finish_staging(self.user)}"""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return _at_stage(facts, self.staging, Stage.STAGED)
+        return at_stage(facts, self.staging, Stage.STAGED)
 
 
 @dataclass(frozen=True)
@@ -155,7 +161,7 @@ if {LABELLED}; then chcon --reference="$wal/." "$wal"/*.wal; fi
 sync "$wal" && rmdir "$data/member/wal" && sync "$data/member\""""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        facts = _at_stage(facts, self.staging, Stage.INSTALLED)
+        facts = at_stage(facts, self.staging, Stage.INSTALLED)
         entries = (*(entry for entry in facts.machine.data_entries if entry != "member"), "member")
         return replace(facts, machine=replace(facts.machine, data_entries=entries, data_has_wal=True), data=None)
 
@@ -189,7 +195,7 @@ done
 if [ -d "$installed" ]; then mv -T "$installed" "$started"; else mkdir "$started"; fi && sync "${{started%/*}}\""""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        facts = _at_stage(facts, self.staging, Stage.STARTED)
+        facts = at_stage(facts, self.staging, Stage.STARTED)
         own = next((member.id for member in self.members if member.name == facts.conf.name), 0)
         status = Status(0, own, facts.machine.etcd_version, own, 1, 1, 1, 0, False)
         return replace(facts, api=Api(MemberList(0, self.members), status, linear=True, error=""))
@@ -238,7 +244,7 @@ fi
 sync "$data" && rm -rf "$part\""""
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return _at_stage(facts, self.staging, None)
+        return at_stage(facts, self.staging, None)
 
 
 @dataclass(frozen=True)
@@ -257,7 +263,7 @@ class RemoveStaging(Change):
         return f"rm -rf {' '.join(_path(self.staging, stage) for stage in Stage)}"
 
     def after(self, facts: HostFacts) -> HostFacts:
-        return _at_stage(facts, self.staging, None)
+        return at_stage(facts, self.staging, None)
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,8 @@ found by its working directory.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from requorum.changes.base import quote
 from requorum.facts.runtime import ETCD, FIND
 
@@ -67,19 +69,23 @@ same_etcd() {  # print the path of the member's etcd binary, which must have the
 
 INSIDE = f"""
 inside() {{  # in the network namespace
-  local etcd query
+  local etcd query force=--force-new-cluster grace=1
   export -n etcd_login
   ip link set lo up || {{ echo "the sandbox's loopback interface did not come up" >&2; return 1; }}
   # unshare of util-linux 2.23 (RHEL 7) leaves mounts shared, so the bind mount below would appear on the host.
   mount --make-rprivate / || {{ echo "the sandbox's mounts cannot be made private: is / a mount point?" >&2; return 1; }}
+  if [ -n "$kept_data" ]; then
+    force= grace=$limit
+    mount --bind "$kept_data" "$scratch/data" || {{ echo "$kept_data cannot be mounted in the sandbox" >&2; return 1; }}
+  fi
   # etcd 3.5 resolves its data directory from /, and its user may not enter the backup directory: hence the bind mount.
   # The backup directory may itself be below /mnt and is then hidden, so change into it first.
-  cd "$scratch" && mount --bind "$scratch" /mnt || {{ echo "the sandbox directory cannot be mounted" >&2; return 1; }}
+  cd "$scratch" && mount --rbind "$scratch" /mnt || {{ echo "the sandbox directory cannot be mounted" >&2; return 1; }}
   (exec setpriv --reuid "$uid" --regid "$gid" --clear-groups env -i PATH="$PATH" \
     ${{ETCD_UNSUPPORTED_ARCH:+ETCD_UNSUPPORTED_ARCH="$ETCD_UNSUPPORTED_ARCH"}} \
-    ${{no_sync:+ETCD_UNSAFE_NO_FSYNC=true}} timeout -k 1 "$limit" ./{NAME} \
-    --name scratch --data-dir /mnt/data --force-new-cluster --heartbeat-interval 10 --election-timeout 50 \
-    --listen-client-urls "$endpoint" --advertise-client-urls "$endpoint" \
+    ${{no_sync:+ETCD_UNSAFE_NO_FSYNC=true}} timeout -k "$grace" "$limit" ./{NAME} \
+    --name "${{kept_name:-scratch}}" --data-dir /mnt/data $force --heartbeat-interval 10 --election-timeout 50 \
+    --listen-client-urls "$endpoint" --advertise-client-urls "${{kept_urls:-$endpoint}}" \
     --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 \
     --initial-cluster scratch=http://127.0.0.1:2380 $flags) > log 2>&1 &
   etcd=$!
@@ -97,6 +103,7 @@ inside() {{  # in the network namespace
     return 1
   }}
   wait $query || {{ echo "the sandbox etcd did not respond: $(cat errors)" >&2; return 1; }}
+  [ -z "$kept_data" ] || {{ kill $etcd; wait $etcd; }} 2>/dev/null
   cd / && stop
 }}
 """
@@ -145,18 +152,31 @@ trap 'exit 1' HUP INT TERM
 mkdir -p "$(dirname "$scratch")" && mkdir -m 0700 "$scratch" && mkdir -p "$scratch"/data/member/{{snap,wal}} || return 1"""
 
 
-def copy(snap: str, wal: str, database: str = "") -> str:
-    """Return shell code that copies a member's data into the sandbox. Paths are quoted; `database` replaces that in `snap`."""
+def copy(snap: str, wal: str, database: str = "", to: str = "$scratch/data") -> str:
+    """Return shell code that copies a member's data, by default into the sandbox.
+
+    `snap`, `wal` and `database` are quoted paths, and `database` replaces the one in `snap`. The shell expands `to`.
+    """
     match_db = "-false" if database else "-name db"
-    copy_db = f'\n  {_CP} {database} "$scratch/data/member/snap/db" || return 1' if database else ""
+    copy_db = f'\n  {_CP} {database} "{to}/member/snap/db" || return 1' if database else ""
     return f"""copy_data() {{
   cd {snap} && find . -maxdepth 1 -type f \\( {match_db} -o -name '*.snap' -o -name '*.snap.db' \\) \
-    -print0 | xargs -0 -r {_CP} -a -t "$scratch/data/member/snap" || return 1{copy_db}
+    -print0 | xargs -0 -r {_CP} -a -t "{to}/member/snap" || return 1{copy_db}
   cd {wal} && find . -maxdepth 1 -type f -name '*.wal' -print0 |
-    xargs -0 -r {_CP} -a -t "$scratch/data/member/wal" || return 1
+    xargs -0 -r {_CP} -a -t "{to}/member/wal" || return 1
 }}
 total=$(du -scbL --exclude='*.tmp' {snap} {wal} 2>/dev/null | tail -n 1 | cut -f 1)
-rq_watch_size "Copy the data to the sandbox" "$total" "$scratch/data" copy_data && cd / || return 1"""
+rq_watch_size "Copy the data to the sandbox" "$total" "{to}" copy_data && cd / || return 1"""
+
+
+def keep(data: str, name: str, client_urls: Sequence[str]) -> str:
+    """Return shell code that makes the sandbox run on the quoted directory `data`, which outlasts it.
+
+    The data must be that of a single member. etcd is not forced, publishes that member's name and client URLs, and is
+    stopped cleanly.
+    """
+    return f"""export kept_data={data} kept_name={quote(name)} kept_urls={quote(",".join(client_urls))}
+chown -R "$uid:$gid" "$kept_data" || return 1"""
 
 
 def answer(flags: str = "", tls_if: str = "false", *, syncs: bool = True) -> str:

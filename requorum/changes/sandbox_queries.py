@@ -7,7 +7,7 @@ from requorum.changes import sandbox
 PAGE = 20_000
 """The number of keys in one answer. etcd loads their values too, and before 3.5 walks all later keys for each page."""
 
-_CONNECT = rf"""
+CONNECT = rf"""
   set -o pipefail
   local tls=() status revision
   [[ $endpoint != https:* ]] || tls=(--cacert={sandbox.CERTIFICATE} --cert={sandbox.CERTIFICATE} --key={sandbox.KEY})
@@ -20,9 +20,10 @@ _CONNECT = rf"""
     revision=${{BASH_REMATCH[1]}}
     echo "$status"
   }}"""
+"""The beginning of an `ask`. It defines `request`, which runs etcdctl, and `read_revision`, which sets `$revision`."""
 
 ALL_KEYS = rf"""
-ask() {{{_CONNECT}
+ask() {{{CONNECT}
   local from=
   read_revision || return 1
   while :; do  # an argument cannot contain NUL, but a transaction can
@@ -43,7 +44,7 @@ def changes_since(revision: int) -> str:
     It then prints the revision, and every event above `revision` up to that, without values.
     """
     return rf"""
-ask() {{{_CONNECT}
+ask() {{{CONNECT}
   local kind query
   while read -r kind query; do
     if [ "$kind" = txn ]; then printf '\n%s\n\n\n' "$query" | tr '\t' '\n' | request txn || return 1

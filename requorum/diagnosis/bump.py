@@ -50,6 +50,11 @@ def restore_tool_version(facts: HostFacts) -> str:
     return (machine.etcdutl_version if has_etcdutl else "") or machine.etcdctl_version
 
 
+def can_bump_in_database(facts: HostFacts) -> bool:
+    """Return whether a survivor can be bumped without new IDs. That needs a rehearsed version of etcd, and a sandbox."""
+    return capabilities(facts.machine.etcd_version).bumps_in_database and not facts.machine.missing
+
+
 def find_interrupted_swap(reached: Sequence[HostFacts]) -> HostFacts | None:
     """Return the survivor whose data is in the middle of a bump's swap.
 
@@ -64,16 +69,25 @@ def find_interrupted_swap(reached: Sequence[HostFacts]) -> HostFacts | None:
     return None if has_continued else survivor
 
 
+def find_absent_quorum(members: Sequence[str], hosts: Sequence[str], reached: Collection[str]) -> list[str]:
+    """Return the unreached hosts if they are enough for a quorum of the old members, given as in `Marker.members`."""
+    away = [name for name in hosts if name not in reached]
+    voters = min(len(hosts), sum(not is_learner(line) for line in members) or len(hosts))
+    return away if len(away) > voters // 2 else []
+
+
 def describe_second_cluster(marker: Marker, hosts: Sequence[str], reached: Collection[str]) -> str:
     """Return the warning that the unreached hosts can form the old quorum; empty if they cannot.
 
-    After a plain forced start they exit once they learn of their removal. A cluster with a new ID does not tell them.
+    A forced survivor tells them that they were removed, and they exit. A cluster with a new ID ignores them.
     """
-    away = [name for name in hosts if name not in reached]
-    voters = min(len(hosts), sum(not is_learner(line) for line in marker.members) or len(hosts))
-    if not (marker.bump or marker.restore) or len(away) <= voters // 2:
-        return ""
-    return (
-        f"{', '.join(away)} will form a second, writable cluster if they start with their old data. "
-        "Keep etcd stopped there, or move its data aside, before they return."
-    )
+    away = ", ".join(find_absent_quorum(marker.members, hosts, reached))
+    advice = "Keep etcd stopped there, or move its data aside, before they return."
+    if away and (marker.bump or marker.restore):
+        return f"{away} will form a second, writable cluster if they start with their old data. {advice}"
+    if away and marker.forces:
+        return (
+            f"If {away} start with their old data, etcd exits there as soon as it reaches {marker.survivor}. "
+            "If it cannot reach that host, they form a second, writable cluster. Rerun when they are back."
+        )
+    return ""

@@ -65,7 +65,7 @@ class _Membership:
         """
         if self.predates_join_rollback(marker):
             return True
-        if marker.bump is not None and marker.bump.cluster_id == self.cluster_id:  # The bump forgets the removals.
+        if marker.bump is not None and marker.bump.cluster_id == self.cluster_id:  # A restore forgets the removals.
             return False
         voters = {id_of(line) for line in marker.members if not is_learner(line)}
         if len(voters) < 2:

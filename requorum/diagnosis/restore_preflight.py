@@ -102,10 +102,10 @@ def _tool_version(facts: HostFacts) -> str:
 
 def _highest_revision(facts: HostFacts) -> int:
     """Return the highest revision that a host shows its cluster to have had. The record of a bump outlasts the data."""
-    earlier = facts.restored_by.restore if facts.restored_by else None
+    earlier = (facts.restored_by.restore, facts.restored_by.database_bump) if facts.restored_by else ()
     return max(
         facts.api.status.revision if facts.api.status else 0,
         (facts.data.revision or 0) if facts.data else 0,
         facts.db_only_revision,
-        earlier.revision + earlier.bump if earlier else 0,
+        *(one.revision + one.bump for one in earlier if one),
     )

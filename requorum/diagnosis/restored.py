@@ -73,10 +73,10 @@ def record_for(reached: Iterable[HostFacts]) -> Marker | None:
 def as_record(marker: Marker) -> Marker:
     """Return the marker of a restore without what only an unfinished recovery needs. It is the same on every host.
 
-    A revision bump after a forced start counts as a restore, because it makes a new cluster in the same way.
+    A revision bump that restores the survivor's database counts as a restore, because it makes a new cluster in the same way.
     """
     marker = replace(marker, restore=marker.bump or marker.restore, bump=None)
-    return replace(marker, members=(), found=None, way_back="", unseen=(), forces=False, term=0)
+    return replace(marker, members=(), found=None, way_back="", unseen=(), forces=False, term=0, lossless=False)
 
 
 def find_superseded(reached: Sequence[HostFacts]) -> dict[str, str]:

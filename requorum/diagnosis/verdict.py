@@ -51,7 +51,7 @@ from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import Restore
+from requorum.facts.marker import DatabaseBump, Restore
 from requorum.inventory import Inventory
 from requorum.problems import Problem
 
@@ -131,8 +131,8 @@ class Diagnosis:
     """Under RESTORE, the restore to carry out. `Run.marker.restore` has it with its token and bump."""
     bump: Bump | None = None
     """Whether the revision is bumped after the forced start; None if the recovery forces no member."""
-    bump_record: Restore | None = None
-    """The value of `Marker.bump`."""
+    bump_record: DatabaseBump | Restore | None = None
+    """The value of `Marker.any_bump`."""
     is_already_restored: bool = False
     """`--restore` was given, and the cluster already comes from that snapshot. The verdict is an ordinary one."""
 

@@ -1,18 +1,25 @@
-"""Decide on the revision bump after a forced start, and check that it loses nothing. Changes nothing."""
+"""Decide on the revision bump after a forced start, and on its method. Changes nothing."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
-from requorum.diagnosis.bump import may_lose_writes, restore_tool_version, uses_kubernetes
+from requorum.diagnosis.bump import (
+    can_bump_in_database,
+    find_absent_quorum,
+    may_lose_writes,
+    restore_tool_version,
+    uses_kubernetes,
+)
 from requorum.diagnosis.capacity import check_capacity
 from requorum.diagnosis.lineage import unfinished_join_rollback
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
-from requorum.facts.bump import bump_of, is_bumped, v2_data_command
+from requorum.facts.bump import bump_of, includes_bump, is_bumped, recorded_bumps, revision_of, v2_data_command
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import Restore, RestoredMember
+from requorum.facts.marker import DatabaseBump, Marker, Restore, RestoredMember
 from requorum.remote import Remote, harmless
 
 if TYPE_CHECKING:
@@ -29,7 +36,18 @@ def add_forced_bump(run: Run) -> Diagnosis:
     return found.refused(decision.problems if decision else ())
 
 
-def _decide(run: Run) -> tuple[Bump | None, Restore | None]:
+def with_bump(marker: Marker, diagnosis: Diagnosis) -> Marker:
+    """Return a marker with the decision on the bump, which a resumed run needs."""
+    record, decision = diagnosis.bump_record, diagnosis.bump
+    return replace(
+        marker,
+        bump=record if isinstance(record, Restore) else None,
+        database_bump=record if isinstance(record, DatabaseBump) else None,
+        lossless=decision.reason is Reason.NOTHING_LOST if decision else marker.lossless,
+    )
+
+
+def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
     diagnosis, reached = run.current_diagnosis, list(run.reached.values())
     survivor, is_lost = run.reached.get(diagnosis.survivor), diagnosis.verdict is Verdict.LOST
     if survivor is None or not diagnosis.acts or diagnosis.verdict is Verdict.RESTORE:
@@ -38,7 +56,7 @@ def _decide(run: Run) -> tuple[Bump | None, Restore | None]:
         return None, None
     wanted, recorded = run.inventory.etcd.bump_revision, bump_of(survivor)
     # The WAL of a cluster that was just restored has no writes to tell by.
-    is_kubernetes = uses_kubernetes(run.inventory, reached) or any(one.bump for one in _restores([survivor]))
+    is_kubernetes = uses_kubernetes(run.inventory, reached) or any(one.bump for one in recorded_bumps([survivor]))
     is_new_force = is_lost and unfinished_join_rollback(reached) is None
     if recorded is not None and is_bumped(survivor):
         # Later voters may have acknowledged writes that the survivor lacks. That is a new outage, with its own bump.
@@ -46,31 +64,34 @@ def _decide(run: Run) -> tuple[Bump | None, Restore | None]:
             return Bump(recorded.bump), recorded
         recorded = None
     if not is_new_force and not (survivor.needs_verification and (recorded or wanted)):
-        explanation = "An earlier run went on without one. If it reported that no write is lost, restart no client."
+        if survivor.marker is not None and survivor.marker.lossless:
+            return decide_bump(None, is_kubernetes=is_kubernetes, tools={}, may_have_lost_writes=False), None
+        explanation = "The earlier run that forced the cluster made no bump, and writes may have been lost."
         return Bump(0, Reason.EARLIER_RUN, explanation, is_kubernetes), None
-
-    def decide(*, loses_v2: bool) -> Bump:
-        return decide_bump(
-            wanted,
-            is_kubernetes=is_kubernetes,
-            tools={survivor.name: restore_tool_version(survivor)},
-            may_have_lost_writes=may_have_lost,
-            loses_v2=loses_v2,
-            behind=behind,
-            obstacles=check_capacity(survivor, survivor),
-        )
-
     may_have_lost = (
         not is_new_force
         or recorded is not None
         or bool(diagnosis.other_cluster or diagnosis.rejoined)
         or may_lose_writes(run.inventory, run.survey, survivor.name)
     )
-    behind = recorded.bump - MARGIN if recorded else _lag(survivor, reached)
-    decision = decide(loses_v2=False)
+    decide = partial(
+        decide_bump,
+        wanted,
+        is_kubernetes=is_kubernetes,
+        may_have_lost_writes=may_have_lost,
+        behind=recorded.bump - MARGIN if recorded else _lag(survivor, reached),
+        obstacles=check_capacity(survivor, survivor),
+    )
+    if can_bump_in_database(survivor):
+        decision = decide(tools={})
+        record = DatabaseBump(survivor.cluster_id or 0, revision_of(survivor), decision.amount)
+        return decision, record if decision.amount else None
+    away = find_absent_quorum(run.marker.members, run.inventory.host_names, run.reached)
+    decide = partial(decide, tools={survivor.name: restore_tool_version(survivor)}, absent_quorum=away)
+    decision = decide()
     if decision.amount and survivor.enables_v2 and has_v2_data(run.remotes[survivor.name], survivor):
         decision = decide(loses_v2=True)
-    return decision, _record(run, survivor, decision.amount) if decision.amount else None
+    return decision, _restore(run, survivor, decision.amount) if decision.amount else None
 
 
 def has_v2_data(remote: Remote, facts: HostFacts) -> bool:
@@ -85,18 +106,13 @@ def _lag(survivor: HostFacts, reached: list[HostFacts]) -> int:
         return 0
     highest = max(facts.on_disk.revision or 0 for facts in reached if facts.on_disk)
     # Data from before an earlier bump is behind by that bump, even if no host has the bumped data any more.
-    bumps = (one.bump for one in _restores(reached) if one.cluster_id != survivor.cluster_id)
+    bumps = (one.bump for one in recorded_bumps(reached) if not includes_bump(survivor, one))
     return max([highest - (survivor.on_disk.revision or 0), *bumps])
 
 
-def _restores(hosts: list[HostFacts]) -> list[Restore]:
-    markers = (marker for f in hosts for marker in (f.marker, f.forced_by, f.restored_by) if marker)
-    return [one for marker in markers for one in (marker.bump, marker.restore) if one]
-
-
-def _record(run: Run, survivor: HostFacts, amount: int) -> Restore:
+def _restore(run: Run, survivor: HostFacts, amount: int) -> Restore:
     """Return the restore that makes the bump. If the data comes from a snapshot, the record still names that."""
-    origins = (one for one in _restores([survivor]) if one.cluster_id == survivor.cluster_id)
+    origins = (one for one in recorded_bumps([survivor]) if isinstance(one, Restore) and includes_bump(survivor, one))
     return replace(
         next(origins, Restore(snapshot="", source="", members=())),
         members=(RestoredMember(survivor.name, survivor.conf.name, survivor.conf.peer_urls),),

@@ -60,7 +60,7 @@ class DatabaseFile:
 def has_same_hash(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped_to: int = 0) -> bool:
     """Return whether hashes show that a member has the file's keys, values and leases at the file's revision.
 
-    `bumped_to` is the member's revision that corresponds to the file's, if the member was restored from it with a bump.
+    `bumped_to` is the member's revision that corresponds to the file's, if the member's data is that file with a bump.
     """
     if file.db.size <= SMALL_BYTES:
         return False
@@ -88,7 +88,8 @@ def _compare_hashkv(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped
     if earlier and (earlier.value, earlier.compact_revision) == (served.value, served.compact_revision):
         return True
     saved = parse_hash(file.ask(copy_hash.hashkv_query(db, db.revision if bumped_to else served.compact_revision)))
-    if served.value == (with_bump_record(saved.value, bumped_to) if bumped_to else saved.value):
+    # Only `snapshot restore` adds a record for its bump.
+    if served.value == saved.value or (bumped_to and served.value == with_bump_record(saved.value, bumped_to)):
         return True
     return None if bumped_to else False  # A bump replaces the record of an earlier one.
 

@@ -2,31 +2,27 @@
 
 from __future__ import annotations
 
-import base64
 import shlex
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar
 
 from requorum.engine import wal_cache
 from requorum.engine.file_image import FileImage
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import ExpectedState, Prediction, predict
 from requorum.etcd.storage.raft_snapshot import ConfState
 from requorum.etcd.storage.replayed import pending_writes, read_leases
 from requorum.etcd.storage.wal.log import Entries, Log
+from requorum.facts.database import read_database as read_database
 from requorum.facts.host import HostFacts
 from requorum.remote import Remote, temp_directory, transfer
 from requorum.remote.client import BULK_BYTES
 from requorum.remote.watch import with_watch
-
-Value = TypeVar("Value")
 
 SEGMENTS = 2
 """How many of the newest WAL segments are fetched first. The very newest may not contain an entry yet."""
@@ -34,29 +30,6 @@ LIMIT = 1 << 30
 """No older segments are fetched once this many bytes have arrived."""
 _SMALL_ENTRY = 300
 """The bytes that a short write takes in the WAL."""
-
-
-def read_database(
-    remote: Remote, snap: str, reader: Generator[list[Range], list[bytes], Value], name: str = "db"
-) -> Value:
-    """Run `reader` on the database in a host's `snap` directory, transferring only the blocks it asks for.
-
-    Raises DataError if the database cannot be read, and RemoteError if the host does not respond.
-    """
-    path = f"{snap}/{name}"
-    flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
-    wanted = next(reader)
-    while True:
-        lines = [f"dd if={shlex.quote(path)} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
-        result = remote.run("set -e -o pipefail\n" + "\n".join(lines), seconds=60, clients_data=True)
-        if result.exit != 0:
-            raise DataError(f"{path} cannot be read: {result.stderr.strip()}")
-        blocks = [base64.b64decode(line) for line in result.stdout.split("\n")[: len(wanted)]]
-        try:
-            wanted = reader.send(blocks)
-        except StopIteration as end:
-            value: Value = end.value
-            return value
 
 
 def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError) -> DataDir:

@@ -35,7 +35,7 @@ from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lin
 from requorum.diagnosis.snapshot_versions import check_versions
 from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
 from requorum.engine.authentication import LoginCheck
-from requorum.engine.bump import add_forced_bump
+from requorum.engine.bump import add_forced_bump, with_bump
 from requorum.engine.describe import describe_host
 from requorum.engine.discovery import Hints
 from requorum.engine.earlier_runs import outline_earlier_runs
@@ -265,7 +265,7 @@ class Run:
             dropped = "" if is_rollback_obsolete(dropped, self.reached.get(survivor)) else dropped
             forces = forces or any(m.forces for m in existing)
             marker = replace(existing[0], survivor=survivor, found=None, way_back=dropped, forces=forces)
-            marker = replace(marker, bump=self.current_diagnosis.bump_record)
+            marker = with_bump(marker, self.current_diagnosis)
             plan = max(m.plan for m in existing) or self.approved_plan
             return replace(marker, unseen=self._unreachable_since_force, plan=plan)
         facts = self.reached.get(survivor)
@@ -274,7 +274,7 @@ class Run:
         marker = Marker(self.recovery, self.inventory.cluster, survivor, self.operator, self.name, members)
         if (restore := self.current_diagnosis.restore) and (bump := self.restore_bump):
             marker = replace(marker, restore=replace(restore, token=f"requorum-{self.recovery}", bump=bump.amount))
-        marker = replace(marker, bump=self.current_diagnosis.bump_record)
+        marker = with_bump(marker, self.current_diagnosis)
         return replace(marker, unseen=self._unreachable_since_force, forces=forces, term=term, plan=self.approved_plan)
 
     @property
@@ -434,7 +434,7 @@ class Run:
         return [warning, *tasks] if (warning := self.second_cluster_warning()) else tasks
 
     def second_cluster_warning(self) -> str:
-        """Return the warning that unreached hosts can form the old quorum next to a new cluster; empty if they cannot."""
+        """Return the warning that unreached hosts can form the old quorum; empty if they cannot."""
         return describe_second_cluster(self.marker, self.inventory.host_names, self.reached)
 
     def client_rollback_obstacles(self) -> list[Problem]:

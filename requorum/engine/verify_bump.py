@@ -11,8 +11,8 @@ from requorum.engine.survey import UnexpectedOutputError
 from requorum.engine.verify_survivor import compare_with_database
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.facts.bump import aside_id
-from requorum.facts.marker import Restore
+from requorum.facts.bump import aside_id, revision_of
+from requorum.facts.marker import DatabaseBump, Restore
 from requorum.operations.bump import staged_snap_dir
 from requorum.operations.etcd import aside_directory
 from requorum.problems import Problem
@@ -28,19 +28,19 @@ class BumpCheck:
     )
 
     def __init__(self, cluster: Cluster) -> None:
-        if cluster.marker.bump is None:
+        if cluster.marker.any_bump is None:
             raise RuntimeError("this recovery does not bump the revision")
-        self.record: Restore = cluster.marker.bump
+        self.record: DatabaseBump | Restore = cluster.marker.any_bump
         self._cluster, self._facts = cluster, cluster.survivor.surveyed
         self._remote = cluster.run.remotes[self._facts.name]
         self.old_data = f"{self._facts.conf.data_dir}/{aside_directory(aside_id(cluster.recovery))}"
         """The directory to which the data from before the bump is moved."""
 
     def check_nothing_lost(self) -> list[Problem]:
-        """Return a problem if the stopped survivor has anything that a restore of its database would lose."""
+        """Return a problem if the stopped survivor has anything that the bump would lose, or apply at another revision."""
         if not self._cluster.run.changes:
             return []
-        if self._facts.enables_v2 and has_v2_data(self._remote, self._facts):
+        if isinstance(self.record, Restore) and self._facts.enables_v2 and has_v2_data(self._remote, self._facts):
             reason = "A client has written v2 data since the survey."
         else:
             reason = self._describe_unapplied_writes()
@@ -63,20 +63,20 @@ class BumpCheck:
         return f"The database is at revision {data.revision}, but the WAL leads to revision {expected}."
 
     def staged_revision(self) -> int:
-        """Return the revision of the staged database. Raises UnexpectedOutputError unless it is marked compacted."""
+        """Return the revision to which the staged database was bumped. Raises UnexpectedOutputError if it was not."""
         if not self._cluster.run.changes:
             return 0
         snap = staged_snap_dir(self._facts, self._cluster.recovery)
         try:
             db = read_database(self._remote, snap, read_db())
-            if db.compact_revision != db.revision:
+            if db.compact_revision <= max(self.record.bump, revision_of(self._facts)):
                 raise DataError(f"revision {db.revision}, compacted at {db.compact_revision}")
         except DataError as error:
             expected = f"a bumped and compacted database in {snap}"
             raise UnexpectedOutputError(
                 self._facts.name, expected=expected, found=str(error), advice=self.advice
             ) from None
-        return db.revision
+        return db.compact_revision  # the revision is higher if a lease has expired in the sandbox
 
     def compare_with_old_data(self, bumped_revision: int) -> tuple[list[Problem], str]:
         """Compare the survivor's keys with the data that was moved aside. The result is that of `compare_with_backup`."""

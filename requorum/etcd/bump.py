@@ -32,6 +32,7 @@ class Reason(str, Enum):
     OLD_TOOLS = "old-tools"
     V2_DATA = "v2-data"
     DATA_DIRECTORY = "data-directory"
+    SECOND_CLUSTER = "second-cluster"
     EARLIER_RUN = "earlier-run"
 
 
@@ -40,7 +41,7 @@ class Bump:
     """The decision: an amount, or the reason why there is none."""
 
     amount: int = 0
-    """The value of `--bump-revision`; 0 for no bump."""
+    """How far the revision is raised; 0 for no bump."""
     reason: Reason | None = None
     """None if the revision is bumped."""
     explanation: str = ""
@@ -93,6 +94,7 @@ def decide_bump(
     loses_v2: bool = False,
     behind: int = 0,
     obstacles: Sequence[Problem] = (),
+    absent_quorum: Sequence[str] = (),
 ) -> Bump:
     """Return whether to bump the revision.
 
@@ -100,11 +102,13 @@ def decide_bump(
         wanted: The inventory's `etcd.bump_revision`; None for `auto`.
         is_kubernetes: The data belongs to Kubernetes.
         tools: The version of the program that runs `snapshot restore`, by host. It is empty where it is unknown.
+            A bump that edits the database needs no such program.
         may_have_lost_writes: A client may have seen a revision that the recovered data lacks. True for every restore.
         loses_v2: The bump itself would lose v2 data. False for a restore, which loses it with or without a bump.
         behind: How far the recovered data is behind the highest revision that any member is known to have reached.
             It is added to the amount, because that member may have been bumped before.
-        obstacles: Why the data directory cannot take a restored copy next to the present data.
+        obstacles: Why the data directory cannot take a bumped copy next to the present data.
+        absent_quorum: The unreached hosts that could form the old quorum, if the bump itself would make new IDs.
     """
 
     def skipped(reason: Reason, explanation: str, problems: tuple[Problem, ...] = ()) -> Bump:
@@ -117,7 +121,7 @@ def decide_bump(
     if wanted is None and not is_kubernetes:
         return skipped(Reason.NOT_KUBERNETES, "The data does not belong to Kubernetes.")
     if loses_v2:
-        explanation = "A bump restores a snapshot, which would lose the v2 data."
+        explanation = "On this host a bump has to restore a snapshot, which would lose the v2 data."
         return skipped(Reason.V2_DATA, explanation, (_refusal("", explanation, ""),))
     if old := {host: version for host, version in tools.items() if not capabilities(version).bumps_revision}:
         upgrade = "Install newer etcd tools on the host, and set `bin_dir` to their directory.\nOtherwise: "
@@ -126,6 +130,10 @@ def decide_bump(
     if obstacles:
         problems = tuple(_refusal(one.host, one.summary, f"{one.remedy}\nOtherwise: ") for one in obstacles)
         return skipped(Reason.DATA_DIRECTORY, obstacles[0].headline, problems)
+    if absent_quorum and not wanted:
+        away = ", ".join(absent_quorum)
+        explanation = f"On this host a bump makes new IDs, so {away} would form a second cluster if they returned."
+        return skipped(Reason.SECOND_CLUSTER, explanation)
     return Bump(MARGIN + max(0, behind), is_kubernetes=is_kubernetes)
 
 

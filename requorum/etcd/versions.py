@@ -52,6 +52,8 @@ class Capabilities:
     """`snapshot restore` has `--wal-dir`."""
     bumps_revision: bool
     """`snapshot restore` has `--bump-revision` and `--mark-compacted`."""
+    bumps_in_database: bool
+    """A rehearsal has shown that etcd takes its revision from a compaction that was written into its database."""
     prefers_password: bool
     """A password decides who the user is, even if a client certificate has a common name."""
     checks_lease_keys: bool
@@ -84,6 +86,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "needs_etcdutl": (_Range((3, 6)),),
     "restores_wal_dir": (_Range((3, 3)),),
     "bumps_revision": (_Range((3, 4, 27), (3, 5)), _Range((3, 5, 10))),
+    "bumps_in_database": (_Range((3, 2), (3, 6)),),
     "prefers_password": (_Range((3, 3)),),
     "checks_lease_keys": (_Range((3, 3)),),
     "checks_nested_txn": (_Range((3, 4, 42), (3, 5)), _Range((3, 5, 28), (3, 6)), _Range((3, 6, 9))),

@@ -1,16 +1,16 @@
 """How far the revision bump after a forced start has got on the survivor.
 
-The bump restores the survivor's own database as a cluster of one, with new IDs (`Marker.bump`). The restored data is
-staged while the member is fenced, and then swapped in. Staged data is valid only until the old data serves again, so it
-is discarded unless the swap has begun. Once the swap has begun, it is always finished.
+A bumped copy of the survivor's data is staged while the member is fenced, and then swapped in. Staged data is valid only
+until the old data serves again, so it is discarded unless the swap has begun. Once the swap has begun, it is always finished.
 """
 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterable
 
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import Marker, Restore
+from requorum.facts.marker import DatabaseBump, Marker, Restore
 from requorum.facts.restore import Stage, stage_of
 from requorum.remote.watch import watch_read
 
@@ -25,9 +25,9 @@ def aside_id(recovery: str) -> str:
     return f"{recovery}-before-bump"
 
 
-def bump_of(facts: HostFacts) -> Restore | None:
+def bump_of(facts: HostFacts) -> DatabaseBump | Restore | None:
     """Return the bump of the unfinished recovery whose survivor this host is, whether or not it has been made."""
-    return facts.own_marker.bump if facts.own_marker else None
+    return facts.own_marker.any_bump if facts.own_marker else None
 
 
 def bump_stage(facts: HostFacts) -> Stage | None:
@@ -44,9 +44,26 @@ def is_swapping(facts: HostFacts) -> bool:
     return stage is Stage.INSTALLED or (stage is Stage.STAGED and is_moving)
 
 
+def revision_of(facts: HostFacts) -> int:
+    """Return the revision that a member serves or, if that is higher, has in its database; 0 if neither is known."""
+    return max((source.revision or 0 for source in (facts.api.status, facts.on_disk) if source), default=0)
+
+
+def includes_bump(facts: HostFacts, record: DatabaseBump | Restore) -> bool:
+    """Return whether the host's data descends from the result of a bump or a restore."""
+    is_raised = isinstance(record, Restore) or revision_of(facts) >= record.revision + record.bump
+    return is_raised and facts.cluster_id == record.cluster_id
+
+
 def has_bumped_data(facts: HostFacts, marker: Marker) -> bool:
-    """Return whether the host's data belongs to the cluster that a marker's bump has made."""
-    return marker.bump is not None and facts.cluster_id == marker.bump.cluster_id
+    """Return whether the host's data includes a marker's bump."""
+    return marker.any_bump is not None and includes_bump(facts, marker.any_bump)
+
+
+def recorded_bumps(hosts: Iterable[HostFacts]) -> list[DatabaseBump | Restore]:
+    """Return every bump and restore in the hosts' markers. Those of an unfinished recovery may not have been made yet."""
+    markers = (marker for f in hosts for marker in (f.marker, f.forced_by, f.restored_by) if marker)
+    return [one for marker in markers for one in (marker.any_bump, marker.restore) if one]
 
 
 def is_bumped(facts: HostFacts) -> bool:
@@ -54,7 +71,7 @@ def is_bumped(facts: HostFacts) -> bool:
     return facts.own_marker is not None and (has_bumped_data(facts, facts.own_marker) or is_swapping(facts))
 
 
-def is_bump_pending(facts: HostFacts | None, bump: Restore | None) -> bool:
+def is_bump_pending(facts: HostFacts | None, bump: DatabaseBump | Restore | None) -> bool:
     """Return whether this bump has yet to be made on a survivor."""
     return facts is not None and bump is not None and not (bump == bump_of(facts) and is_bumped(facts))
 

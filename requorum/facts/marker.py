@@ -3,7 +3,7 @@
 `PATH` is written on every host that a recovery changes, and stays until no work is pending there. `FORCED_PATH` is
 written on the survivor and stays until every host in the inventory is a member again, because until then a removed
 member may return with stale data. `RESTORED_PATH` is written on every member when a restore ends, and stays: it says
-which snapshot the cluster with a given ID came from.
+which snapshot the cluster with a given ID came from. It also records the last revision bump.
 """
 
 from __future__ import annotations
@@ -150,6 +150,17 @@ class Restore:
 
 
 @dataclass(frozen=True, slots=True)
+class DatabaseBump:
+    """A revision bump that edits the survivor's database, and so keeps the IDs. The field names are JSON keys."""
+
+    cluster_id: int
+    revision: int
+    """The survivor's revision when the bump was decided."""
+    bump: int
+    """The amount by which the revision is raised."""
+
+
+@dataclass(frozen=True, slots=True)
 class Marker:
     """The content of a marker. The field names are the JSON keys, which are a stored format."""
 
@@ -189,7 +200,16 @@ class Marker:
     restore: Restore | None = None
     """Set if the recovery restores a snapshot. `survivor` is then the first restored host, and `forces` is False."""
     bump: Restore | None = None
-    """Set if the revision is bumped after the forced start: the restore of the survivor's own database that does it."""
+    """Set if the revision is bumped after the forced start by restoring the survivor's database, which makes new IDs."""
+    database_bump: DatabaseBump | None = None
+    """Set if the revision is bumped after the forced start by editing the survivor's database."""
+    lossless: bool = False
+    """The forced start is known to lose no acknowledged write, so clients need neither a bump nor a restart."""
+
+    @property
+    def any_bump(self) -> DatabaseBump | Restore | None:
+        """The revision bump after the forced start, by either method."""
+        return self.database_bump or self.bump
 
     @property
     def member_ids(self) -> frozenset[int]:
@@ -208,10 +228,9 @@ class Marker:
             data["found"] = {key: value for key, value in found.items() if value != {}}
         if self.earlier is not None:
             data["earlier"] = self.earlier._as_dict()
-        if self.restore is not None:
-            data["restore"] = asdict(self.restore)
-        if self.bump is not None:
-            data["bump"] = asdict(self.bump)
+        for name in ("restore", "bump", "database_bump"):
+            if values[name] is not None:
+                data[name] = asdict(values[name])
         return data
 
 
@@ -265,6 +284,7 @@ def _from_dict(data: dict[str, Any]) -> Marker:
             "forces": bool(known.get("forces", True)),
             "restore": _restore(known["restore"]) if known.get("restore") else None,
             "bump": _restore(known["bump"]) if known.get("bump") else None,
+            "database_bump": _database_bump(known["database_bump"]) if known.get("database_bump") else None,
         }
     )
 
@@ -279,12 +299,16 @@ def _restore(data: dict[str, Any]) -> Restore:
     return Restore(**{**_known_fields(Restore, data), "members": members, "absent": tuple(data.get("absent", ()))})
 
 
+def _database_bump(data: dict[str, Any]) -> DatabaseBump:
+    return DatabaseBump(**{key: int(value) for key, value in _known_fields(DatabaseBump, data).items()})
+
+
 def _baseline(data: dict[str, Any]) -> Baseline:
     files = tuple((str(path), str(checksum)) for path, checksum in data.get("files", {}).items())
     return Baseline(**{**_known_fields(Baseline, data), "files": files})
 
 
-def _known_fields(kind: type[Marker | Baseline | Restore | RestoredMember], data: dict[str, Any]) -> dict[str, Any]:
+def _known_fields(kind: type[Any], data: dict[str, Any]) -> dict[str, Any]:
     names = {one.name for one in fields(kind)}
     return {key: value for key, value in data.items() if key in names}
 

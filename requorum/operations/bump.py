@@ -1,21 +1,47 @@
-"""Bump the revision of a forced survivor by restoring its own database. `facts.bump` describes the stages."""
+"""Bump the revision of a forced survivor on a copy of its data. `facts.bump` describes the stages."""
 
 from __future__ import annotations
 
 from requorum.changes import Change
+from requorum.changes.bump import StageBump
 from requorum.changes.restore import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
 from requorum.diagnosis.capacity import database_bytes, seconds_to_load
 from requorum.facts.bump import aside_id, bump_stage, is_swapping, staging_id
 from requorum.facts.host import HostFacts
-from requorum.facts.marker import Restore
+from requorum.facts.marker import DatabaseBump, Restore
 from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import move_data_aside
 from requorum.operations.restore import owner_of, separate_wal_dir
 from requorum.runtimes.registry import runtime_of
 
+_SANDBOX = "/var/lib/requorum/bump-sandbox"
+"""It contains etcd's log and no data, which stays in the staging directory."""
 
-def stage(facts: HostFacts, recovery: str, bump: Restore) -> list[Change]:
-    """Restore the stopped member's database into the staging directory, with the bump. Its data is only read."""
+
+def stage(facts: HostFacts, recovery: str, bump: DatabaseBump | Restore) -> list[Change]:
+    """Put a bumped copy of the stopped member's data into the staging directory. The member's data is only read."""
+    return _stage_restore(facts, recovery, bump) if isinstance(bump, Restore) else _stage_edit(facts, recovery, bump)
+
+
+def _stage_edit(facts: HostFacts, recovery: str, bump: DatabaseBump) -> list[Change]:
+    return [
+        StageBump(
+            facts.name,
+            snap_dir=facts.conf.snap_dir,
+            wal_dir=facts.conf.wal_dir,
+            staging=_staging(facts, recovery),
+            scratch=_SANDBOX,
+            record=bump,
+            name=facts.conf.name,
+            client_urls=facts.conf.client_urls,
+            version=facts.machine.etcd_version,
+            user=owner_of(facts),
+            loading=seconds_to_load(facts),
+        )
+    ]
+
+
+def _stage_restore(facts: HostFacts, recovery: str, bump: Restore) -> list[Change]:
     member = bump.member_on(facts.name)
     return [
         StageRestore(

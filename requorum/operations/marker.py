@@ -104,9 +104,14 @@ def retire_force_marker(facts: HostFacts) -> list[Change]:
 def record_restore(facts: HostFacts, current: Marker, reached: Iterable[HostFacts]) -> list[Change]:
     """Record on a member which snapshot its cluster came from, if it was restored in this recovery or an earlier one.
 
-    The record makes a repeated restore harmless, and identifies old members that return.
+    The record makes a repeated restore harmless, and identifies old members that return. It also keeps the last bump, so
+    that a later restore of an older snapshot can exceed it even if no data is left.
     """
-    record = as_record(current) if current.restore or current.bump else record_for(reached)
+    hosts = list(reached)
+    record = as_record(current) if current.restore or current.bump else record_for(hosts)
+    bumped = [m for m in (current, *(f.restored_by for f in hosts)) if m and m.database_bump]
+    if last := max(bumped, key=lambda m: m.database_bump.revision if m.database_bump else 0, default=None):
+        record = replace(record or as_record(last), database_bump=last.database_bump)
     return [_write(facts, marker.RESTORED_PATH, record)] if record and record != facts.restored_by else []
 
 

@@ -140,10 +140,10 @@ def _recovery(run: Run) -> Iterator[Item]:
 
 
 def _second_cluster(run: Run) -> Iterator[Item]:
-    """Yield the warning about unreached hosts that a cluster with a new ID cannot stop."""
+    """Yield the warning about unreached hosts that can form the old quorum."""
     if warning := run.second_cluster_warning():
         alternative = "\nWith `bump_revision: false` they would instead exit once they reach the survivor."
-        yield "Warning", warning + (alternative if run.hosts(Role.BUMPED) else "")
+        yield "Warning", warning + (alternative if run.marker.bump and run.hosts(Role.BUMPED) else "")
 
 
 def _site_steps(run: Run) -> Iterator[Item]:

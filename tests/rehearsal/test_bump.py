@@ -11,8 +11,10 @@ import pytest
 
 from lab import Lab, LabError, masters, wait, writer
 from requorum.etcd.bump import MARGIN
+from tests.rehearsal import test_hazards_users as users
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited
+from tests.rehearsal.released_runs import Release
 from tests.rehearsal.restores import assert_succeeded, back_up, corrupt, kill_after, put
 from tests.rehearsal.runbook_runs import (
     Done,
@@ -25,8 +27,7 @@ from tests.rehearsal.runbook_runs import (
 )
 from tests.rehearsal.sabotage import sabotaged
 from tests.rehearsal.test_masters import assert_masters_serve, create_config_map
-
-pytestmark = pytest.mark.full
+from tests.releases import SECOND
 
 SURVIVOR, LOST = "etcd-0", ["etcd-1", "etcd-2"]
 POD = b"/registry/pods/default/web"
@@ -86,18 +87,26 @@ def writing(lab: Lab) -> Iterator[dict[bytes, int]]:
         client.close()
 
 
+def assert_old_members_exit(lab: Lab) -> None:
+    lab.boot(*LOST)
+    has_exited = "! systemctl -q is-active etcd && journalctl -b -u etcd | grep -q 'permanently removed'"
+    wait.until(
+        lambda: all(lab.run(host, has_exited, check=False).returncode == 0 for host in LOST), "they exit", 90, 0.5
+    )
+
+
 def assert_recovered(done: Done, verdict: str, *says: str) -> None:
     assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
 
 
 def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> None:
-    """The removed members then return as a quorum of the old cluster, and the next outage bumps again."""
-    lab = labs(release="trixie")
+    """The removed members then return together and exit, and the next outage bumps again."""
+    lab = labs()
     writes = written(lab, 20)
     seen = lose_ahead_of_survivor(lab)
     inventory = declared_lost(lab, LOST, tmp_path / "lost.yaml")
     planned = run(lab, "--plan", inventory=inventory)
-    assert_outcome(planned, exit=0, outcome="plan", verdict="lost", says=[ANNOUNCED, "--mark-compacted"])
+    assert_outcome(planned, exit=0, outcome="plan", verdict="lost", says=[ANNOUNCED, "compacted revision by"])
 
     with writing(lab) as acknowledged:
         done = run(lab, inventory=inventory)
@@ -107,8 +116,7 @@ def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> Non
     assert {key: kept[key].mod_revision for key in acknowledged if key in kept} == acknowledged
     assert COMPACTED in watch(lab, SURVIVOR, seen)
 
-    lab.boot(*LOST)
-    lab.wait_healthy(LOST)
+    assert_old_members_exit(lab)
     assert_recovered(run(lab), "unfinished", "3 of 3 members")
     assert_cluster_complete(lab, writes)
     assert (bumps_on(lab, LOST[0]), left_behind(lab)) == (1, [])
@@ -119,12 +127,13 @@ def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> Non
     assert bumps_on(lab, SURVIVOR) == 2
 
 
+@pytest.mark.full
 def test_bump_is_resumed_after_kills_and_reboots(labs: Labs) -> None:
     lab = labs(release="trixie")
     writes = written(lab, 20)
     seen = lose_ahead_of_survivor(lab)
     lab.boot(*LOST, wipe=True)
-    kill_after(lab, "StageRestore")
+    kill_after(lab, "StageBump")
     # The old data serves again before the next attempt, so what was staged lacks this write.
     killed = sabotaged(lab, {"change": "StartEtcd", "how": "after"})
     assert killed.returncode == -9, killed.stdout
@@ -145,24 +154,35 @@ def test_bump_is_resumed_after_kills_and_reboots(labs: Labs) -> None:
     assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
 
 
-def test_v2_data_prevents_the_bump(labs: Labs, tmp_path: Path) -> None:
-    """The watcher then gets neither an event nor an error, so the result has to list it."""
-    lab = labs(release="trixie", v2=True)
-    client = lab.client(SURVIVOR)
-    client.set_v2("/coreos.com/network/config", "{}")
-    client.close()
+@pytest.mark.full
+@pytest.mark.parametrize("where", ["StageRestore", "MoveAside .*before-bump"])
+def test_bump_of_the_second_release_is_finished(labs: Labs, tmp_path: Path, where: str) -> None:
+    lab = labs(release="trixie")
+    writes = written(lab, 20)
     seen = lose_ahead_of_survivor(lab)
     lab.boot(*LOST, wipe=True)
-    demanding = edited(lab, tmp_path / "true.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: true\n"))
-    done = run(lab, inventory=demanding)
-    assert_outcome(done, exit=6, outcome="refused", verdict="lost", says=["would lose the v2 data"])
-    assert done.summary["changes_made"] == 0
-
-    assert_recovered(run(lab), "lost", "would lose the v2 data", "every kubelet")
-    assert bumps_on(lab, SURVIVOR) == 0
-    assert watch(lab, SURVIVOR, seen) == ""
+    Release(SECOND, tmp_path).kill(lab, after=where)
+    assert_recovered(run(lab), "unfinished", "3 of 3 members", "The revision was bumped")
+    assert_cluster_complete(lab, writes)
+    assert COMPACTED in watch(lab, LOST[0], seen)
+    assert (bumps_on(lab, SURVIVOR), left_behind(lab)) == (1, [])
 
 
+@pytest.mark.full
+def test_bump_keeps_users_and_v2_data(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(release="trixie", v2=True)
+    users.etcdctl_v2(lab, SURVIVOR, "set /coreos.com/network/config kept")
+    users.enable_auth(lab)
+    users.lose_quorum_with_tail(lab)
+    settings = f"\netcd:\n  bump_revision: true\n  auth: {users.BY_PASSWORD}\n"
+    done = run(lab, inventory=edited(lab, tmp_path / "true.yaml", ("\netcd:\n", settings)), beside=users.EXPORTED)
+    users.assert_recovered(lab, done, "lost", alone=("alone/1", "alone/2", "alone/committed"))
+    assert done.summary["revision_bump"] == MARGIN
+    assert COMPACTED in lab.etcdctl(LOST[0], "--user", users.ROOT, "get", "x", f"--rev={MARGIN}", check=False).stderr
+    assert users.etcdctl_v2(lab, LOST[0], "get /coreos.com/network/config").strip() == "kept"
+
+
+@pytest.mark.full
 def test_watcher_is_told_after_a_restore(labs: Labs, tmp_path: Path) -> None:
     lab = labs(release="trixie")
     before = write_pods(lab, SURVIVOR, 1)
@@ -176,6 +196,7 @@ def test_watcher_is_told_after_a_restore(labs: Labs, tmp_path: Path) -> None:
     assert bumps_on(lab, SURVIVOR) == 1
 
 
+@pytest.mark.full
 def test_static_pod_is_bumped_before_the_masters_restart(labs: Labs) -> None:
     lab = labs(topology="static-pod", release="trixie")
     masters.wait_ready(lab)

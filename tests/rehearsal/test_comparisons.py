@@ -15,12 +15,10 @@ from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome
 pytestmark = pytest.mark.full
 
 
-@pytest.mark.parametrize(
-    ("release", "steps"),
-    [("bookworm", ["test_compare_with_backup"]), ("trixie", ["test_compare_with_backup", "test_bump_revision"])],
-)
-def test_hashes_are_enough(labs: Labs, release: str, steps: list[str]) -> None:
-    """The keys are those of Kubernetes, so an etcd that can bump the revision does."""
+@pytest.mark.parametrize("release", ["bookworm", "trixie"])
+def test_hashes_are_enough(labs: Labs, release: str) -> None:
+    """The keys are those of Kubernetes, so the revision is bumped too."""
+    steps = ["test_compare_with_backup", "test_bump_revision"]
     lab, rng = labs(release=release), random.Random(1)
     for number in range(20):
         put(lab, lab.host("etcd-0"), b"/registry/secrets/default/%d" % number, rng.randbytes(200_000))

@@ -155,10 +155,13 @@ def test_survivor_restarts_without_quorum_and_the_others_return_later(lab: Lab, 
     objects |= create(lab, SURVIVOR, "meanwhile")
 
     lab.boot(*LOST)
-    kubernetes.wait_ready(lab, LOST)  # after the bump they are a cluster of their own
-    stale = create(lab, LOST[0], "stale")
+    for host in LOST:
+        removed = "grep -rqs 'permanently removed' /var/log/pods/*etcd*"
+        wait.until(lambda h=host, c=removed: lab.run(h, c, check=False).returncode == 0, "old etcd exits", 180, 1)
+        assert not lab.healthy(host)
+    assert resume_watch(lab, lab.host(SURVIVOR), MARGIN // 2) == RELIST
     assert_recovered(run(lab), "unfinished", "3 of 3 members")
-    assert_control_plane(lab, objects, stale)
+    assert_control_plane(lab, objects)
 
 
 @pytest.mark.full
@@ -201,7 +204,7 @@ def test_killed_runs_are_resumed(lab: Lab) -> None:
     assert "--force-new-cluster" in lab.run(SURVIVOR, "cat /etc/kubernetes/manifests*/etcd.yaml").stdout
     lab.power_off(SURVIVOR)
     lab.boot(SURVIVOR)
-    for where in ("RunPod", "InstallRestored", "AddMember", "test_join[cp-1.example.com] change 2"):
+    for where in ("RunPod", "StageBump", "InstallRestored", "AddMember", "test_join[cp-1.example.com] change 2"):
         kill_after(lab, where)
     assert_recovered(run(lab), "unfinished", "3 of 3 members")
     assert_control_plane(lab, objects)

@@ -112,8 +112,8 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     changed = {line for host, lines in files(lab).items() for line in set(lines) ^ set(before[host])}
-    # Kubernetes data gets a revision bump where etcd supports it, and the record of that stays.
-    is_bumped = lab.record.spec.topology in ON_MASTERS and etcd_of(lab.record.spec).startswith("3.5.")
+    # Kubernetes data gets a revision bump, and the record of that stays.
+    is_bumped = lab.record.spec.topology in ON_MASTERS
     record = {"/var/lib/requorum/restored.json"} if is_bumped else set()
     assert {line.split()[0] for line in changed} - {"/etc/etcd/etcd.conf"} == record
     if lab.record.spec.topology == "static-pod":

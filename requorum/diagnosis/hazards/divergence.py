@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
 from requorum.diagnosis.lineage import is_half_forced, last_committed
 from requorum.diagnosis.wording import RERUN, lines, names_of
+from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.api import MemberList
 from requorum.facts.host import HostFacts
@@ -95,6 +96,8 @@ def _why_incompatible(
             f"{name} has data from when it was the only voter ({_position(data)}), and would serve alone. "
             f"{newer_name} knows of other members."
         )
+    if _is_removed_before_bump(data, newer):
+        return ""
     # In one history the same entries produce the same revisions, at most one each. One more is tolerated, because etcd
     # 3.5.0 to 3.5.2 could save an entry's index before its revision.
     early, late = sorted((one.consistent_index or 0, one.revision or 0) for one in (data, newer))
@@ -104,6 +107,12 @@ def _why_incompatible(
         f"{name} is at {_position(data)}, and {newer_name} is at {_position(newer)}. "
         "One WAL cannot produce both databases."
     )
+
+
+def _is_removed_before_bump(data: DataDir, newer: DataDir) -> bool:
+    """Return whether `newer` has removed this member, and has a revision that only a later bump can explain."""
+    db = newer.db
+    return db is not None and data.node_id in db.removed and db.compact_revision - (data.revision or 0) > MARGIN // 2
 
 
 def _describe_restored(name: str, data: DataDir) -> str:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.bump import is_kubeadm, restore_tool_version
+from requorum.diagnosis.bump import can_bump_in_database, is_kubeadm, restore_tool_version
 from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.diagnosis.lineage import first_difference, is_half_forced
 from requorum.diagnosis.unreachable import Survey, reached_hosts
@@ -58,7 +58,9 @@ class RejoinedVoters:
 
     def allows_bump(self, inventory: Inventory) -> bool:
         """Return whether a forced start would be followed by a bump, which is its only purpose here."""
-        can_bump = capabilities(restore_tool_version(self.survivor)).bumps_revision
+        can_bump = (
+            can_bump_in_database(self.survivor) or capabilities(restore_tool_version(self.survivor)).bumps_revision
+        )
         return self.survivor.own_marker is not None or (inventory.etcd.bump_revision is not False and can_bump)
 
     def disregarded_in(self, survey: Survey) -> Survey:

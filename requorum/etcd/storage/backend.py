@@ -19,6 +19,7 @@ from requorum.etcd.storage.protobuf import parse, varint
 SMALL = (b"meta", b"members", b"members_removed", b"cluster", b"alarm", b"auth")
 """The buckets that are read completely. Each has only a few items."""
 _AUTH = (b"authUsers", b"authRoles")
+_COMPACTION_MARKS = (b"finishedCompactRev", b"scheduledCompactRev")
 
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
@@ -121,6 +122,21 @@ def read_record(up_to: bytes) -> Generator[list[Range], list[bytes], Item | None
     return (yield from reader.last_up_to(up_to, buckets[b"key"])) if b"key" in buckets else None
 
 
+def locate_compaction_marks() -> Generator[list[Range], list[bytes], tuple[int, ...]]:
+    """Read the offsets of the two revisions that record the last compaction. The protocol is that of `read_db`.
+
+    The result is empty unless both exist. They are found through the tree, because freed pages contain old copies.
+    """
+    [head] = yield [(0, HEAD)]
+    reader, offsets = Reader(head), []
+    for name in _COMPACTION_MARKS:
+        if (found := (yield from reader.locate(b"meta", name))) is None:
+            return ()
+        revision_of(found[1])  # raises unless the value has the layout of a revision
+        offsets.append(found[0])
+    return tuple(offsets)
+
+
 def serve(read: Callable[[list[Range]], list[bytes]]) -> Db:
     """Run `read_db` with a function that reads ranges in order. Raises what `read_db` raises."""
     parser = read_db()
@@ -186,7 +202,7 @@ def buckets_of(root: list[Item]) -> dict[bytes, Bucket]:
 
 def _compacted(meta: dict[bytes, bytes]) -> int:
     """Return the revision of the last compaction. An interrupted one counts too (mvcc/kvstore.go, restore)."""
-    found = [meta[name] for name in (b"finishedCompactRev", b"scheduledCompactRev") if name in meta]
+    found = [meta[name] for name in _COMPACTION_MARKS if name in meta]
     return max((revision_of(key)[0] for key in found), default=0)
 
 

@@ -15,6 +15,8 @@ MAGIC, VERSION = 0xED0CDAED, 2
 BRANCH, LEAF, META = 0x01, 0x02, 0x04
 BUCKET = 0x01
 """The flag of a leaf item that contains a nested bucket."""
+BUCKET_HEADER = 16
+"""The bytes of a bucket's value that precede its inline page."""
 
 Item: TypeAlias = tuple[int, bytes, bytes]
 """Flags, key and value in a leaf page."""
@@ -110,6 +112,14 @@ class Page:
             at += _LEAF_ITEM.size
         return found
 
+    def locate(self, key: bytes) -> tuple[int, bytes] | None:
+        """Return the offset of a key's value in a leaf page, and the value; None if the page lacks the key."""
+        for number, (_, found, value) in enumerate(self.items()):
+            if found == key:
+                at = HEADER.size + number * _LEAF_ITEM.size
+                return at + _LEAF_ITEM.unpack_from(self.data, at)[1] + len(key), value
+        return None
+
     @property
     def table(self) -> int:
         """The size in bytes of a leaf page's header and item table."""
@@ -147,10 +157,10 @@ class Bucket:
 
 def bucket(name: bytes, value: bytes) -> Bucket:
     """Decode the bucket in a leaf item's value. Raises DataError if it is malformed."""
-    if len(value) < 16:
-        raise DataError(f"expected a bucket of at least 16 bytes at {name!r}, found {len(value)}")
+    if len(value) < BUCKET_HEADER:
+        raise DataError(f"expected a bucket of at least {BUCKET_HEADER} bytes at {name!r}, found {len(value)}")
     (root,) = struct.unpack_from("<Q", value)
-    inline = None if root else page(value[16:], 0)
+    inline = None if root else page(value[BUCKET_HEADER:], 0)
     if inline and not inline.is_leaf:
         raise DataError(f"expected a leaf inside the bucket {name!r}, found a branch")
     return Bucket(root, inline)

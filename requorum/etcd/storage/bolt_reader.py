@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from typing import Protocol, TypeAlias
 
-from requorum.etcd.storage.bolt_pages import Bucket, Item, Meta, Page, newest_meta, page
+from requorum.etcd.storage.bolt_pages import BUCKET_HEADER, Bucket, Item, Meta, Page, bucket, newest_meta, page
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 
 Range: TypeAlias = tuple[int, int]
@@ -54,13 +54,29 @@ class Reader:
 
     def last_up_to(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], Item | None]:
         """Read the last item of a bucket whose key is at most `key`; None if there is none."""
+        leaf = yield from self._leaf_of(key, one)
+        items = leaf.items() if leaf else []
+        return max((item for item in items if item[1] <= key), key=lambda item: item[1], default=None)
+
+    def locate(self, name: bytes, key: bytes) -> Generator[list[Range], list[bytes], tuple[int, bytes] | None]:
+        """Read the offset in the file of a key's value in the bucket `name`, and the value; None if either is missing."""
+        root = yield from self._leaf_of(name, Bucket(self.meta.root, None))
+        if root is None or (entry := root.locate(name)) is None:
+            return None
+        leaf = yield from self._leaf_of(key, bucket(name, entry[1]))
+        if leaf is None or (item := leaf.locate(key)) is None:
+            return None
+        inline_start = root.id * self.meta.page_size + entry[0] + BUCKET_HEADER
+        return (leaf.id * self.meta.page_size or inline_start) + item[0], item[1]
+
+    def _leaf_of(self, key: bytes, one: Bucket) -> Generator[list[Range], list[bytes], Page | None]:
+        """Read the leaf in which a key belongs; None if the key sorts before all leaves."""
         seen: Visited = {}
         found, number = one.inline, None if one.inline else one.root
         while number is not None:
             [(_, found)] = yield from self._pages([(b"", number)], seen, None)
             number = None if found.is_leaf else found.child_of(key)
-        items = found.items() if found is not None and found.is_leaf else []
-        return max((item for item in items if item[1] <= key), key=lambda item: item[1], default=None)
+        return found if found is not None and found.is_leaf else None
 
     def _pages(
         self, wanted: list[tuple[bytes, int]], seen: Visited, last_of: bytes | None

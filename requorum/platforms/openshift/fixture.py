@@ -275,10 +275,17 @@ class Masters(ClientFixture[Master]):
         masters = self._run.hosts(Master.role)
         if not masters:
             return self.unlisted_notes
-        forced = any(f.forced_by and not has_bumped_data(f, f.forced_by) for f in self._cluster.reached)
+        forced = any(
+            f.forced_by and not f.forced_by.lossless and not has_bumped_data(f, f.forced_by)
+            for f in self._cluster.reached
+        )
         restore = self._cluster.marker.restore
-        may_have_missed = not restore.bump if restore else forced or self._cluster.diagnosis.verdict is Verdict.LOST
-        may_have_missed = may_have_missed and self._cluster.marker.bump is None
+        if bump := self._run.bump:
+            may_have_missed = bool(bump.clients_to_restart)
+        elif restore:
+            may_have_missed = not restore.bump
+        else:
+            may_have_missed = forced or self._cluster.diagnosis.verdict is Verdict.LOST
         missed = MISSED_AFTER_RESTORE if restore else MISSED
         tasks = [*self.unlisted_notes, *([missed] if may_have_missed else [])]
         try:

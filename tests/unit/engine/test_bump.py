@@ -11,6 +11,8 @@ import pytest
 
 from requorum import operations
 from requorum.diagnosis.bump import describe_second_cluster
+from requorum.diagnosis.hazards.divergence import find_divergence
+from requorum.diagnosis.restore_preflight import _highest_revision
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.engine.bump import add_forced_bump
 from requorum.engine.roles import Role
@@ -19,7 +21,7 @@ from requorum.etcd.bump import MARGIN, Reason
 from requorum.etcd.storage.kubernetes import has_kubernetes_write
 from requorum.facts.bump import v2_data_command
 from requorum.facts.host import HostFacts, UnreachableHost
-from requorum.facts.marker import Marker, line_of, parse
+from requorum.facts.marker import DatabaseBump, Marker, Restore, line_of, parse
 from requorum.inventory import Inventory
 from requorum.plugin import confirm
 from tests.unit.builders import (
@@ -50,6 +52,11 @@ def current(facts: HostFacts, **machine: Any) -> HostFacts:
     return replace(facts, machine=found, data=facts.data and replace(facts.data, is_kubernetes=True))
 
 
+def restoring(facts: HostFacts) -> HostFacts:
+    """Return a current host without a sandbox, so that a bump has to restore its database."""
+    return current(facts, missing=("setpriv",))
+
+
 def decided(tmp_path: Path, given: Inventory, *hosts: HostFacts | UnreachableHost, **etcd: Any) -> Run:
     given = replace(given, etcd=replace(given.etcd, **etcd))
     run = Run("recovery", given, tmp_path, RECOVERY, "ada@desk", 1, (), survey(*hosts), recovery=RECOVERY)
@@ -58,10 +65,19 @@ def decided(tmp_path: Path, given: Inventory, *hosts: HostFacts | UnreachableHos
     return run
 
 
+@pytest.fixture(params=[current, restoring])
+def marker(request: pytest.FixtureRequest, tmp_path: Path) -> Marker:
+    return first_marker(tmp_path, request.param(stopped(0)))
+
+
 @pytest.fixture
-def marker(tmp_path: Path) -> Marker:
+def restore_marker(tmp_path: Path) -> Marker:
+    return first_marker(tmp_path, restoring(stopped(0)))
+
+
+def first_marker(tmp_path: Path, survivor: HostFacts) -> Marker:
     """Return the marker of a recovery that forces etcd-0 and bumps it, as it is read from a host."""
-    run = decided(tmp_path, inventory(), current(stopped(0)), emptied(1), emptied(2))
+    run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
     found = parse(run.marker.text())
     assert run.hosts(Role.BUMPED) == names(0)
     assert found is not None
@@ -70,8 +86,8 @@ def marker(tmp_path: Path) -> Marker:
 
 
 def cluster_of(marker: Marker) -> int:
-    assert marker.bump is not None
-    return marker.bump.cluster_id
+    assert marker.any_bump is not None
+    return marker.any_bump.cluster_id
 
 
 def forced(facts: HostFacts, marker: Marker, **machine: Any) -> HostFacts:
@@ -95,40 +111,84 @@ def test_bump_follows_the_possible_loss(
     run = decided(tmp_path, inventory(count), survivor, *map(emptied, range(1, count)), **etcd)
     assert run.bump is not None
     assert (run.current_diagnosis.verdict, run.bump.reason) == (Verdict.LOST, reason)
-    assert ('"bump"' in run.marker.text()) == bool(run.hosts(Role.BUMPED)) == (reason is None)
+    assert ('"database_bump"' in run.marker.text()) == bool(run.hosts(Role.BUMPED)) == (reason is None)
     assert bool(run.client_manual_tasks()) == (reason is Reason.DISABLED)
 
 
-@pytest.mark.parametrize("survivor", [stopped(0), current(stopped(0), data_free=1)], ids=["old tools", "no room"])
+@pytest.mark.parametrize(
+    "survivor",
+    [replace(stopped(0), machine=replace(stopped(0).machine, missing=("ip",))), current(stopped(0), data_free=1)],
+    ids=["old tools", "no room"],
+)
 def test_true_that_cannot_be_honoured_is_refused(tmp_path: Path, survivor: HostFacts) -> None:
     found = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), bump_revision=True).current_diagnosis
     assert (found.acts, [problem.code for problem in found.problems]) == (False, ["bump-impossible"])
 
 
 @pytest.mark.parametrize(
-    ("lost", "wanted", "warns"), [((1, 2), None, True), ((1, 2), False, False), ((2,), None, False)]
+    ("version", "lost", "wanted", "method", "warning"),
+    [
+        ("3.4.23", (1, 2), None, DatabaseBump, "If it cannot reach that host, they form a second"),
+        ("3.5.16", (2,), None, DatabaseBump, ""),
+        ("3.99.0", (1, 2), None, type(None), "If it cannot reach that host, they form a second"),
+        ("3.99.0", (1, 2), True, Restore, "will form a second, writable cluster if they start"),
+        ("3.99.0", (2,), None, Restore, ""),
+    ],
 )
-def test_unreached_majority_is_warned_about(
-    tmp_path: Path, lost: tuple[int, ...], wanted: bool | None, warns: bool
-) -> None:
+def test_auto_makes_no_new_ids_while_an_old_quorum_is_away(tmp_path, version, lost, wanted, method, warning) -> None:
     others = [unreachable(n) if n in lost else emptied(n) for n in (1, 2)]
-    run = decided(tmp_path, inventory(lost=lost), current(stopped(0)), *others, bump_revision=wanted)
-    warning = f"{name(1)}, {name(2)} will form a second, writable cluster"
-    confirmation = " ".join(text for _, text in confirm._consequences(run))
-    assert (warning in confirmation, warning in " ".join(run.client_manual_tasks())) == (warns, warns)
-    assert ("With `bump_revision: false`" in confirmation) == warns
+    survivor = current(stopped(0))
+    run = decided(tmp_path, inventory(lost=lost), survivor, *others, bump_revision=wanted)
+    tools = dict.fromkeys(("etcd_version", "etcdctl_version", "etcdutl_version"), version)
+    run.survey = survey(replace(survivor, machine=replace(survivor.machine, **tools)), *others)
+    run.diagnosis = add_forced_bump(run)
+    assert isinstance(run.marker.any_bump, method)
+    for shown in (" ".join(text for _, text in confirm._consequences(run)), " ".join(run.client_manual_tasks())):
+        assert warning in shown
+        assert ("writable cluster" in shown) == bool(warning)
+        assert ("every kubelet" in shown) == (run.marker.any_bump is None)
 
 
-def test_restore_is_warned_about_too(marker: Marker) -> None:
-    restoring = replace(marker, restore=marker.bump, bump=None, members=())
-    assert "second, writable cluster" in describe_second_cluster(restoring, names(*THREE), names(0))
-    assert describe_second_cluster(restoring, names(*THREE), names(0, 1)) == ""
+def test_restore_is_warned_about_too(restore_marker: Marker) -> None:
+    marker = replace(restore_marker, restore=restore_marker.bump, bump=None, members=(), forces=False)
+    assert "second, writable cluster" in describe_second_cluster(marker, names(*THREE), names(0))
+    assert describe_second_cluster(marker, names(*THREE), names(0, 1)) == ""
+
+
+@pytest.mark.parametrize(("count", "restarts"), [(2, False), (3, True)])
+def test_resumed_run_gives_the_first_runs_order_on_clients(tmp_path: Path, count: int, restarts: bool) -> None:
+    others = [emptied(n) for n in range(1, count)]
+    survivor = current(stopped(0, data(0, members(*range(count)))))
+    first = decided(tmp_path, inventory(count), survivor, *others, bump_revision=False)
+    survivor = forced(healthy(0, ALONE, leader=0), parse(first.marker.text()))
+    resumed = decided(tmp_path, inventory(count), survivor, *others, bump_revision=False)
+    assert [run.bump.result.lower().count("restart") for run in (first, resumed)] == [restarts, restarts]
+    assert resumed.marker.lossless is not restarts
+
+
+def test_bump_is_recorded_for_a_later_restore(marker: Marker) -> None:
+    [write] = operations.marker.record_restore(healthy(1), marker, [healthy(0)])
+    record = parse(write.content)
+    assert _highest_revision(replace(emptied(1), restored_by=record)) >= MARGIN
+    member = replace(healthy(0, cluster=cluster_of(marker)), restored_by=record)
+    [later] = operations.marker.record_restore(emptied(2), recovery_marker(), [member])
+    assert later.content == write.content
+
+
+@pytest.mark.parametrize("is_removed", [True, False])
+def test_only_a_removed_member_may_be_behind_by_a_bump(is_removed: bool) -> None:
+    old, new = data(1), data(0, ALONE, revision=MARGIN + 60)
+    db = replace(new.db, compact_revision=MARGIN + 50, removed=(old.node_id,) * is_removed)
+    problems = find_divergence([(stopped(0), replace(new, db=db)), (stopped(1), old)], may_start=True)
+    assert bool(problems) is not is_removed
 
 
 def test_staged_data_keeps_the_owner_of_the_data_directory_if_the_unit_runs_as_root(marker: Marker) -> None:
     survivor = stopped(0)
-    assert marker.bump is not None
-    [change] = operations.bump.stage(replace(survivor, unit=replace(survivor.unit, user="root")), RECOVERY, marker.bump)
+    assert marker.any_bump is not None
+    [change] = operations.bump.stage(
+        replace(survivor, unit=replace(survivor.unit, user="root")), RECOVERY, marker.any_bump
+    )
     assert vars(change)["user"] == ""
 
 
@@ -136,9 +196,12 @@ def test_staged_data_is_discarded_while_the_old_data_is_in_place(tmp_path: Path,
     alone = stopped(0, data(0, ALONE), fenced=True)
     survivor = forced(alone, marker, data_entries=("member", f"{STAGING}.staged"))
     run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
-    assert (run.hosts(Role.BUMPED), run.marker.bump) == (names(0), marker.bump)
+    assert (run.hosts(Role.BUMPED), run.marker.any_bump) == (
+        names(0),
+        first_marker(tmp_path, current(stopped(0))).any_bump,
+    )
     assert [type(change).__name__ for change in operations.bump.settle(survivor)] == ["DiscardRestored"]
-    assert decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), bump_revision=False).marker.bump is None
+    assert decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), bump_revision=False).marker.any_bump is None
 
 
 @pytest.mark.parametrize(("stage", "moves"), [("staged", True), ("installed", False)])
@@ -149,7 +212,7 @@ def test_interrupted_swap_is_finished(tmp_path: Path, marker: Marker, stage: str
     run = decided(tmp_path, inventory(), survivor, behind, emptied(2), bump_revision=False)
     found = run.current_diagnosis
     assert (found.verdict, found.acts, found.survivor) == (Verdict.UNFINISHED, True, name(0))
-    assert (run.hosts(Role.BUMPED), run.marker.bump) == ((), marker.bump)
+    assert (run.hosts(Role.BUMPED), run.marker.any_bump) == ((), marker.any_bump)
     changes = [type(change).__name__ for change in operations.bump.settle(survivor)]
     assert changes[changes.index("StopEtcd") + 1 :] == [*["MoveAside"] * moves, "InstallRestored", "RemoveStaging"]
 
@@ -158,17 +221,19 @@ def test_interrupted_swap_is_finished(tmp_path: Path, marker: Marker, stage: str
 
 
 def test_bumped_survivor_is_not_bumped_again_and_old_data_is_stale(tmp_path: Path, marker: Marker) -> None:
-    survivor = forced(stopped(0, data(0, ALONE, cluster=cluster_of(marker), revision=MARGIN + 50), fenced=True), marker)
+    removed = tuple(m.id for m in members(1, 2) if marker.database_bump)
+    bumped = data(0, ALONE, cluster=cluster_of(marker), revision=MARGIN + 50, removed=removed)
+    survivor = forced(stopped(0, bumped, fenced=True), marker)
     run = decided(tmp_path, inventory(), survivor, stopped(1, fenced=True, marker=marker), stopped(2))
     found = run.current_diagnosis
     assert (found.verdict, found.acts, found.stale_members) == (Verdict.UNFINISHED, True, names(1, 2))
-    assert (run.hosts(Role.BUMPED), run.marker.bump) == ((), marker.bump)
+    assert (run.hosts(Role.BUMPED), run.marker.any_bump) == ((), marker.any_bump)
 
 
 @pytest.mark.parametrize("stage", ["swapping", "stopped", "serving"])
 def test_bump_is_resumed_next_to_an_empty_control_plane(tmp_path: Path, stage: str) -> None:
     """The bumped WAL no longer shows that the first node of kubeadm has bootstrapped since."""
-    marker = decided(tmp_path, inventory(), emptied(0), emptied(1), current(stopped(2))).marker
+    marker = decided(tmp_path, inventory(), emptied(0), emptied(1), restoring(stopped(2))).marker
     bumped = data(2, members(2), cluster=cluster_of(marker), revision=MARGIN + 50)
     swapping = {"data_entries": (f"{STAGING}.staged",), "data_aside": frozenset({f"{RECOVERY}-before-bump"})}
     survivor = {
@@ -188,11 +253,12 @@ def test_join_rollback_does_not_bump_again(tmp_path: Path, marker: Marker) -> No
     survivor = forced(stopped(0, data(0, two, cluster=cluster_of(marker), revision=MARGIN + 50)), rolling_back)
     run = decided(tmp_path, inventory(), survivor, emptied(1, STOPPED, marker=marker), emptied(2, STOPPED))
     assert (run.current_diagnosis.verdict, run.acts) == (Verdict.LOST, True)
-    assert (run.hosts(Role.BUMPED), run.marker.bump) == ((), marker.bump)
+    assert (run.hosts(Role.BUMPED), run.marker.any_bump) == ((), marker.any_bump)
 
 
-def test_member_that_joined_after_the_bump_can_be_the_next_survivor(marker: Marker) -> None:
+def test_member_that_joined_after_the_bump_can_be_the_next_survivor(restore_marker: Marker) -> None:
     """Its data knows of no removal, unlike that of a member that joined after a plain forced start."""
+    marker = restore_marker
     old = tuple(line_of(m.id + 16, m.peer_urls, learner=False) for m in members(*THREE))
     lost = replace(emptied(0), forced_by=replace(marker, members=old))
     joined = stopped(1, data(1, members(0, 1), cluster=cluster_of(marker), revision=MARGIN + 60))

@@ -169,6 +169,7 @@ def test_both_at_once() -> None:
 @pytest.mark.parametrize(("version", "bump"), [("3.5.6", None), ("3.5.16", False)])
 def test_without_a_bump_the_quorum_stays_and_the_loss_is_stated(version: str, bump: bool | None) -> None:
     hosts = (kubeadm(f, version) for f in (serving(0, elected()), crashing(1), serving(2, rejoined())))
+    hosts = (replace(f, machine=replace(f.machine, missing=("setpriv",))) for f in hosts)  # no sandbox
     found = diagnose(replace(inventory(), etcd=replace(inventory().etcd, bump_revision=bump)), survey(*hosts))
     assert (found.verdict, found.acts, found.removals) == (Verdict.DEGRADED, True, members(1))
     assert "Restart the API servers" in found.loss

@@ -1,0 +1,145 @@
+"""Raise the revision in a copy of a stopped member's data, so that the cluster keeps its IDs.
+
+Invariant: the member's own files are only read. The copy counts as staged only after etcd has served it at the new revision.
+
+At its start, etcd raises its revision to that of the last compaction. So it is enough to overwrite the two values in which
+the database records that compaction. See docs/revision-bump.md.
+"""
+
+from __future__ import annotations
+
+import base64
+from dataclasses import dataclass
+from typing import cast
+
+from requorum.changes import sandbox, sandbox_queries
+from requorum.changes.base import Change, ChangeFailedError, Shell, quote
+from requorum.changes.restore import at_stage, finish_staging
+from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.facts.database import read_database
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import DatabaseBump
+from requorum.facts.process import IS_RUNNING
+from requorum.facts.restore import Stage
+from requorum.facts.runtime import TOOL
+from requorum.remote import Remote
+from requorum.remote.recording import filtered, recorded_errors
+from requorum.remote.watch import with_watch
+
+_UNTOUCHED = "The survivor's own data was not changed."
+
+_COMPACT = """request compact --physical 1 2> refusal || grep -q 'has been compacted' refusal || { cat refusal >&2; return 1; }"""
+"""Makes etcd record a compaction. Revision 1 has no history to lose."""
+
+_TAKE_SNAPSHOT = "--snapshot-count 1"
+"""After a Raft snapshot, a new member receives the database. If it replayed the whole WAL, it would never see the bump."""
+
+
+@dataclass(frozen=True)
+class StageBump(Change):
+    """Copy the data to the staging directory, write the new revision into the copy, and start a sandbox etcd on it."""
+
+    snap_dir: str
+    wal_dir: str
+    staging: str
+    """The staging directory's path, without the stage."""
+    scratch: str
+    """The sandbox directory."""
+    record: DatabaseBump
+    name: str
+    client_urls: tuple[str, ...]
+    version: str
+    user: str = ""
+    """See `StageRestore.user`."""
+    loading: int = 0
+    """Extra seconds for the sandbox to load the database."""
+
+    def describe(self) -> str:
+        return (
+            f"copy the data to {quote(self._path(Stage.STAGED))}; raise the copy's compacted revision by {self.record.bump}; "
+            "start a sandbox etcd on the copy, which must serve that revision and save a Raft snapshot"
+        )
+
+    def test(self) -> str:
+        return "false  # an earlier copy may lack later writes"
+
+    def act(self) -> str:
+        """Return the first part of the change, which makes the copy."""
+        return f"""{IS_RUNNING}{sandbox.STOP}
+! etcd_lives || {{ echo "etcd is running, so its data was not copied" >&2; return 1; }}
+scratch={quote(self.scratch)}
+clean && rm -rf "$part" && {{ [ ! -e "$staged" ] || mv -T "$staged" "$part"; }} && rm -rf "$part" || return 1
+mkdir -m 0700 "$part" "$part"/member{{,/snap,/wal}} || return 1
+{sandbox.copy(quote(self.snap_dir), quote(self.wal_dir), to="$part")}"""
+
+    @property
+    def seconds(self) -> float:
+        """Allow for the sandbox and a slow disk. The deadline starts again while the copy grows."""
+        return 900 + sandbox.SECONDS + self.loading
+
+    def do(self, shell: Shell) -> bool:
+        """Stage the bumped data. Raises ChangeFailedError if the copy cannot be edited, or etcd does not serve it."""
+        self._run(shell, "copy the data to the staging directory", self.act())
+        try:
+            db, marks = self._read_copy(shell)
+            if not marks:
+                self._run(shell, "compact the copy at revision 1", self._in_sandbox(db, _COMPACT))
+                compacted, marks = self._read_copy(shell)
+                if not marks:
+                    raise DataError("etcd has recorded no compaction in it")
+                if compacted.revision != db.revision:
+                    raise DataError(f"its revision went from {db.revision} to {compacted.revision} in the sandbox")
+        except DataError as error:
+            raise ChangeFailedError(f"The copy of the database cannot be bumped: {error}.\n{_UNTOUCHED}") from None
+        revision = max(db.revision, self.record.revision) + self.record.bump
+        self._run(shell, "write the new revision into the copy", _write_marks(marks, revision))
+        trial = self._in_sandbox(db, _verify(revision), _TAKE_SNAPSHOT)
+        self._run(shell, "try the copy in a sandbox", f"{trial}\n{finish_staging(self.user)}")
+        return True
+
+    def after(self, facts: HostFacts) -> HostFacts:
+        return at_stage(facts, self.staging, Stage.STAGED)
+
+    def _path(self, stage: Stage) -> str:
+        return f"{self.staging}.{stage.value}"
+
+    def _read_copy(self, shell: Shell) -> tuple[Db, tuple[int, ...]]:
+        remote, snap = cast(Remote, shell), f"{self._path(Stage.PARTIAL)}/member/snap"
+        return read_database(remote, snap, read_db()), read_database(remote, snap, locate_compaction_marks())
+
+    def _run(self, shell: Shell, title: str, body: str) -> None:
+        paths = f"part={quote(self._path(Stage.PARTIAL))} staged={quote(self._path(Stage.STAGED))}"
+        script = f"#: {title}\n" + with_watch(f"{TOOL}\nset -o pipefail\n{paths}\nact() {{\n{body}\n}}\nact\n")
+        result = shell.run(filtered(script, recorded_errors), seconds=self.seconds + 30, change=True)
+        if result.exit != 0:
+            error = recorded_errors(result.stderr).strip()[-2000:]
+            raise ChangeFailedError(f"exit {result.exit}: {error}\n{_UNTOUCHED}")
+
+    def _in_sandbox(self, db: Db, query: str, flags: str = "") -> str:
+        """Return shell code that runs etcd on the copy until a query has succeeded. The default quota must not apply."""
+        tls_if = '[ -z "$etcd_login" ]' if db.auth_enabled else "false"
+        return f"""{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}
+ask() {{{sandbox_queries.CONNECT}
+read_revision || return 1
+{query}
+}}
+{sandbox.prepare(quote(self.scratch), quote(f"{self.snap_dir}/db"), self.version, self.loading)}
+{sandbox.keep('"$part"', self.name, self.client_urls)}
+{sandbox.answer(f"--quota-backend-bytes=-1 {flags}", tls_if)}
+rm -f "$part"/member/wal/*.tmp || return 1"""
+
+
+def _write_marks(offsets: tuple[int, ...], revision: int) -> str:
+    value = base64.b64encode(revision.to_bytes(8, "big")).decode()
+    return f"""for at in {" ".join(map(str, offsets))}; do  # revision {revision}
+  printf %s {value} | base64 -d | dd of="$part/member/snap/db" seek=$at oflag=seek_bytes conv=notrunc status=none || return 1
+done"""
+
+
+def _verify(revision: int) -> str:
+    """Return the query that succeeds once etcd serves this revision and no older one, and has saved a Raft snapshot."""
+    return f"""[ "$revision" -ge {revision} ] || {{ echo "its revision is $revision instead of {revision}" >&2; return 1; }}
+! request get key --keys-only --rev={revision - 1} 2> refusal && grep -q 'has been compacted' refusal || {{
+  echo "it does not report revision {revision - 1} as compacted" >&2; return 1; }}
+until grep -q 'saved snapshot' log; do sleep 0.01; done  # the sandbox's time limit ends this"""
