@@ -6,6 +6,8 @@ from collections.abc import Collection, Sequence
 
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
 from requorum.diagnosis.members import classify, classify_outage
+from requorum.diagnosis.requirements import check_sandbox
+from requorum.diagnosis.snapshot_versions import restore_tool_version
 from requorum.diagnosis.unreachable import Survey
 from requorum.etcd.versions import capabilities
 from requorum.facts.bump import is_swapping
@@ -41,18 +43,17 @@ def is_kubeadm(facts: HostFacts) -> bool:
     return facts.unit.runtime.kind == "static-pod" and facts.unit.runtime.profile == KUBEADM
 
 
-def restore_tool_version(facts: HostFacts) -> str:
-    """Return the version of the program that runs `snapshot restore` on a host; empty if it is unknown."""
-    machine = facts.machine
-    if facts.unit.runtime.uses_image:
-        return machine.etcd_version
-    has_etcdutl = capabilities(machine.etcd_version).has_etcdutl
-    return (machine.etcdutl_version if has_etcdutl else "") or machine.etcdctl_version
-
-
 def can_bump_in_database(facts: HostFacts) -> bool:
     """Return whether a survivor can be bumped without new IDs. That needs a rehearsed version of etcd, and a sandbox."""
-    return capabilities(facts.machine.etcd_version).bumps_in_database and not facts.machine.missing
+    db = facts.on_disk.db if facts.on_disk else None
+    lacks_login = db is not None and db.auth_enabled and "openssl" in facts.machine.missing
+    has_sandbox = not check_sandbox(facts, "tries the bump") and not lacks_login
+    return has_sandbox and capabilities(facts.machine.etcd_version).bumps_in_database
+
+
+def can_bump(facts: HostFacts) -> bool:
+    """Return whether a survivor has the programs for a bump by either method."""
+    return can_bump_in_database(facts) or capabilities(restore_tool_version(facts)).bumps_revision
 
 
 def find_interrupted_swap(reached: Sequence[HostFacts]) -> HostFacts | None:

@@ -132,6 +132,15 @@ def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
     return problems + check_space(joiner, [*uses, *_moved_wal(joiner)])
 
 
+def check_room_for_bump(survivor: HostFacts) -> list[Problem]:
+    """Return why the survivor cannot keep a bumped copy of its data next to the old data and the backups."""
+    used = survivor.machine.data_used
+    backups = database_bytes(survivor) + (0 if survivor.forced_by_marker else used)
+    uses = [Use("data", used + SEGMENT, "a bumped copy of the data"), Use("backup", backups, "the backups")]
+    problems = [_nested_mount(survivor, path) for path in reversed(survivor.machine.mounted_within)]
+    return problems + check_space(survivor, [*uses, *_moved_wal(survivor)])
+
+
 def _moved_wal(facts: HostFacts) -> list[Use]:
     """Return the space that a WAL on another file system takes in the data directory, and frees, when it is moved aside."""
     size = facts.machine.provisions.wal_used

@@ -8,11 +8,12 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+from requorum.diagnosis.bump import can_bump
 from requorum.diagnosis.capacity import check_capacity
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
 from requorum.diagnosis.requirements import check_programs, check_sandbox, check_user_access
 from requorum.diagnosis.runtime import runtime_obstacles
-from requorum.diagnosis.snapshot_versions import check_etcdutl, restore_tool_version
+from requorum.diagnosis.snapshot_versions import check_etcdutl
 from requorum.diagnosis.start_failures import (
     check_not_masked,
     check_ownership,
@@ -404,7 +405,7 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) ->
             f"etcd is {version}. The recovery was planned before this version was known. No etcd has been stopped."
         )
         problems = [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
-    elif not problems and read.name == survivor.name and _can_bump(survivor) and not _can_bump(read):
+    elif not problems and read.name == survivor.name and can_bump(survivor) and not can_bump(read):
         summary = (
             f"The recovery was planned before the programs in the image {read.image} could be run. "
             "They lack the restore tool that the plan assumed. No etcd has been stopped."
@@ -415,11 +416,6 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) ->
     if problems and (note := host_binary_note(read)):
         problems[-1] = replace(problems[-1], remedy=f"{problems[-1].remedy}\n{note}")
     return problems
-
-
-def _can_bump(facts: HostFacts) -> bool:
-    version = restore_tool_version(facts)
-    return bool(version) and capabilities(version).bumps_revision
 
 
 def manual_force_flags(facts: HostFacts) -> list[str]:

@@ -10,11 +10,11 @@ from requorum.diagnosis.bump import (
     can_bump_in_database,
     find_absent_quorum,
     may_lose_writes,
-    restore_tool_version,
     uses_kubernetes,
 )
-from requorum.diagnosis.capacity import check_capacity
+from requorum.diagnosis.capacity import check_room_for_bump
 from requorum.diagnosis.lineage import unfinished_join_rollback
+from requorum.diagnosis.snapshot_versions import restore_tool_version
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
 from requorum.facts.bump import bump_of, includes_bump, is_bumped, recorded_bumps, revision_of, v2_data_command
@@ -80,7 +80,7 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
         is_kubernetes=is_kubernetes,
         may_have_lost_writes=may_have_lost,
         behind=recorded.bump - MARGIN if recorded else _lag(survivor, reached),
-        obstacles=check_capacity(survivor, survivor),
+        obstacles=check_room_for_bump(survivor),
     )
     if can_bump_in_database(survivor):
         decision = decide(tools={})

@@ -6,12 +6,13 @@ from requorum.changes import Change
 from requorum.changes.bump import StageBump
 from requorum.changes.restore import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
 from requorum.diagnosis.capacity import database_bytes, seconds_to_load
+from requorum.diagnosis.requirements import owner_of
 from requorum.facts.bump import aside_id, bump_stage, is_swapping, staging_id
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore
 from requorum.facts.restore import Stage, staging_directory
 from requorum.operations.etcd import move_data_aside
-from requorum.operations.restore import owner_of, separate_wal_dir
+from requorum.operations.restore import separate_wal_dir
 from requorum.runtimes.registry import runtime_of
 
 _SANDBOX = "/var/lib/requorum/bump-sandbox"

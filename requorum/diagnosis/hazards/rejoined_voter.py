@@ -11,13 +11,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.bump import can_bump_in_database, is_kubeadm, restore_tool_version
+from requorum.diagnosis.bump import can_bump, is_kubeadm
 from requorum.diagnosis.keep_stopped import stays_stopped
 from requorum.diagnosis.lineage import first_difference, is_half_forced
 from requorum.diagnosis.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import lines, names_of
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.versions import capabilities
 from requorum.facts.api import Api
 from requorum.facts.host import HostFacts
 from requorum.facts.v2_api import NOT_QUERIED
@@ -58,10 +57,8 @@ class RejoinedVoters:
 
     def allows_bump(self, inventory: Inventory) -> bool:
         """Return whether a forced start would be followed by a bump, which is its only purpose here."""
-        can_bump = (
-            can_bump_in_database(self.survivor) or capabilities(restore_tool_version(self.survivor)).bumps_revision
-        )
-        return self.survivor.own_marker is not None or (inventory.etcd.bump_revision is not False and can_bump)
+        is_wanted = inventory.etcd.bump_revision is not False
+        return self.survivor.own_marker is not None or (is_wanted and can_bump(self.survivor))
 
     def disregarded_in(self, survey: Survey) -> Survey:
         """Return the survey as it would be if these hosts had stayed empty."""
