@@ -38,6 +38,10 @@ class BackupError(Exception):
     """A directory is not a usable backup. The message says why."""
 
 
+class DamagedManifestError(BackupError):
+    """The manifest is missing or malformed, as opposed to unreadable or of another format."""
+
+
 @dataclass(frozen=True)
 class SavedFile:
     """A file of a backup."""
@@ -79,6 +83,13 @@ class Manifest:
     """How many v2 keys and directories the cluster had, without hidden and expiring ones; None if it is unknown."""
     v2_error: str = ""
     """Why the v2 data is not in the backup, although there may be some."""
+    predecessors: Mapping[str, str] = field(default_factory=dict)
+    """The IDs that this cluster had before restores, each with the time of that restore, in the form of `stamp`."""
+
+    @property
+    def stamp(self) -> str:
+        """The time as in the names of backups and runs. Such texts sort in the order of time."""
+        return f"{self.taken_at:%Y%m%dT%H%M%SZ}"
 
     @property
     def has_v2(self) -> bool:
@@ -145,6 +156,7 @@ def parse_manifest(text: str) -> Manifest:
         }
         if SNAPSHOT not in files or any("/" in name or "\0" in name for name in files):
             raise ValueError(f"expected {SNAPSHOT} and other plain file names, found {sorted(files)}")
+        predecessors = _typed(fields, "predecessors", dict) if "predecessors" in fields else {}
         return Manifest(
             cluster=_typed(fields, "cluster", str),
             cluster_id=_typed(fields, "cluster_id", str),
@@ -157,11 +169,12 @@ def parse_manifest(text: str) -> Manifest:
             missing=_typed(fields, "missing", dict),
             v2_keys=None if fields["v2_keys"] is None else _typed(fields, "v2_keys", int),
             v2_error=_typed(fields, "v2_error", str),
+            predecessors={id_: _typed(predecessors, id_, str) for id_ in predecessors},
         )
     except KeyError as error:
-        raise BackupError(f"is damaged: the key {error} is missing") from None
+        raise DamagedManifestError(f"is damaged: the key {error} is missing") from None
     except (ValueError, TypeError, RecursionError) as error:
-        raise BackupError(f"is damaged: {error}") from None
+        raise DamagedManifestError(f"is damaged: {error}") from None
 
 
 def _typed(fields: Mapping[str, Any], key: str, kind: type[Value]) -> Value:
@@ -179,9 +192,10 @@ def read_backup(directory: Path) -> Backup:
     try:
         return Backup(directory, parse_manifest(path.read_text(encoding="utf-8", errors="replace")))
     except OSError as error:
-        raise BackupError(f"{path} cannot be read: {error.strerror}.") from None
+        kind = DamagedManifestError if isinstance(error, FileNotFoundError) else BackupError
+        raise kind(f"{path} cannot be read: {error.strerror}.") from None
     except BackupError as error:
-        raise BackupError(f"{path} {error}.") from None
+        raise type(error)(f"{path} {error}.") from None
 
 
 def list_backups(parent: Path, cluster: str) -> list[Backup]:

@@ -121,8 +121,10 @@ def _show(outcome: Outcome) -> None:
     ]
     print(f"{'SAVED':{LABEL_WIDTH}}{outcome.backup.directory}")
     print(labelled("verified", f"{', '.join(contents)}."))
-    if outcome.removed:
-        print(labelled("removed", f"{plural(len(outcome.removed), 'older backup')}."))
+    if outcome.pruned.removed:
+        print(labelled("removed", f"{plural(len(outcome.pruned.removed), 'older backup')}."))
+    for path in outcome.pruned.before_restore:
+        print(labelled("kept", f"{path.name} has the data from before a restore or a revision bump."))
     sys.stdout.flush()
     for warning in outcome.warnings:
         _warn("warning", warning)

@@ -9,7 +9,7 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
 
@@ -25,11 +25,23 @@ from requorum.remote.atomic_file import atomic_file
 
 CLOCK_SLACK = 300
 """How many seconds a backup's time may be in the future, since another machine may have written it."""
+_MOVE_IT = "To end this warning, delete or rename it."
 
 
 def backups_directory(inventory: Inventory) -> Path:
     """Return the directory for the cluster's backups if `--to` is not given."""
     return (inventory.backup.to or backup_dir.DEFAULT_DIRECTORY).absolute()
+
+
+@dataclass
+class Pruned:
+    """What `--keep` did with the backups beyond its number."""
+
+    removed: list[Path] = field(default_factory=list)
+    before_restore: list[Path] = field(default_factory=list)
+    """The last backups from before restores. They stay, because they may have the only copy of what a restore undid."""
+    warnings: list[str] = field(default_factory=list)
+    """Why each of the others stays."""
 
 
 @dataclass(frozen=True)
@@ -78,26 +90,45 @@ class BackupStore:
             os.close(descriptor)
         return Backup(directory, manifest)
 
-    def prune(self, new: Backup, keep: int) -> tuple[list[Path], list[str]]:
-        """Remove the backups before the newest `keep`, of which `new` is the first. Raises OSError.
-
-        Returns:
-            The removed directories, and a note for each one that stays because no newer backup replaces it.
-        """
+    def prune(self, new: Backup, keep: int) -> Pruned:
+        """Remove the backups before the newest `keep`, of which `new` is the first. Raises OSError."""
         older = [
             one for one in list_backups(self.parent, self.cluster) if one.manifest.taken_at < new.manifest.taken_at
         ]
-        kept, removed, notes = [new], [], []
+        own_ids = {new.manifest.cluster_id, *new.manifest.predecessors}
+        kept, pruned = [new], Pruned()
         for backup in older:
+            if backup.manifest.cluster_id not in own_ids:
+                continue
             if len(kept) < keep:
                 kept += [] if backup.damage(hashes=False) else [backup]
+            elif backup.manifest.cluster_id in new.manifest.predecessors and not _is_superseded(backup, kept):
+                kept.append(backup)
+                pruned.before_restore.append(backup.directory)
             elif reason := _reason_to_keep(backup, new, kept):
                 kept.append(backup)
-                notes.append(f"{backup.directory.name} was not removed: {reason}.")
+                pruned.warnings.append(f"{backup.directory.name} was not removed: {reason}. {_MOVE_IT}")
             else:
                 shutil.rmtree(backup.directory.rename(f"{backup.directory}{PARTIAL}"))
-                removed.append(backup.directory)
-        return removed, notes
+                pruned.removed.append(backup.directory)
+        pruned.warnings += [
+            f"{one.directory.name} was not removed: it is of cluster {one.manifest.cluster_id}, and nothing shows that "
+            f"cluster {new.manifest.cluster_id} has replaced that one. {_MOVE_IT}"
+            for one in older[keep - 1 :]
+            if one.manifest.cluster_id not in own_ids
+        ]
+        return pruned
+
+
+def _is_superseded(old: Backup, kept: list[Backup]) -> bool:
+    """Return whether a complete, undamaged backup with the same cluster ID and at least the same revision is kept."""
+    return any(
+        one.manifest.cluster_id == old.manifest.cluster_id
+        and one.manifest.revision >= old.manifest.revision
+        and not one.manifest.v2_error
+        and not one.damage()
+        for one in kept
+    )
 
 
 def _reason_to_keep(old: Backup, new: Backup, kept: list[Backup]) -> str:
@@ -105,9 +136,7 @@ def _reason_to_keep(old: Backup, new: Backup, kept: list[Backup]) -> str:
 
     Hosts that lost their data may bootstrap an empty cluster with the same ID. Its backups must not displace the real ones.
     """
-    if old.manifest.cluster_id != new.manifest.cluster_id:
-        return f"it is of cluster {old.manifest.cluster_id}, and the new one is of cluster {new.manifest.cluster_id}"
-    if old.manifest.revision > new.manifest.revision:
+    if old.manifest.cluster_id == new.manifest.cluster_id and old.manifest.revision > new.manifest.revision:
         return f"its revision {old.manifest.revision} is higher than the cluster's"
     saved = {name for backup in kept for name in backup.manifest.files}
     for host in new.manifest.missing:

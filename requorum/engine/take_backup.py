@@ -25,7 +25,8 @@ from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis import authentication, backup_source
 from requorum.diagnosis.capacity import CORRUPT, database_bytes, has_alarm
 from requorum.engine.backup_contents import verify_snapshot, verify_v2
-from requorum.engine.backup_store import BackupStore
+from requorum.engine.backup_lineage import find_predecessors
+from requorum.engine.backup_store import BackupStore, Pruned
 from requorum.engine.backup_workspace import UnlockedShell, workspace
 from requorum.engine.discovery import Hints
 from requorum.engine.survey import Surveyor
@@ -66,7 +67,7 @@ class Outcome:
     warnings: list[str]
     failures: list[str]
     """What should have worked and did not. Older backups are then left alone."""
-    removed: list[Path] = field(default_factory=list)
+    pruned: Pruned = field(default_factory=Pruned)
 
 
 def take_backup(inventory: Inventory, parent: Path, keep: int | None) -> Outcome:
@@ -79,17 +80,18 @@ def take_backup(inventory: Inventory, parent: Path, keep: int | None) -> Outcome
         earlier = list_backups(parent, inventory.cluster)
         with store.unfinished() as (part, now), ExitStack() as cleanup:
             job = _Job(inventory, part, cleanup)
-            outcome = Outcome(store.publish(part, job.run(now)), job.warnings, job.failures)
+            outcome = Outcome(store.publish(part, job.run(now, earlier)), job.warnings, job.failures)
         revision = outcome.backup.manifest.revision
-        if earlier and (before := earlier[0].manifest.revision) > revision:
+        is_restored = bool(earlier) and earlier[0].manifest.cluster_id in outcome.backup.manifest.predecessors
+        if earlier and not is_restored and (before := earlier[0].manifest.revision) > revision:
             outcome.warnings.append(
                 f"The revision has gone back from {before} to {revision} since the last backup. "
                 "Unless the cluster was restored, it has lost data."
             )
         if keep is not None and not outcome.failures:
             try:
-                outcome.removed, notes = store.prune(outcome.backup, keep)
-                outcome.warnings += notes
+                outcome.pruned = store.prune(outcome.backup, keep)
+                outcome.warnings += outcome.pruned.warnings
             except OSError as error:
                 outcome.failures.append(f"An older backup could not be removed: {error.filename}: {error.strerror}.")
     return outcome
@@ -113,7 +115,7 @@ class _Job:
         self.warnings: list[str] = []
         self.failures: list[str] = []
 
-    def run(self, now: datetime) -> Manifest:
+    def run(self, now: datetime, earlier: Sequence[Backup]) -> Manifest:
         """Survey, save and verify. Return the manifest. Raises NoBackupError."""
         reached = self._survey()
         if problems := backup_source.objections(self._inventory, reached, self._missing):
@@ -130,9 +132,11 @@ class _Job:
         if has_alarm(source, CORRUPT):
             self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
         status = source.api.status
+        cluster_id = f"{status.cluster_id:x}" if status else ""
+        restores = [facts.restored_by for facts in reached if facts.restored_by]
         return Manifest(
             cluster=self._inventory.cluster,
-            cluster_id=f"{status.cluster_id:x}" if status else "",
+            cluster_id=cluster_id,
             taken_at=now,
             host=source.name,
             etcd_version=status.version if status else "",
@@ -144,6 +148,7 @@ class _Job:
             missing=dict(sorted(self._missing.items())),
             v2_keys=v2_keys,
             v2_error=v2_error,
+            predecessors=find_predecessors(cluster_id, self._part / backup_dir.SNAPSHOT, restores, earlier),
         )
 
     def _survey(self) -> list[HostFacts]:

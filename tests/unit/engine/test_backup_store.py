@@ -12,7 +12,7 @@ import pytest
 
 from requorum.audit.backup_dir import Backup, BackupError, Manifest, SavedFile, list_backups, read_backup
 from requorum.diagnosis.verdict import Diagnosis, diagnose
-from requorum.engine.backup_store import BackupStore, inspect_newest_backup
+from requorum.engine.backup_store import BackupStore, Pruned, inspect_newest_backup
 from requorum.engine.find_snapshots import suggest_snapshots
 from requorum.inventory import Backup as Settings
 from requorum.inventory import Inventory, load
@@ -72,7 +72,7 @@ def test_keep_removes_only_older_backups_of_the_cluster(tmp_path: Path) -> None:
     saved(tmp_path, 21).directory.rename(tmp_path / "before-upgrade")
     (tmp_path / "prod-20200101T000000Z").mkdir()
     before = set(tmp_path.iterdir())
-    assert BackupStore(tmp_path, "prod").prune(new, 2) == ([oldest.directory], [])
+    assert BackupStore(tmp_path, "prod").prune(new, 2) == Pruned([oldest.directory])
     assert set(tmp_path.iterdir()) == before - {oldest.directory}
     assert old.damage() == []
 
@@ -90,14 +90,14 @@ def test_keep_spares_what_the_new_backup_does_not_replace(
 ) -> None:
     older = [saved(tmp_path, 1), saved(tmp_path, 2)]
     new = saved(tmp_path, 0, **fields)
-    _, notes = BackupStore(tmp_path, "prod").prune(new, 1)
+    notes = BackupStore(tmp_path, "prod").prune(new, 1).warnings
     assert list_backups(tmp_path, "prod") == [new, *older[:count]]
     assert reason in notes[0]
 
 
 def test_keep_spares_an_operators_file(tmp_path: Path) -> None:
     (saved(tmp_path, 1).directory / "notes.txt").touch()
-    assert BackupStore(tmp_path, "prod").prune(saved(tmp_path, 0), 1)[0] == []
+    assert BackupStore(tmp_path, "prod").prune(saved(tmp_path, 0), 1).removed == []
 
 
 def codes(given: Inventory) -> list[str]:
