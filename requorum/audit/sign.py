@@ -13,7 +13,9 @@ import re
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 
 NAMESPACE = "requorum"
@@ -137,14 +139,39 @@ def signed_by(message: bytes, signature: bytes, namespace: str = NAMESPACE) -> s
     return found[0].decode() if found and not done.returncode else ""
 
 
-def allowed_principal(message: bytes, signature: bytes, allowed_signers: Path) -> str:
-    """Return the name under which an allowed signers file accepts the signature, or "". Raises SigningError."""
-    listed = ["-f", str(allowed_signers.absolute())]
-    names = _check(["find-principals", *listed], signature).stdout.decode(errors="replace").splitlines()
-    for name in (name for line in names for name in line.split(",")):
-        if not _check(["verify", *listed, "-n", NAMESPACE, "-I", name], signature, message).returncode:
-            return name
+def allowed_principal(message: bytes, signature: bytes, allowed_signers: Path, at: datetime | None = None) -> str:
+    """Return the name under which an allowed signers file accepts a valid signature, or "". Raises SigningError.
+
+    Args:
+        at: the time at which the key must be valid; by default, now.
+    """
+    # In local time, because OpenSSH accepts UTC only from 9.1 on.
+    when = [f"-Overify-time={at.astimezone():%Y%m%d%H%M%S}"] if at else []
+
+    def check(line: bytes, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+        with _piped(line + b"\n") as listed:
+            return _check([*arguments, *when, "-f", f"/dev/fd/{listed}"], signature, message, [listed])
+
+    # Each line is tried alone: `find-principals` stops at a key's first line, even if that is for another namespace.
+    for line in _lines_with_key(allowed_signers, signature):
+        for name in re.findall(r"[^,\n]+", check(line, "find-principals").stdout.decode(errors="replace")):
+            if not check(line, "verify", "-n", NAMESPACE, "-I", name).returncode:
+                return name
     return ""
+
+
+def _lines_with_key(allowed_signers: Path, signature: bytes) -> Iterator[bytes]:
+    """Yield the lines with a key that the signature contains: the signer's, or that of its certificate's authority."""
+    content = base64.b64decode(signature.removeprefix(_BEGIN).removesuffix(_END))
+    try:
+        with allowed_signers.open("rb") as file:
+            for line in file:
+                for word in line.split():
+                    with suppress(binascii.Error):
+                        if word.startswith(b"AAAA") and base64.b64decode(word) in content:
+                            yield line
+    except OSError as error:
+        raise SigningError(f"{allowed_signers} cannot be read: {error.strerror or error}.") from error
 
 
 def _is_canonical(signature: bytes) -> bool:
@@ -157,14 +184,24 @@ def _is_canonical(signature: bytes) -> bool:
     return signature == _BEGIN + b"".join(lines) + _END
 
 
-def _check(arguments: list[str], signature: bytes, message: bytes = b"") -> subprocess.CompletedProcess[bytes]:
-    """Run `ssh-keygen -Y` on a signature. A pipe carries it, so that no file is written."""
+def _check(
+    arguments: list[str], signature: bytes, message: bytes = b"", descriptors: Sequence[int] = ()
+) -> subprocess.CompletedProcess[bytes]:
+    """Run `ssh-keygen -Y` on a signature."""
+    with _piped(signature) as reader:
+        command = ["ssh-keygen", "-Y", *arguments, "-s", f"/dev/fd/{reader}"]
+        return _call(command, message, descriptors=[reader, *descriptors])
+
+
+@contextmanager
+def _piped(data: bytes) -> Iterator[int]:
+    """Yield a descriptor from which the data can be read once, so that no file is written."""
     reader, writer = os.pipe()
     try:
         os.set_blocking(writer, False)
-        os.write(writer, signature)  # what exceeds the pipe's buffer is cut off, and is then invalid
+        os.write(writer, data)  # what exceeds the pipe's buffer is cut off, and is then invalid
         os.close(writer)
-        return _call(["ssh-keygen", "-Y", *arguments, "-s", f"/dev/fd/{reader}"], message, descriptors=[reader])
+        yield reader
     finally:
         os.close(reader)
 

@@ -6,15 +6,18 @@ import json
 import os
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import IntEnum
 from pathlib import Path
 
+from requorum.audit import backup_dir
 from requorum.audit import seal as seals
 from requorum.audit.journal import SEAL, START, Journal, VerificationError
-from requorum.audit.records import ATTACHMENTS, Attached, BackupVerified, Ended, Run
+from requorum.audit.records import ATTACHMENTS, INVENTORY_COPY, Attached, BackupVerified, Ended, Run
 from requorum.audit.seal import ALLURE, DIRECTORY, JOURNAL, REPORT, SIGNATURE, SUMMARY, Seal
 from requorum.audit.sign import SigningError, allowed_principal, signed_by
+from requorum.audit.times import parse_time
 
 _READ_LIMIT = 256 << 20
 _HASH = re.compile(rb"\b[0-9a-f]{64}\b")
@@ -50,6 +53,8 @@ class JournalFacts:
     """The head after each number of records."""
     run: Run | None = None
     ended: Ended | None = None
+    last_at: str = ""
+    """The time of the last record. The seal is signed right after it."""
     files: dict[str, str] = field(default_factory=dict)
     """The hashes of the backups and attachments."""
     fault: VerificationError | None = None
@@ -74,6 +79,8 @@ class Verification:
     """The fingerprint of the key, if the signature is valid."""
     principal: str = ""
     """The signer's name in the allowed signers."""
+    has_key_expired: bool = False
+    """The allowed signers accept the key for the time of the run, but no longer."""
     findings: list[Finding] = field(default_factory=list)
     unchecked: list[str] = field(default_factory=list)
     """What should have been checked and could not be, as sentences."""
@@ -101,6 +108,8 @@ def verify(directory: Path, *, digest: str = "", allowed_signers: Path | None = 
         digest: the digest that the run printed.
         allowed_signers: a file in the format of `ssh-keygen -Y verify`. With it, an unsigned seal is a finding.
     """
+    if is_backup(directory):
+        raise NotARunError(f"{directory} is a backup, so it has no report. To check it, use `requorum verify`.")
     found = Verification()
     try:
         names = set(seals.walk(directory)) if _is_run(directory) else set()
@@ -123,6 +132,16 @@ def verify(directory: Path, *, digest: str = "", allowed_signers: Path | None = 
         else:
             found.add("removed", SEAL, "a digest was given, so there was a seal")
     return found
+
+
+def is_backup(directory: Path) -> bool:
+    """Return whether `requorum backup` wrote a directory, even if a file is missing. It has a journal, as a run has."""
+    try:
+        names = set(os.listdir(directory))
+    except OSError:
+        return False
+    is_run = not names.isdisjoint((SEAL, SUMMARY, REPORT, INVENTORY_COPY))
+    return not is_run and (backup_dir.MANIFEST in names or {backup_dir.SNAPSHOT, JOURNAL} <= names)
 
 
 def _is_run(directory: Path) -> bool:
@@ -150,6 +169,7 @@ def _read_journal(path: Path) -> JournalFacts:
     try:
         for entry in Journal(path).entries(strict=True):
             facts.hashes.append(entry.hash)
+            facts.last_at = entry.at
             match record := entry.record:
                 case Run():
                     facts.run = facts.run or record
@@ -243,6 +263,10 @@ def _check_signature(directory: Path, data: bytes, seal: Seal, found: Verificati
         found.signer = signer
         if allowed:
             found.principal = allowed_principal(data, signature, allowed)
+            if not found.principal and found.journal.last_at:
+                with suppress(ValueError, OverflowError):  # a time that has no local equivalent
+                    found.principal = allowed_principal(data, signature, allowed, parse_time(found.journal.last_at))
+                found.has_key_expired = bool(found.principal)
             if not found.principal:
                 found.add("mismatch", SIGNATURE, f"{allowed} does not allow the key {signer} to sign seals")
 

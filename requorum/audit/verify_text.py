@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from requorum.audit.journal import SEAL
@@ -34,8 +34,13 @@ def describe_finding(finding: Finding) -> str:
 
 def describe_verification(directory: Path, found: Verification) -> str:
     """Return the output of `requorum verify`."""
-    lines = [*map(describe_finding, found.findings)]
     rows = [*_facts(found), *_meaning(found), (found.status.name, _HEADLINES[found.status].format(directory=directory))]
+    return "\n".join([*map(describe_finding, found.findings), describe_rows(rows)])
+
+
+def describe_rows(rows: Iterable[tuple[str, str]]) -> str:
+    """Return each text after its label, wrapped for a terminal."""
+    lines = []
     for label, text in rows:
         lines += textwrap.wrap(
             visible(text), 80, initial_indent=f"{label:9} ", subsequent_indent=" " * 10, break_long_words=False,
@@ -93,6 +98,11 @@ def _meaning(found: Verification) -> Iterator[tuple[str, str]]:
         yield "proves", "No sealed file has changed since the given digest was recorded."
     if found.principal:
         yield "proves", f"The key of {found.principal} signed exactly these files."
+        if found.has_key_expired:
+            yield "note", (
+                f"That key is no longer valid. It was valid at {found.journal.last_at[:19]}Z, when the run ended "
+                "according to its own journal."
+            )  # fmt: skip
         if not found.is_anchored:
             yield (
                 "but not",

@@ -1,4 +1,4 @@
-"""`requorum verify`: check a run directory against its seal."""
+"""`requorum verify`: check a run directory against its seal, or a backup against its manifest."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from pathlib import Path
 from requorum.cli.parser import Subparsers
 
 _DETAILS = """\
-Check a run's journal, files, backups and signature against its seal.
+Check a run's journal, files, backups and signature against its seal, or a
+directory of `requorum backup` against its manifest.
 Works offline and writes nothing."""
 _EXAMPLES = """\
 exit codes:
@@ -20,16 +21,17 @@ exit codes:
 examples:
   requorum verify reports/prod/20260314T021500Z
   requorum verify reports/prod/20260314T021500Z --allowed-signers signers
+  requorum verify backups/prod-20260314T021500Z
 """
 
 
 def add_parser(subparsers: Subparsers) -> None:
     """Add the subcommand."""
     parser = subparsers.add_parser(
-        "verify", help="check that a run's evidence is intact", description=_DETAILS, epilog=_EXAMPLES
+        "verify", help="check that a run's evidence or a backup is intact", description=_DETAILS, epilog=_EXAMPLES
     )
     add = parser.add_argument
-    add("directory", metavar="DIR", type=Path, help="the run directory, reports/<cluster>/<run>")
+    add("directory", metavar="DIR", type=Path, help="a run, reports/<cluster>/<run>, or a backup")
     add("--allowed-signers", metavar="FILE", type=_path, help="require a signature by one of these SSH keys")
     add("--digest", metavar="SHA256", type=_digest, help="require the digest that the run printed")
 
@@ -37,9 +39,11 @@ def add_parser(subparsers: Subparsers) -> None:
 def run(args: argparse.Namespace) -> int:
     """Print what was found, and return the status as the exit code."""
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.audit.verify import NotARunError, Status, verify
+    from requorum.audit.verify import NotARunError, Status, is_backup, verify
     from requorum.audit.verify_text import describe_verification, show
 
+    if is_backup(args.directory):
+        return _verify_backup(args)
     signers = args.allowed_signers
     if signers and not (os.path.isfile(signers) and os.access(signers, os.R_OK)):
         args.parser.error(f"--allowed-signers: {signers} is not a readable file.")
@@ -47,10 +51,23 @@ def run(args: argparse.Namespace) -> int:
         with ProgressDisplay(sys.stdout).running():
             found = verify(args.directory, digest=args.digest or "", allowed_signers=signers)
     except NotARunError as error:
-        sys.stderr.write(f"ERROR: {error}\n")
+        sys.stderr.write(f"ERROR: {error}\nTo verify a backup, give its own directory, <cluster>-<time>.\n")
         return Status.UNUSABLE
     show(describe_verification(args.directory, found))
     return found.status
+
+
+def _verify_backup(args: argparse.Namespace) -> int:
+    from requorum.audit.progress_display import ProgressDisplay
+    from requorum.audit.verify_text import describe_rows, show
+    from requorum.engine.backup_verification import verify_backup_directory
+
+    if args.digest or args.allowed_signers:
+        args.parser.error(f"{args.directory} is a backup, which has no seal. Omit --digest and --allowed-signers.")
+    with ProgressDisplay(sys.stdout).running():
+        status, rows = verify_backup_directory(args.directory)
+    show(describe_rows(rows))
+    return status
 
 
 def _digest(text: str) -> str:

@@ -11,18 +11,22 @@ import shutil
 import subprocess
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import datetime, timezone
 from pathlib import Path
 
 import pytest
 
 from requorum import cli
 from requorum.audit import seal as seals
+from requorum.audit.backup_dir import Manifest, SavedFile
 from requorum.audit.journal import Journal, JournalError
 from requorum.audit.records import Noted
 from requorum.audit.render import write_all
 from requorum.audit.verify import Status, verify
+from requorum.engine.backup_contents import verify_snapshot
 from tests.unit.audit.journals import interrupted
 from tests.unit.audit.sealed_runs import BACKUP, allow, contents, make_key, rechain, signer_of, write_run, write_sealed
+from tests.unit.facts.samples import Sample
 
 Command = Callable[..., tuple[int, str]]
 
@@ -297,3 +301,64 @@ def test_a_bad_journal_gets_a_finding(requorum: Command, tmp_path: Path, name: s
     for command in ("verify", "report"):
         code, output = requorum(command, tmp_path)
         assert (code, expected in output) == (1, True), output
+
+
+def test_a_key_is_accepted_on_any_of_its_lines(signed: Path, key: Path) -> None:
+    other = allow(key, 'namespaces="git"').read_text().replace("ops@", "git@")
+    signers = allow(key, 'namespaces="requorum"')
+    own = signers.read_text()
+    signers.write_text(other + own)
+    assert verify(signed, allowed_signers=signers).principal == "ops@example.com"
+    signers.write_text(f"{other}# {own}")
+    assert verify(signed, allowed_signers=signers).status is Status.DAMAGED
+
+
+@pytest.mark.parametrize(
+    ("option", "expected"),
+    [('valid-before="20210101"', 0), ('valid-before="20200101"', 1), ('valid-after="20990101"', 1)],
+)
+def test_an_expired_key_counts_for_the_runs_of_its_time(
+    requorum: Command, key: Path, tmp_path: Path, option: str, expected: int
+) -> None:
+    signer = signer_of(key)
+    run = write_run(tmp_path / "run", signer=signer.fingerprint)
+    rechain(run / "journal.jsonl", lambda _, text: text.replace('"at":"2026', '"at":"2020'))
+    seals.write_seal(run, seals.seal_of(run, signer.fingerprint), signer)
+    code, output = requorum("verify", run, "--allowed-signers", allow(key, option))
+    assert (code, "no longer valid. It was valid at 2020" in output) == (expected, not expected), output
+
+
+@pytest.fixture
+def backup(tmp_path: Path) -> Path:
+    (tmp_path / "snapshot.db").write_bytes(Sample("3.4.23").snapshot())
+    (tmp_path / "a-config.tar.gz").write_text("settings")
+    Journal(tmp_path / "journal.jsonl").add(Noted("backup", "a", "saved"))
+    files = {path.name: SavedFile.of(path) for path in tmp_path.iterdir()}
+    revision, keys = verify_snapshot(tmp_path / "snapshot.db")
+    manifest = Manifest("prod", "c1", datetime.now(timezone.utc), "a", "3.4.23", revision, keys, files, {"b": "down"})
+    (tmp_path / "manifest.json").write_text(manifest.text())
+    return tmp_path
+
+
+def test_a_good_backup_is_intact_and_is_not_taken_for_a_run(requorum: Command, backup: Path) -> None:
+    before = contents(backup)
+    code, output = requorum("verify", backup)
+    assert (code, "INTACT" in output, "configuration of b was not saved" in output) == (0, True, True), output
+    assert "is a backup" in requorum("report", backup)[1]
+    assert contents(backup) == before
+
+
+@pytest.mark.parametrize("name", ["snapshot.db", "a-config.tar.gz", "journal.jsonl", "manifest.json"])
+def test_a_changed_or_missing_file_of_a_backup_is_named(requorum: Command, backup: Path, name: str) -> None:
+    path = backup / name
+    for damage in (lambda: path.write_bytes(path.read_bytes()[::-1]), path.unlink):
+        damage()
+        code, output = requorum("verify", backup)
+        assert (code, f"mismatch {path}" in output) == (1, True), output
+
+
+@pytest.mark.parametrize(("field", "code"), [("revision", 1), ("format", 4)])
+def test_a_wrong_manifest_differs_from_a_newer_one(requorum: Command, backup: Path, field: str, code: int) -> None:
+    path = backup / "manifest.json"
+    path.write_text(json.dumps(json.loads(path.read_text()) | {field: 99999}))
+    assert requorum("verify", backup)[0] == code
