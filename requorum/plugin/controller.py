@@ -214,6 +214,7 @@ class Controller(StepRunner):
             return report.outcome, "", ""
         return "", "", ""
 
+    @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Record what only the barriers know: that a step was blocked, or was lost with its worker."""
         status, reason = barriers.status_of(report)
@@ -221,6 +222,8 @@ class Controller(StepRunner):
             self._record_end(report.nodeid, "blocked", reason)
         elif status == "interrupted":
             self._cut_short.append(report)  # not recorded yet: its own process may be about to do that
+            with suppress(JournalError):  # the end of the run reports it
+                self._adopt_own_result(report)  # before the JUnit file takes the text
         elif report.failed:
             self._failed.append(report)
 
@@ -279,16 +282,35 @@ class Controller(StepRunner):
                     why = f"this step was next on {host}, but the run ended before it started"
                     self.not_run(report.nodeid, why)
                     changed = "This step changed nothing."
+                elif own := self._adopt_own_result(report):
+                    if own != "failed":
+                        self._withdraw_failure(report)
+                    continue
                 else:
-                    if end_of(self.run.journal, step) is None:
-                        self._record_interruption(report.nodeid, why)
+                    self._record_interruption(report.nodeid, why)
                     end = end_of(self.run.journal, step)
-                    changed = end.reason if end and end.reason else "The journal shows that this step finished."
+                    changed = end.reason if end else "The journal has no result for this step."
             except JournalError as error:
                 lost = f"The interruption of {step} is missing from the journal."
                 self._write(labelled("error", lost, *self._unshown(error)), "failed")
                 continue
             report.longrepr = visible(failure_block(f"Interrupted: {why}.", changed=changed))
+
+    def _adopt_own_result(self, report: pytest.TestReport) -> StepOutcome | None:
+        """Correct the report of a step that ended by itself before pytest learned of that, and return its outcome."""
+        end = end_of(self.run.journal, step_id(report.nodeid))
+        if end is None or end.outcome in ("interrupted", "blocked"):
+            return None
+        ended = "failed" if end.outcome == "failed" else "finished"
+        heading = f"This step {ended} on {display_name(end.host)}, and the run was interrupted."
+        report.longrepr = visible(failure_block(heading, found=end.reason) if end.reason else heading)
+        return end.outcome
+
+    def _withdraw_failure(self, report: pytest.TestReport) -> None:
+        """Keep pytest from listing a finished step among the failures."""
+        reporter = self._config.pluginmanager.getplugin("terminalreporter")
+        if reporter and report in reporter.stats.get("failed", ()):
+            reporter.stats["failed"].remove(report)
 
     def _final_diagnosis(self, *, wait_for_election: bool) -> Diagnosis | None:
         """Survey again and return the diagnosis, or None if that fails or is interrupted."""

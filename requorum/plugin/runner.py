@@ -178,6 +178,8 @@ class StepRunner:
 
     def _record_interruption(self, nodeid: str, why: str) -> None:
         """Record that a step was interrupted, and what it had changed by then."""
+        if end_of(self.run.journal, step_id(nodeid)):  # the signal arrived after the step's own result
+            return
         changes = describe_step_changes(self.run.journal, step_id(nodeid))
         self._record_end(nodeid, "interrupted", f"{changes}\nCause: {why.rstrip('.')}.")
 

@@ -346,7 +346,36 @@ def test_the_record_from_the_worker_of_a_step_takes_precedence(project: Project)
     assert result.exit == 2, result.output
     ends = [record.outcome for record in project.records(StepEnded) if record.step == "test_survivor[a]"]
     assert len(ends) == 1
-    assert (ends == ["passed"]) == ("The journal shows that this step finished" in result.flat)
+    assert (ends == ["passed"]) == ("did not finish" not in result.flat)
+
+
+AFTER_THE_RECORD = """
+from requorum.audit.journal import Journal
+from requorum.audit.records import StepEnded
+
+def add(journal, record, original=Journal.add):
+    original(journal, record)
+    if isinstance(record, StepEnded) and (record.step, record.outcome) == ("test_survivor[a]", "passed"):
+        raise KeyboardInterrupt
+
+Journal.add = add
+"""
+IN_THE_TEARDOWN = """
+def pytest_runtest_teardown(item):
+    if item.name == "test_survivor[a]":
+        raise KeyboardInterrupt
+"""
+
+
+@pytest.mark.parametrize("moment", [AFTER_THE_RECORD, IN_THE_TEARDOWN], ids=["record", "teardown"])
+def test_ctrl_c_at_the_end_of_a_step_leaves_it_finished(project: Project, moment: str) -> None:
+    (project.folder / "runbook" / "conftest.py").write_text(moment)
+    junit = project.folder / "junit.xml"
+    result = project.start("--confirm=small", f"--junitxml={junit}").finish()
+    result.assert_output(2, "INTERRUPTED Run the same command again")
+    assert [one.outcome for one in project.records(StepEnded) if one.step == "test_survivor[a]"] == ["passed"]
+    assert "did not finish" not in result.flat + junit.read_text()
+    assert "FAIL" not in result.flat
 
 
 def test_selecting_no_step_is_reported(project: Project) -> None:
