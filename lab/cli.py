@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from lab import inotify, kubernetes, layouts, machine, rehearse, requirements, saved, spec, state, writer
+from lab import inotify, inventory, kubernetes, layouts, machine, rehearse, requirements, saved, spec, state, writer
 from lab.cluster import HOWS, Lab
 from lab.errors import LabError
 from lab.spec import Host, Spec
@@ -40,6 +40,8 @@ def _up(arguments: argparse.Namespace) -> None:
         kubernetes=arguments.kubernetes,
     )
     lab = Lab.up(wanted, say=_print)
+    if arguments.ask:
+        state.write_atomically(lab.inventory_path, inventory.text(lab.record, confirm=True))
     _print(
         f"{len(lab.machines)} host{'s' if len(lab.machines) > 1 else ''} up after {time.monotonic() - started:.1f} s"
     )
@@ -204,6 +206,7 @@ def _parser() -> argparse.ArgumentParser:
     up = command("up", _up, "build and boot a lab")
     up.add_argument("--members", type=int, default=3, choices=spec.MEMBERS)
     up.add_argument("--user", default="root", choices=spec.USERS, help="SSH user; ops has sudo and disables root login")
+    up.add_argument("--ask", action="store_true", help="write an inventory with which a recovery asks for confirmation")
     up.add_argument("--ssh-port", type=int, default=22)
     up.add_argument("--data-dir", default="/var/lib/etcd")
     up.add_argument(

@@ -6,7 +6,7 @@ from lab.spec import ON_MASTERS
 from lab.state import Record
 
 
-def text(record: Record) -> str:
+def text(record: Record, *, confirm: bool = False) -> str:
     """Return the inventory as YAML. All values are plain scalars, so no YAML library is needed."""
     spec, directory = record.spec, record.directory
     hosts = "".join(f"    {host.name}: {{address: {host.address}}}\n" for host in record.hosts)
@@ -29,5 +29,5 @@ def text(record: Record) -> str:
         f"{etcd}"
         f"{masters}"
         "backup: {directory: /backup, fetch: true}\n"
-        "confirm: false\n"
+        f"confirm: {'true' if confirm else 'false'}\n"
     )
