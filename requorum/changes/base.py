@@ -18,6 +18,7 @@ from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import BACKUP_STEM
 from requorum.facts.shell import CTL
+from requorum.parsing.etcd_log import readable_log
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.watch import is_watched, with_watch
 
@@ -167,9 +168,8 @@ echo {quote(_DONE)}
         result = shell.run(filtered(self.script(), recorded_errors), seconds=self.seconds + 30, change=True)
         last = result.stdout.strip().rpartition("\n")[2]
         if result.exit != 0 or last not in (_ALREADY_APPLIED, _DONE):
-            raise ChangeFailedError(
-                f"exit {result.exit}: {recorded_errors(result.stderr or result.stdout).strip()[-2000:]}"
-            )
+            output = readable_log(recorded_errors(result.stderr or result.stdout))
+            raise ChangeFailedError(f"exit {result.exit}: {output.strip()[-2000:]}")
         return last == _DONE
 
 

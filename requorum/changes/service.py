@@ -7,6 +7,7 @@ from pathlib import PurePosixPath
 
 from requorum.changes.base import Change, quote
 from requorum.changes.config import force_only_once
+from requorum.changes.start_log import WATCH_LOG
 from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
 from requorum.facts.api import Api, Member, MemberList, Status
 from requorum.facts.host import HostFacts
@@ -202,17 +203,15 @@ class StartEtcd(Start):
         seconds = int(self.patience)
         extend_timeout = _extend_start_timeout(self.unit, int(self.seconds)) if self.seconds > _SYSTEMD_SECONDS else ""
         runtime = RuntimeFacts(unit=self.unit)
-        return f"""{self.define_is_receiving()}{extend_timeout}systemctl reset-failed {self.unit} 2>/dev/null
+        return f"""{self.define_is_receiving()}{extend_timeout}{WATCH_LOG}systemctl reset-failed {self.unit} 2>/dev/null
 systemctl start --no-block {self.unit} || return 1
 end=$((SECONDS + {seconds}))
 is_late() {{ [ $SECONDS -ge $end ] && ! {{ is_receiving && end=$((SECONDS + {seconds})); }}; }}
 # Join the start job, so that systemd reports its end without polling. The result is checked below.
 timeout --foreground {min(seconds, _JOB_SECONDS)} systemctl start {self.unit} 2>/dev/null
 until holds; do
-  if [ "$state" = ActiveState=failed ] || is_late; then
-    # A panic logs hundreds of lines, with the reason first.
-    journalctl -u {self.unit} -n 400 --no-pager -o cat | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
-    journalctl -u {self.unit} -n 8 --no-pager -o cat >&2
+  if [ "$state" = ActiveState=failed ] || keeps_failing || is_late; then
+    show_failure
     return 1
   fi
   sleep 0.1

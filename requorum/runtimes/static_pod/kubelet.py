@@ -15,10 +15,11 @@ from dataclasses import dataclass
 from requorum.changes.base import Change, quote
 from requorum.changes.config import SetManifestForce
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start
+from requorum.changes.start_log import WATCH_LOG
 from requorum.facts.host import HostFacts
 from requorum.facts.pod_profile import KUBEADM
 from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import FORCE_SHELL, LOG, PROXIES
+from requorum.facts.runtime import FORCE_SHELL, PROXIES
 from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
 
 TERM_SECONDS = 20
@@ -159,7 +160,7 @@ class RunPod(Start):
 {" && serves" if self.serves else ""}"""
 
     def act(self) -> str:
-        return f"""{_MOVE}{LOG}{_AWAIT_PORT}
+        return f"""{_MOVE}{WATCH_LOG}{_AWAIT_PORT}
 {self.define_is_receiving()}trap '' PIPE HUP  # the connection may be lost, and --force-new-cluster must still be removed
 kubelet() {{ systemctl reset-failed {self.node} 2>/dev/null; systemctl $1 {self.node}; }}
 remove_force() {{
@@ -168,8 +169,7 @@ remove_force() {{
 give_up() {{
   trap '' INT TERM
   if [ -n "$forced" ]; then move_manifest {_PARKED} && remove_force; fi
-  etcd_log 400 2>&1 | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
-  etcd_log 8 >&2
+  show_failure
   [ -z "$forced" ] || kubelet restart
   echo "$1" >&2
 }}
@@ -193,6 +193,9 @@ until etcd_lives && {{ [ -z "$forced" ] || [ -n "$held" ]; }}{" && await_port &&
       echo "etcd is still starting. Restarting {self.node}, so that no probe kills it."
       kubelet restart; restarted=$SECONDS
     fi
+  elif keeps_failing; then
+    give_up "etcd exits at every start."
+    return 1
   elif [ $((SECONDS - restarted)) -ge $interval ]; then
     echo "etcd is not running after $((SECONDS - begun)) s. Restarting {self.node} to end any back-off."
     kubelet restart; restarted=$SECONDS interval=$((interval * 2))
