@@ -92,6 +92,7 @@ for variable in $variables; do value=${variable,,}; paths+=("${!value}"); done
 ask=(bash -c 'for path; do [ -r "$path" ] && echo "$path"; done' readable)
 [ -z "$user" ] || ask=(runuser -u "$user" -- "${ask[@]}")  # one runuser session checks all the files
 readable=$("${ask[@]}" "${paths[@]}" 2>/dev/null)
+readable+=$'\n'$etcd_credentials  # systemd reads these for etcd, as root
 for variable in $variables; do
   path=${paths[0]}; paths=("${paths[@]:1}")
   [ -n "$path" ] || continue

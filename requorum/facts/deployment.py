@@ -165,7 +165,7 @@ def _read(unit: Candidate, found: Discovered, named: str) -> _Reading | None:
     if unit.type == "oneshot" and not is_certain:  # a backup or a defragmentation, which may start a temporary etcd
         return None
     try:
-        source = UnitSource(unit.name, unit.files, found.specifiers)
+        source = UnitSource(unit.name, unit.files, found.specifiers, accounts=found.accounts)
         return _Reading(unit, source.parse(found.files.texts))
     except NotEtcdError as error:
         return _Reading(unit, error=error) if is_certain else None

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from requorum.etcd.config.env_file import PATH
+from requorum.etcd.config.systemd import Account
 from requorum.facts import config_files
 from requorum.facts.config_files import PRINT_FILE, Files
 from requorum.facts.pod_profile import KUBEADM
@@ -73,7 +74,7 @@ done
 """
 
 _PREFETCH = r"""
-declare -A seen=()
+declare -A seen=() users=()
 loads="^EnvironmentFile *= *-?|(env|config)-file[= ]+[\"']?|(^|[[:space:]])(\\.|source) +[\"']?"
 fetch() {  # prints file $1 once, and queues it to be searched for more paths; with $2, only if it looks like etcd's
   local text
@@ -83,6 +84,7 @@ fetch() {  # prints file $1 once, and queues it to be searched for more paths; w
     [[ $text != *'-----BEGIN '* ]] || return 0
     [[ -z $2 || $text =~ etcd|ETCD|data-dir|initial-cluster|-urls ]] || return 0
   fi
+  [[ ! $text =~ $'\n'[[:blank:]]*User\ *=\ *([[:alnum:]_][[:alnum:]_.-]*) ]] || users[${BASH_REMATCH[1]}]=yes
   seen[$1]=yes; queue+=("$1")
   print_file "$1"
 }
@@ -139,6 +141,8 @@ while IFS= read -r line; do
     *) properties+=("$line");;
   esac
 done <<< "$shown"$'\n'
+[ "${#users[@]}" = 0 ] || timeout 5 getent passwd "${!users[@]}" 2>/dev/null |
+  while IFS=: read -r name _ uid _ _ home _; do echo "account=$name:$uid:$home"; done
 """
 
 _KUBEADM_CERTIFICATE = "/etc/kubernetes/pki/etcd/server.crt"
@@ -225,6 +229,8 @@ class Discovered:
     """There is no static pod of etcd, but there is kubeadm's manifest directory or its certificate for etcd."""
     moved_manifests: tuple[str, ...] = ()
     """The files that look like kubeadm's manifest of etcd, if it is in none of the known places."""
+    accounts: tuple[Account, ...] = ()
+    """The users that the candidates run as."""
 
     def runs_in(self, unit: str) -> bool:
         """Return whether an etcd process runs in a unit."""
@@ -253,6 +259,7 @@ def parse(output: str) -> Discovered:
         processes={int(pid): group for pid, _, group in processes},
         specifiers={"H": values.get("hostname", ""), "m": values.get("machine", "")},
         data=tuple(value for key, value in lines if key == "data"),
+        accounts=tuple(Account(*value.split(":", 2)) for key, value in lines if key == "account"),
         is_manifest_aside="aside" in values,
         is_kubeadm_node="kubelet" in values,
         moved_manifests=tuple(sorted(value for key, value in lines if key == "moved")),

@@ -44,6 +44,7 @@ def variables(conf: EtcdConfig | None, unit: str, bin_dir: str = "", neighbours:
         force = conf.settings.get("force-new-cluster")
         found |= {
             "etcd_config_files": "\n".join(conf.texts),
+            "etcd_credentials": "\n".join(source for source, _ in conf.credentials),
             "etcd_data_dir": conf.data_dir,
             "etcd_wal_dir": conf.wal_dir,
             "etcd_client_urls": ",".join(conf.client_urls),

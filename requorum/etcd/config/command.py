@@ -130,6 +130,6 @@ class Files:
     def computed(self, text: Traced, what: str) -> ConfigError:
         """Return the error for a value that cannot be known without running a script."""
         return ConfigError(
-            f"{self.where(text)}: {what} is computed when etcd starts, by a command or under a condition. "
+            f"{self.where(text)}: {what} is computed when etcd starts, by systemd, by a command or under a condition. "
             "Requorum does not run scripts, so it cannot determine the value."
         )

@@ -17,6 +17,8 @@ from requorum.parsing.words import PLAIN
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
+CREDENTIALS = "/run/credentials"
+"""Where systemd puts read-only copies of a unit's credentials. They exist only while the unit runs."""
 URL_SETTINGS = ("listen-peer-urls", "listen-client-urls", "initial-advertise-peer-urls", "advertise-client-urls")
 """etcd reads these at every start. It ignores `initial-cluster` once it has data."""
 
@@ -90,6 +92,8 @@ class Launch:
     """The host path of the YAML file that makes etcd ignore flags and variables."""
     conflicts: tuple[str, ...] = ()
     """The settings given as both a flag and a variable, if this version of etcd refuses to start with that."""
+    credentials: tuple[tuple[str, str], ...] = ()
+    """What LoadCredential= loads, as pairs of the source and the copy that etcd reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +115,11 @@ class EtcdConfig:
     launch: Launch | None = None
     """How etcd is started, if the source includes the command."""
 
+    @property
+    def credentials(self) -> tuple[tuple[str, str], ...]:
+        """The files that systemd copies for etcd, as pairs of source and copy."""
+        return self.launch.credentials if self.launch else ()
+
     def get(self, setting: str, default: str = "") -> str:
         """Return the value of a setting, or `default` if it is not set."""
         found = self.settings.get(setting)
@@ -122,7 +131,8 @@ class EtcdConfig:
 
     def file(self, setting: str) -> str:
         """Return where the path in a setting such as `cert-file` is on the host; empty if it is not set."""
-        return self._on_host(self.file_for_etcd(setting))
+        path = self._on_host(self.file_for_etcd(setting))
+        return next((source for source, copy in self.credentials if copy == path), path)
 
     def _on_host(self, path: str) -> str:
         """Follow a container's volumes, unless one is inside the path: no one directory of the host is equal to it then."""

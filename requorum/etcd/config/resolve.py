@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 
 from requorum.etcd.config import docker, shell, traced, yaml_file
 from requorum.etcd.config.command import Command, Files, Slot, Value
-from requorum.etcd.config.model import URL_SETTINGS, ConfigError, NotEtcdError, host_path, setting_of
-from requorum.etcd.config.systemd import Service
+from requorum.etcd.config.model import CREDENTIALS, URL_SETTINGS, ConfigError, NotEtcdError, host_path, setting_of
+from requorum.etcd.config.systemd import Account, Service
 from requorum.etcd.config.traced import UNKNOWN, Traced, given, plain
 from requorum.etcd.versions import capabilities
 from requorum.parsing.secrets import HARMLESS_SETTINGS
@@ -58,11 +58,16 @@ class Resolution:
 
 
 def resolve(
-    unit: str, paths: Sequence[str], specifiers: Mapping[str, str], version: str, texts: Mapping[str, str]
+    unit: str,
+    paths: Sequence[str],
+    specifiers: Mapping[str, str],
+    version: str,
+    texts: Mapping[str, str],
+    accounts: Sequence[Account] = (),
 ) -> Resolution:
     """Return how a unit with these files starts etcd. Raises ConfigError."""
     files = Files(texts, specifiers.get("H", ""))
-    service = Service(paths, specifiers, files)
+    service = Service(paths, specifiers, files, accounts)
     found = [one for command in service.commands() for one in _etcd_commands(command, files, _MAX_DEPTH)]
     if not found:
         raise NotEtcdError(f"Requorum cannot follow the ExecStart of {unit} to an etcd member.")
@@ -90,6 +95,8 @@ def _is_setting(name: str) -> bool:
 
 def _config_path(command: Command, reference: Traced, files: Files) -> str:
     path = command.resolve(plain(reference))
+    if path.startswith(f"{CREDENTIALS}/"):
+        raise ConfigError(f"{files.where(reference)}: {path} is a systemd credential, which Requorum cannot edit.")
     if command.container is None or UNKNOWN in path:
         return path
     if on_host := host_path(path, command.container.volumes):

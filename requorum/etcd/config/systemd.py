@@ -6,10 +6,11 @@ import posixpath
 import re
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
+from typing import NamedTuple
 
 from requorum.etcd.config import traced
 from requorum.etcd.config.command import Command, Files, Slot, Value
-from requorum.etcd.config.model import ConfigError
+from requorum.etcd.config.model import CREDENTIALS, ConfigError
 from requorum.etcd.config.traced import UNKNOWN, Span, Traced, given, of_word, plain
 from requorum.parsing import unit_file
 from requorum.parsing.env_file import Dialect
@@ -19,6 +20,24 @@ from requorum.parsing.words import Word
 _FIXED_SPECIFIERS = {
     "%": "%", "t": "/run", "S": "/var/lib", "C": "/var/cache", "L": "/var/log", "E": "/etc", "T": "/tmp", "V": "/var/tmp",
 }  # fmt: skip
+_DIRECTORIES = {"Runtime": "t", "State": "S", "Cache": "C", "Logs": "L", "Configuration": "E"}
+"""The specifier of the directory below which StateDirectory= and its kin create theirs."""
+_CREDENTIALS = (
+    "LoadCredential", "LoadCredentialEncrypted", "SetCredential", "SetCredentialEncrypted", "ImportCredential",
+)  # fmt: skip
+_UNPREDICTABLE = (
+    "PATH", "LANG", "USER", "INVOCATION_ID", "JOURNAL_STREAM", "NOTIFY_SOCKET", "SYSTEMD_EXEC_PID", "XDG_RUNTIME_DIR",
+    "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_FDS", "LISTEN_PID", "MEMORY_PRESSURE_WATCH",
+)  # fmt: skip
+"""Variables that systemd may set, to values that the unit's files do not determine; see systemd.exec(5)."""
+
+
+class Account(NamedTuple):
+    """An entry of a host's user database."""
+
+    name: str
+    uid: str
+    home: str
 
 
 def specifiers_of(unit: str, of_host: Mapping[str, str]) -> dict[str, str]:
@@ -28,7 +47,7 @@ def specifiers_of(unit: str, of_host: Mapping[str, str]) -> dict[str, str]:
     named = {"n": unit, "N": name, "p": prefix, "i": instance, "j": prefix.rpartition("-")[2]}
     unescaped = {letter.upper(): _unescape(named[letter]) for letter in "pij"}
     short = {"l": of_host["H"].partition(".")[0]} if "H" in of_host else {}
-    return {**_FIXED_SPECIFIERS, **named, **unescaped, **short, **of_host}
+    return {**_FIXED_SPECIFIERS, "d": f"{CREDENTIALS}/{unit}", **named, **unescaped, **short, **of_host}
 
 
 def _unescape(name: str) -> str:
@@ -38,8 +57,10 @@ def _unescape(name: str) -> str:
 class Service:
     """The [Service] section of a unit file and its drop-ins."""
 
-    def __init__(self, paths: Sequence[str], specifiers: Mapping[str, str], files: Files) -> None:
-        self._specifiers, self._files = specifiers, files
+    def __init__(
+        self, paths: Sequence[str], specifiers: Mapping[str, str], files: Files, accounts: Sequence[Account] = ()
+    ) -> None:
+        self._specifiers, self._files, self._accounts = specifiers, files, accounts
         self._directives: list[Directive] = []
         for index, path in enumerate(paths):
             text = files.load(path, (), optional=index > 0)
@@ -63,7 +84,8 @@ class Service:
     def commands(self) -> list[Command]:
         """Return the commands of ExecStart=. Raises ConfigError."""
         environment, found = self._environment(), []
-        directory = self.value("WorkingDirectory").removeprefix("-").replace("~", UNKNOWN) or "/"
+        directory = self.value("WorkingDirectory").removeprefix("-") or "/"
+        directory = self._account().home if directory == "~" else directory
         for directive in self.directives("ExecStart"):
             try:
                 lines = unit_file.commands(directive)
@@ -76,6 +98,37 @@ class Service:
                 found.append(Command((self._text(directive.path, line.executable), *words), environment, directory))
         return found
 
+    def credentials(self) -> dict[str, str]:
+        """Return the file that systemd copies for each LoadCredential=, by the path at which the service sees it."""
+        loaded = (plain(self._text(one.path, one)).partition(":") for one in self.directives("LoadCredential"))
+        return {f"{self._specifiers['d']}/{name}": path for name, _, path in loaded if path.startswith("/")}
+
+    def _words(self, name: str) -> list[str]:
+        """Return the words of all directives of a name that takes a list."""
+        texts = (plain(self._text(one.path, one)) for one in self.directives(name))
+        return [word.value for text in texts for word in unit_file.split_variable(text)]
+
+    def _account(self) -> Account:
+        user = self.value("User")
+        unknown = Account(user if user and not user.isdigit() else UNKNOWN, UNKNOWN, UNKNOWN)
+        return next((one for one in self._accounts if user in (one.name, one.uid)), unknown)
+
+    def _set_by_systemd(self) -> dict[str, str]:
+        """Return the variables that a service gets without Environment=. A value that cannot be known is `UNKNOWN`."""
+        found = dict.fromkeys(_UNPREDICTABLE, UNKNOWN)
+        if any(map(self.value, ("User", "DynamicUser", "PAMName", "SetLoginEnvironment"))):
+            name, _, home = self._account()
+            # Whether systemd passes on a placeholder for a home directory depends on its version.
+            is_certain = home not in ("", "/", "/nonexistent") and not self.value("SetLoginEnvironment")
+            found |= {"USER": name, "LOGNAME": name, "HOME": home if is_certain else UNKNOWN, "SHELL": UNKNOWN}
+        for kind, letter in _DIRECTORIES.items():
+            names = (word.partition(":")[0] for word in self._words(f"{kind}Directory"))  # a link's name may follow
+            if paths := dict.fromkeys(posixpath.normpath(f"{_FIXED_SPECIFIERS[letter]}/{name}") for name in names):
+                found[f"{kind.upper()}_DIRECTORY"] = ":".join(paths)
+        if any(map(self.directives, _CREDENTIALS)):
+            found["CREDENTIALS_DIRECTORY"] = self._specifiers["d"]
+        return found | dict.fromkeys(self._words("PassEnvironment"), UNKNOWN)
+
     def _text(self, path: str, word: Word) -> Traced:
         return traced.expand(
             of_word(path, word), r"%([%A-Za-z0-9])", lambda found: given(self._specifiers.get(found[1], UNKNOWN))
@@ -83,9 +136,7 @@ class Service:
 
     def _environment(self) -> dict[str, Value]:
         """Return the variables. Every EnvironmentFile= overrides every Environment=, whatever their order."""
-        found = {}
-        if state := self.value("StateDirectory").split():
-            found["STATE_DIRECTORY"] = Value(given(":".join(f"/var/lib/{name}" for name in state)))
+        found = {key: Value(given(value)) for key, value in self._set_by_systemd().items()}
         for directive in self.directives("Environment"):
             slot = self._line_before(directive)
             for word in unit_file.environment(directive):

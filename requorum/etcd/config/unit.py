@@ -21,7 +21,7 @@ from requorum.etcd.config.model import (
     variable_of,
 )
 from requorum.etcd.config.resolve import Resolution, resolve
-from requorum.etcd.config.systemd import specifiers_of
+from requorum.etcd.config.systemd import Account, specifiers_of
 from requorum.etcd.config.traced import UNKNOWN, plain
 from requorum.etcd.config.unit_edit import splices_for
 from requorum.etcd.versions import capabilities
@@ -54,6 +54,8 @@ class UnitSource:
     """The specifiers that depend on the host, by letter: `H` and `m`. Those of the unit's name are derived."""
     version: str = field(default="", compare=False)
     """etcd's version; empty if it is unknown."""
+    accounts: tuple[Account, ...] = field(default=(), kw_only=True, compare=False)
+    """The users that the host's units name, for `$HOME`."""
     used: tuple[str, ...] = field(default=(), kw_only=True)
     """Set by `parse`: the files that it read, with the main one first."""
     absent: tuple[str, ...] = field(default=(), kw_only=True)
@@ -74,7 +76,7 @@ class UnitSource:
     def resolve(self, texts: Mapping[str, str], last_drop_ins: tuple[str, ...] = ()) -> Resolution:
         """Return how the unit starts etcd, possibly with further drop-ins. Raises ConfigError."""
         paths = (*self.operator_files, *last_drop_ins)
-        return resolve(self.unit, paths, specifiers_of(self.unit, self.specifiers), self.version, texts)
+        return resolve(self.unit, paths, specifiers_of(self.unit, self.specifiers), self.version, texts, self.accounts)
 
     def parse(self, texts: Mapping[str, str]) -> EtcdConfig:
         """Return the effective settings. Raises ConfigError, or its kinds MissingFileError and NotEtcdError."""
@@ -95,7 +97,11 @@ class UnitSource:
             source,
             {path: unforced[path] for path in used},
             settings,
-            {key: printable(plain(value.text)) for key, value in found.command.environment.items()},
+            {
+                key: printable(plain(value.text))
+                for key, value in found.command.environment.items()
+                if value.text != traced.given(UNKNOWN)
+            },
             forced=PATH in used and texts[PATH] != unforced[PATH],
             working_directory="" if UNKNOWN in directory else posixpath.normpath(directory),
             launch=self._launch(found),
@@ -130,6 +136,7 @@ class UnitSource:
             frozenset(found.flags),
             found.service.value("Type") or "simple",
             config_file=found.config_file,
+            credentials=tuple((source, path) for path, source in found.service.credentials().items()),
             conflicts=found.shadowed if capabilities(self.version).refuses_flag_with_variable else (),
         )
         if UNKNOWN in launch.executable:

@@ -325,3 +325,40 @@ def test_docker_does_not_restart_a_forced_container() -> None:
     texts = LAYOUTS["docker in a script"][1]
     [(_, parts)] = overlay_for(source_of(texts), texts).copies.values()
     assert "--restart=no quay.io" in traced.join(parts, texts)
+
+
+@pytest.mark.parametrize("command", [ETCD + " --data-dir=${{{}}}/d", "ExecStart=/bin/sh -c 'etcd --data-dir=$${}/d'"])
+@pytest.mark.parametrize(
+    ("lines", "variable", "value"),
+    [
+        ("StateDirectory=%p/:link", "STATE_DIRECTORY", "/var/lib/etcd"),
+        ("RuntimeDirectory=old\nRuntimeDirectory=\nRuntimeDirectory=kv", "RUNTIME_DIRECTORY", "/run/kv"),
+        ('CacheDirectory="kv"', "CACHE_DIRECTORY", "/var/cache/kv"),
+        ("LogsDirectory=kv", "LOGS_DIRECTORY", "/var/log/kv"),
+        ("ConfigurationDirectory=kv", "CONFIGURATION_DIRECTORY", "/etc/kv"),
+        ("User=kv", "USER", "kv"),
+        ("User=kv\nEnvironment=HOME=/srv", "HOME", "/srv"),
+        ("", "STATE_DIRECTORY", ""),
+        ("User=kv", "HOME", None),
+        ("", "INVOCATION_ID", None),
+        ("PassEnvironment=BASE", "BASE", None),
+    ],
+)
+def test_systemds_own_variables_are_known_or_refused(
+    command: str, lines: str, variable: str, value: str | None
+) -> None:
+    texts = {OWN: unit(command.format(variable), lines)}
+    if value is None:
+        with pytest.raises(ConfigError, match="line 5: --data-dir is computed"):
+            parsed(texts)
+    else:
+        assert parsed(texts).get("data-dir") == f"{value}/d"
+
+
+@pytest.mark.parametrize("directory", ["${CREDENTIALS_DIRECTORY}", "%d"])
+def test_a_credential_is_read_at_its_source(directory: str) -> None:
+    conf = parsed({OWN: unit("LoadCredential=key:/pki/a.key", f"{ETCD} --key-file={directory}/key")})
+    assert (conf.get("key-file"), conf.file("key-file")) == ("/run/credentials/etcd.service/key", "/pki/a.key")
+    assert "/pki/a.key" in conf.referenced_files
+    with pytest.raises(ConfigError, match="is a systemd credential"):
+        parsed({OWN: unit("LoadCredential=a:/a.yaml", f"{ETCD} --config-file={directory}/a")})

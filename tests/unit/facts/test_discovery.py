@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pwd
 import re
 from dataclasses import replace
 
@@ -265,3 +266,11 @@ def test_tools_are_found_off_the_path(host: FakeSystemdHost, where: str, name: s
     bound = preamble.variables(conf, "etcd.service", str(directory) if where == "bin_dir" else "")
     hidden = "type() { return 1; }\n"  # this machine may have the tools in PATH
     assert host.run(f"{hidden}{TOOL}tool {name}", bound).stdout == f"/release/{name}\n"
+
+
+@pytest.mark.parametrize("user", ["root", "0"])
+@pytest.mark.parametrize("path", ["${HOME}/kv", "kv"])
+def test_home_directory_comes_from_the_hosts_user_database(host: FakeSystemdHost, user: str, path: str) -> None:
+    host.write({OWN: unit(f"User={user}", "WorkingDirectory=~", f"ExecStart=/usr/bin/etcd --data-dir={path}")})
+    conf = found_on(host).conf
+    assert (conf and conf.data_dir, host.round_trips) == (f"{pwd.getpwuid(0).pw_dir}/kv", 1)
