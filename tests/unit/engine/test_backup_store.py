@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gzip
 import os
+import re
 import time
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
@@ -150,8 +152,8 @@ def test_the_refusal_lists_snapshots_and_restores_the_newest_with_a_checksum(tmp
     snapshot = Sample("3.4.23").snapshot()
     copy = write(tmp_path / "host/etcd-data-1/member/snap/db", snapshot[:-32], 1)
     nightly = write(tmp_path / "host/last night", snapshot, 2)
-    backup, loose = saved(tmp_path / "to", 3), write(tmp_path / "to/manual.db", snapshot, 4)
-    run = write(tmp_path / "runs/r1/backup/a-snapshot-after.tar.gz", b"x", 72).parent
+    backup, loose = saved(tmp_path / "to", 96), write(tmp_path / "to/manual.db", snapshot, 4)
+    run = write(tmp_path / "runs/r1/backup/a-snapshot-after.tar.gz", gzip.compress(snapshot), 72).parent
     for ignored in ("x.db.part", "requorum-backup.abcdef/snapshot.db", "etcd-restore-1.db"):
         write(tmp_path / "host" / ignored, snapshot, 0)
     write(tmp_path / "host/other.db", bytes(len(snapshot)), 0)
@@ -159,14 +161,14 @@ def test_the_refusal_lists_snapshots_and_restores_the_newest_with_a_checksum(tmp
     found = suggested(tmp_path, FakeRemote())
     [remedy] = [problem.remedy for problem in found.problems if problem.code == "no-usable-data"]
     *rows, command = [
-        line.strip() for line in remedy.partition("newest first")[2].splitlines() if line.startswith("  ")
+        line.strip() for line in remedy.partition("revision first")[2].splitlines() if line.startswith("  ")
     ]
-    assert [row.partition(" old")[0] for row in rows] == [
-        f"etcd-0:{copy} (1 h 00 min",
-        f"etcd-0:{nightly} (2 h 00 min",
-        f"{backup.directory} (3 h 00 min",
-        f"{loose} (4 h 00 min",
-        f"{run} (3 days",
+    assert [re.sub(r"revision \d+, | ago.*", "", row) for row in rows] == [
+        f"etcd-0:{nightly} (file modified 2 h 00 min",
+        f"{loose} (file modified 4 h 00 min",
+        f"{run} (file modified 3 days",
+        f"etcd-0:{copy} (file modified 1 h 00 min",
+        f"{backup.directory} (taken 4 days",
     ]
     assert command.endswith(f"--restore 'etcd-0:{nightly}'")
     assert remedy in found.advice
