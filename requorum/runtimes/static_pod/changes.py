@@ -9,13 +9,14 @@ from requorum.changes.base import Change, atomic_copy, quote
 from requorum.changes.config import force_only_once
 from requorum.changes.files import EditFile
 from requorum.changes.service import CLOSE_STALLED, SERVES, Start
+from requorum.changes.start_log import WATCH_LOG
 from requorum.facts import manifest
 from requorum.facts.client_host import Facts
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import SAVED_MANIFEST
 from requorum.facts.pod_profile import OPENSHIFT
 from requorum.facts.process import IS_RUNNING
-from requorum.facts.runtime import FORCE_SHELL, LOG, MANIFEST, PARKED
+from requorum.facts.runtime import FORCE_SHELL, MANIFEST, PARKED
 from requorum.runtimes.static_pod.moves import after_move_back, after_move_out, define_move
 
 EXIT_SECONDS = 120
@@ -127,7 +128,7 @@ class StartPod(Start):
         return f"{SERVES}{IS_RUNNING}\n[ -f {MANIFEST} ] && etcd_lives{' && serves' if self.serves else ''}"
 
     def act(self) -> str:
-        return f"""{_MOVE}{LOG}
+        return f"""{_MOVE}{WATCH_LOG}
 {self.define_is_receiving()}trap '' PIPE  # the connection may be lost, and --force-new-cluster must still be removed
 {_require_node_service(self.node)}
 move_manifest {MANIFEST} || return 1
@@ -139,9 +140,8 @@ until holds; do
       "It may also be waiting for an API server that has no etcd yet, about 30 s per request."
     systemctl restart {self.node}
   fi
-  if [ $((SECONDS - begun)) -ge {int(self.patience)} ] && ! {{ is_receiving && begun=$SECONDS; }}; then
-    etcd_log 400 2>&1 | grep -iE 'panic:|fatal|no space|denied|cannot|error' | tail -n 8 >&2
-    etcd_log 8 >&2
+  if keeps_failing || {{ [ $((SECONDS - begun)) -ge {int(self.patience)} ] && ! {{ is_receiving && begun=$SECONDS; }}; }}; then
+    show_failure
     {FORCE_SHELL}
     ! forced_by_us || move_manifest {PARKED}  # otherwise the node service would force at every restart
     return 1
