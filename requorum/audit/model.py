@@ -335,8 +335,9 @@ class Report:
 
     @property
     def survivor(self) -> str:
-        """The survivor's host name; empty if none was chosen. A restore has none."""
-        if self.is_restore:
+        """The survivor's host name; empty if none was chosen. A restore has none, nor has a healthy cluster."""
+        is_healthy = self.verdict is not None and self.verdict.verdict == "healthy"
+        if self.is_restore or (is_healthy and not self.effective_changes):
             return ""
         if self.ended and self.ended.survivor:
             return self.ended.survivor

@@ -17,7 +17,16 @@ ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
 NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task"]
 Mode = Literal["recovery", "abort", "preconditions", "plan", "checks"]
 MemberState = Literal[
-    "serving", "not-serving", "stopped", "fenced", "forced", "joining", "restored", "unreachable", "unknown"
+    "serving",
+    "not-serving",
+    "stopped",
+    "fenced",
+    "forced",
+    "joining",
+    "restarting",
+    "restored",
+    "unreachable",
+    "unknown",
 ]
 NoReturn = Literal["", "possible", "passed"]
 Availability = Literal["read", "missing", "damaged", "unread", "unrecorded"]

@@ -24,11 +24,13 @@ STATES = {
     "fenced": "fenced",
     "forced": "forced",
     "joining": "joining",
+    "restarting": "restarting",
     "restored": "rolled back",
     "unreachable": "unreachable",
     "unknown": "state unknown",
     "writable": "accepts writes",
     "no-writes": "no writes",
+    "paused": "writes paused",
     "estimated": "no writes (estimated)",
 }
 """The name of each state of a lane, in the order of the legend."""
@@ -164,9 +166,21 @@ def _writes(axis: Axis, runs: list[RunOutline], recovery: Recovery) -> list[Bar]
         if since := run.writable_at or (run.surveyed_at if found_quorum(run) else ""):
             # A member that an action left in an unknown state may have taken the quorum with it.
             doubts = (one.at for one in run.states if one.state == "unknown" and one.at > since)
-            edges = [since, *(edge for relapse in run.relapses for edge in relapse), min(doubts, default=run.last)]
+            until = min(doubts, default=run.last)
+            pauses = [(began, ended) for began, ended in _pauses(run) if since <= began and ended <= until]
+            periods += [(began, ended, "paused") for began, ended in pauses]
+            edges = [since, *(edge for gap in sorted([*run.relapses, *pauses]) for edge in gap), until]
             periods += [(began, ended, "writable") for began, ended in zip(edges[::2], edges[1::2], strict=True)]
     return [_bar(axis, kind, STATES[kind], began, ended) for began, ended, kind in sorted(periods)]
+
+
+def _pauses(run: RunOutline) -> Iterator[tuple[str, str]]:
+    """Yield the restarts during which the other members were too few for a quorum."""
+    states = {}
+    for index, change in enumerate(run.states):
+        states[change.host] = change.state
+        if change.state == "restarting" and list(states.values()).count("serving") < 2:
+            yield change.at, next((one.at for one in run.states[index + 1 :] if one.host == change.host), run.last)
 
 
 def _lane(axis: Axis, name: str, role: str, states: Iterable[Bar], actions: list[Action]) -> Lane:

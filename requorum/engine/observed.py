@@ -20,10 +20,10 @@ def member_state(facts: AnyFacts | UnreachableHost) -> MemberState:
         return "unreachable"
     if not isinstance(facts, HostFacts):
         return "unknown"
+    if facts.api.is_healthy:  # even if the process was forced: the report concludes from this that there is a quorum
+        return "serving"
     if facts.forced:
         return "forced"
-    if facts.api.is_healthy:
-        return "serving"
     if facts.processes:
         return "not-serving"
     return "fenced" if facts.fenced else "stopped"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 
@@ -11,9 +12,11 @@ import pytest
 from requorum.audit.html import render_page
 from requorum.audit.model import Report
 from requorum.audit.outline import MEANINGS
+from requorum.audit.records import Mode
 from requorum.audit.recovery import recovery_of
 from requorum.audit.timeline import Timeline, timeline_of
 from requorum.engine import earlier_runs
+from requorum.engine.observed import member_state
 from tests.unit.audit.recoveries import (
     FIRST,
     LEADER_LOST,
@@ -26,6 +29,7 @@ from tests.unit.audit.recoveries import (
     survey,
     write_run,
 )
+from tests.unit.builders import healthy
 
 
 def picture(report: Report) -> Timeline:
@@ -49,7 +53,7 @@ def test_each_of_five_members_has_a_lane(tmp_path: Path) -> None:
     )
     assert states(report) == [
         ["estimated", "no-writes", "writable"],
-        ["not-serving", "stopped", "forced", "serving"],
+        ["not-serving", "stopped", "forced", "restarting", "serving"],
         ["stopped", "fenced", "joining", "serving"],
         ["unreachable", "joining", "serving"],
         ["fenced", "joining", "serving"],
@@ -83,3 +87,33 @@ def test_the_contents_list_every_section_and_every_link_has_a_target(tmp_path: P
     assert contents == re.findall(r'<(?:section|footer) id="(\w+)"', page)
     assert set(re.findall(r'href="#([\w-]+)"', page)) <= set(re.findall(r' id="([\w-]+)"', page))
     assert "128 MB used" in page
+
+
+def test_a_resumed_run_that_finds_the_forced_process_serving_accepts_writes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(earlier_runs, "SECONDS", 60)
+    facts = healthy(0)
+    facts = replace(facts, processes=(replace(facts.processes[0], environ={"ETCD_FORCE_NEW_CLUSTER": "true"}),))
+    assert facts.forced
+    write_run(tmp_path, FIRST, survey(), step("test_force_new_cluster"))
+    report = write_run(
+        tmp_path, SECOND, survey((member_state(facts), *SINGLE[1:]), "unfinished", past=True), recovered()
+    )
+    assert states(report)[0] == ["no-writes", "writable"]
+    assert "No write had been verified" not in render_page(report)
+
+
+def test_a_restart_is_shown_and_pauses_writes_only_without_other_members(tmp_path: Path) -> None:
+    *joins, end = recovered()
+    steps = [*forced(), *step("test_bump_revision"), *joins, *step("test_restart_survivor"), end]
+    cluster, survivor, *_ = states(write_run(tmp_path, FIRST, survey(), steps))
+    assert cluster == ["no-writes", "writable", "paused", "writable"]
+    assert survivor[3:] == ["restarting", "serving"] * 3
+
+
+@pytest.mark.parametrize("mode", ["checks", "plan", "recovery"])
+@pytest.mark.parametrize("verdict", ["healthy", "lost"])
+def test_a_healthy_cluster_has_no_survivor(tmp_path: Path, mode: Mode, verdict: str) -> None:
+    report = write_run(tmp_path, FIRST, survey(verdict=verdict), mode=mode)
+    assert bool(report.survivor) == ("Survivor" in render_page(report)) == (verdict == "lost")
