@@ -19,12 +19,15 @@ SHELLS = ("sh", "bash", "dash", "ash", "ksh")
 
 _SUBSTITUTION = r"\$\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)|`[^`]*`"
 _BRACES = r"\$\{(?:[^{}]|\{[^{}]*\})*\}"
+# The lookahead and its back reference match without backtracking, which would take exponential time on an unclosed quote.
+# Python 3.10 has no possessive quantifier.
+_DOUBLE_QUOTED = rf'"(?=(?P<quoted>(?:\\.|{_SUBSTITUTION}|[^"\\])*))(?P=quoted)"'
 _TOKEN = re.compile(
     rf"""(?P<skip>(?:[ \t]|\\\n)+|\#[^\n]*)
     |(?P<document><<-?\s*["']?(?P<end>\w+)["']?.*?\n\s*(?P=end)(?=\n|\Z))
     |(?P<redirect>\d*(?:&>>?|[<>]&|<<<|>>|[<>]))
     |(?P<operator>&&|\|\||;;|[;&|()\n])
-    |(?P<word>(?:\\.|'[^']*'|"(?:\\.|{_SUBSTITUTION}|[^"\\])*+"|{_SUBSTITUTION}|{_BRACES}|[^ \t\n;&|()<>"'\\])++)""",
+    |(?P<word>(?:\\.|'[^']*'|{_DOUBLE_QUOTED}|{_SUBSTITUTION}|{_BRACES}|[^ \t\n;&|()<>"'\\])+)""",
     re.VERBOSE | re.DOTALL,
 )
 _EXPANSION = re.compile(rf"{_SUBSTITUTION}|{_BRACES}|\$(?:[A-Za-z_]\w*|[\d@*#?$!])")

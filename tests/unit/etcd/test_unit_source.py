@@ -362,3 +362,9 @@ def test_a_credential_is_read_at_its_source(directory: str) -> None:
     assert "/pki/a.key" in conf.referenced_files
     with pytest.raises(ConfigError, match="is a systemd credential"):
         parsed({OWN: unit("LoadCredential=a:/a.yaml", f"{ETCD} --config-file={directory}/a")})
+
+
+def test_an_unclosed_quote_before_many_substitutions_is_refused_without_backtracking() -> None:
+    script = '#!/bin/bash\nexec /usr/bin/etcd --name "' + "$(a)" * 200
+    with pytest.raises(ConfigError, match="expected a closing quote"):
+        parsed({OWN: unit(f"ExecStart={SCRIPT}"), SCRIPT: script})
