@@ -68,7 +68,9 @@ def assert_refused(lab: Lab, *says: str, inventory: Path | None = None) -> None:
         pytest.param(STAGE_2, False, marks=full, id="stage 2"),
         pytest.param(STAGE_3, False, marks=full, id="stage 3"),
         pytest.param(STOPPED, True, marks=full, id="survivor stopped, other control node"),
-        pytest.param(BEFORE_FORCED_START, True, id="before the forced start, other control node"),
+        pytest.param(
+            BEFORE_FORCED_START, True, marks=pytest.mark.quick, id="before the forced start, other control node"
+        ),
     ],
 )
 def test_abort_restores_the_original_state(lab3: Lab, tmp_path: Path, point: str, elsewhere: bool) -> None:
