@@ -156,7 +156,7 @@ def allowed_principal(message: bytes, signature: bytes, allowed_signers: Path, a
     for line in _lines_with_key(allowed_signers, signature):
         for name in re.findall(r"[^,\n]+", check(line, "find-principals").stdout.decode(errors="replace")):
             if not check(line, "verify", "-n", NAMESPACE, "-I", name).returncode:
-                return name
+                return str(name)
     return ""
 
 
