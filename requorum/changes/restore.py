@@ -25,6 +25,7 @@ _OWNER = """
 owner_for() {  # prints UID:GID for etcd's files in directory $1: those of user $2, or else of the directory's owner
   local uid
   if [ -n "$2" ] && uid=$(id -u "$2" 2>/dev/null) && [ "$uid" != "$(stat -L -c %u "$1")" ]; then echo "$uid:$(id -g "$2")"
+  elif [[ -z $uid && $2 =~ ^[0-9]+$ ]]; then echo "$2:$(stat -L -c %g "$1")"
   else stat -L -c %u:%g "$1"; fi
 }
 """
@@ -70,7 +71,7 @@ class StageRestore(Change):
     version: str
     """The version of this host's etcd, which decides between etcdutl and etcdctl."""
     user: str = ""
-    """etcd's user. If it is empty or unknown to the host, the owner of the data directory is used."""
+    """The name or ID of etcd's user. If it is empty, or a name that the host does not know, the owner of the data directory is used."""
     size: int = 0
     """The snapshot's size in bytes."""
     bump: int = 0
@@ -168,7 +169,7 @@ sync "$wal" && rmdir "$data/member/wal" && sync "$data/member\""""
 
 @dataclass(frozen=True)
 class CommitRestore(Change):
-    """Record that etcd may start on the restored data, and let etcd's user own the directories that contain it.
+    """Record that etcd may start on the restored data.
 
     After this, the restore cannot be rolled back.
     """
@@ -176,8 +177,6 @@ class CommitRestore(Change):
     staging: str
     members: tuple[Member, ...]
     """The members of the restored cluster, for `--plan`."""
-    user: str = ""
-    wal_dir: str = ""
 
     def describe(self) -> str:
         return f"mv {_path(self.staging, Stage.INSTALLED)} {_path(self.staging, Stage.STARTED)}"
@@ -186,11 +185,7 @@ class CommitRestore(Change):
         return f"[ -d {_path(self.staging, Stage.STARTED)} ]"
 
     def act(self) -> str:
-        return f"""{_OWNER}
-installed={_path(self.staging, Stage.INSTALLED)} started={_path(self.staging, Stage.STARTED)}
-for directory in "${{started%/*}}" {quote(self.wal_dir)}; do
-  [ -z "$directory" ] || chown "$(owner_for "$directory" {quote(self.user)})" "$directory/." || return 1
-done
+        return f"""installed={_path(self.staging, Stage.INSTALLED)} started={_path(self.staging, Stage.STARTED)}
 # An interrupted run may have cleaned up on this host already.
 if [ -d "$installed" ]; then mv -T "$installed" "$started"; else mkdir "$started"; fi && sync "${{started%/*}}\""""
 

@@ -7,9 +7,10 @@ from dataclasses import replace
 
 from requorum.diagnosis.capacity import check_room_for_snapshot
 from requorum.diagnosis.preflight import check_joinable
+from requorum.diagnosis.requirements import check_user_access
+from requorum.diagnosis.snapshot_versions import restore_tool_version
 from requorum.etcd.bump import Bump, Reason, decide_bump
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.versions import capabilities
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import Restore
 from requorum.facts.restore import Stage, stage_of
@@ -41,6 +42,7 @@ def check_restorable(
         *check_joinable(facts, coordinator, certificate_problems, made=made, is_alone=len(members) == 1),
         *_check_distinct(facts, members, coordinator),
         *_check_unchanged(facts),
+        *check_user_access(facts, creates_wal=False),
         *check_room_for_snapshot(facts, snapshot.size, is_staged=is_staged),
     ]
 
@@ -81,7 +83,7 @@ def bump_for_restore(inventory: Inventory, reached: Sequence[HostFacts], restore
     decided = decide_bump(
         inventory.etcd.bump_revision,
         is_kubernetes=snapshot.is_kubernetes,
-        tools={facts.name: _tool_version(facts) for facts in reached if facts.name in restore.hosts},
+        tools={facts.name: restore_tool_version(facts) for facts in reached if facts.name in restore.hosts},
         behind=max(map(_highest_revision, reached)) - snapshot.revision,
     )
     if not restore.token:
@@ -91,13 +93,6 @@ def bump_for_restore(inventory: Inventory, reached: Sequence[HostFacts], restore
     if decided.amount:
         return Bump(0, Reason.DISABLED, "The restore was begun without a bump.", snapshot.is_kubernetes)
     return replace(decided, problems=())
-
-
-def _tool_version(facts: HostFacts) -> str:
-    machine = facts.machine
-    return (
-        machine.etcdutl_version if capabilities(machine.etcd_version).has_etcdutl else ""
-    ) or machine.etcdctl_version
 
 
 def _highest_revision(facts: HostFacts) -> int:

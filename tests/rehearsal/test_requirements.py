@@ -29,11 +29,9 @@ def mount_new_disk(lab: Lab, host: str, path: str, options: str = "mode=755") ->
 
 
 def test_recovery_with_new_disks_and_without_optional_programs(labs: Labs) -> None:
-    """The peer port of etcd 3.5 offers HTTP/2, which curl must not accept."""
-    lab = labs(release="trixie")
+    lab = labs()
     writes = written(lab, 20)
     empty(lab, LOST)
-    lab.run("etcd-1", "curl --version | grep -w HTTP2")
     uninstall(lab, "etcd-0", OPTIONAL)
     uninstall(lab, "etcd-1", f"{OPTIONAL} tar")
     uninstall(lab, "etcd-2", f"{OPTIONAL} curl ip unshare setpriv")
@@ -70,7 +68,9 @@ def test_restore_with_new_disks_and_without_optional_programs(labs: Labs, tmp_pa
 
 
 def test_kubeadm_without_optional_programs_while_a_kubelet_restarts(labs: Labs) -> None:
+    """The peer port offers HTTP/2, which curl must not accept."""
     lab, lost = labs(topology="kubeadm", kubernetes=VERSION), ["cp-1", "cp-2"]
+    lab.run("cp-1", "curl --version | grep -w HTTP2")
     objects = create(lab, "cp-0", "before")
     lab.power_off(*lost)
     lab.boot(*lost, wipe=True)
