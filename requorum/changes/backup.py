@@ -36,11 +36,17 @@ stamp() {  # prints a line that changes whenever file $1 is written to, or the h
   stat -L -c "$(< /proc/sys/kernel/random/boot_id) %i %s %y %z" -- "$1" 2>/dev/null
 }
 status() {  # runs `snapshot status` on file $1, and may use the directory $2 for a copy
-  local reader code
+  local reader version= code
   reader=$(tool etcdutl || tool etcdctl) || { echo "expected etcdctl on this host; found none" >&2; return 127; }
+  [[ $reader == */etcdutl ]] || version=$(ETCDCTL_API=3 "$reader" version 2>&1)
+  # From 3.6 on, etcdctl answers this command with its help text.
+  if [[ $version =~ 'etcdctl version: '(3[.]([0-9]+)[^[:space:]]*) ]] && ((BASH_REMATCH[2] >= 6)); then
+    echo "expected etcdutl on this host; found only etcdctl ${BASH_REMATCH[1]}, which cannot read a snapshot." \\
+      "Install etcdutl next to etcd." >&2
+    return 127
+  fi
   # etcdctl 3.2 adds a free list to a newer database, which has none. That must not happen to a backup.
-  if [[ $reader == */etcdutl || $(od -An -j48 -N8 -tx8 "$1" 2>&1) != *ffffffffffffffff ||
-    $(ETCDCTL_API=3 "$reader" version 2>&1) != "etcdctl version: 3."[012].* ]]; then
+  if [[ $version != "etcdctl version: 3."[012].* || $(od -An -j48 -N8 -tx8 "$1" 2>&1) != *ffffffffffffffff ]]; then
     ETCDCTL_API=3 "$reader" snapshot status "$1" -w json; return
   fi
   mkdir -p -m 0700 "$2" && cp --reflink=auto "$1" "$2/db" && ETCDCTL_API=3 "$reader" snapshot status "$2/db" -w json

@@ -87,6 +87,18 @@ def test_a_failed_status_is_not_saved(tmp_path: Path, source: Path) -> None:
     assert (result.exit, result.stderr) == (1, "bad page\n")
 
 
+@pytest.mark.parametrize("version", ["3.6.0", "3.10.1"])
+def test_a_new_etcdctl_does_not_replace_etcdutl(tmp_path: Path, source: Path, version: str) -> None:
+    """Like etcdctl 3.6, the fake prints its help for an unknown subcommand, and succeeds."""
+    script = f'[ "$1" = version ] && echo "etcdctl version: {version}" || echo "Manages etcd node snapshots"'
+    shell, to = LocalShell(stand_in(tmp_path / "bin", "etcdctl", script), alone=True), tmp_path / "copy"
+    CopyTree(HOST, str(source), str(to), saves_status=True).do(shell)
+    assert not (to / STATUS).exists()
+    result = shell.run(snapshot_status(f"{to}/member/snap/db"), seconds=30)
+    assert (result.exit, result.stdout) == (127, "")
+    assert f"expected etcdutl on this host; found only etcdctl {version}," in result.stderr
+
+
 def test_an_old_etcdctl_does_not_rewrite_the_backup(tmp_path: Path, source: Path) -> None:
     """Like etcdctl 3.2.21, the fake writes to a database whose header has no free list."""
     (source / "member/snap/db").write_bytes(bytes(48) + b"\xff" * 8)
