@@ -112,6 +112,8 @@ def random_message(rng: random.Random) -> bytes:
     fields = [bytes([tag << 3]) + overlong(rng.choice(NUMBERS), rng) for tag in range(1, numbers + 1)]
     if rng.random() < 0.7:
         fields[0] = bytes([8, rng.randrange(6)])
+    elif rng.random() < 0.5:
+        del fields[0]
     if data and rng.random() < 0.95:
         body = rng.randbytes(rng.choice(SIZES))
         size = len(body) + (rng.choice((-1, 1, 200)) if rng.random() < 0.05 else 0)
@@ -273,3 +275,8 @@ def test_truncated_frame_raises_no_index_error() -> None:
     for size in range(0, 24):
         content = struct.pack("<Q", size) + bytes(b"\x08\x04\x10\0"[:size])
         assert isinstance(log_of(content), tuple)
+
+
+def test_an_entry_without_a_type_takes_the_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(decode, "parse")
+    assert decode.read_entry(b"\x10\x82\x01\x18\x09\x22\x03put") == (9, 130, 0, b"put")

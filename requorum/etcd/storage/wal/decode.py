@@ -81,11 +81,14 @@ def read_record(content: Content, at: int, end: int) -> RecordFields:
 def read_entry(buffer: bytes) -> EntryFields:
     """Decode the entry in a record's data. Raises DataError if it is malformed."""
     try:
-        kind, term = buffer[1], buffer[3]
-        if buffer[0] == _FIRST and kind < 0x80 and buffer[2] == _SECOND:
-            at = 4
+        kind = at = 0
+        if buffer[0] == _FIRST:  # etcd 3.7 omits the type of a normal entry
+            kind, at = buffer[1], 2
+        if kind < 0x80 and buffer[at] == _SECOND:
+            term = buffer[at + 1]
+            at += 2
             if term > 0x7F:
-                term, at = _varint(buffer, 3)
+                term, at = _varint(buffer, at - 1)
             if buffer[at] == _THIRD:
                 index, at = _varint(buffer, at + 1)
                 if buffer[at] == _ENTRY_DATA:
