@@ -17,7 +17,7 @@ from pathlib import Path
 
 from lab import binaries, state
 from lab.shell import run
-from lab.spec import PROGRAMS
+from lab.spec import ALL_PROGRAMS, PROGRAMS
 
 REPOSITORY = "lab.invalid/k8s"
 PAUSE_TAGS = {"1.29": "3.9", "1.34": "3.10.1"}
@@ -72,7 +72,9 @@ def _assemble(root: Path, fetched: Path, pause_tag: str, target: Path) -> None:
         shutil.copy(source, target / "layer" / path)
     version = run([str(fetched / "kubeadm"), "version", "--output=short"]).stdout.strip()
     etcd_version = run(["chroot", str(root), "/usr/bin/etcd", "--version"]).stdout.split()[2]
-    etcd = [root / "usr/bin" / name for name in PROGRAMS]  # some of Kubernetes' etcd 3.5 images have no etcdutl either
+    # Some of Kubernetes' etcd 3.5 images have no etcdutl either. Later ones have it.
+    names = PROGRAMS if etcd_version.startswith("3.5.") else ALL_PROGRAMS
+    etcd = [program for name in names if (program := root / "usr/bin" / name).exists()]
     images = {
         "pause": (pause_tag, [root / "usr/bin/sleep"], ["sleep", "infinity"]),
         "etcd": (f"{etcd_version}-0", etcd, ["etcd"]),

@@ -9,15 +9,23 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, writer
+from lab import Lab, binaries, writer
 from lab.spec import RELEASES
+from requorum.etcd.versions import capabilities
 from tests.rehearsal.client_load import LEASED, V2, Load
+from tests.rehearsal.conftest import OWN_ETCD
 from tests.rehearsal.power_loss import Pattern, lose, oracle, without_leader
 from tests.rehearsal.runbook_runs import SEED, assert_outcome, chance, declared_lost, left_behind, run
 from tests.rehearsal.v2_clients import served
+from tests.tail.tail_cluster import Etcd
 
 TRIALS = 10
 Labs = Callable[..., Lab]
+
+
+def has_v2() -> bool:
+    """Return whether the etcd under test has the v2 API. All of Debian's versions have it."""
+    return not OWN_ETCD or capabilities(Etcd(Path(binaries.directory(OWN_ETCD))).version).has_v2
 
 
 @pytest.mark.parametrize(
@@ -28,7 +36,7 @@ Labs = Callable[..., Lab]
     ),
 )
 def test_all_hosts_lose_power_and_two_come_back_empty(labs: Labs, tmp_path: Path, release: str, number: int) -> None:
-    lab = labs(release=release, v2=True)
+    lab = labs(release=release, v2=has_v2())
     rng = chance("power loss", number)
     lost = tuple(sorted(rng.sample([host.short for host in lab.hosts], 2)))
     recover_under_load(lab, Pattern(lost, "destroyed", all_lose_power=True, lagging=False), rng, tmp_path)
@@ -40,7 +48,7 @@ def test_acknowledged_writes_in_the_survivors_wal_are_kept(
     labs: Labs, tmp_path: Path, members: int, number: int
 ) -> None:
     """Covers all kinds of loss: hosts that stay down, a survivor that keeps running, and a survivor that is behind."""
-    lab = labs(members=members, v2=True)
+    lab = labs(members=members, v2=has_v2())
     rng = chance("load", number)
     recover_under_load(lab, Pattern.drawn(lab, rng), rng, tmp_path)
 
@@ -76,9 +84,10 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
     assert after, "the recovered cluster accepts writes"
     assert "is the v2 backup" not in done.flat, "the backup by etcdctl is usable"
     v2_writes = {one.key: one.value for one in [*promised, *after] if one.key.startswith(V2)}
-    assert any(one.key.startswith(V2) for one in promised), "the survivor's WAL has v2 writes"
-    for host in wanted:
-        assert v2_writes.items() <= served(lab, host).items(), host
+    if lab.record.spec.v2:
+        assert any(one.key.startswith(V2) for one in promised), "the survivor's WAL has v2 writes"
+        for host in wanted:
+            assert v2_writes.items() <= served(lab, host).items(), host
     for one in [*promised, *after]:
         if one.key.startswith(V2):
             continue

@@ -66,7 +66,7 @@ class Etcd:
     @property
     def keeps_few_entries(self) -> bool:
         """Whether a flag sets how many log entries are retained after a snapshot."""
-        return self.version.startswith("3.5.")
+        return self.version[:3] not in ("3.2", "3.3", "3.4")
 
 
 class Client:

@@ -30,7 +30,8 @@ def logs(etcd: Etcd, load: str, seed: str, folder: Path) -> list[KilledMember]:
     if load == "received snapshot":
         extra = ["--snapshot-count", "100"]
         if etcd.keeps_few_entries:
-            extra += ["--experimental-snapshot-catchup-entries", "10"]
+            prefix = "experimental-" if etcd.version.startswith("3.5.") else ""
+            extra += [f"--{prefix}snapshot-catchup-entries", "10"]
     made = []
     with Cluster.of(etcd, folder / "cluster", count, *extra) as cluster:
         with Load(cluster, seed, 6, plain=load == "plain") as writing:
