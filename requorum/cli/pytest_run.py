@@ -47,7 +47,11 @@ def add_command(
     parser.add_argument("-v", "--verbose", action="count", default=0, help="show more detail")
     parser.add_argument("--ask-pass", action="store_true", help="ask for the SSH password")
     parser.add_argument("--ask-become-pass", action="store_true", help="ask for the sudo password")
-    parser.add_argument("--allow-untested-version", action="store_true", help="allow changes to etcd 3.6")
+    parser.add_argument(
+        "--allow-untested-version",
+        action="store_true",
+        help="allow changes to an etcd that is newer than the rehearsed versions",
+    )
     parser.set_defaults(pytest_arguments=[])
     return parser
 

@@ -24,7 +24,7 @@ from requorum.diagnosis.start_failures import (
 from requorum.diagnosis.wording import as_sentence
 from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
-from requorum.etcd.versions import NEWEST, OLDEST, capabilities, release_of, shown
+from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.facts.api import Member
 from requorum.facts.certificates import trust_mismatch
 from requorum.facts.host import HostFacts
@@ -355,7 +355,7 @@ def check_binaries(facts: HostFacts) -> list[Problem]:
         remedy = f"Make sure that Docker can run the image {facts.image}." if in_image else "Install etcd-server."
         problems.append(Problem("etcd-missing", name, "etcd is not installed, or does not run.", remedy))
     elif not capabilities(machine.etcd_version).supported:
-        summary = f"etcd is {machine.etcd_version}. Requorum supports etcd {shown(OLDEST)} to {shown(NEWEST)}."
+        summary = f"etcd is {machine.etcd_version}. Requorum supports etcd {shown(OLDEST)} and later 3.x versions."
         return [Problem("etcd-version-unsupported", name, summary, "Follow etcd's own disaster recovery guide.")]
     elif facts.enables_v2 and facts.v2.there and not facts.v2.supports_v2:
         remedy = f"{own_etcdctl} Remove it." if in_image else "Install the etcdctl of this etcd release."

@@ -1,6 +1,6 @@
 """What each etcd version can do: the one table that the rest of Requorum consults.
 
-Sources: etcd's changelogs and code. Every row but 3.6 is rehearsed with real binaries.
+Sources: etcd's changelogs and code. A version after `NEWEST_REHEARSED` is assumed to behave like that one.
 """
 
 from __future__ import annotations
@@ -12,8 +12,7 @@ from typing import NamedTuple
 Version = tuple[int, ...]
 
 OLDEST: Version = (3, 2)
-NEWEST: Version = (3, 6)
-NEWEST_REHEARSED: Version = (3, 5)
+NEWEST_REHEARSED: Version = (3, 7)
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +22,7 @@ class Capabilities:
     supported: bool
     """Requorum can diagnose it and plan a recovery."""
     untested: bool
-    """Support is written from etcd's source and has not been rehearsed, so changes need `--allow-untested-version`."""
+    """It is newer than every rehearsed version, so changes need `--allow-untested-version`."""
     has_hashkv: bool
     """`etcdctl endpoint hashkv` exists."""
     health_needs_all_members: bool
@@ -70,7 +69,7 @@ class _Range(NamedTuple):
 
 
 _TABLE: dict[str, tuple[_Range, ...]] = {
-    "supported": (_Range(OLDEST, (NEWEST[0], NEWEST[1] + 1)),),
+    "supported": (_Range(OLDEST),),
     "untested": (_Range((NEWEST_REHEARSED[0], NEWEST_REHEARSED[1] + 1)),),
     "has_hashkv": (_Range((3, 3)),),
     "health_needs_all_members": (_Range((3, 3)),),

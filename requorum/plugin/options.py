@@ -102,7 +102,7 @@ def add_options(parser: pytest.Parser) -> None:
     group.addoption("--confirm", metavar="CLUSTER", help="confirm the changes to this cluster without a prompt")
     group.addoption("--break-lock", metavar="RUN", help="break the host locks of this run, whose control node is dead")
     group.addoption(
-        "--allow-untested-version", action="store_true", help="change hosts whose etcd version is not rehearsed (3.6)"
+        "--allow-untested-version", action="store_true", help="change hosts whose etcd version is not rehearsed"
     )
     group.addoption("--ask-pass", action="store_true", help="ask for the SSH password")
     group.addoption("--ask-become-pass", action="store_true", help="ask for the sudo password")

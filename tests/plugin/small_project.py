@@ -6,7 +6,7 @@ The FAULTS variable (JSON) injects faults:
 - in a step: {"20 b": "precondition"}
 - for --abort: {"undo": "nothing"} or {"undo": "problem"}
 - in the survey: {"survey": "wait"} blocks on host b until the file ``go`` exists; {"survey": "problem"} refuses.
-- {"version": "3.6.4"} is the version of etcd that the check for untested versions sees on host b.
+- {"version": "3.8.0"} is the version of etcd that the check for untested versions sees on host b.
 """
 
 from __future__ import annotations

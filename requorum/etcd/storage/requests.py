@@ -1,4 +1,4 @@
-"""Decode the request in a WAL entry: etcd's InternalRaftRequest, as written by 3.2 to 3.6.
+"""Decode the request in a WAL entry: etcd's InternalRaftRequest, as written by 3.2 to 3.7.
 
 Source: etcdserverpb/raft_internal.proto and rpc.proto. A v2 entry is a plain etcdserverpb.Request.
 """
@@ -185,7 +185,7 @@ def read_request(data: bytes) -> Request:
             return Auth(_AUTH[number], number == 1000, message.bytes(number))
         if number in _OTHER:
             return Other(_OTHER[number])
-    raise DataError(f"expected a request that etcd 3.2 to 3.6 writes, found the fields {sorted(fields)}")
+    raise DataError(f"expected a request that etcd 3.2 to 3.7 writes, found the fields {sorted(fields)}")
 
 
 def read_sender(data: bytes) -> Sender:

@@ -13,8 +13,8 @@ from requorum.etcd.versions import capabilities
     ("capability", "lacks", "has"),
     [
         ("supported", "3.1.20", "3.2.0"),
-        ("supported", "3.7.0", "3.6.12"),
-        ("untested", "3.5.30", "3.6.0-rc.1"),
+        ("supported", "4.0.0", "3.10.0"),
+        ("untested", "3.7.9", "3.8.0-rc.1"),
         ("has_hashkv", "3.2.32", "3.3.0"),
         ("has_v2", "3.6.0", "3.5.30"),
         ("v2_by_default", "3.4.0", "3.3.25"),

@@ -62,7 +62,7 @@ def read(version: str, client: str = "3.4.23") -> HostFacts:
         (read("3.4.30"), True, ""),
         (read("3.5.16"), False, ""),
         (read("3.5.16"), True, "etcd is 3.5.16 here and 3.4.23 on etcd-1.example.com"),
-        (read("3.1.20"), True, "supports etcd 3.2 to 3.6"),
+        (read("3.1.20"), True, "supports etcd 3.2 and later 3.x"),
         (read("", "3.4.23"), True, f"Docker can run the image {POD.manifest.image}"),
         (read("3.4.23", ""), True, "takes precedence over the image's. Fix it"),
     ],
