@@ -32,10 +32,11 @@ _SMALL_ENTRY = 300
 """The bytes that a short write takes in the WAL."""
 
 
-def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError) -> DataDir:
+def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError, version: str = "") -> DataDir:
     """Return a member's data: the database that was already read, and the part of the WAL that it has not applied.
 
     `wal` is the WAL directory. `snap` is the directory of the database and the Raft snapshots.
+    `version` is that of the etcd which would start on this data, if it is known.
     Raises RemoteError if the WAL cannot be fetched.
     """
     newest = SEGMENTS
@@ -47,7 +48,7 @@ def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError) -> DataDi
         if data.log is not None and data.db is not None and not data.has_bootstrap_entries:
             data = replace(data, raft=_raft_membership(remote, snap, data.last_committed))
         if is_exhausted or data.log is None or not (data.log.needs_more or data.unread_entries or data.lacks_changes):
-            return replace(data, error=data.error or _describe_missing_snapshot(remote, snap, data))
+            return replace(data, error=data.error or _describe_missing_snapshot(remote, snap, data, version))
         newest *= 2
 
 
@@ -57,7 +58,7 @@ def _raft_membership(remote: Remote, snap: str, settled: int) -> ConfState | Non
     return raft_snapshot.newest(result.stdout, settled)
 
 
-def _describe_missing_snapshot(remote: Remote, snap: str, data: DataDir) -> str:
+def _describe_missing_snapshot(remote: Remote, snap: str, data: DataDir, version: str) -> str:
     """Return why etcd cannot start on a database that is behind the WAL's newest snapshot; empty if it can.
 
     This happens if an older copy of the database was restored. It also happens if etcd before 3.3.21 or 3.4.8 died after
@@ -68,7 +69,7 @@ def _describe_missing_snapshot(remote: Remote, snap: str, data: DataDir) -> str:
         return ""
     result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
     received = log.snapshot_index + 1 == (log.first_index or log.last_index + 1)
-    missing = raft_snapshot.missing(result.stdout, log.snapshot_term, log.snapshot_index, received=received)
+    missing = raft_snapshot.missing(result.stdout, log.snapshot_term, log.snapshot_index, version, received=received)
     if result.exit or not missing:
         return ""
     try:  # A running etcd may have created or installed this snapshot since its database was read.
@@ -124,7 +125,7 @@ def _unapplied(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> 
     if log is None or data.consistent_index is None:
         raise DataError(data.error or "expected a WAL and a database, found none")
     snap = facts.conf.snap_dir
-    _require_snapshot_applied(remote, snap, log, data.consistent_index, commit)
+    _require_snapshot_applied(remote, snap, log, data.consistent_index, commit, facts.machine.etcd_version)
     received = log.snapshot_index if log.snapshot_index > data.consistent_index else 0
     path = f"{snap}/{received:016x}.snap.db" if received else f"{snap}/db"
     if received and remote.run(f"[ -f {shlex.quote(path)} ]", seconds=60).exit:
@@ -152,13 +153,13 @@ def _predict(remote: Remote, facts: HostFacts, found: _Unapplied, commit: int) -
             return predict(FileImage(file), found.entries, commit, facts.machine.etcd_version)
 
 
-def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int, commit: int) -> None:
+def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int, commit: int, version: str) -> None:
     """Raise DataError if `commit` would confirm a snapshot beyond the database's last applied entry: etcd would panic."""
     index, term = max((one for one in log.unconfirmed if one[0] <= commit), default=(0, 0))
     if index <= applied:
         return
     result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
-    if raft_snapshot.missing(result.stdout, term, index, received=False):
+    if raft_snapshot.missing(result.stdout, term, index, version, received=False):
         raise DataError(
             f"its database (member/snap/db) ends at entry {applied}, but its uncommitted WAL entries include snapshot {index}. "
             "etcd could not start if they were committed. If the database was replaced by an older one, restore the original."

@@ -80,9 +80,13 @@ def _read_busy(remote: Remote, facts: HostFacts) -> DataDir:
         size=status.db_bytes,
     )
     try:
-        data = read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db)
+        data = read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db, facts.machine.etcd_version)
         # A record that is read while etcd writes it looks damaged.
-        return read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db) if data.error else data
+        return (
+            read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db, facts.machine.etcd_version)
+            if data.error
+            else data
+        )
     except LocalDiskFullError:
         raise
     except RemoteError as error:

@@ -370,7 +370,13 @@ class Surveyor:
         """Read a member's data directory. Failures are reported in `error`, except that LocalDiskFullError is raised."""
         if facts.machine.data_hidden:
             return unreadable(facts.machine.data_hidden)
-        read = partial(_read_directories, self.remotes[facts.name], facts.conf.wal_dir, facts.conf.snap_dir)
+        read = partial(
+            _read_directories,
+            self.remotes[facts.name],
+            facts.conf.wal_dir,
+            facts.conf.snap_dir,
+            facts.machine.etcd_version,
+        )
         try:
             found = read()
             for _ in range(5 if found.busy else 1):  # a file that is read in the middle of a write looks damaged
@@ -443,13 +449,13 @@ def _quick_facts(platforms: Sequence[Platform]) -> frozenset[str]:
     return frozenset({*QUICK_FACTS, *(platform.name for platform in platforms if platform.is_quick)})
 
 
-def _read_directories(remote: Remote, wal: str, snap: str) -> DataDir:
+def _read_directories(remote: Remote, wal: str, snap: str, version: str) -> DataDir:
     db: Db | DataError
     try:
         db = read_database(remote, snap, read_db())
     except DataError as error:
         db = error
-    return read_data(remote, wal, snap, db)
+    return read_data(remote, wal, snap, db, version)
 
 
 def _or_unreachable(name: str, read: Callable[[], Found]) -> Found | UnreachableHost:

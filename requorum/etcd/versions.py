@@ -61,6 +61,12 @@ class Capabilities:
     """Permissions are also checked in nested transactions."""
     checks_txn_put_options: bool
     """Permissions are also checked for the lease and the prev_kv of a put in a transaction."""
+    checks_replayed_reads: bool
+    """The top-level reads of a transaction can fail it even if no client waits for it. Older versions drop them."""
+    counts_nested_puts: bool
+    """The NOSPACE alarm also refuses a transaction whose only puts are in nested transactions."""
+    ignores_snap_files: bool
+    """etcd starts from the newest snapshot that the WAL records, whether or not its `*.snap` file exists."""
 
 
 class _Range(NamedTuple):
@@ -90,6 +96,9 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "checks_lease_keys": (_Range((3, 3)),),
     "checks_nested_txn": (_Range((3, 4, 42), (3, 5)), _Range((3, 5, 28), (3, 6)), _Range((3, 6, 9))),
     "checks_txn_put_options": (_Range((3, 4, 44), (3, 5)), _Range((3, 5, 30), (3, 6)), _Range((3, 6, 11))),
+    "checks_replayed_reads": (_Range((3, 7)),),
+    "counts_nested_puts": (_Range((3, 5, 33), (3, 6)), _Range((3, 6, 14), (3, 7)), _Range((3, 7, 1))),
+    "ignores_snap_files": (_Range((3, 7)),),
 }
 """For each field of `Capabilities`, the versions for which it is true."""
 

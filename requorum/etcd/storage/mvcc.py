@@ -1,6 +1,6 @@
 """A model of how etcd applies WAL entries to its key-value store, used for predictions.
 
-Source: etcd's etcdserver/apply.go, mvcc/kvstore_txn.go and lease/lessor.go, 3.2 to 3.5. In this model only an entry
+Source: etcd's etcdserver/apply.go, mvcc/kvstore_txn.go and lease/lessor.go, 3.2 to 3.7. In this model only an entry
 ends a lease. Leases that a leader expires by its clock end later, at higher revisions.
 """
 
@@ -24,6 +24,7 @@ from requorum.etcd.storage.requests import (
     SetAlarm,
     Txn,
 )
+from requorum.etcd.versions import Capabilities
 
 NOSPACE, CORRUPT = 1, 2
 MAX_LEASE_SECONDS = 9_000_000_000
@@ -53,8 +54,8 @@ class Keyspace:
     values: dict[bytes, bytes] = field(default_factory=dict)
     wants_value: Callable[[bytes], bool] = lambda key: False
 
-    def apply(self, request: Request) -> None:
-        """Apply one request. Raises DataError if its effect cannot be predicted."""
+    def apply(self, request: Request, etcd: Capabilities) -> None:
+        """Apply one request as that version of etcd does. Raises DataError if its effect cannot be predicted."""
         if any(kind == CORRUPT for _, kind in self.alarms) and not isinstance(request, SetAlarm):
             raise DataError("the CORRUPT alarm is active, so etcd applies no writes")
         if isinstance(request, Auth) and request.enables:
@@ -79,7 +80,7 @@ class Keyspace:
         elif isinstance(request, Delete):
             self._delete(list(self._range(request.key, request.end)))
         elif isinstance(request, Txn):
-            self._txn(request)
+            self._txn(request, etcd)
 
     @property
     def _is_out_of_space(self) -> bool:
@@ -114,15 +115,9 @@ class Keyspace:
             return iter([key] if key in self.keys else [])
         return (found for found in self.keys if found in KeyRange(key, end))
 
-    def _txn(self, txn: Txn) -> None:
-        # No client waits for a replayed entry, so etcd skips its top-level reads, though not nested ones (apply.go,
-        # removeNeedlessRangeReqs). A top-level read at a compacted revision therefore does not fail the transaction.
-        operations = list(
-            self._chosen_operations(
-                replace(txn, success=_without_reads(txn.success), failure=_without_reads(txn.failure))
-            )
-        )
-        if self._is_out_of_space and any(isinstance(one, Put) for one in (*txn.success, *txn.failure)):
+    def _txn(self, txn: Txn, etcd: Capabilities) -> None:
+        operations = list(self._chosen_operations(as_replayed(txn, etcd)))
+        if self._is_out_of_space and _has_put(txn, nested=etcd.counts_nested_puts):
             return
         for one in operations:
             if isinstance(one, Put) and not self._may_put(one):
@@ -178,6 +173,24 @@ def compared_ranges(requests: Iterable[Request | Operation]) -> Iterator[KeyRang
         if isinstance(one, Txn):
             yield from (KeyRange(c.key, c.end) for c in one.compares if c.target == VALUE)
             yield from compared_ranges((*one.success, *one.failure))
+
+
+def as_replayed(txn: Txn, etcd: Capabilities) -> Txn:
+    """Return what etcd checks and applies of a transaction for which no client waits.
+
+    Before 3.7 it drops the top-level reads, though not nested ones (removeNeedlessRangeReqs). Such a read then does not
+    fail the transaction, even if its revision is compacted or its sender may not read the key.
+    """
+    if etcd.checks_replayed_reads:
+        return txn
+    return replace(txn, success=_without_reads(txn.success), failure=_without_reads(txn.failure))
+
+
+def _has_put(txn: Txn, *, nested: bool) -> bool:
+    return any(
+        isinstance(one, Put) or (nested and isinstance(one, Txn) and _has_put(one, nested=True))
+        for one in (*txn.success, *txn.failure)
+    )
 
 
 def _without_reads(operations: tuple[Operation, ...]) -> tuple[Operation, ...]:

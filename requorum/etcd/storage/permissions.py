@@ -6,10 +6,10 @@ Source: etcd's etcdserver/apply_auth.go and auth/store.go.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from requorum.etcd.storage.auth_store import READ, ROOT, WRITE, AuthStore, User, name_in, read_permission
-from requorum.etcd.storage.mvcc import Keyspace
+from requorum.etcd.storage.mvcc import Keyspace, as_replayed
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.requests import Auth, Delete, Operation, Put, Range, Request, Revoke, Sender, Txn
 from requorum.etcd.versions import Capabilities
@@ -27,12 +27,12 @@ class Gate:
     def apply(self, request: Request, sender: Sender) -> None:
         """Apply one request if its sender is permitted to. Raises DataError if its effect cannot be predicted."""
         if self.auth is None:
-            self.store.apply(request)
+            self.store.apply(request, self.etcd)
         elif isinstance(request, Auth):
             if self.auth.is_root(sender.user):
                 self.auth = None if request.what == "auth disable" else _changed(self.auth, request)
         elif _Check(self.store, self.auth, self.etcd, sender).is_permitted(request):
-            self.store.apply(request)
+            self.store.apply(request, self.etcd)
 
 
 @dataclass(frozen=True)
@@ -56,9 +56,7 @@ class _Check:
         if isinstance(request, Range):
             return self._may(READ, request.key, request.end)
         if isinstance(request, Txn):
-            # etcd drops the top-level reads of a replayed transaction before it checks permissions.
-            operations = [one for one in (*request.success, *request.failure) if not isinstance(one, Range)]
-            return self._may_run(replace(request, success=tuple(operations), failure=()))
+            return self._may_run(as_replayed(request, self.etcd))
         return True
 
     def _may_run(self, txn: Txn) -> bool:

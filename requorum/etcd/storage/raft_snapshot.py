@@ -1,6 +1,6 @@
 """Read Raft's own membership from a Raft snapshot (`member/snap/TERM-INDEX.snap`).
 
-Format, in 3.2 to 3.5: a snappb.Snapshot (crc, data) wraps a raftpb.Snapshot (data, metadata), and the metadata has the
+Format, in 3.2 to 3.7: a snappb.Snapshot (crc, data) wraps a raftpb.Snapshot (data, metadata), and the metadata has the
 ConfState. The data in between is the whole v2 store, so only the two ends of the file are read. The checksum is not
 verified. Instead, the file's name, its lengths and the index in it must agree.
 """
@@ -15,6 +15,7 @@ from dataclasses import dataclass
 
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse, varint
+from requorum.etcd.versions import capabilities
 
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.snap")
 _HEAD, _TAIL = 64, 2048
@@ -54,15 +55,16 @@ def newest(output: str, settled: int) -> ConfState | None:
     return max(_readable(output.splitlines(), settled), key=lambda found: found.index, default=None)
 
 
-def missing(output: str, term: int, index: int, *, received: bool) -> str:
+def missing(output: str, term: int, index: int, version: str, *, received: bool) -> str:
     """Return the name of a file that etcd needs to start and that the output of `command` lacks; empty if none.
 
-    `term` and `index` identify the newest snapshot in the WAL, which is ahead of the database. etcd 3.2 to 3.5 starts
+    `term` and `index` identify the newest snapshot in the WAL, which is ahead of the database. etcd starts
     from that snapshot and replaces the database with `INDEX.snap.db` (`recoverSnapshotBackend`). If the snapshot file
     is missing, it starts from an older one and replays the WAL. That does not work if the snapshot was `received` from
-    a leader, because the WAL lacks the entries below it.
+    a leader, because the WAL lacks the entries below it. From `version` 3.7 on, etcd does not read that file.
     """
-    if all(found.index != index for found in _readable(output.splitlines(), index)):
+    reads_file = not capabilities(version).ignores_snap_files
+    if reads_file and all(found.index != index for found in _readable(output.splitlines(), index)):
         return f"{term:016x}-{index:016x}.snap" if received else ""
     database = f"{index:016x}.snap.db"
     return "" if database in output.splitlines() else database

@@ -155,6 +155,9 @@ def test_a_database_behind_a_missing_snapshot_is_an_error(
     database = read_image(Sample("3.4.23").db("m0"))
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, database)  # type: ignore[arg-type]
     assert (f"because {lacks} in" in data.error) if lacks else data.error == ""
+    # etcd 3.7 goes by the WAL alone, so it needs the received database and nothing else.
+    data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, database, "3.7.0")  # type: ignore[arg-type]
+    assert data.error == "" if "900.snap.db" in files else f"because {900:016x}.snap.db in" in data.error
 
 
 def test_a_snapshot_made_after_the_database_was_read_is_not_an_error(tmp_path: Path) -> None:

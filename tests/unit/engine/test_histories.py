@@ -44,7 +44,7 @@ def test_only_a_short_wal_is_read(third: HostFacts) -> None:
 
 
 def test_a_kubeadm_member_is_read_without_its_changing_database(monkeypatch: pytest.MonkeyPatch) -> None:
-    def read_wal(remote: object, wal: str, snap: str, db: Db) -> DataDir:
+    def read_wal(remote: object, wal: str, snap: str, db: Db, version: str) -> DataDir:
         return replace(data(0, samples={1: (1, 1)}), db=db)
 
     monkeypatch.setattr("requorum.engine.histories.read_data", read_wal)

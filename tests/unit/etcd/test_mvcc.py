@@ -7,6 +7,7 @@ import pytest
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.mvcc import Key, Keyspace, compared_ranges
 from requorum.etcd.storage.requests import V2, Auth, Other, Put, SetAlarm, read_request
+from requorum.etcd.versions import capabilities
 from tests.unit.etcd.request_writer import (  # fmt: skip
     a_compare,
     a_deletion,
@@ -31,10 +32,10 @@ EQUAL, GREATER, LESS, NOT_EQUAL = range(4)
 PUT, DELETE, TXN = 2, 3, 4
 
 
-def after(*data: bytes, space: Keyspace | None = None) -> Keyspace:
+def after(*data: bytes, space: Keyspace | None = None, version: str = "3.5.16") -> Keyspace:
     found = space or Keyspace(1, 0, {}, wants_value=lambda key: True)
     for one in data:
-        found.apply(read_request(one))
+        found.apply(read_request(one), capabilities(version))
     return found
 
 
@@ -159,6 +160,22 @@ def test_nospace_alarm_blocks_growth() -> None:
     space = after(put(b"a"), alarm(1, 1), put(b"b"), grant(5), txn([], [], [framed(PUT, a_put(b"c"))]), deletion(b"a"))
     assert (names(space), space.revision, space.leases) == ([], 3, set())
     assert names(after(alarm(2, 1), put(b"b"), space=space)) == [b"b"]
+
+
+@pytest.mark.parametrize(
+    ("before", "operations", "applies", "refuses"),
+    [
+        (compaction(3), [look(2), framed(PUT, a_put(b"b"))], "3.6.14", "3.7.0"),
+        (alarm(1, 1), [framed(TXN, a_txn([], [framed(PUT, a_put(b"b"))]))], "3.6.13", "3.6.14"),
+    ],
+    ids=["top-level read at a compacted revision", "nested put without space"],
+)
+def test_transactions_that_later_versions_refuse(
+    before: bytes, operations: list[bytes], applies: str, refuses: str
+) -> None:
+    entries = (put(b"a"), put(b"a"), before, txn([], operations))
+    assert names(after(*entries, version=applies)) == [b"a", b"b"]
+    assert names(after(*entries, version=refuses)) == [b"a"]
 
 
 def test_unpredictable_requests_raise() -> None:

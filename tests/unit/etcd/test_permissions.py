@@ -8,7 +8,7 @@ import pytest
 from requorum.etcd.storage.auth_store import READ, READ_WRITE, WRITE, AuthStore, Permission, User
 from requorum.etcd.storage.mvcc import Key, Keyspace
 from requorum.etcd.storage.permissions import Gate
-from requorum.etcd.storage.requests import Auth, Delete, Put, Request, Revoke, Sender, Txn
+from requorum.etcd.storage.requests import Auth, Delete, Put, Range, Request, Revoke, Sender, Txn
 from requorum.etcd.versions import capabilities
 
 GRANTS = (Permission(READ_WRITE, b"a", b"b"), Permission(WRITE, b"b", b"c"), Permission(READ, b"x", b"\0"))
@@ -63,6 +63,7 @@ def test_a_change_of_roles_outdates_earlier_logins_only_if_it_succeeds() -> None
         (Revoke(7), "3.2.32", "3.3.0"),
         (Txn((), (Txn((), (put(b"q"),), ()),), ()), "3.5.27", "3.5.28"),
         (Txn((), (put(b"a", lease=7),), ()), "3.4.43", "3.4.44"),
+        (Txn((), (Range(0, b"q"), put(b"a")), ()), "3.6.14", "3.7.0"),
     ],
 )
 def test_checks_that_later_versions_added(request_: Request, permits: str, refuses: str) -> None:
