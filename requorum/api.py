@@ -51,6 +51,7 @@ from requorum.diagnosis.preflight import (
 )
 from requorum.diagnosis.restore_preflight import check_restorable
 from requorum.diagnosis.runtime import initial_cluster_tasks, probe_needs_all_members
+from requorum.diagnosis.upgrade import upgrade_notes
 from requorum.diagnosis.verdict import Diagnosis, Verdict
 from requorum.engine import paths
 from requorum.engine.backup_fetch import (
@@ -232,6 +233,7 @@ __all__ = [
     "temporary_space_notes",
     "unhealthy_peers",
     "unknown_version_notes",
+    "upgrade_notes",
     "verified_revision",
     "wait_for",
     "wait_until",

@@ -33,6 +33,7 @@ from requorum.api import (
     step,
     stop_manually_advice,
     unhealthy_peers,
+    upgrade_notes,
     wait_for,
     wait_until,
     wait_until_writable,
@@ -131,6 +132,7 @@ def test_list_manual_tasks(cluster: Cluster) -> None:
         note_each(cluster.run.client_manual_tasks(), topic="manual-task")
         members = cluster.run.hosts(Role.FINAL_MEMBERS)
         note_each(inventory_cleanup_notes(cluster.run.inventory, members), topic="manual-task")
+        note_each(upgrade_notes(cluster.run.current_diagnosis, cluster.run.reached.values()), topic="manual-task")
 
 
 @step(78, "Finish fetching the backups", on=Role.CONTROL_NODE, when=ACTS - RESTORE)

@@ -86,7 +86,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "has_learners": (_Range((3, 4)),),
     "forces_with_learner": (_Range((3, 4, 14)),),
     "saves_index_early": (_Range((3, 5), (3, 5, 3)),),
-    "stores_promotions": (_Range((3, 5, 20)),),
+    "stores_promotions": (_Range((3, 4), (3, 5, 1)), _Range((3, 5, 20))),
     "has_etcdutl": (_Range((3, 5)),),
     "needs_etcdutl": (_Range((3, 6)),),
     "restores_wal_dir": (_Range((3, 3)),),
