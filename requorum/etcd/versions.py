@@ -91,7 +91,7 @@ _TABLE: dict[str, tuple[_Range, ...]] = {
     "needs_etcdutl": (_Range((3, 6)),),
     "restores_wal_dir": (_Range((3, 3)),),
     "bumps_revision": (_Range((3, 4, 27), (3, 5)), _Range((3, 5, 10))),
-    "bumps_in_database": (_Range((3, 2), (3, 6)),),
+    "bumps_in_database": (_Range((3, 2), (3, 8)),),
     "prefers_password": (_Range((3, 3)),),
     "checks_lease_keys": (_Range((3, 3)),),
     "checks_nested_txn": (_Range((3, 4, 42), (3, 5)), _Range((3, 5, 28), (3, 6)), _Range((3, 6, 9))),
