@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from requorum.changes import sandbox
+from requorum.etcd.storage.expected_state import WITH_LEASES
 
 PAGE = 20_000
 """The number of keys in one answer. etcd loads their values too, and before 3.5 walks all later keys for each page."""
@@ -24,14 +25,21 @@ CONNECT = rf"""
 
 ALL_KEYS = rf"""
 ask() {{{CONNECT}
-  local from=
+  local from= last
   read_revision || return 1
   while :; do  # an argument cannot contain NUL, but a transaction can
     printf '\nget --keys-only --limit={PAGE} --rev=%s -- "%s\\x00" "\\x00"\n\n\n' "$revision" "$from" |
-      request txn > page && cat page || return 1
+      request txn > page || return 1
+    grep -q '"key":' page || {{ cat page; return; }}
+    last=$(grep -o '"key":"[^"]*' page | tail -n 1 | cut -c 8- | base64 -d | od -An -v -tx1 | tr -d '\n') || return 1
+    last=${{last// /\\x}}
+    if grep -q '"lease":' page; then cat page
+    else  # This etcd may have left the leases out. Read the same keys again, and then whether more follow.
+      {{ printf '\nget {WITH_LEASES} --rev=%s -- "%s\\x00" "%s\\x00"' "$revision" "$from" "$last"
+        printf '\nget --keys-only --limit=1 --rev=%s -- "%s" "\\x00"\n\n\n' "$revision" "$last"; }} | request txn
+    fi || return 1
     grep -q '"more":true' page || return 0
-    from=$(grep -o '"key":"[^"]*' page | tail -n 1 | cut -c 8- | base64 -d | od -An -v -tx1 | tr -d '\n') || return 1
-    from=${{from// /\\x}}
+    from=$last
   done
 }}
 """

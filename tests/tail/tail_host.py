@@ -96,7 +96,7 @@ def read(host: LocalHost, one: HostFacts) -> DataDir:
         db = read_image((Path(one.conf.data_dir) / "member/snap/db").read_bytes())
     except DataError as error:
         db = error
-    return read_data(host, one.conf.wal_dir, one.conf.snap_dir, db)  # type: ignore[arg-type]
+    return read_data(host, one.conf.wal_dir, one.conf.snap_dir, db, one.machine.etcd_version)  # type: ignore[arg-type]
 
 
 def kept(etcd: Etcd, data: Path, around: tuple[str, ...] = ()) -> Outcome:

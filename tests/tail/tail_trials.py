@@ -157,7 +157,7 @@ def forced(etcd: Etcd, data: Path, like: Member | None = None) -> Iterator[Membe
 
 def held(member: Member) -> tuple[int, dict[bytes, Key]]:
     """Return the member's revision and all its keys."""
-    every = {"key": b64(b"\0"), "range_end": b64(b"\0"), "keys_only": True}
+    every = {"key": b64(b"\0"), "range_end": b64(b"\0")}
     return parse_keys(json.dumps(member.client(30).call("kv/range", **every)))
 
 

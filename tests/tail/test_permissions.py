@@ -84,7 +84,7 @@ def test_refused_writes_are_predicted(etcds: list[Etcd], tmp_path: Path, monkeyp
 
             until("the database to be committed", has_first)
             write_with_refusals(ctl)
-            revision, keys = parse_keys(ctl(ROOT, "get", "", "--prefix", "--keys-only", "-w", "json"))
+            revision, keys = parse_keys(ctl(ROOT, "get", "", "--prefix", "-w", "json"))
             cluster.kill()
             shutil.copytree(member.data, data, ignore=shutil.ignore_patterns("*.tmp"))
         shutil.copy(old, data / "member/snap/db")

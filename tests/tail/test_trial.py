@@ -41,7 +41,10 @@ def image(etcd: Etcd, folder: Path, last: str) -> Path:
         until("the database to be committed", is_saved)
         compares = [{"key": b64(key), "target": "VALUE", "value": b64(key)} for key in ODD]
         compares += [{"key": b64(key), "target": "VERSION", "version": "1"} for key in ODD]
-        assert call("kv/txn", compare=compares, success=[{"request_put": {"key": b64(b"changed")}}])["succeeded"]
+        if not etcd.version.startswith("3.2."):  # it cannot compare leases
+            compares.append({"key": b64(b"leased"), "target": "LEASE", "lease": LEASE})
+        put, delete = {"request_put": {"key": b64(b"changed")}}, {"request_delete_range": {"key": b64(b"leased")}}
+        assert call("kv/txn", compare=compares, success=[put], failure=[delete])["succeeded"]
         if last == "put":
             call("kv/put", key=b64(b"changed"), lease=LEASE)
         elif last == "delete":

@@ -150,6 +150,13 @@ def read_keyspace(image: Image, wanted: Callable[[bytes], bool]) -> Keyspace:
     return store
 
 
+WITH_LEASES = "--keys-only --sort-by=VALUE"
+"""The options of `etcdctl get` for everything about the keys except their values.
+
+etcd 3.7 answers a plain `--keys-only` from its index, which has no leases. Sorting makes it load the whole range, whatever
+the `--limit`.
+"""
+
 PACKED = "gzip -1 | base64 -w0"
 """A shell filter that compresses a key listing. Uncompressed, about 400,000 keys exceed the limit on command output."""
 
@@ -175,8 +182,9 @@ def parse_pages(output: str) -> tuple[int, dict[bytes, Key]]:
         first, *pages = output.splitlines()
         page: Any = {"more": True}
         for line in pages:
-            [page] = json.loads(line)["responses"][0]["Response"].values()
-            keys.update(map(key_in, page.get("kvs", ())))
+            answers = [one for response in json.loads(line)["responses"] for one in response["Response"].values()]
+            keys.update(map(key_in, answers[0].get("kvs", ())))
+            page = answers[-1]
         if page.get("more"):
             raise ValueError("the last page is missing")
         return int(json.loads(first)["header"]["revision"]), keys

@@ -17,7 +17,7 @@ from requorum.etcd.storage.backend import Db, buckets_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket
 from requorum.etcd.storage.bolt_reader import Range, Reader
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import apply_entries, empty_keyspace, key_in
+from requorum.etcd.storage.expected_state import WITH_LEASES, apply_entries, empty_keyspace, key_in
 from requorum.etcd.storage.mvcc import VALUE, Key, compared_ranges
 from requorum.etcd.storage.requests import (
     V2,
@@ -173,11 +173,12 @@ def _reads(operations: list[Request | Operation], revision: int) -> Iterator[str
     """Yield the transactions that read every key on which these operations depend."""
     compares = [compare for one in operations if isinstance(one, Txn) for compare in one.compares]
     puts = [one for one in operations if isinstance(one, Put)]
-    gets = [_get("--keys-only", one.key, one.end) for one in compares if one.target != VALUE]
-    gets += [_get("--keys-only", one.key, b"") for one in puts if one.keeps_value or one.keeps_lease]
     # If a range has more keys left than were put, one of those that are listed shows that it was not deleted.
     limit = f"--keys-only --limit={len(puts) + 1}"
-    gets += [_get(limit, one.key, one.end) for one in operations if isinstance(one, Delete)]
+    gets = [_get(limit, one.key, one.end) for one in operations if isinstance(one, Delete)]
+    # The last answer about a key counts, so those that include its lease come last.
+    gets += [_get(WITH_LEASES, one.key, one.end) for one in compares if one.target != VALUE]
+    gets += [_get(WITH_LEASES, one.key, b"") for one in puts if one.keeps_value or one.keeps_lease]
     gets = [one for one in dict.fromkeys(gets) if one]
     for at in range(0, len(gets), _OPERATIONS):
         yield "\t".join(gets[at : at + _OPERATIONS])
