@@ -7,7 +7,10 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
+
+import pytest
 
 from requorum.etcd.config import env_file
 from requorum.facts import preamble
@@ -32,7 +35,7 @@ class LocalShell:
     stands_in: Path | None = None
     """A directory of fake commands, put first in PATH."""
     alone: bool = False
-    """If root runs the tests, hide other processes from the script: another test may be running an etcd."""
+    """Hide other processes from the script: another test may be running an etcd."""
     asked: list[str] = field(default_factory=list)
     """The scripts that were run."""
     variables: Mapping[str, str] = field(default_factory=dict)
@@ -43,7 +46,7 @@ class LocalShell:
         path = "/usr/sbin:/usr/bin:/sbin:/bin"
         if self.stands_in is not None:
             path = f"{self.stands_in}:{path}"
-        prefix = ["unshare", "--mount", "--pid", "--fork", "--mount-proc"] if self.alone and os.geteuid() == 0 else []
+        prefix = _hiding_processes() if self.alone else []
         done = subprocess.run(
             [*prefix, "bash"], input=script, capture_output=True, text=True, timeout=seconds, check=False,
             env={"PATH": path, "LC_ALL": "C", **self.variables},
@@ -64,6 +67,18 @@ class LocalShell:
             with received.open("rb") as file:
                 while block := file.read(100_000):
                     sink.write(block)
+
+
+@cache
+def _hiding_processes() -> list[str]:
+    """Return the words that run a command in its own PID namespace. Skip the test if that takes root here."""
+    words = ["unshare", "--mount", "--pid", "--fork", "--mount-proc"]
+    if os.geteuid() != 0:
+        words.append("--map-current-user")
+        tried = subprocess.run([*words, "true"], capture_output=True, text=True, check=False)
+        if tried.returncode != 0:
+            pytest.skip(f"needs root or user namespaces: {tried.stderr.strip()}")
+    return words
 
 
 def variables_of(text: str, path: str = env_file.PATH) -> dict[str, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import getpass
+import os
 import shutil
 import socket
 import subprocess
@@ -80,7 +81,8 @@ def launch(
     program = shutil.which("sshd") or "/usr/sbin/sshd"
     if not Path(program).exists() or shutil.which("ssh-keygen") is None:
         pytest.fail("This test needs sshd. Install it with: apt-get install openssh-server")
-    Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # sshd's privilege separation needs it
+    if os.geteuid() == 0:
+        Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # sshd's privilege separation needs it
     host_keys = [keygen(directory / f"host_{kind}", kind) for kind in keys] + ([own_key] if own_key else [])
     user_key = keygen(directory / "id")
     port = free_port()
