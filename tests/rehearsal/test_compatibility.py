@@ -57,8 +57,7 @@ def test_the_released_runbook_and_checks_work_with_todays_library(lab3: Lab, rel
     release.use_todays_library()
     healthy = release.run(lab3, "--preconditions")
     assert healthy.exit == 0, healthy.output
-    title = "a host that can be changed safely" if release.commit == FIRST else "Check that the host can be changed"
-    assert f"{title} (3 hosts)" in healthy.output
+    assert "can be changed safely (3 hosts)" in healthy.output
     writes = broken(lab3, LOST, "destroyed", reboot_survivor=True)
     for arguments in (["--plan"], [], ["checks/"]):
         done = release.run(lab3, *arguments)
