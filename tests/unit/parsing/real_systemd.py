@@ -12,6 +12,8 @@ from itertools import count, takewhile
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 _MISSING = "These tests need systemd's tools, but not a running systemd. Run `python -m lab install`."
 
 
@@ -71,6 +73,8 @@ def _array(strings: Sequence[str]) -> Any:
 
 def load_units(directory: Path, texts: Sequence[str]) -> list[tuple[dict[str, str], list[list[str]]]]:
     """Return the variables and the command lines of each service. No value may contain a line break."""
+    if os.geteuid() != 0 and not Path("/run/systemd").is_dir():
+        pytest.skip("needs root on a machine that does not run systemd: systemd-analyze creates /run/systemd")
     paths = [directory / f"sample{index}.service" for index in range(len(texts))]
     for path, text in zip(paths, texts, strict=True):
         path.write_bytes(text.encode())
