@@ -34,7 +34,7 @@ def resolve_name(name: str) -> tuple[str, ...]:
     except UnicodeError:
         raise socket.gaierror(socket.EAI_NONAME, "it is not a valid host name") from None
     # Unlike the first field of an address, getnameinfo keeps the interface of a link-local one.
-    return tuple(socket.getnameinfo(one[4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0] for one in found)  # type: ignore[arg-type]
+    return tuple(socket.getnameinfo(one[4], socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0] for one in found)
 
 
 def resolve_within(name: str, seconds: float) -> Collection[str]:

@@ -120,7 +120,12 @@ class Service:
             name, _, home = self._account()
             # Whether systemd passes on a placeholder for a home directory depends on its version.
             is_certain = home not in ("", "/", "/nonexistent") and not self.value("SetLoginEnvironment")
-            found |= {"USER": name, "LOGNAME": name, "HOME": home if is_certain else UNKNOWN, "SHELL": UNKNOWN}
+            found |= {
+                "USER": name,
+                "LOGNAME": name,
+                "HOME": home.rstrip("/") if is_certain else UNKNOWN,
+                "SHELL": UNKNOWN,
+            }
         for kind, letter in _DIRECTORIES.items():
             names = (word.partition(":")[0] for word in self._words(f"{kind}Directory"))  # a link's name may follow
             if paths := dict.fromkeys(posixpath.normpath(f"{_FIXED_SPECIFIERS[letter]}/{name}") for name in names):
