@@ -71,7 +71,7 @@ class StageRestore(Change):
     version: str
     """The version of this host's etcd, which decides between etcdutl and etcdctl."""
     user: str = ""
-    """The name or ID of etcd's user. If it is empty, or a name that the host does not know, the owner of the data directory is used."""
+    """The name or ID of etcd's user. If it is empty or an unknown name, the owner of the data directory is used."""
     size: int = 0
     """The snapshot's size in bytes."""
     bump: int = 0

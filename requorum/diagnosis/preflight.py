@@ -400,6 +400,8 @@ def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) ->
         joins: Whether this host will join the survivor.
     """
     problems, version = check_binaries(read), read.machine.etcd_version
+    if not problems and read.name == survivor.name:
+        problems = check_etcdutl(read)
     if not problems and read.name == survivor.name and version != survivor.machine.etcd_version:
         summary = (
             f"etcd is {version}. The recovery was planned before this version was known. No etcd has been stopped."

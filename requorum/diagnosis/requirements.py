@@ -39,7 +39,7 @@ def check_programs(facts: HostFacts, *, fetches: bool) -> list[Problem]:
 def check_sandbox(facts: HostFacts, purpose: str) -> list[Problem]:
     """Return why a sandbox etcd cannot run on a host. `purpose` completes the words "the sandbox etcd that"."""
     use = f"They isolate the sandbox etcd that {purpose}."
-    problems = _check_installed(facts, _SANDBOX, use, code="sandbox-tools-missing")
+    problems = _check_installed(facts, _SANDBOX, use)
     if error := facts.machine.provisions.sandbox_error:
         summary = f"The sandbox etcd that {purpose} cannot be isolated: {error}"
         remedy = (
@@ -50,15 +50,16 @@ def check_sandbox(facts: HostFacts, purpose: str) -> list[Problem]:
     return problems
 
 
-def _check_installed(
-    facts: HostFacts, programs: Iterable[str], purpose: str, alternative: str = "", *, code: str = "programs-missing"
-) -> list[Problem]:
+def _check_installed(facts: HostFacts, programs: Iterable[str], purpose: str, alternative: str = "") -> list[Problem]:
     missing = [program for program in programs if program in facts.machine.missing]
     if not missing:
         return []
     packages = " and ".join(dict.fromkeys(PACKAGE_OF[program] for program in missing))
     summary = f"These commands are not installed: {', '.join(missing)}. {purpose}"
-    return [Problem(code, facts.name, summary, f"Install {packages}.{alternative}")]
+    remedy = f"Install {packages}.{alternative}"
+    return [
+        Problem("sandbox-tools-missing" if programs == _SANDBOX else "programs-missing", facts.name, summary, remedy)
+    ]
 
 
 def owner_of(facts: HostFacts) -> str:
