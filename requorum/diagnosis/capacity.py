@@ -14,6 +14,7 @@ from requorum.diagnosis.requirements import Use, check_space
 from requorum.diagnosis.wording import etcdctl, lines
 from requorum.etcd.config.editable import is_single_file
 from requorum.etcd.config.model import EtcdConfig, variable_of
+from requorum.facts.bump import bump_stage
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem
 
@@ -135,8 +136,9 @@ def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
 def check_room_for_bump(survivor: HostFacts) -> list[Problem]:
     """Return why the survivor cannot keep a bumped copy of its data next to the old data and the backups."""
     used = survivor.machine.data_used
-    backups = database_bytes(survivor) + (0 if survivor.forced_by_marker else used)
-    uses = [Use("data", used + SEGMENT, "a bumped copy of the data"), Use("backup", backups, "the backups")]
+    backups = database_bytes(survivor) + (0 if survivor.marker else used)  # an earlier run may have made the first
+    copy = 0 if bump_stage(survivor) else used + SEGMENT  # a new copy replaces a staged one
+    uses = [Use("data", copy, "a bumped copy of the data"), Use("backup", backups, "the backups")]
     problems = [_nested_mount(survivor, path) for path in reversed(survivor.machine.mounted_within)]
     return problems + check_space(survivor, [*uses, *_moved_wal(survivor)])
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from requorum.diagnosis.bump import can_bump
-from requorum.diagnosis.capacity import check_capacity
+from requorum.diagnosis.capacity import check_capacity, database_bytes
 from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
 from requorum.diagnosis.requirements import check_programs, check_sandbox, check_user_access
 from requorum.diagnosis.runtime import runtime_obstacles
@@ -26,6 +26,7 @@ from requorum.etcd.config.editable import editable_paths
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.facts.api import Member
+from requorum.facts.bump import has_bump_copy
 from requorum.facts.certificates import trust_mismatch
 from requorum.facts.host import HostFacts
 from requorum.facts.machine import BACKUP_STEM
@@ -276,7 +277,10 @@ def _check_backup_space(facts: HostFacts, *, may_have_tail: bool) -> list[Proble
     machine, problems = facts.machine, []
     needed = 2 * machine.data_used
     purpose = f"A backup needs twice the size of the data: {needed} bytes."
-    if machine.data_free < needed:
+    if has_bump_copy(facts):  # Both copies exist. Snapshots remain: one at the end, and one first if etcd serves.
+        needed = database_bytes(facts) * (2 if facts.api.is_healthy else 1)
+        purpose = f"The remaining snapshots need {needed} bytes."
+    elif machine.data_free < needed:
         summary = f"The data directory has {machine.data_free} bytes free. {purpose}"
         problems.append(
             Problem("data-no-space", facts.name, summary, "Free space there without touching etcd's files.")

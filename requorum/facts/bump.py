@@ -35,6 +35,13 @@ def bump_stage(facts: HostFacts) -> Stage | None:
     return stage_of(facts, staging_id(facts.marker.recovery)) if facts.marker else None
 
 
+def has_bump_copy(facts: HostFacts) -> bool:
+    """Return whether the bump has taken its space on a survivor that is still alone: staged data, or the old data."""
+    if facts.marker is None or not facts.needs_verification:
+        return False
+    return bump_stage(facts) is not None or aside_id(facts.marker.recovery) in facts.machine.data_aside
+
+
 def is_swapping(facts: HostFacts) -> bool:
     """Return whether the swap was interrupted, so that the data directory may have neither the old nor the new data."""
     if facts.marker is None or bump_of(facts) is None or facts.api.is_healthy:

@@ -12,6 +12,7 @@ import pytest
 from requorum import operations
 from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.hazards.divergence import find_divergence
+from requorum.diagnosis.preflight import check_host
 from requorum.diagnosis.restore_preflight import _highest_revision
 from requorum.diagnosis.verdict import Verdict, diagnose
 from requorum.engine.bump import add_forced_bump
@@ -202,6 +203,16 @@ def test_staged_data_is_discarded_while_the_old_data_is_in_place(tmp_path: Path,
     )
     assert [type(change).__name__ for change in operations.bump.settle(survivor)] == ["DiscardRestored"]
     assert decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), bump_revision=False).marker.any_bump is None
+
+
+@pytest.mark.parametrize("is_staged", [True, False])
+def test_space_of_the_staged_copy_is_not_required_twice(tmp_path: Path, marker: Marker, is_staged: bool) -> None:
+    entries = ("member", *[f"{STAGING}.staged"] * is_staged)
+    sizes = {"data_used": 2 << 30, "data_free": 1 << 30, "backup_free": 9 << 30}
+    survivor = forced(stopped(0, data(0, ALONE), fenced=True), marker, data_entries=entries, **sizes)
+    run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
+    codes = [problem.code for problem in check_host(survivor, run.inventory.backup.directory, survivor=name(0))]
+    assert (bool(run.hosts(Role.BUMPED)), "data-no-space" in codes) == (is_staged, not is_staged)
 
 
 @pytest.mark.parametrize(("stage", "moves"), [("staged", True), ("installed", False)])
