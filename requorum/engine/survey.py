@@ -449,7 +449,7 @@ def _quick_facts(platforms: Sequence[Platform]) -> frozenset[str]:
     return frozenset({*QUICK_FACTS, *(platform.name for platform in platforms if platform.is_quick)})
 
 
-def _read_directories(remote: Remote, wal: str, snap: str, version: str) -> DataDir:
+def _read_directories(remote: Remote, wal: str, snap: str, version: str = "") -> DataDir:
     db: Db | DataError
     try:
         db = read_database(remote, snap, read_db())
