@@ -27,7 +27,7 @@ from requorum.api import (
 def test_could_be_changed(host: Host, cluster: Cluster) -> None:
     """A recovery needs root, etcdctl, settings that it can edit, and room for twice the data."""
     with precondition("the host can be changed safely"):
-        problems = check_host(host.facts, cluster.backup.directory, fetches=cluster.run.inventory.backup.fetch)
+        problems = check_host(host.facts, cluster.backup.directory, fetches=bool(cluster.run.inventory.backup.fetch))
         problems += check_backup_not_shared(host.facts, cluster.reached, cluster.backup.directory)
         require(problems)
     note_each(unknown_version_notes(host.facts))

@@ -84,7 +84,7 @@ def test_can_be_changed(host: Host, cluster: Cluster) -> None:
             survivor=diagnosis.survivor,
             assumed=cluster.is_outage_assumed,
             restores=restores,
-            fetches=cluster.run.inventory.backup.fetch,
+            fetches=bool(cluster.run.inventory.backup.fetch),
         )
         problems += check_backup_not_shared(facts, cluster.run.backed_up, cluster.backup.directory)
         if host.name in diagnosis.members if restores else host.name == diagnosis.survivor:
