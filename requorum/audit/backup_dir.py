@@ -60,6 +60,15 @@ class SavedFile:
         return cls(size, digest.hexdigest())
 
 
+@dataclass(frozen=True, order=True)
+class PastBump:
+    """A revision bump that kept the cluster's ID. The writes after `revision` were lost."""
+
+    cluster_id: str
+    revision: int
+    amount: int
+
+
 @dataclass(frozen=True)
 class Manifest:
     """What a backup contains."""
@@ -85,6 +94,8 @@ class Manifest:
     """Why the v2 data is not in the backup, although there may be some."""
     predecessors: Mapping[str, str] = field(default_factory=dict)
     """The IDs that this cluster had before restores, each with the time of that restore, in the form of `stamp`."""
+    bumps: tuple[PastBump, ...] = ()
+    """The bumps before this backup. The members record only the last one."""
 
     @property
     def stamp(self) -> str:
@@ -170,6 +181,10 @@ def parse_manifest(text: str) -> Manifest:
             v2_keys=None if fields["v2_keys"] is None else _typed(fields, "v2_keys", int),
             v2_error=_typed(fields, "v2_error", str),
             predecessors={id_: _typed(predecessors, id_, str) for id_ in predecessors},
+            bumps=tuple(
+                PastBump(_typed(one, "cluster_id", str), _typed(one, "revision", int), _typed(one, "amount", int))
+                for one in fields.get("bumps", ())
+            ),
         )
     except KeyError as error:
         raise DamagedManifestError(f"is damaged: the key {error} is missing") from None

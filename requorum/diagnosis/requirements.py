@@ -6,6 +6,7 @@ Nothing that could have been known may fail after the point of no return. What a
 from __future__ import annotations
 
 import shlex
+import stat
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -71,19 +72,37 @@ def owner_of(facts: HostFacts) -> str:
     unit, disk = facts.unit, facts.machine.provisions.disk("data")
     if not unit.runtime.uses_image:
         return "" if unit.user == "root" else unit.user
-    if unit.pod:
-        user = unit.pod.manifest.user
+    user, _ = _container_user(facts)
+    return user if disk is not None and disk.owner == 0 else ""
+
+
+def new_owner_of(facts: HostFacts) -> str:
+    """Return the user who is given the denied directories: `owner_of`, or else the data directory's owner."""
+    disk = facts.machine.provisions.disk("data")
+    return owner_of(facts) or (str(disk.owner) if disk else "")
+
+
+def _container_user(facts: HostFacts) -> tuple[str, set[str]]:
+    """Return a container's user ID, empty for root or a name, and its groups. The default group has the user's ID."""
+    if pod := facts.unit.pod:
+        user, group, added = pod.manifest.user, pod.manifest.group, []
     else:
-        options = dict(docker_options(unit.exec_start)[0])
-        user = (options.get("--user") or options.get("-u", "")).strip("\"'").partition(":")[0]
-    return user if user.isdecimal() and user != "0" and disk is not None and disk.owner == 0 else ""
+        options = [(name, value.strip("\"'")) for name, value in docker_options(facts.unit.exec_start)[0]]
+        user, _, group = (dict(options).get("--user") or dict(options).get("-u", "")).partition(":")
+        added = [value for name, value in options if name == "--group-add"]
+    return user if user.isdecimal() and user != "0" else "", {group or user, *added}
 
 
 def denied_directories(facts: HostFacts, *, creates_wal: bool) -> list[Denied]:
     """Return the directories that etcd's user cannot use. `creates_wal`: etcd will start without data."""
-    if facts.unit.runtime.uses_image:  # the parents of a volume do not matter
-        return [Denied(facts.conf.data_dir, "own")] if owner_of(facts) else []
-    return [one for one in facts.machine.provisions.denied if creates_wal or one.kind != "wal-parent"]
+    denied = list(facts.machine.provisions.denied)
+    if facts.unit.runtime.uses_image:
+        user, groups = _container_user(facts)
+        for one in facts.machine.provisions.root_owned if user else ():
+            needed = stat.S_IRWXG if one.group in groups else stat.S_IRWXO
+            if one.mode & needed != needed:
+                denied.append(one.directory)
+    return [one for one in denied if creates_wal or one.kind != "wal-parent"]
 
 
 def check_user_access(facts: HostFacts, *, creates_wal: bool, repairs: bool = True) -> list[Problem]:
@@ -97,7 +116,7 @@ def check_user_access(facts: HostFacts, *, creates_wal: bool, repairs: bool = Tr
 
 
 def _access_problem(facts: HostFacts, denied: Denied) -> Problem:
-    user, conf = facts.unit.user, facts.conf
+    user, conf = new_owner_of(facts), facts.conf
     if denied.kind == "parent":
         summary = f"The user {user} cannot enter {denied.path}, so etcd cannot reach its data."
         remedy = f"Allow that, for example with:\n  chmod a+x {shlex.quote(denied.path)}"

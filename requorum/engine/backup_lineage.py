@@ -1,4 +1,4 @@
-"""Recognize the backups that a cluster made before a restore gave it another ID.
+"""Recognize the backups that a cluster made before a restore or a revision bump.
 
 `--keep` may remove those, so a cluster's name is not enough: two clusters can share a name and a directory.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from requorum.audit.backup_dir import SNAPSHOT, Backup
+from requorum.audit.backup_dir import SNAPSHOT, Backup, PastBump
 from requorum.engine.snapshot_file import SnapshotError, open_store, read_file
 from requorum.engine.snapshot_store import KeyValue
 from requorum.facts.marker import Marker, Restore
@@ -45,16 +45,27 @@ def find_predecessors(
     return {id_: until for id_, until in found.items() if has_ended(id_, until)}
 
 
+def find_bumps(records: Iterable[Marker], earlier: Sequence[Backup]) -> tuple[PastBump, ...]:
+    """Return `Manifest.bumps` for a new backup. The arguments are those of `find_predecessors`."""
+    recorded = (one.database_bump for one in records if one.database_bump)
+    found = {PastBump(f"{one.cluster_id:x}", one.revision, one.bump) for one in recorded}
+    return tuple(sorted(found.union(*(one.manifest.bumps for one in earlier))))
+
+
 def _is_source(backups: Sequence[Backup], restore: Restore, snapshot: Path) -> bool:
     """Return whether these backups of one cluster are from the restored hosts, and of the restored data."""
     if not any(one.manifest.host in (*restore.hosts, *restore.absent) for one in backups):
         return False
     if any(one.manifest.files[SNAPSHOT].sha256 == restore.snapshot for one in backups):
         return True
-    nearest = min(backups, key=lambda one: abs(one.manifest.revision - restore.revision))
+    wanted = restore.revision or max(one.manifest.revision for one in backups)
+    nearest = min(backups, key=lambda one: abs(one.manifest.revision - wanted))
     try:
         with open_store(read_file(nearest.snapshot, SNAPSHOT)) as old, open_store(read_file(snapshot, SNAPSHOT)) as new:
-            return has_same_history(old.between(), new.between(), min(nearest.manifest.revision, restore.revision))
+            revision = min(nearest.manifest.revision, wanted)
+            if not restore.revision:  # a bump records none, and its survivor may have been behind the backup
+                revision = max((one.mod_revision for one in new.between() if one.mod_revision <= revision), default=0)
+            return has_same_history(old.between(), new.between(), revision)
     except SnapshotError:
         return False
 

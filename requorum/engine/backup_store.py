@@ -39,7 +39,7 @@ class Pruned:
 
     removed: list[Path] = field(default_factory=list)
     before_restore: list[Path] = field(default_factory=list)
-    """The last backups from before restores. They stay, because they may have the only copy of what a restore undid."""
+    """The last backups from before restores and bumps. They stay, because they may have the only copy of lost writes."""
     warnings: list[str] = field(default_factory=list)
     """Why each of the others stays."""
 
@@ -102,7 +102,7 @@ class BackupStore:
                 continue
             if len(kept) < keep:
                 kept += [] if backup.damage(hashes=False) else [backup]
-            elif backup.manifest.cluster_id in new.manifest.predecessors and not _is_superseded(backup, kept):
+            elif _is_last_before_loss(backup, new, kept):
                 kept.append(backup)
                 pruned.before_restore.append(backup.directory)
             elif reason := _reason_to_keep(backup, new, kept):
@@ -118,6 +118,18 @@ class BackupStore:
             if one.manifest.cluster_id not in own_ids
         ]
         return pruned
+
+
+def _is_last_before_loss(old: Backup, new: Backup, kept: list[Backup]) -> bool:
+    """Return whether a backup may have writes that a restore or a forced start undid, and that no kept backup has."""
+    own = old.manifest
+    later = [one for one in new.manifest.bumps if one.cluster_id == own.cluster_id and one not in own.bumps]
+    lossy = [bump for bump in later if own.revision > bump.revision]
+    for bump in lossy:
+        # A backup that was taken during the recovery has the raised revision, but does not list the bump yet.
+        raised = bump.revision + bump.amount
+        kept = [one for one in kept if bump not in one.manifest.bumps and not own.revision < raised <= one.manifest.revision]
+    return (bool(lossy) or own.cluster_id in new.manifest.predecessors) and not _is_superseded(old, kept)
 
 
 def _is_superseded(old: Backup, kept: list[Backup]) -> bool:

@@ -83,6 +83,17 @@ def search_control_node(directory: Path, cluster: str) -> list[FoundSnapshot]:
     return found
 
 
+def find_skipped(directory: str, only: str, remote: Remote | None = None) -> list[str]:
+    """Return the files that may be damaged or unreadable snapshots, where a search found `only`. Raises RemoteError."""
+    if remote:
+        output = remote.run(harmless(snapshot_files.list_command(directory, _DEPTH)), seconds=20).stdout
+        files = {line[1:]: line[0] == "r" for line in output.split("\n") if line and line[1:] != only}
+    else:
+        paths = _walk(Path(directory), _DEPTH, time.monotonic() + READ_SECONDS)
+        files = {str(path): os.access(path, os.R_OK) for path in paths if not path.samefile(only)}
+    return sorted(path for path, is_readable in files.items() if not is_readable or snapshot_files.is_named_like_snapshot(path, only))
+
+
 def search_runs(runs: Path) -> list[FoundSnapshot]:
     """Return the `backup/` of each run that has a snapshot or a member's data, as a restore would read it."""
     deadline, found = time.monotonic() + READ_SECONDS, []

@@ -15,17 +15,19 @@ from pathlib import Path, PurePosixPath
 
 from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, BackupError, read_backup
 from requorum.diagnosis.found_snapshots import FoundSnapshot, list_snapshots
-from requorum.engine.find_snapshots import search_control_node, search_host, search_runs
+from requorum.engine.find_snapshots import find_skipped, search_control_node, search_host, search_runs
 from requorum.engine.snapshot_archives import is_archive, read_archive, read_newest
 from requorum.engine.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
 from requorum.engine.snapshot_unpack import read_any
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
+from requorum.inventory.problem import printable
 from requorum.problems import Problem
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.remote.watch import STALL_SECONDS, watch_read
 
 _IN_DIRECTORY = ("snapshot.db", "member/snap/db")
 """Where the data is in a directory that a recovery or an operator has saved."""
+_MAX_LISTED = 10
 
 Outcome = tuple[Snapshot | None, tuple[Problem, ...]]
 
@@ -115,6 +117,7 @@ class SnapshotSource:
         found = [*search_control_node(directory, self._cluster), *search_runs(directory)]
         # Requorum adds to its own directories of backups and runs, so one of those must be named even if it is alone.
         if len(found) == 1 and Path(found[0].source).is_file():
+            _require_none_skipped(str(directory), found[0].source)
             return Path(found[0].source)
         raise _no_single_snapshot(str(directory), "", found)
 
@@ -188,6 +191,17 @@ def _no_single_snapshot(directory: str, host: str, found: Sequence[FoundSnapshot
     return SnapshotError(Problem("snapshot-not-found", host, summary, remedy))
 
 
+def _require_none_skipped(directory: str, only: str, remote: Remote | None = None) -> None:
+    """Raise SnapshotError if the only snapshot that was recognized in a directory may not be the newest."""
+    if skipped := find_skipped(directory, only, remote):
+        host, source = (remote.name, f"{remote.name}:{only}") if remote else ("", only)
+        names = ", ".join(map(printable, skipped[:_MAX_LISTED]))
+        names += f" and {len(skipped) - _MAX_LISTED} more" if len(skipped) > _MAX_LISTED else ""
+        summary = f"Files in {directory} that may be newer snapshots are damaged, empty or unreadable: {names}."
+        remedy = f"Check those files. To restore the one snapshot that was found, name it:\n--restore {shlex.quote(source)}"
+        raise SnapshotError(Problem("snapshot-not-found", host, summary, remedy))
+
+
 def _is_backup(directory: Path) -> bool:
     try:
         read_backup(directory)
@@ -221,6 +235,8 @@ printf '%s %s' "$status" "$path\""""
         inside = search_host(remote, path)
         if len(inside) != 1:
             raise _no_single_snapshot(path, remote.name, inside)
-        return _locate(remote, inside[0].source.partition(":")[2])
+        only = inside[0].source.partition(":")[2]
+        _require_none_skipped(path, only, remote)
+        return _locate(remote, only)
     size, modified, found = result.stdout.split(" ", 2)
     return int(size), float(modified), found

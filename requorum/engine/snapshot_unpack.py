@@ -5,10 +5,8 @@ Formats are recognized by content. No name from an archive is ever used as a pat
 
 from __future__ import annotations
 
-import bz2
-import gzip
+import importlib
 import io
-import lzma
 import math
 import sys
 import tarfile
@@ -18,6 +16,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
+from types import ModuleType
 from typing import IO, Any
 
 from requorum import progress
@@ -29,24 +28,17 @@ from requorum.facts.snapshot_files import DATABASE, format_of
 from requorum.inventory.problem import printable
 from requorum.problems import Problem
 
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
-
 MAX_BYTES = 32 << 30
 """The most that a file may unpack to. It is four times the largest database that etcd recommends."""
 MAX_ENTRIES = 10_000
 _MAX_LAYERS = 3
 """Enough for a compressed snapshot in a compressed tar archive."""
 _BLOCK = 1 << 20
-_DECOMPRESSORS: dict[str, Callable[[IO[bytes]], Any]] = {
-    "gzip": gzip.open, "xz": lzma.open, "bzip2": bz2.open, "zstd": zstd.open,
-}  # fmt: skip
-_READ_ERRORS = (
-    OSError, EOFError, ValueError, DataError, tarfile.TarError, zipfile.BadZipFile, zlib.error, lzma.LZMAError,
-    zstd.ZstdError,
-)  # fmt: skip
+_ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
+_DECOMPRESSORS = {"gzip": "gzip", "xz": "lzma", "bzip2": "bz2", "zstd": _ZSTD}
+"""The module for each format. It is imported only when needed, because Python can be built without it."""
+_ZIP_METHODS = {zipfile.ZIP_BZIP2: "bzip2", zipfile.ZIP_LZMA: "xz", 93: "zstd"}
+_READ_ERRORS = (OSError, EOFError, ValueError, DataError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
 
 
 class NoSnapshotError(SnapshotError):
@@ -124,6 +116,8 @@ class _Reader:
     """The name of the database, once it has been found."""
     entries: int = 0
     listed_bytes: int = 0
+    errors: tuple[type[Exception], ...] = _READ_ERRORS
+    """What damaged input raises, including the errors of the decompressors in use."""
 
     def read(self, path: Path) -> Iterator[bytes]:
         """Yield the blocks of the database in a file."""
@@ -134,8 +128,18 @@ class _Reader:
                 yield from self._read_zip(file) if is_zip else self._read_layer(file, "", 0)
         except NotImplementedError:
             raise _not_unpacked(self.label, "its compression method is not supported") from None
-        except _READ_ERRORS as error:
+        except self.errors as error:
             raise damaged(self.label, f"it cannot be unpacked ({printable(str(error))})") from None
+
+    def _load_decompressor(self, found: str) -> ModuleType:
+        try:
+            module = importlib.import_module(_DECOMPRESSORS[found])
+        except ImportError:
+            reason = f"the control node's Python lacks the module {_DECOMPRESSORS[found]}, which reads {found} files"
+            raise _not_unpacked(self.label, reason) from None
+        own = (getattr(module, name) for name in ("LZMAError", "ZstdError") if hasattr(module, name))
+        self.errors = tuple({*self.errors, *own})
+        return module
 
     def _read_zip(self, file: IO[bytes]) -> Iterator[bytes]:
         with zipfile.ZipFile(file) as archive:
@@ -143,6 +147,8 @@ class _Reader:
                 self._count_entry(entry.file_size)
                 if entry.flag_bits & 1:
                     raise _not_unpacked(self.label, "it is encrypted")
+                if method := _ZIP_METHODS.get(entry.compress_type):
+                    self._load_decompressor(method)
                 with archive.open(entry) as content:
                     yield from self._read_layer(content, entry.filename, 1)
 
@@ -153,7 +159,7 @@ class _Reader:
             self._accept(printable(name), raw.head)
             yield from iter(lambda: stream.read(_BLOCK), b"")
         elif found in _DECOMPRESSORS and depth < _MAX_LAYERS:
-            with _DECOMPRESSORS[found](stream) as content:
+            with self._load_decompressor(found).open(stream) as content:
                 yield from self._read_layer(content, name, depth + 1)
         elif found == "tar" and depth < _MAX_LAYERS:
             with tarfile.open(fileobj=stream, mode="r|") as archive:

@@ -25,7 +25,7 @@ from requorum.changes.executor import ChangeStoppedError, Executor
 from requorum.diagnosis import authentication, backup_source
 from requorum.diagnosis.capacity import CORRUPT, database_bytes, has_alarm
 from requorum.engine.backup_contents import verify_snapshot, verify_v2
-from requorum.engine.backup_lineage import find_predecessors
+from requorum.engine.backup_lineage import find_bumps, find_predecessors
 from requorum.engine.backup_store import BackupStore, Pruned
 from requorum.engine.backup_workspace import UnlockedShell, workspace
 from requorum.engine.discovery import Hints
@@ -149,6 +149,7 @@ class _Job:
             v2_keys=v2_keys,
             v2_error=v2_error,
             predecessors=find_predecessors(cluster_id, self._part / backup_dir.SNAPSHOT, restores, earlier),
+            bumps=find_bumps(restores, earlier),
         )
 
     def _survey(self) -> list[HostFacts]:

@@ -44,6 +44,8 @@ class Manifest:
     """How long etcd has to become ready before the startup probe may kill it; 0 if there is no such probe."""
     user: str = ""
     """The `runAsUser` of the container, or else of the pod; empty if neither has one."""
+    group: str = ""
+    """The same for `runAsGroup`."""
 
     @property
     def sha256(self) -> str:
@@ -108,6 +110,7 @@ def parse(text: str, path: str) -> Manifest:
     probe_command = " ".join(word for key, value in container.value if key.value == PROBE for word in _scalars(value))
     command = " ".join(" ".join(map(str, words)).split())
     user = child(container, "securityContext", "runAsUser") or child(root, "spec", "securityContext", "runAsUser")
+    group = child(container, "securityContext", "runAsGroup") or child(root, "spec", "securityContext", "runAsGroup")
     return Manifest(
         text,
         command,
@@ -118,6 +121,7 @@ def parse(text: str, path: str) -> Manifest:
         liveness_needs_quorum=_needs_quorum(child(container, PROBE)),
         startup_seconds=_patience(child(container, "startupProbe")),
         user=str(user.value) if user else "",
+        group=str(group.value) if group else "",
     )
 
 

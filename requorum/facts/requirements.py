@@ -60,7 +60,7 @@ is_denied() {  # succeeds if etcd's user lacks access $2 (enter, or full) to dir
 }
 use_of() {  # prints whether directory $1 contains anything but the way to etcd's directories
   local entry
-  [ -z "$(needed_in "$1")" ] || { echo shared; return; }
+  [ -z "$(needed_in "$1" /mnt /media)" ] || { echo shared; return; }
   while IFS= read -rd '' entry; do
     entry=${entry%.tmp}
     [[ $'\n'$own_paths == *$'\n'"$entry"/* ]] || { echo shared; return; }
@@ -68,7 +68,7 @@ use_of() {  # prints whether directory $1 contains anything but the way to etcd'
   echo dedicated
 }
 print_denied() {
-  local name value uid gid groups at own_paths; local -A property=() seen=()
+  local name value uid gid groups at; local -A property=() seen=()
   while IFS== read -r name value; do property[${name:-none}]=$value; done \
     < <(systemctl show "$unit" -p Group -p SupplementaryGroups -p DynamicUser)
   [ "${property[DynamicUser]}" != yes ] || return 0  # systemd creates the user at each start, and gives it the directory
@@ -78,9 +78,8 @@ print_denied() {
   fi
   gid=${property[Group]:-$gid} groups+=${property[SupplementaryGroups]:+ ${property[SupplementaryGroups]}}
   groups=${groups// /,}
-  local own=("$data")
-  [[ $wal/ == "$data"/* ]] || own+=("${wal%/}")
-  own_paths=$({ printf '%s\n' "${own[@]}"; readlink -m -- "${own[@]}"; } | sed 's,$,/,')
+  at=$(chroot --userspec="$uid:$gid" --groups="$groups" / find -L "$data/member" "$wal" ! -name requorum.tmp \
+    ! \( -readable -writable \) -print -quit 2>&1) && [ -z "$at" ] && ! is_denied "$data" full && echo data_usable=yes
   while read -r at; do
     at=${at%/}
     while at=${at%/*}; [[ $at == /?* && -z ${seen[$at]} ]]; do
@@ -95,7 +94,24 @@ print_denied() {
   elif is_denied "$at" full; then echo "denied=wal-parent $(use_of "$at") $at"
   fi
 }
-[[ $EUID != 0 || -z $data || ${user:-root} == root ]] || of_image "$shown" || print_denied
+print_if_of_root() {  # for directory $2 of kind $1; a missing one has its nearest parent's owner, and mode 0
+  local use=dedicated owner group mode
+  nearest "$2"
+  read -r owner group mode < <(stat -L -c '%u %g %a' "$near")
+  if [ ! -d "$2" ]; then mode=0; elif [ "$1" != own ]; then use=$(use_of "$2"); fi
+  [ "$owner" != 0 ] || echo "of_root=$group $mode $1 $use $2"
+}
+print_access() {
+  local at own_paths own=("$data")
+  [[ $wal/ == "$data"/* ]] || own+=("${wal%/}")
+  own_paths=$({ printf '%s\n' "${own[@]}"; readlink -m -- "${own[@]}"; } | sed 's,$,/,')
+  if of_image "$shown"; then
+    for at in "${own[@]}"; do print_if_of_root own "$at"; done
+    [ -z "${own[1]}" ] || print_if_of_root wal-parent "$(dirname "$wal")"
+  elif [ "${user:-root}" != root ]; then print_denied
+  fi
+}
+[[ $EUID != 0 || -z $data ]] || print_access
 """
 
 COMMAND = _DISKS + _SANDBOX + _ACCESS
@@ -128,6 +144,15 @@ class Denied:
 
 
 @dataclass(frozen=True, slots=True)
+class RootOwned:
+    """A directory of root that a container needs. Its group and mode decide whether the container's user is denied."""
+
+    directory: Denied
+    group: str
+    mode: int
+
+
+@dataclass(frozen=True, slots=True)
 class Provisions:
     """What the first survey found of the things that later steps need."""
 
@@ -139,6 +164,9 @@ class Provisions:
     """Why the namespaces of a sandbox cannot be set up."""
     wal_used: int = 0
     """The bytes in a WAL directory that is on another file system than the data directory."""
+    root_owned: tuple[RootOwned, ...] = ()
+    is_data_usable: bool = False
+    """etcd's user was able to read and write all of the member's data, whoever owns it."""
 
     def disk(self, place: str) -> Disk | None:
         """Return the file system of `data`, `backup` or `wal`; None if it was not read."""
@@ -150,6 +178,7 @@ def parse(output: str) -> Provisions:
     lines = [line.partition("=")[::2] for line in output.splitlines()]
     disks = [value.split() for key, value in lines if key == "disk"]
     denied = [value.split(" ", 2) for key, value in lines if key == "denied"]
+    of_root = [value.split(" ", 4) for key, value in lines if key == "of_root"]
     values = dict(lines)
     return Provisions(
         disks=tuple(_disk(*words) for words in disks if len(words) == 7),
@@ -157,6 +186,8 @@ def parse(output: str) -> Provisions:
         unknown_user=values.get("unknown_user", ""),
         sandbox_error=values.get("sandbox_error", ""),
         wal_used=int(values.get("wal_used") or 0),
+        root_owned=tuple(RootOwned(Denied(path, kind, use == "dedicated"), group, int(mode, 8)) for group, mode, kind, use, path in of_root),
+        is_data_usable="data_usable" in values,
     )
 
 

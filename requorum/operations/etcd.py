@@ -22,7 +22,7 @@ from requorum.changes import (
 from requorum.changes.data_dir import GiveDirectory
 from requorum.changes.service import Start
 from requorum.diagnosis.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
-from requorum.diagnosis.requirements import denied_directories, owner_of
+from requorum.diagnosis.requirements import denied_directories, new_owner_of
 from requorum.diagnosis.runtime import is_kubeadm_pod
 from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
@@ -291,7 +291,7 @@ def give_directories(facts: HostFacts, *, creates_wal: bool = True) -> list[Chan
     """Give etcd's user the directories that it cannot use, provided that only etcd uses them."""
     denied = [one for one in denied_directories(facts, creates_wal=creates_wal) if one.is_dedicated]
     modes = {one.path: GiveDirectory.mode if one.kind == "own" else "u=rwx" for one in denied}
-    return [GiveDirectory(facts.name, path, owner_of(facts), mode) for path, mode in sorted(modes.items())]
+    return [GiveDirectory(facts.name, path, new_owner_of(facts), mode) for path, mode in sorted(modes.items())]
 
 
 def _moves(facts: HostFacts, recovery: str) -> list[tuple[str, str]]:

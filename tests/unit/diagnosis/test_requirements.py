@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import tempfile
+from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 
 import pytest
 
@@ -13,7 +17,7 @@ from requorum.diagnosis.capacity import SEGMENT, check_capacity, database_bytes
 from requorum.diagnosis.preflight import check_host, check_image_version, check_storage
 from requorum.diagnosis.requirements import check_sandbox, owner_of
 from requorum.diagnosis.snapshot_versions import check_restore_tool, restore_tool_version
-from requorum.facts import manifest
+from requorum.facts import manifest, requirements, shell
 from requorum.facts.certificates import CertificateFile, Certificates
 from requorum.facts.host import HostFacts
 from requorum.facts.pod import Pod
@@ -123,3 +127,39 @@ def test_an_images_restore_tool_is_the_one_that_was_run(
     assumed = having(host, etcdutl_version="", tools_assumed=True)
     host, assumed = (replace(f, machine=replace(f.machine, missing=("ip",))) for f in (host, assumed))  # no sandbox
     assert codes(check_image_version(host, assumed, joins=False)) == problems
+
+
+@pytest.fixture
+def disk() -> Iterator[Path]:
+    """A directory that every user can enter, with `data` as root:1001 0770."""
+    if os.geteuid() != 0:
+        pytest.skip("Only root can try another user's access.")
+    with tempfile.TemporaryDirectory() as name:
+        Path(name).chmod(0o755)
+        subprocess.run(["install", "-d", "-g", "1001", "-m", "770", f"{name}/data"], check=True)
+        yield Path(name)
+
+
+def probed(data: Path, wal: Path, *, image: bool = False) -> Provisions:
+    """Run the survey's shell code for the user 1001, with a fake systemctl."""
+    setup = f"""data={data} wal={wal} backup={data} user=1001
+systemctl() {{ echo Group=1001; }}; of_image() {{ {str(image).lower()}; }}
+nearest() {{ near=$1; while [ ! -d "$near" ]; do near=$(dirname "$near"); done; }}"""
+    script = setup + shell.NEEDED + requirements._DISKS + requirements._ACCESS
+    return requirements.parse(subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False).stdout)
+
+
+@pytest.mark.parametrize(("user", "owner", "more"), [("1001", 0, []), ("1001", 1001, []), ("1001:7", 0, ["data"])])
+def test_a_container_gets_a_new_wal_disk_but_no_working_directory(disk: Path, user: str, owner: int, more: list[str]) -> None:
+    os.chown(disk / "data", owner, -1)
+    (disk / "new").mkdir(mode=0o755)
+    host = having(emptied(1), provisions=probed(disk / "data", disk / "new/wal", image=True))
+    host = replace(host, unit=replace(container_unit(), exec_start=f"/usr/bin/docker run --user {user} IMAGE"))
+    given = [(one.path, one.owner) for one in operations.etcd.give_directories(host)]
+    assert given == [(str(disk / name), "1001") for name in (*more, "new", "new/wal")]
+
+
+@pytest.mark.parametrize("parent", ["/mnt", "/media"])
+def test_the_usual_parents_of_mount_points_are_shared_even_if_empty(parent: str) -> None:
+    script = f"data=; find() {{ :; }}{shell.NEEDED}{requirements._ACCESS}use_of {parent}; use_of {parent}/disk"
+    assert subprocess.check_output(["bash", "-c", script], text=True).split() == ["shared", "dedicated"]

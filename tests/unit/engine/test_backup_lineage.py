@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.backup_dir import Backup, list_backups
-from requorum.engine.backup_lineage import find_predecessors, has_same_history
+from requorum.engine.backup_lineage import find_bumps, find_predecessors, has_same_history
 from requorum.engine.backup_store import BackupStore, Pruned
 from requorum.engine.snapshot_store import KeyValue
-from requorum.facts.marker import Marker, Restore, RestoredMember
+from requorum.facts.marker import DatabaseBump, Marker, Restore, RestoredMember
 from tests.unit.engine.test_backup_store import saved
 from tests.unit.facts.samples import Sample
 
@@ -80,3 +80,26 @@ def test_histories_must_agree_up_to_the_restored_revision() -> None:
     first, second = KeyValue(b"a", 2, 2, 1, b"x", 0), KeyValue(b"b", 3, 3, 1, b"x", 0)
     stores = [first, second], [first, replace(second, value=b"y")]
     assert [has_same_history(*stores, revision) for revision in (1, 2, 3)] == [False, True, False]
+
+
+def test_a_bump_that_changed_the_id_has_a_predecessor(tmp_path: Path) -> None:
+    old = saved(tmp_path, 9)
+    for path in (old.snapshot, tmp_path / "live"):
+        path.write_bytes(Sample("3.4.23").snapshot())
+    bump = Restore("", "", (RestoredMember("a", "m", ("http://192.0.2.1:2380",)),), "t", bump=10**9)
+    record = Marker("r", "prod", "a", "anna", old.manifest.stamp, restore=bump)
+    assert list(find_predecessors(f"{bump.cluster_id:x}", tmp_path / "live", [record], [old])) == ["c1"]
+
+
+def after_bump(parent: Path, hours: int, revision: int, amount: int) -> Backup:
+    record = Marker("r", "prod", "a", "anna", "", database_bump=DatabaseBump(0xC1, revision, amount))
+    return saved(parent, hours, revision=revision + amount + 200, bumps=find_bumps([record], list_backups(parent, "prod")))
+
+
+@pytest.mark.parametrize("amount", [10, 10**9])
+def test_the_last_backup_with_writes_that_a_bump_hides_stays(tmp_path: Path, amount: int) -> None:
+    older, last = saved(tmp_path, 9, revision=950), saved(tmp_path, 8, revision=1000)
+    first = after_bump(tmp_path, 7, 900, amount)
+    assert prune(first) == Pruned([older.directory], [last.directory])
+    lossless = after_bump(tmp_path, 6, first.manifest.revision, amount)
+    assert prune(lossless) == Pruned([first.directory], [last.directory])

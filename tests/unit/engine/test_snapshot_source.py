@@ -5,10 +5,13 @@ from __future__ import annotations
 import bz2
 import gzip
 import hashlib
+import importlib
 import io
 import lzma
 import os
 import pickle
+import subprocess
+import sys
 import tarfile
 import tempfile
 import zipfile
@@ -120,7 +123,7 @@ PACKERS: dict[str, Callable[[bytes], bytes]] = {
     "a.gz": gzip.compress,
     "a.xz": lzma.compress,
     "a.bz2": bz2.compress,
-    "a.zst": snapshot_unpack.zstd.compress,
+    "a.zst": importlib.import_module(snapshot_unpack._ZSTD).compress,
     "a.tar": lambda content: tarred(snapshot=content),
     "a.tgz": lambda content: gzip.compress(tarred(snapshot=gzip.compress(content), pki=gzip.compress(tarred(a=b"a")))),
     "etcd-data.tar.gz": lambda content: gzip.compress(tarred(snapshot=content)),
@@ -273,3 +276,26 @@ def test_older_data_does_not_replace_a_damaged_snapshot(tmp_path: Path, temporar
     write(final, final.read_bytes()[:500])
     assert "the archive cannot be read" in refused(tmp_path / "backup").summary
     assert not list(temporary.iterdir())
+
+
+@pytest.mark.parametrize(("name", "content"), [("tue.db", b"damaged"), ("wed.db.gz", b""), ("thu.db.gz", gzip.compress(b"")), ("locked", b"")], ids=["damaged", "empty", "packed", "unreadable"])
+def test_a_skipped_snapshot_prevents_the_choice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, content: bytes) -> None:
+    monkeypatch.setattr(os, "access", lambda path, _: Path(path).name != "locked")  # a fake, as root can read any file
+    good = write(tmp_path / "all/mon.db", GOOD)
+    write(good.with_name("mon.db.sha256"), b"0")
+    good.with_name("latest.db").symlink_to(good)
+    accepted(good.parent)
+    bad = write(good.with_name(name), content)
+    assert refused(good.parent).summary.endswith(f": {bad}.")
+
+
+def test_optional_decompressors_are_not_needed_to_start() -> None:
+    blocked = ["lzma", "bz2", "_lzma", "_bz2", "_zstd", "backports.zstd"]
+    code = f"import sys; sys.modules.update(dict.fromkeys({blocked})); import requorum.api, requorum.engine.snapshot_source"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_a_missing_decompressor_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "lzma", None)
+    assert "lacks the module lzma" in refused(write(tmp_path / "a.xz", lzma.compress(GOOD))).summary
+    accepted(write(tmp_path / "a.gz", gzip.compress(GOOD)))

@@ -112,6 +112,10 @@ def test_the_only_snapshot_in_a_hosts_directory_is_fetched_and_unpacked(remote: 
     source.close()
     assert Path(upload.path).read_bytes() == content
 
+    path.with_name("at 03:00.xz").touch()
+    _, [problem] = SnapshotSource(*arguments).result()
+    assert problem.summary.endswith(f"unreadable: {path.parent}/at 03:00.xz.")
+
     path.with_name("second").write_bytes(content)
     _, [problem] = SnapshotSource(*arguments).result()
     assert problem.remedy.count(f"(revision {snapshot.revision}, ") == 2
