@@ -495,7 +495,10 @@ def check_joinable(
 
 def check_storage(joiner: HostFacts, survivor: HostFacts, *, keeps_data: bool) -> list[Problem]:
     """Return why a joining host's etcd could not use the data that it keeps, or could not store the survivor's."""
-    problems = check_ownership(joiner) if keeps_data else check_capacity(joiner, survivor)
+    if keeps_data:
+        problems = [] if joiner.machine.provisions.is_data_usable else check_ownership(joiner)
+    else:
+        problems = check_capacity(joiner, survivor)
     return problems + check_user_access(joiner, creates_wal=not keeps_data)
 
 

@@ -128,7 +128,9 @@ def _is_last_before_loss(old: Backup, new: Backup, kept: list[Backup]) -> bool:
     for bump in lossy:
         # A backup that was taken during the recovery has the raised revision, but does not list the bump yet.
         raised = bump.revision + bump.amount
-        kept = [one for one in kept if bump not in one.manifest.bumps and not own.revision < raised <= one.manifest.revision]
+        kept = [
+            one for one in kept if bump not in one.manifest.bumps and not own.revision < raised <= one.manifest.revision
+        ]
     return (bool(lossy) or own.cluster_id in new.manifest.predecessors) and not _is_superseded(old, kept)
 
 

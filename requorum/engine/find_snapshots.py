@@ -91,7 +91,11 @@ def find_skipped(directory: str, only: str, remote: Remote | None = None) -> lis
     else:
         paths = _walk(Path(directory), _DEPTH, time.monotonic() + READ_SECONDS)
         files = {str(path): os.access(path, os.R_OK) for path in paths if not path.samefile(only)}
-    return sorted(path for path, is_readable in files.items() if not is_readable or snapshot_files.is_named_like_snapshot(path, only))
+    return sorted(
+        path
+        for path, is_readable in files.items()
+        if not is_readable or snapshot_files.is_named_like_snapshot(path, only)
+    )
 
 
 def search_runs(runs: Path) -> list[FoundSnapshot]:

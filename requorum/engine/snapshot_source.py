@@ -198,7 +198,9 @@ def _require_none_skipped(directory: str, only: str, remote: Remote | None = Non
         names = ", ".join(map(printable, skipped[:_MAX_LISTED]))
         names += f" and {len(skipped) - _MAX_LISTED} more" if len(skipped) > _MAX_LISTED else ""
         summary = f"Files in {directory} that may be newer snapshots are damaged, empty or unreadable: {names}."
-        remedy = f"Check those files. To restore the one snapshot that was found, name it:\n--restore {shlex.quote(source)}"
+        remedy = (
+            f"Check those files. To restore the one snapshot that was found, name it:\n--restore {shlex.quote(source)}"
+        )
         raise SnapshotError(Problem("snapshot-not-found", host, summary, remedy))
 
 

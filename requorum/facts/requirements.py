@@ -186,7 +186,10 @@ def parse(output: str) -> Provisions:
         unknown_user=values.get("unknown_user", ""),
         sandbox_error=values.get("sandbox_error", ""),
         wal_used=int(values.get("wal_used") or 0),
-        root_owned=tuple(RootOwned(Denied(path, kind, use == "dedicated"), group, int(mode, 8)) for group, mode, kind, use, path in of_root),
+        root_owned=tuple(
+            RootOwned(Denied(path, kind, use == "dedicated"), group, int(mode, 8))
+            for group, mode, kind, use, path in of_root
+        ),
         is_data_usable="data_usable" in values,
     )
 

@@ -146,11 +146,15 @@ def probed(data: Path, wal: Path, *, image: bool = False) -> Provisions:
 systemctl() {{ echo Group=1001; }}; of_image() {{ {str(image).lower()}; }}
 nearest() {{ near=$1; while [ ! -d "$near" ]; do near=$(dirname "$near"); done; }}"""
     script = setup + shell.NEEDED + requirements._DISKS + requirements._ACCESS
-    return requirements.parse(subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False).stdout)
+    return requirements.parse(
+        subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False).stdout
+    )
 
 
 @pytest.mark.parametrize(("user", "owner", "more"), [("1001", 0, []), ("1001", 1001, []), ("1001:7", 0, ["data"])])
-def test_a_container_gets_a_new_wal_disk_but_no_working_directory(disk: Path, user: str, owner: int, more: list[str]) -> None:
+def test_a_container_gets_a_new_wal_disk_but_no_working_directory(
+    disk: Path, user: str, owner: int, more: list[str]
+) -> None:
     os.chown(disk / "data", owner, -1)
     (disk / "new").mkdir(mode=0o755)
     host = having(emptied(1), provisions=probed(disk / "data", disk / "new/wal", image=True))
@@ -163,3 +167,11 @@ def test_a_container_gets_a_new_wal_disk_but_no_working_directory(disk: Path, us
 def test_the_usual_parents_of_mount_points_are_shared_even_if_empty(parent: str) -> None:
     script = f"data=; find() {{ :; }}{shell.NEEDED}{requirements._ACCESS}use_of {parent}; use_of {parent}/disk"
     assert subprocess.check_output(["bash", "-c", script], text=True).split() == ["shared", "dedicated"]
+
+
+@pytest.mark.parametrize(("owner", "expected"), [("1001", []), ("0", ["data-permissions"])])
+def test_a_joiner_may_reach_its_data_through_a_group(disk: Path, owner: str, expected: list[str]) -> None:
+    data, wal = disk / "data", disk / "data/member/wal"
+    subprocess.run(["install", "-d", "-o", owner, wal.parent, wal], check=True)
+    host = having(stopped(1), wrong_owner=str(data), provisions=probed(data, wal))
+    assert codes(check_storage(host, SURVIVOR, keeps_data=True)) == expected

@@ -278,8 +278,14 @@ def test_older_data_does_not_replace_a_damaged_snapshot(tmp_path: Path, temporar
     assert not list(temporary.iterdir())
 
 
-@pytest.mark.parametrize(("name", "content"), [("tue.db", b"damaged"), ("wed.db.gz", b""), ("thu.db.gz", gzip.compress(b"")), ("locked", b"")], ids=["damaged", "empty", "packed", "unreadable"])
-def test_a_skipped_snapshot_prevents_the_choice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, content: bytes) -> None:
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [("tue.db", b"damaged"), ("wed.db.gz", b""), ("thu.db.gz", gzip.compress(b"")), ("locked", b"")],
+    ids=["damaged", "empty", "packed", "unreadable"],
+)
+def test_a_skipped_snapshot_prevents_the_choice(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, content: bytes
+) -> None:
     monkeypatch.setattr(os, "access", lambda path, _: Path(path).name != "locked")  # a fake, as root can read any file
     good = write(tmp_path / "all/mon.db", GOOD)
     write(good.with_name("mon.db.sha256"), b"0")
