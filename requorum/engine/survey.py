@@ -162,6 +162,7 @@ class Surveyor:
         """
         before, each = known or {}, self._readers.each
         found = each(self.remotes, "facts", lambda name: self._facts_and_data(name, before.get(name)))
+        found |= self._after_settling(found)
         reached = {name: facts for name, facts in found.items() if isinstance(facts, HostFacts)}
         unhealthy = [name for name, facts in reached.items() if _is_unhealthy_member(facts)]
         quorum = any(facts.api.is_healthy for facts in reached.values())
@@ -280,30 +281,40 @@ class Surveyor:
     ) -> HostFacts | UnreachableHost:
         """Return the facts of one host, or why it is unreachable. Raises UnexpectedOutputError."""
         try:
-            return _or_unreachable(
-                name, lambda: self._settled(self.again(known) if isinstance(known, HostFacts) else self.one(name))
-            )
+            return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
         except ReprovisionedError as error:
             if name not in self.lost:
                 raise
             return as_unreachable(name, error, alive=False)
 
-    def _settled(self, facts: HostFacts) -> HostFacts:
-        """Wait for a node service that is between two states, and read the host again.
+    def _after_settling(
+        self, found: Mapping[str, HostFacts | UnreachableHost]
+    ) -> dict[str, HostFacts | UnreachableHost]:
+        """Wait for node services that are between two states, and return new facts; none if there was no need to wait.
 
         After a boot, the kubelet often exits once because the container runtime is not ready, and systemd restarts it.
+        Every host is read again, because the diagnosis compares their clocks and their data.
         """
-        runtime = facts.unit.runtime
-        if runtime.node not in pod.SETTLING:
-            return facts
-        waited = self.remotes[facts.name].run(
-            harmless(pod.settle_command(runtime.unit)), seconds=pod.SETTLE_SECONDS + 15
-        )
-        fresh = self.one(facts.name)
-        if waited.exit == 0:
-            return fresh
-        # This reading may have caught the moment in which a failing service is active.
-        return replace(fresh, unit=replace(fresh.unit, runtime=replace(fresh.unit.runtime, node=runtime.node)))
+        runtimes = {name: facts.unit.runtime for name, facts in found.items() if isinstance(facts, HostFacts)}
+        settling = [name for name, runtime in runtimes.items() if runtime.node in pod.SETTLING]
+        if not settling:
+            return {}
+
+        def settles(name: str) -> bool:
+            command = harmless(pod.settle_command(runtimes[name].unit))
+            try:
+                return self.remotes[name].run(command, seconds=pod.SETTLE_SECONDS + 15).exit == 0
+            except RemoteError:  # the next read reports a host that stays unreachable
+                return False
+
+        settled = self._readers.each(settling, "facts", settles)
+        fresh = self._readers.each(self.remotes, "facts", lambda name: self._facts_and_data(name, None))
+        for name in settling:
+            if not settled[name] and isinstance(facts := fresh[name], HostFacts):
+                # This reading may have caught the moment in which a failing service is active.
+                runtime = replace(facts.unit.runtime, node=runtimes[name].node)
+                fresh[name] = replace(facts, unit=replace(facts.unit, runtime=runtime))
+        return fresh
 
     def _with_fresh_status(self, facts: HostFacts) -> HostFacts:
         """Query a healthy member again. Keep its earlier status if it is no longer healthy."""
