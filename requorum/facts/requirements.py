@@ -166,7 +166,7 @@ class Provisions:
     """The bytes in a WAL directory that is on another file system than the data directory."""
     root_owned: tuple[RootOwned, ...] = ()
     is_data_usable: bool = False
-    """etcd's user was able to read and write all of the member's data, whoever owns it."""
+    """etcd's user was able to read and write all of the member's data, regardless of its owner."""
 
     def disk(self, place: str) -> Disk | None:
         """Return the file system of `data`, `backup` or `wal`; None if it was not read."""
