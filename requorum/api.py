@@ -11,15 +11,6 @@ from typing import Literal
 from requorum import operations
 from requorum.audit.records import NoteTopic
 from requorum.changes import Change
-from requorum.diagnosis.capacity import (
-    NOSPACE,
-    check_capacity,
-    check_quota,
-    has_alarm,
-    nospace_note,
-    nospace_remedy,
-    seconds_to_load,
-)
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.diagnosis.health import (
@@ -35,9 +26,18 @@ from requorum.diagnosis.health import (
     check_starts_at_boot,
     inventory_cleanup_notes,
     reachability,
+    upgrade_notes,
 )
-from requorum.diagnosis.lineage import check_advertised_address, check_wal_unchanged
-from requorum.diagnosis.preflight import (
+from requorum.diagnosis.preflight.capacity import (
+    NOSPACE,
+    check_capacity,
+    check_quota,
+    has_alarm,
+    nospace_note,
+    nospace_remedy,
+    seconds_to_load,
+)
+from requorum.diagnosis.preflight.hosts import (
     check_backup_not_shared,
     check_forceable,
     check_host,
@@ -49,33 +49,32 @@ from requorum.diagnosis.preflight import (
     host_binary_note,
     unknown_version_notes,
 )
-from requorum.diagnosis.restore_preflight import check_restorable
-from requorum.diagnosis.runtime import initial_cluster_tasks, probe_needs_all_members
-from requorum.diagnosis.upgrade import upgrade_notes
-from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.diagnosis.preflight.runtime import initial_cluster_tasks, probe_needs_all_members
+from requorum.diagnosis.restore.preflight import check_restorable
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.lineage import check_advertised_address, check_wal_unchanged
 from requorum.engine import paths
-from requorum.engine.backup_fetch import (
+from requorum.engine.backups.fetch import (
     check_fetch_space,
     check_fetched,
     fetch_later,
     finish_fetches,
     temporary_space_notes,
 )
-from requorum.engine.backup_store import inspect_newest_backup
-from requorum.engine.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
-from requorum.engine.ca import Authority
-from requorum.engine.catch_up import showing_catch_up
-from requorum.engine.client_host import ClientHost
-from requorum.engine.cluster import Cluster, EtcdMember, commit_wal_advice
-from requorum.engine.coverage import describe_left_out
+from requorum.engine.backups.member_copies import check_copy_complete, discard_advice, verified_revision
+from requorum.engine.backups.store import inspect_newest_backup
+from requorum.engine.comparisons.bump import BumpCheck
+from requorum.engine.comparisons.snapshot import compare_with_snapshot
+from requorum.engine.comparisons.survivor import compare_with_backup, not_compared_note
+from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline, check_unmarked_survivor
+from requorum.engine.fixtures.ca import Authority
+from requorum.engine.fixtures.client_host import ClientHost
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember, commit_wal_advice
+from requorum.engine.fixtures.v2_store import V2Store
 from requorum.engine.host import Host
-from requorum.engine.join import Learner, is_restarted_later, unhealthy_peers
-from requorum.engine.join_rollback import dropped_voter, require_no_other_voters
-from requorum.engine.restore import Restoration
-from requorum.engine.roles import Role
-from requorum.engine.snapshot_compare import compare_with_snapshot
-from requorum.engine.snapshot_trial import distribute_snapshot
-from requorum.engine.stale_members import (
+from requorum.engine.joins.join import Learner, is_restarted_later, showing_catch_up, unhealthy_peers
+from requorum.engine.joins.rollback import dropped_voter, require_no_other_voters
+from requorum.engine.joins.stale_members import (
     check_no_data_returned,
     check_none_returned,
     check_quorum_still_lost,
@@ -85,10 +84,10 @@ from requorum.engine.stale_members import (
     returned_stale_members,
     stop_manually_advice,
 )
-from requorum.engine.v2_store import V2Store
-from requorum.engine.verify_backup import check_copy_complete, discard_advice, verified_revision
-from requorum.engine.verify_bump import BumpCheck
-from requorum.engine.verify_survivor import compare_with_backup, not_compared_note
+from requorum.engine.roles import Role
+from requorum.engine.snapshots.restore import Restoration
+from requorum.engine.snapshots.trial import distribute_snapshot
+from requorum.engine.survey.coverage import describe_left_out
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.invocation import command as command_for
 from requorum.platforms.ansible.fixture import AnsibleGroup
@@ -115,7 +114,7 @@ from requorum.plugin import (
     wait_for,
     wait_until,
 )
-from requorum.plugin.step import needs_lost_quorum, skip
+from requorum.plugin.steps.step import needs_lost_quorum, skip
 from requorum.problems import Problem
 from requorum.runtimes.static_pod import probe as liveness_probe
 

@@ -76,7 +76,7 @@ class AddMember(MemberChange):
 
 @dataclass(frozen=True)
 class PromoteMember(MemberChange):
-    """Promote a learner to a voter. `engine.join.Learner` verifies its data first.
+    """Promote a learner to a voter. `engine.joins.join.Learner` verifies its data first.
 
     etcd refuses while the learner's WAL is behind, and this change waits for that. etcd does not check that the learner is
     still running, although a dead voter can stop all writes, so this change requires one of its ports to be open. Any port

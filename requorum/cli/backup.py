@@ -12,7 +12,7 @@ from requorum import invocation
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Subparsers
 
 if TYPE_CHECKING:
-    from requorum.engine.take_backup import Outcome
+    from requorum.engine.backups.take import Outcome
     from requorum.inventory import Inventory
 
 _DETAILS = """\
@@ -78,9 +78,9 @@ def run(args: argparse.Namespace) -> int:
 def _back_up(inventory: Inventory, to: Path | None, keep: int | None) -> int:
     from requorum.audit.journal import JournalError
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.engine.backup_store import backups_directory
+    from requorum.engine.backups.store import backups_directory
+    from requorum.engine.backups.take import NoBackupError, take_backup
     from requorum.engine.lock import LockedError
-    from requorum.engine.take_backup import NoBackupError, take_backup
     from requorum.plugin import signals
 
     parent = to.absolute() if to else backups_directory(inventory)
@@ -108,7 +108,7 @@ def _back_up(inventory: Inventory, to: Path | None, keep: int | None) -> int:
 
 def _show(outcome: Outcome) -> None:
     from requorum.audit.text import size
-    from requorum.plugin.layout import LABEL_WIDTH, labelled, plural
+    from requorum.plugin.output.layout import LABEL_WIDTH, labelled, plural
 
     manifest = outcome.backup.manifest
     configurations = sum(name.endswith("-config.tar.gz") for name in manifest.files)
@@ -141,7 +141,7 @@ def _give_up(code: int, reasons: list[str], remedies: list[str]) -> int:
 
 def _warn(label: str, *messages: str) -> None:
     from requorum.audit.text import visible
-    from requorum.plugin.layout import labelled, sentence
+    from requorum.plugin.output.layout import labelled, sentence
 
     sys.stderr.write(visible(labelled(label, *map(sentence, messages))) + "\n")
 

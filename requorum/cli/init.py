@@ -51,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
     """Write the inventory, and print what to review and what to run next."""
     from requorum.init.command import Request, init
     from requorum.init.errors import InitError, MemberListError
-    from requorum.plugin.layout import wrap
+    from requorum.plugin.output.layout import wrap
 
     if args.group is not None and args.from_ansible is None:
         args.parser.error("--group needs --from-ansible.")

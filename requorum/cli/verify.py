@@ -60,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
 def _verify_backup(args: argparse.Namespace) -> int:
     from requorum.audit.progress_display import ProgressDisplay
     from requorum.audit.verify_text import describe_rows, show
-    from requorum.engine.backup_verification import verify_backup_directory
+    from requorum.engine.backups.verification import verify_backup_directory
 
     if args.digest or args.allowed_signers:
         args.parser.error(f"{args.directory} is a backup, which has no seal. Omit --digest and --allowed-signers.")

@@ -14,11 +14,11 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from requorum.diagnosis.certificates import certificate_orders, kinds_to_renew
-from requorum.diagnosis.lineage import own_id
-from requorum.diagnosis.members import Hosts, MemberState, Outage, Quorum
-from requorum.diagnosis.start_failures import lacks_usable_data
-from requorum.diagnosis.survivor import UNKNOWN_LOSS
+from requorum.diagnosis.preflight.certificates import certificate_orders, kinds_to_renew
+from requorum.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.diagnosis.verdict.lineage import own_id
+from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum
+from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
 from requorum.diagnosis.wording import RERUN, lines, names_of
 from requorum.etcd.config.model import ConfigError, EtcdConfig, split_urls
 from requorum.etcd.storage.backend import DbMember

@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 
 from requorum import invocation
 from requorum.audit.text import size
-from requorum.diagnosis import authentication
-from requorum.diagnosis.capacity import SEGMENT, database_bytes
+from requorum.diagnosis.preflight import authentication
+from requorum.diagnosis.preflight.capacity import SEGMENT, database_bytes
 from requorum.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.problems import Problem

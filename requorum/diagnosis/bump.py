@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
-from requorum.diagnosis.members import classify, classify_outage
-from requorum.diagnosis.requirements import check_sandbox
-from requorum.diagnosis.snapshot_versions import restore_tool_version
-from requorum.diagnosis.unreachable import Survey
+from requorum.diagnosis.preflight.requirements import check_sandbox
+from requorum.diagnosis.restore.versions import restore_tool_version
+from requorum.diagnosis.verdict.members import classify, classify_outage
+from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.etcd.versions import capabilities
 from requorum.facts.bump import is_swapping
 from requorum.facts.host import HostFacts

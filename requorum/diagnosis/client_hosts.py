@@ -16,9 +16,9 @@ from requorum.diagnosis.endpoints import (
     text_as_recovery_wrote,
 )
 from requorum.diagnosis.hazards.blockers import duplicate_machines
-from requorum.diagnosis.preflight import not_root
-from requorum.diagnosis.unreachable import Survey
-from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.diagnosis.preflight.hosts import not_root
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.unreachable import Survey
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.inventory import Inventory

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from requorum import invocation
 from requorum.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
-from requorum.diagnosis.preflight import check_joinable
+from requorum.diagnosis.preflight.hosts import check_joinable
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.etcd.versions import capabilities
 from requorum.facts import certificate_requests, manifest, marker
 from requorum.facts.api import Member
 from requorum.facts.client_host import AnyFacts
@@ -213,3 +215,20 @@ def _finish_recovery() -> str:
         f"If a recovery is unfinished, finish it with `{invocation.command('recovery')}`.\n"
         f"For a preview that changes nothing, run `{invocation.command('plan')}`."
     )
+
+
+def upgrade_notes(diagnosis: Diagnosis, hosts: Iterable[HostFacts]) -> list[str]:
+    """Return a warning if members have joined as learners, and a host's etcd does not store their promotion.
+
+    An unfinished recovery counts, because the interrupted run may have added every member.
+    """
+    if diagnosis.verdict is Verdict.RESTORE or not (diagnosis.joiners or diagnosis.verdict is Verdict.UNFINISHED):
+        return []
+    versions = {facts.machine.etcd_version: capabilities(facts.machine.etcd_version) for facts in hosts}
+    affected = [version for version, can in versions.items() if can.has_learners and not can.stores_promotions]
+    if not affected:
+        return []
+    return [
+        "Before you upgrade to etcd 3.6, upgrade every member to 3.5.26 or a later 3.5. "
+        f"The database of etcd {' and '.join(affected)} still lists rejoined members as learners, so 3.6 may not start."
+    ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from requorum.diagnosis.start_failures import lacks_usable_data
+from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.wording import command, lines
 from requorum.facts.host import HostFacts
 from requorum.problems import Problem

@@ -15,10 +15,10 @@ from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.blockers import duplicate_machines, find_blockers
 from requorum.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.diagnosis.keep_stopped import stays_stopped
-from requorum.diagnosis.lineage import own_id, removed_by
-from requorum.diagnosis.runtime import duplicate_manifests, needs_restart_on_abort
-from requorum.diagnosis.unreachable import Survey, login_advice
-from requorum.diagnosis.unstarted import unstarted_members
+from requorum.diagnosis.preflight.runtime import duplicate_manifests, needs_restart_on_abort
+from requorum.diagnosis.verdict.lineage import own_id, removed_by
+from requorum.diagnosis.verdict.unreachable import Survey, login_advice
+from requorum.diagnosis.verdict.unstarted import unstarted_members
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.machine import ASIDE_PREFIX

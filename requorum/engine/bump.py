@@ -12,10 +12,10 @@ from requorum.diagnosis.bump import (
     may_lose_writes,
     uses_kubernetes,
 )
-from requorum.diagnosis.capacity import check_room_for_bump
-from requorum.diagnosis.lineage import unfinished_join_rollback
-from requorum.diagnosis.snapshot_versions import restore_tool_version
-from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.diagnosis.preflight.capacity import check_room_for_bump
+from requorum.diagnosis.restore.versions import restore_tool_version
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.diagnosis.verdict.lineage import unfinished_join_rollback
 from requorum.etcd.bump import MARGIN, Bump, Reason, decide_bump
 from requorum.facts.bump import bump_of, includes_bump, is_bumped, recorded_bumps, revision_of, v2_data_command
 from requorum.facts.host import HostFacts

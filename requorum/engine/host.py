@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from requorum.engine.baseline import HostBaseline
-from requorum.engine.client_host import ClientHost
-from requorum.engine.cluster import EtcdMember
+from requorum.engine.fixtures.baseline import HostBaseline
+from requorum.engine.fixtures.client_host import ClientHost
+from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, MissingFactError

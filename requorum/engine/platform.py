@@ -6,7 +6,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, ClassVar
 
 from requorum.changes.base import Change
-from requorum.diagnosis.verdict import Diagnosis
+from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.problems import Problem

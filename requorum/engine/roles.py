@@ -6,14 +6,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from requorum.diagnosis.capacity import has_large_database
-from requorum.diagnosis.certificates import CertificateOrder
-from requorum.diagnosis.preflight import manual_force_flags
+from requorum.diagnosis.preflight.capacity import has_large_database
+from requorum.diagnosis.preflight.certificates import CertificateOrder
+from requorum.diagnosis.preflight.hosts import manual_force_flags
+from requorum.diagnosis.preflight.runtime import is_killed_without_quorum, is_kubeadm_pod, probe_needs_all_members
+from requorum.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.runtime import is_killed_without_quorum, is_kubeadm_pod, probe_needs_all_members
-from requorum.diagnosis.start_failures import lacks_usable_data
-from requorum.diagnosis.verdict import Diagnosis, Verdict
-from requorum.engine.survivor_restart import can_restart_last, has_led_a_join
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.joins.survivor_restart import can_restart_last, has_led_a_join
 from requorum.facts.bump import is_bump_pending
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import client_roles

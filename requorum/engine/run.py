@@ -23,31 +23,31 @@ from requorum.audit.records import INVENTORY_COPY, ChangeEnded, CommandRan, Host
 from requorum.audit.records import Run as RunRecord
 from requorum.changes.executor import Executor, Model
 from requorum.diagnosis.bump import describe_second_cluster
-from requorum.diagnosis.certificates import CertificateOrder, certificate_orders
 from requorum.diagnosis.client_hosts import add_client_hosts, unreachable_client_hosts
 from requorum.diagnosis.endpoints import host_addresses, names_used_by_clients
 from requorum.diagnosis.hazards.other_cluster import without_other_cluster
-from requorum.diagnosis.lineage import is_rollback_obsolete
-from requorum.diagnosis.preflight import is_added
-from requorum.diagnosis.restore_preflight import bump_for_restore
-from requorum.diagnosis.restored import without_markers
+from requorum.diagnosis.preflight.certificates import CertificateOrder, certificate_orders
+from requorum.diagnosis.preflight.hosts import is_added
+from requorum.diagnosis.restore.preflight import bump_for_restore
+from requorum.diagnosis.restore.records import without_markers
+from requorum.diagnosis.restore.versions import check_versions
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback
-from requorum.diagnosis.snapshot_versions import check_versions
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
-from requorum.engine.authentication import LoginCheck
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.lineage import is_rollback_obsolete
 from requorum.engine.bump import add_forced_bump, with_bump
-from requorum.engine.describe import describe_host
-from requorum.engine.discovery import Hints
 from requorum.engine.earlier_runs import outline_earlier_runs
-from requorum.engine.find_snapshots import suggest_snapshots
 from requorum.engine.lock import Lock, LockedError
-from requorum.engine.observed import is_past_no_return, leader_lost_at, member_state
 from requorum.engine.platform import Platform
 from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
-from requorum.engine.restore_survey import compare_hosts, read_users
 from requorum.engine.roles import CONTROL_NODE, Role, Roles
-from requorum.engine.snapshot_source import SnapshotSource
-from requorum.engine.survey import ClientHostSurveyor, PendingRead, Surveyor
+from requorum.engine.snapshots.restore_survey import compare_hosts, read_users
+from requorum.engine.snapshots.search import suggest_snapshots
+from requorum.engine.snapshots.source import SnapshotSource
+from requorum.engine.survey.authentication import LoginCheck
+from requorum.engine.survey.describe import describe_host
+from requorum.engine.survey.discovery import Hints
+from requorum.engine.survey.observed import is_past_no_return, leader_lost_at, member_state
+from requorum.engine.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor
 from requorum.etcd.bump import Bump
 from requorum.etcd.snapshot import Snapshot
 from requorum.facts.client_host import AnyFacts, ClientHostFacts

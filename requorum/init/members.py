@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import closing
 from dataclasses import dataclass, replace
 
-from requorum.diagnosis.lineage import own_id
-from requorum.engine.discovery import Hints
-from requorum.engine.survey import ReprovisionedError, Surveyor, UndiscoveredError
+from requorum.diagnosis.verdict.lineage import own_id
+from requorum.engine.survey.discovery import Hints
+from requorum.engine.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import urls_of
 from requorum.facts.pod_profile import KUBEADM

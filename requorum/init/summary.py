@@ -8,7 +8,7 @@ from pathlib import Path
 from requorum.init.draft import Draft, DraftHost
 from requorum.init.probe import Probe
 from requorum.inventory.problem import printable
-from requorum.plugin.layout import LABEL_WIDTH, labelled
+from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 
 _MAX_ROWS = 12
 _MAX_FAILURES = 5

@@ -5,8 +5,8 @@ from __future__ import annotations
 from requorum.changes import Change
 from requorum.changes.bump import StageBump
 from requorum.changes.restore import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
-from requorum.diagnosis.capacity import database_bytes, seconds_to_load
-from requorum.diagnosis.requirements import owner_of
+from requorum.diagnosis.preflight.capacity import database_bytes, seconds_to_load
+from requorum.diagnosis.preflight.requirements import owner_of
 from requorum.facts.bump import aside_id, bump_stage, is_swapping, staging_id
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import DatabaseBump, Restore

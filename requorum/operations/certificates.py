@@ -14,7 +14,7 @@ from requorum.changes import (
     SignWithKubeadmCa,
     WriteFile,
 )
-from requorum.diagnosis.certificates import CertificateOrder
+from requorum.diagnosis.preflight.certificates import CertificateOrder
 from requorum.facts.certificate_requests import FOLDER
 from requorum.facts.host import HostFacts
 

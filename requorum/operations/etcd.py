@@ -21,9 +21,9 @@ from requorum.changes import (
 )
 from requorum.changes.data_dir import GiveDirectory
 from requorum.changes.service import Start
-from requorum.diagnosis.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
-from requorum.diagnosis.requirements import denied_directories, new_owner_of
-from requorum.diagnosis.runtime import is_kubeadm_pod
+from requorum.diagnosis.preflight.capacity import NOSPACE, has_alarm, has_large_database, seconds_to_load
+from requorum.diagnosis.preflight.requirements import denied_directories, new_owner_of
+from requorum.diagnosis.preflight.runtime import is_kubeadm_pod
 from requorum.etcd.config.editable import without_discovery
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.storage.data_dir import DataDir

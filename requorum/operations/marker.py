@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from requorum.changes import Change, RemoveFile, RemoveUnfinished, WriteFile
-from requorum.diagnosis.lineage import dropped_by_force
-from requorum.diagnosis.restored import as_record, record_for
+from requorum.diagnosis.restore.records import as_record, record_for
 from requorum.diagnosis.rollback import member_lines
+from requorum.diagnosis.verdict.lineage import dropped_by_force
 from requorum.etcd.config.editable import checksums, editable_paths, is_single_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts import marker

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.changes import AddMember, Change, PromoteMember, RemoveMember, UpdatePeerUrls
-from requorum.diagnosis.lineage import own_id
+from requorum.diagnosis.verdict.lineage import own_id
 from requorum.etcd.versions import capabilities, numbers_of
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts

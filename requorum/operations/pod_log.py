@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from requorum.changes import Change, FetchTree
 from requorum.changes.pod_log import SavePodLog
-from requorum.diagnosis.runtime import is_kubeadm_pod
+from requorum.diagnosis.preflight.runtime import is_kubeadm_pod
 from requorum.facts.host import HostFacts
 from requorum.operations.backup import BackupPaths
 

@@ -13,8 +13,8 @@ from requorum.changes.restore import (
     RemoveStaging,
     StageRestore,
 )
-from requorum.diagnosis.capacity import LOAD_BYTES_PER_SECOND
-from requorum.diagnosis.requirements import owner_of
+from requorum.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
+from requorum.diagnosis.preflight.requirements import owner_of
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts

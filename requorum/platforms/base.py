@@ -16,10 +16,10 @@ from requorum.diagnosis.endpoints import (
     hosts_of,
     unserved_urls,
 )
-from requorum.engine.client_host import ClientHost
-from requorum.engine.cluster import Cluster
+from requorum.engine.fixtures.client_host import ClientHost
+from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.run import Run
-from requorum.engine.survey import UnexpectedOutputError
+from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.facts.clients import State
 from requorum.platforms.endpoint_list import remove_saved_original

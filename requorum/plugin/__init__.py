@@ -1,10 +1,10 @@
 """The pytest plugin: the step API, step ordering, command-line options and terminal output."""
 
 from requorum.changes.executor import Executor
-from requorum.diagnosis.verdict import Verdict
-from requorum.plugin.assertions import require
-from requorum.plugin.step import action, note, postcondition, precondition, record_backup, skip, step
-from requorum.plugin.waiting import becomes_true, wait_for, wait_until
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.plugin.steps.assertions import require
+from requorum.plugin.steps.step import action, note, postcondition, precondition, record_backup, skip, step
+from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until
 
 # Sets of verdicts for `step(when=...)`.
 LOST = frozenset({Verdict.LOST})

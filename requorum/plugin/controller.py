@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import pickle
+import signal
 import tempfile
+import threading
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -15,31 +17,32 @@ from requorum import invocation
 from requorum.audit.journal import JOURNAL_REMEDY, JournalError
 from requorum.audit.records import Mode, StepOutcome
 from requorum.audit.text import visible
-from requorum.diagnosis.verdict import Diagnosis
-from requorum.engine.backup_fetch import BackgroundFetch
-from requorum.engine.cluster import Cluster
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.backups.fetch import BackgroundFetch
+from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.lock import LockedError
-from requorum.engine.run import SETTLE_SECONDS, new_run
+from requorum.engine.run import SETTLE_SECONDS, Run, new_run
 from requorum.inventory import Inventory
 from requorum.platforms.registry import platforms_for
-from requorum.plugin import barriers, last_block, options, signals
-from requorum.plugin.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
+from requorum.plugin import options, signals
 from requorum.plugin.evidence import Evidence, loading_renderers
-from requorum.plugin.failure import failure_block
-from requorum.plugin.fetching import finish_fetching
-from requorum.plugin.layout import labelled, sentence
-from requorum.plugin.other_runs import refuse_if_locked
 from requorum.plugin.outcome import RERUN, UNCHANGED, end_of, has_begun, outcome, tally
-from requorum.plugin.plan_approval import Approval
-from requorum.plugin.plan_writer import PlanWriter
-from requorum.plugin.readiness_output import ASSUMPTION
-from requorum.plugin.restore_output import restore_of, snapshot_record
-from requorum.plugin.runner import StepRunner, failure_of, step_id
-from requorum.plugin.screen import Screen
-from requorum.plugin.survey_output import describe_abort, describe_survey, reporting_progress
-from requorum.plugin.terminal import Follower, display_name
+from requorum.plugin.output import last_block
+from requorum.plugin.output.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
+from requorum.plugin.output.layout import labelled, sentence
+from requorum.plugin.output.readiness import ASSUMPTION
+from requorum.plugin.output.restore import restore_of, snapshot_record
+from requorum.plugin.output.screen import Screen, Write
+from requorum.plugin.output.survey import describe_abort, describe_survey, reporting_progress
+from requorum.plugin.output.terminal import Follower, display_name
+from requorum.plugin.plans.approval import Approval
+from requorum.plugin.plans.writer import PlanWriter
+from requorum.plugin.scheduling import barriers
+from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
+from requorum.plugin.steps.failure import failure_block
 from requorum.plugin.untested_version import OPTION, refuse_untested_version, untested_version_note
 from requorum.remote import RemoteError
+from requorum.remote import lock as hostlock
 
 if TYPE_CHECKING:
     from xdist.workermanage import WorkerController
@@ -403,3 +406,55 @@ class Controller(StepRunner):
         super().pytest_unconfigure()
         if self._refused is not None:
             self._refused.exitstatus = self._last_record.exit
+
+
+def refuse_if_locked(run: Run, breaking: str) -> None:
+    """Raise LockedError if another run holds a host's lock or is applying a change there.
+
+    Args:
+        breaking: the run named by `--break-lock`, whose locks do not count; empty if there is none.
+    """
+    holders = run.holders(breaking)
+    if holders:
+        first = run.all_reached[next(iter(holders.values()))[0]].lock.run
+        lines = [f"Another run is in progress on {', '.join(hosts)}: {holder}." for holder, hosts in holders.items()]
+        if breaking and not run.locked_by(breaking):
+            lines.append(f"Run {breaking}, named by --break-lock, holds no lock.")
+        raise LockedError(
+            "\n".join(lines),
+            "Wait for that run to finish, or stop it with Ctrl-C on its control node.\n"
+            f"Only if that control node is dead, add `--break-lock {first}`.",
+        )
+    busy = [name for name, facts in run.all_reached.items() if facts.lock.busy]
+    if busy:
+        raise LockedError(
+            f"A change started by a killed run is still running on {', '.join(busy)}.",
+            "Wait for it to finish, then run the same command again. To see its process, run this on the host:\n"
+            f"  lslocks -u | grep {hostlock.PATH}",
+        )
+
+
+QUIET_SECONDS = 1.0
+"""A shorter wait is not announced."""
+
+
+def finish_fetching(background: BackgroundFetch, write: Write) -> None:
+    """Wait for the pending fetches, unless the operator skips them, and name the backups that are only on their hosts."""
+    skipped = threading.Event()
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    previous = {number: signal.getsignal(number) for number in numbers}
+    for number in numbers:
+        if number != signal.SIGHUP or previous[number] is not signal.SIG_IGN:
+            signal.signal(number, lambda *_: skipped.set())
+    try:
+        if not background.finish(QUIET_SECONDS) and not skipped.is_set():
+            write(labelled("waiting", "Fetching the backups before the run ends. Press Ctrl-C to skip that."), "")
+            while not (background.finish(0.1) or skipped.is_set()):
+                continue
+        background.close()
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+    if left := background.unfetched():
+        places = (f"{one.host}:{one.place}" for one in left)
+        write(labelled("warning", "These backups are only on their hosts. A rerun fetches them:", *places), "")

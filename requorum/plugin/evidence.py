@@ -27,8 +27,8 @@ from requorum.engine.earlier_runs import MAX_BYTES
 from requorum.engine.run import Run
 from requorum.inventory.ssh_client import home
 from requorum.plugin.alluredir import alluredir_of
-from requorum.plugin.layout import labelled
-from requorum.plugin.screen import Write
+from requorum.plugin.output.layout import labelled
+from requorum.plugin.output.screen import Write
 
 RENDERERS = ("requorum.audit.render", "requorum.audit.allure_page")
 """The modules that are imported late."""

@@ -15,30 +15,24 @@ import pytest
 from pluggy import PluggyTeardownRaisedWarning
 
 from requorum.audit.records import Mode
-from requorum.engine.baseline import ClientBaselines, HostBaseline
-from requorum.engine.ca import Authority
-from requorum.engine.client_host import ClientHost
-from requorum.engine.cluster import Cluster, EtcdMember
-from requorum.engine.v2_store import V2Store
+from requorum.engine.fixtures.baseline import ClientBaselines, HostBaseline
+from requorum.engine.fixtures.ca import Authority
+from requorum.engine.fixtures.client_host import ClientHost
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.engine.fixtures.v2_store import V2Store
 from requorum.inventory import Inventory
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.flannel.fixture import FlannelHosts
 from requorum.platforms.kubernetes.fixture import ControlPlane
 from requorum.platforms.openshift.fixture import Masters
-from requorum.plugin import (
-    alluredir,
-    barriers,
-    options,
-    passwords,
-    plan_approval,
-    plan_simulation,
-    progress_hooks,
-    signals,
-    wal_cache,
-)
+from requorum.plugin import alluredir, options, passwords, signals
 from requorum.plugin.controller import WORKER_INPUT_KEY, Controller
-from requorum.plugin.readiness import ReadinessRunner
-from requorum.plugin.runner import StepRunner
+from requorum.plugin.output import progress_hooks
+from requorum.plugin.plans import approval as plan_approval
+from requorum.plugin.plans import simulation as plan_simulation
+from requorum.plugin.scheduling import barriers, wal_cache
+from requorum.plugin.scheduling.readiness import ReadinessRunner
+from requorum.plugin.scheduling.runner import StepRunner
 from requorum.plugin.site import steps as site_steps
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection

@@ -13,7 +13,7 @@ import pytest
 from requorum import bundle, invocation
 from requorum.audit.records import Mode
 from requorum.inventory import Inventory, InventoryError, find_duplicates, load
-from requorum.plugin.layout import wrap
+from requorum.plugin.output.layout import wrap
 
 PROJECT = bundle.ROOT
 """The checkout or its installed copy. pytest's rootdir cannot be used: an inventory in another directory can move it."""

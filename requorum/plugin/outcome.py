@@ -19,11 +19,11 @@ from requorum.audit.records import (
     StepEnded,
 )
 from requorum.audit.text import title_of
-from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import UnreachableHost
-from requorum.plugin.layout import plural, sentence, unique
-from requorum.plugin.restore_output import restore_of
+from requorum.plugin.output.layout import plural, sentence, unique
+from requorum.plugin.output.restore import restore_of
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 

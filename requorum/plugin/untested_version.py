@@ -5,7 +5,7 @@ from __future__ import annotations
 from requorum import bundle
 from requorum.engine.run import Run
 from requorum.etcd.versions import capabilities
-from requorum.plugin.confirm import NotConfirmedError
+from requorum.plugin.output.confirm import NotConfirmedError
 
 OPTION = "--allow-untested-version"
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from requorum.changes import Change, ReloadUnits, RemoveFile, WriteFile
 from requorum.changes.copies import AssembleFile
-from requorum.diagnosis.capacity import has_large_database
+from requorum.diagnosis.preflight.capacity import has_large_database
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.unit import UnitSource
 from requorum.etcd.config.unit_force import (

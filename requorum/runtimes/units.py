@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
 from requorum.changes import Change, EnableEtcd, ReloadUnits, RemoveFile, RunEtcd, StopEtcd, WriteFile
-from requorum.diagnosis.start_failures import start_command, stop_command, stray_processes
+from requorum.diagnosis.preflight.start_failures import start_command, stop_command, stray_processes
 from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.advisor import ManualStep

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.layout import flatten
 
 ROOT = Path(__file__).resolve().parents[2]
 RUNBOOK, CHECKS = str(ROOT / "runbook"), str(ROOT / "checks")

@@ -40,12 +40,12 @@ from types import SimpleNamespace as Fake
 import pytest
 import testinfra.host
 
-from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.changes.executor import Model
-from requorum.engine.cluster import Cluster
+from requorum.engine.fixtures.cluster import Cluster
 from requorum.remote import testinfra_host
 from requorum.engine.run import Run
-from requorum.engine.survey import PendingRead
+from requorum.engine.survey.surveyor import PendingRead
 from requorum.plugin import controller, options, untested_version
 from requorum.problems import Problem
 from requorum.plugin.state import run_of

@@ -34,8 +34,8 @@ import requorum
 package = sys.modules["requorum.plugin"] = types.ModuleType("requorum.plugin")
 package.__path__ = [str(Path(requorum.__file__).parent / "plugin")]
 
-from requorum.plugin import barriers
-from requorum.plugin.ordering import Place
+from requorum.plugin.scheduling import barriers
+from requorum.plugin.scheduling.ordering import Place
 
 HERE = Path(__file__).parent
 HOSTS = ("b", "a", "c")  # the inventory's order

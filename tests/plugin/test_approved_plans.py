@@ -40,7 +40,7 @@ def fake_marker(project: Project, plan: Path) -> None:
     digest = hashlib.sha256(plan.read_bytes()).hexdigest()
     with (project.folder / "conftest.py").open("a") as conftest:
         conftest.write(
-            "from requorum.plugin import plan_approval, plan_writer\n"
+            "from requorum.plugin.plans import approval as plan_approval, writer as plan_writer\n"
             f"plan_approval.plan_in_force = plan_writer.plan_in_force = lambda run: {digest!r}\n"
         )
     first = json.loads(max(project.reports.glob("small/*/journal.jsonl")).read_text().splitlines()[0])["run"]
@@ -134,7 +134,7 @@ def test_a_change_while_the_prompt_waits_is_refused(project: Project) -> None:
     plan = approve(project)
     with (project.folder / "conftest.py").open("a") as conftest:
         conftest.write(
-            "from requorum.plugin import confirm\nconfirm.FRESH_SECONDS = 0\n"
+            "from requorum.plugin.output import confirm\nconfirm.FRESH_SECONDS = 0\n"
             "def timed_survey(run, breaking=''):\n    fake_survey(run)\n    run.surveyed_at = time.monotonic()\n"
             "Run.inspect_hosts = timed_survey\n"
         )

@@ -15,9 +15,10 @@ from requorum.audit.records import PhaseEnded
 from requorum.engine.run import Run
 from requorum.facts import disk
 from requorum.inventory import load
-from requorum.plugin import full_disks, postcondition, precondition
-from requorum.plugin.failure import StepFailedError
-from requorum.plugin.step import StepContext, journal_failure, set_current_step
+from requorum.plugin import postcondition, precondition
+from requorum.plugin.steps import full_disks
+from requorum.plugin.steps.failure import StepFailedError
+from requorum.plugin.steps.step import StepContext, journal_failure, set_current_step
 from requorum.remote import CONTROL_NODE_LABEL, temp_directory
 
 

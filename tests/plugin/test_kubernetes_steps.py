@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.records import ChangeEnded
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.layout import flatten
 from tests.plugin.small_project import Project
 
 STEPS = Path(__file__).parents[2] / "runbook/test_platform_kubernetes.py"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.audit.records import StepEnded
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.layout import flatten
 from tests.plugin.small_project import Project
 
 SURVEY = """

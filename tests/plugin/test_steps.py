@@ -14,13 +14,13 @@ import pytest
 from requorum.audit.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
 from requorum.changes import Change
 from requorum.changes.executor import Executor
-from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.inventory import load
 from requorum.plugin import action, note, postcondition, precondition
-from requorum.plugin.failure import StepFailedError
-from requorum.plugin.step import StepContext, StepSkippedError, set_current_step
+from requorum.plugin.steps.failure import StepFailedError
+from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
 from tests.plugin.small_project import ORDER, Project
 
 LINE = re.compile(r"\d\d:\d\d:\d\dZ (ok|FAILED|UNKNOWN|later|waiting|note|plan) +\d+  (\S+|control node): \S.*")

@@ -12,7 +12,7 @@ from pathlib import Path
 from lab import Lab, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
-from requorum.engine.fetch import predict_keys
+from requorum.engine.survey.member_data import predict_keys
 from requorum.etcd.storage.backend import keys_at, read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.requests import Put, read_request

@@ -20,7 +20,7 @@ from lab import Lab, checksums, layout_files, saved, wait, writer
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.layout import flatten
 
 PROJECT = Path(__file__).parents[2]
 SEED = os.environ.get("REQUORUM_SEED", "1")

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from lab import Lab, disks, saved, wait
 from lab.writer import Write
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.layout import flatten
 from tests.rehearsal.runbook_runs import (
     PROJECT,
     Done,

@@ -41,7 +41,7 @@ import pytest
 
 from requorum.changes import Change
 from requorum.changes.executor import Executor
-from requorum.engine.backup_fetch import BackgroundFetch
+from requorum.engine.backups.fetch import BackgroundFetch
 from requorum.engine.run import Run
 from requorum.plugin.state import run_of
 from requorum.remote import client as sending

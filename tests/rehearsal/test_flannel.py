@@ -10,7 +10,7 @@ import pytest
 from lab import Lab, checksums, flannel, masters
 from lab.parallel import in_parallel
 from lab.spec import ON_MASTERS, Host
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.layout import flatten
 from tests.rehearsal.hazards import refused
 from tests.rehearsal.runbook_runs import (
     assert_cluster_complete,

@@ -18,8 +18,8 @@ from lab import Lab, checksums, wait
 from lab.parallel import in_parallel
 from requorum.audit.journal import Journal
 from requorum.audit.records import StepBegan
-from requorum.plugin.confirm import FRESH_SECONDS
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.confirm import FRESH_SECONDS
+from requorum.plugin.output.layout import flatten
 from tests.rehearsal.hazards import LOST, edited, healthy_with_writes, start, stop
 from tests.rehearsal.killed_runs import started
 from tests.rehearsal.runbook_runs import (

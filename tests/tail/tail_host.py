@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
 from requorum.changes import ChangeFailedError, CommitWal, VerifyOnCopy
-from requorum.diagnosis.survivor import candidates
-from requorum.engine.fetch import compute_expected_state, predict_keys, read_data
+from requorum.diagnosis.verdict.survivor import candidates
+from requorum.engine.survey.member_data import compute_expected_state, predict_keys, read_data
 from requorum.etcd.storage.backend import Db, read_image
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError

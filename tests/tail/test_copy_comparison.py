@@ -11,8 +11,8 @@ import pytest
 
 from lab import wait
 from requorum.changes import CopyTree
-from requorum.engine import copy_comparison
-from requorum.engine.copy_comparison import DatabaseFile, has_same_hash
+from requorum.engine.comparisons import hashes as copy_comparison
+from requorum.engine.comparisons.hashes import DatabaseFile, has_same_hash
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.versions import capabilities

@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.changes import ChangeFailedError, VerifyOnCopy, sandbox_queries
-from requorum.engine import fetch
+from requorum.engine.survey import member_data as fetch
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
 from requorum.etcd.storage.wal.hard_state import state_record

@@ -29,7 +29,7 @@ UNANNOTATED = {
     "AnsibleGroup.surveyed": "requorum.platforms.ansible.facts.AnsibleFile",
     "BumpCheck.record": "requorum.facts.marker.Restore",
     "Cluster.backup": "requorum.operations.backup.BackupPaths",
-    "Cluster.diagnosis": "requorum.diagnosis.verdict.Diagnosis",
+    "Cluster.diagnosis": "requorum.diagnosis.verdict.diagnose.Diagnosis",
     "Cluster.run": "requorum.engine.run.Run",
     "Restoration.snapshot": "requorum.etcd.snapshot.Snapshot",
     "Run.ansible": "requorum.platforms.ansible.facts.AnsibleFile",

@@ -25,7 +25,7 @@ from unittest.mock import patch
 import pytest
 
 from requorum import _compat, api
-from requorum.plugin.step import ATTRIBUTE
+from requorum.plugin.steps.step import ATTRIBUTE
 from tests.releases import FIRST, PROJECT, RELEASES, SECOND, check_out
 from tests.unit.released_steps import Checker
 

@@ -15,7 +15,7 @@ import pytest
 from requorum.api import Host, Role, paths
 from requorum.engine.roles import CONTROL_NODE
 from requorum.facts.host import MissingFactError
-from requorum.plugin.step import ATTRIBUTE
+from requorum.plugin.steps.step import ATTRIBUTE
 from requorum.remote import LocalRunner
 from requorum.remote.testinfra import TestinfraHost
 from runbook import test_2_backup, test_5_rejoin

@@ -25,7 +25,7 @@ from requorum.platforms.ansible import ini
 from requorum.platforms.flannel import facts as flannel
 from requorum.platforms.openshift import api, config
 from requorum.platforms.openshift import facts as openshift
-from requorum.plugin.assertions import assertion_message, describe_mismatch
+from requorum.plugin.steps.assertions import assertion_message, describe_mismatch
 from requorum.remote import CommandEnded, LocalRunner, harmless, redact
 from requorum.remote.recording import recorded_errors, recorded_output
 from requorum.remote.testinfra import TestinfraHost

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from requorum.diagnosis.authentication import denial
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.stale_process import check_process_is_current
-from requorum.diagnosis.unreachable import (
+from requorum.diagnosis.preflight.authentication import denial
+from requorum.diagnosis.verdict.unreachable import (
     Survey,
     addresses_of_host,
     describe_listeners,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.diagnosis.hazards.misplaced_data import set_aside_command
-from requorum.diagnosis.lineage import own_id
+from requorum.diagnosis.verdict.lineage import own_id
 from requorum.diagnosis.wording import RERUN, command, lines, names_of
 from requorum.facts.host import HostFacts
 from requorum.parsing.urls import THIS_MACHINE, host_of

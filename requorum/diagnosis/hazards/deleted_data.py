@@ -10,8 +10,8 @@ from collections.abc import Sequence
 
 from requorum import invocation
 from requorum.diagnosis.keep_stopped import emptied_voter_problems
-from requorum.diagnosis.start_failures import lacks_usable_data, start_command
-from requorum.diagnosis.unreachable import Survey, connection_problems, reached_hosts
+from requorum.diagnosis.preflight.start_failures import lacks_usable_data, start_command
+from requorum.diagnosis.verdict.unreachable import Survey, connection_problems, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, names_of, restore_command
 from requorum.facts.host import HostFacts
 from requorum.facts.process import Process

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
-from requorum.diagnosis.lineage import is_half_forced, last_committed
+from requorum.diagnosis.verdict.lineage import is_half_forced, last_committed
 from requorum.diagnosis.wording import RERUN, lines, names_of
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir

@@ -7,7 +7,7 @@ from itertools import combinations
 
 from requorum.diagnosis.hazards.divergence import find_divergence, restored_next_to_quorum
 from requorum.diagnosis.hazards.misplaced_data import move_aside_by_host, move_aside_steps
-from requorum.diagnosis.lineage import (
+from requorum.diagnosis.verdict.lineage import (
     first_difference,
     has_advanced,
     is_half_forced,

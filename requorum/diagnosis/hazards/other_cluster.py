@@ -17,10 +17,10 @@ from requorum.diagnosis.bump import is_kubeadm
 from requorum.diagnosis.hazards.misplaced_data import move_aside_steps
 from requorum.diagnosis.hazards.rejoined_voter import NO_DATA, NO_RESPONSE
 from requorum.diagnosis.keep_stopped import keep_stopped_command
-from requorum.diagnosis.lineage import first_difference
-from requorum.diagnosis.restored import find_restored_cluster, find_superseded
-from requorum.diagnosis.survivor import candidates
-from requorum.diagnosis.unreachable import Survey, reached_hosts
+from requorum.diagnosis.restore.records import find_restored_cluster, find_superseded
+from requorum.diagnosis.verdict.lineage import first_difference
+from requorum.diagnosis.verdict.survivor import candidates
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import RERUN, command, lines, member_names, names_of, restore_command
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.bump import is_bumped

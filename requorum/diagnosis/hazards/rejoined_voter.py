@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 
 from requorum.diagnosis.bump import can_bump, is_kubeadm
 from requorum.diagnosis.keep_stopped import stays_stopped
-from requorum.diagnosis.lineage import first_difference, is_half_forced
-from requorum.diagnosis.unreachable import Survey, reached_hosts
+from requorum.diagnosis.verdict.lineage import first_difference, is_half_forced
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
 from requorum.diagnosis.wording import lines, names_of
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.facts.api import Api

@@ -7,11 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from requorum.changes import Change
-from requorum.diagnosis import certificates
-from requorum.engine.cluster import Cluster
+from requorum.diagnosis.preflight import certificates
+from requorum.engine.fixtures.cluster import Cluster
 from requorum.engine.roles import CONTROL_NODE
 from requorum.engine.run import Run
-from requorum.engine.survey import UnexpectedOutputError
+from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.platforms.ansible import edits, operations, original
 from requorum.platforms.ansible.facts import BY_HAND, AnsibleFile
 from requorum.platforms.ansible.groups import NotEditableError

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import ClassVar
 
 from requorum.diagnosis.endpoints import host_addresses
-from requorum.diagnosis.verdict import Diagnosis
+from requorum.diagnosis.verdict.diagnose import Diagnosis
 from requorum.engine.platform import Platform
 from requorum.engine.run import Run
 from requorum.platforms.ansible import edits

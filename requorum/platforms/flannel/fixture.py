@@ -11,10 +11,10 @@ from typing import ClassVar
 from requorum import bundle
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import check_endpoints_known
-from requorum.engine.client_host import ClientHost
-from requorum.engine.cluster import EtcdMember
+from requorum.engine.fixtures.client_host import ClientHost
+from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.engine.roles import Role
-from requorum.engine.survey import UnexpectedOutputError
+from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.client_host import AnyFacts, ClientHostFacts, with_clients
 from requorum.facts.host import MissingFactError
 from requorum.platforms.base import ClientFixture

@@ -19,9 +19,9 @@ from requorum.diagnosis.endpoints import (
     host_of_url,
     uses_own_member,
 )
-from requorum.diagnosis.start_failures import lacks_usable_data
-from requorum.engine.client_host import ClientHost
-from requorum.engine.member_hash import page_bounds
+from requorum.diagnosis.preflight.start_failures import lacks_usable_data
+from requorum.engine.comparisons.member_hash import page_bounds
+from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts

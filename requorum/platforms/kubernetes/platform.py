@@ -9,7 +9,7 @@ from requorum.changes import Change
 from requorum.engine.platform import Platform
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.engine.survey import UnexpectedOutputError
+from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.facts.clients import ClientState
 from requorum.facts.deployment import NEEDS_ROOT
 from requorum.facts.host import HostFacts

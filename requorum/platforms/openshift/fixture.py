@@ -10,8 +10,8 @@ from typing import ClassVar
 from requorum import bundle
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import check_endpoints_known
-from requorum.diagnosis.verdict import Verdict
-from requorum.engine.client_host import ClientHost
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.fixtures.client_host import ClientHost
 from requorum.etcd.storage.expected_state import mod_revisions
 from requorum.facts.bump import has_bumped_data
 from requorum.facts.certificates import RENEWAL

@@ -8,11 +8,11 @@ from typing import ClassVar
 
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import disagreements, host_addresses, hosts_of
-from requorum.diagnosis.verdict import Verdict
-from requorum.engine.client_host import ClientHost
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.platform import Platform
 from requorum.engine.run import Run
-from requorum.engine.survey import TIMEOUT_EXITS, UnexpectedOutputError
+from requorum.engine.survey.surveyor import TIMEOUT_EXITS, UnexpectedOutputError
 from requorum.facts.client_host import AnyFacts
 from requorum.facts.clients import ClientState
 from requorum.facts.deployment import NEEDS_ROOT

@@ -18,15 +18,15 @@ from _pytest.config import create_terminal_writer
 from requorum.audit.journal import JournalError
 from requorum.audit.seal import REPORT
 from requorum.audit.text import visible
-from requorum.engine.cluster_status import ClusterStatus, cluster_status
 from requorum.engine.run import Run
+from requorum.engine.survey.cluster_status import ClusterStatus, cluster_status
 from requorum.plugin import options, passwords, signals
 from requorum.plugin.evidence import RENDERERS
 from requorum.plugin.fleet import junit, output
 from requorum.plugin.fleet.entries import Entry, Findings, read_entries
 from requorum.plugin.fleet.forks import Forks
-from requorum.plugin.layout import labelled, plural, wrap
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, UNCHANGED, tally
+from requorum.plugin.output.layout import labelled, plural, wrap
 from requorum.plugin.state import RUN
 from requorum.remote import jump_queue
 

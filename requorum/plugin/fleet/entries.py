@@ -6,9 +6,9 @@ import os
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from requorum.engine.cluster_status import ClusterStatus
+from requorum.engine.survey.cluster_status import ClusterStatus
 from requorum.inventory import Inventory, InventoryError, load
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.layout import flatten
 from requorum.remote.credentials import CredentialsError, current
 from requorum.remote.etcd_login import collect_passwords
 

@@ -8,11 +8,11 @@ import pytest
 
 from requorum.audit.text import size
 from requorum.audit.times import age
-from requorum.diagnosis.verdict import Verdict
-from requorum.engine.cluster_status import ClusterStatus
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.survey.cluster_status import ClusterStatus
 from requorum.plugin.fleet.entries import Entry
-from requorum.plugin.layout import WIDTH, labelled, plural, table
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED
+from requorum.plugin.output.layout import WIDTH, labelled, plural, table
 
 _UNKNOWN = "-"
 _HEADER = ("cluster", "checks", "verdict", "tolerates", "database / quota", "certificates", "backup age")

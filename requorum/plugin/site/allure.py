@@ -16,9 +16,9 @@ from allure_commons.types import AttachmentType
 from requorum.audit.journal import JournalError
 from requorum.audit.records import ATTACHMENTS, Attached, SectionBegan, SectionEnded, StepOutcome
 from requorum.engine.run import Run
-from requorum.plugin.runner import host_of, step_id
+from requorum.plugin.scheduling.runner import host_of, step_id
 from requorum.plugin.site.errors import SITE_ERRORS
-from requorum.plugin.step import StepSkippedError
+from requorum.plugin.steps.step import StepSkippedError
 from requorum.remote.redact import redact
 
 

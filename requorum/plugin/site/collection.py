@@ -16,13 +16,14 @@ import pytest
 from requorum.audit.records import Mode
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
-from requorum.plugin import options, selection
+from requorum.plugin import options
+from requorum.plugin.scheduling import selection
 from requorum.plugin.site.directories import Site, load_sites, unusable
 from requorum.plugin.site.errors import SITE_ERRORS, describe_error, locate_error
 from requorum.plugin.site.fixtures import HOST_PARAMETER
 from requorum.plugin.site.nodes import is_plain_test, key_of, site_node, site_of, site_step_of, without_separators
 from requorum.plugin.site.placement import BY_FIXTURES, Shipped
-from requorum.plugin.step import ATTRIBUTE
+from requorum.plugin.steps.step import ATTRIBUTE
 
 NOWHERE = "nowhere"
 """The placeholder host of a step whose role has no hosts. Such an item is deselected."""

@@ -19,7 +19,7 @@ from requorum.plugin.outcome import UNCHANGED
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
 from requorum.plugin.site.imports import Importer
 from requorum.plugin.site.placement import Shipped, is_plain
-from requorum.plugin.step import Step
+from requorum.plugin.steps.step import Step
 
 CONFTEST = "conftest.py"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.plugin.assertions import assertion_message
+from requorum.plugin.steps.assertions import assertion_message
 from requorum.remote.recording import recorded_errors
 from requorum.remote.redact import redact
 

@@ -7,7 +7,7 @@ import pytest
 from requorum.engine.host import Host
 from requorum.facts.host import UnreachableHost
 from requorum.plugin.state import run_of
-from requorum.plugin.step import skip
+from requorum.plugin.steps.step import skip
 
 HOST_PARAMETER = "requorum_host"
 """The parameter that carries a site test's host. Its name leaves `target` free for the site's own parameters."""

@@ -10,11 +10,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.diagnosis.verdict import Verdict
+from requorum.diagnosis.verdict.diagnose import Verdict
 from requorum.engine.roles import Role
 from requorum.plugin import ACTS, ALWAYS
 from requorum.plugin.site.errors import SiteError
-from requorum.plugin.step import ATTRIBUTE, DECLARATION, Declaration, Step
+from requorum.plugin.steps.step import ATTRIBUTE, DECLARATION, Declaration, Step
 
 BY_FIXTURES = ""
 """The role of a site step without `on`. Its fixtures decide where it runs."""

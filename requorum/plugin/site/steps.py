@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from requorum.engine.run import Run
-from requorum.plugin.step import Step
+from requorum.plugin.steps.step import Step
 
 _STATE_KEY = "site steps"
 """The key of the site's steps in `Run.local_state`."""

@@ -7,7 +7,7 @@ middle of the recovery.
 from __future__ import annotations
 
 from requorum.changes import Change, RemoveFile
-from requorum.diagnosis.runtime import needs_restart_on_abort, probe_needs_all_members
+from requorum.diagnosis.preflight.runtime import needs_restart_on_abort, probe_needs_all_members
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.facts.manifest import PROBE, SAVED_MANIFEST, ManifestError
 from requorum.facts.runtime import MANIFEST, PARKED

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.diagnosis.runtime import is_kubeadm_pod
+from requorum.diagnosis.preflight.runtime import is_kubeadm_pod
 from requorum.diagnosis.wording import etcdctl
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import ManifestError

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from requorum.changes import Change, EnableEtcd, SetForce
-from requorum.diagnosis.runtime import probe_needs_all_members
-from requorum.diagnosis.start_failures import start_command
+from requorum.diagnosis.preflight.runtime import probe_needs_all_members
+from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.etcd.config import env_file
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.advisor import ManualStep

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import ChangeFailedError, CopyTree, FetchTree, SaveSnapshot
-from requorum.engine.verify_backup import has_database, has_wal
+from requorum.engine.backups.member_copies import has_database, has_wal
 from tests.unit.builders import facts, name
 from tests.unit.local_shell import LocalShell, stand_in
 

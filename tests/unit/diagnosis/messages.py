@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from requorum.diagnosis.verdict import Diagnosis
+from requorum.diagnosis.verdict.diagnose import Diagnosis
 
 
 def codes(found: Diagnosis) -> list[tuple[str, str]]:

@@ -18,12 +18,12 @@ from requorum.diagnosis.addresses import (
     with_move,
     without_foreign_response,
 )
-from requorum.diagnosis.certificates import certificate_orders
 from requorum.diagnosis.endpoints import advertised_urls, host_addresses, text_as_recovery_wrote, unknown_urls
-from requorum.diagnosis.survivor import UNKNOWN_LOSS
-from requorum.diagnosis.unreachable import likely_urls
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
-from requorum.engine.survey import foreign_urls
+from requorum.diagnosis.preflight.certificates import certificate_orders
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS
+from requorum.diagnosis.verdict.unreachable import likely_urls
+from requorum.engine.survey.surveyor import foreign_urls
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.model import EtcdConfig
 from requorum.facts.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
@@ -50,7 +50,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.diagnosis.test_certificates import SIGNS
+from tests.unit.diagnosis.preflight.test_certificates import SIGNS
 from tests.unit.made_certificates import CONF, certificate, files
 
 Resolved = Mapping[str, tuple[str, ...]]

@@ -13,14 +13,14 @@ from requorum.changes.executor import Executor, Model
 from requorum.diagnosis.client_hosts import ClientSurvey, add_client_hosts
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.health import check_no_pending_restarts
-from requorum.diagnosis.preflight import not_root
+from requorum.diagnosis.preflight.hosts import not_root
 from requorum.diagnosis.rollback import member_lines, plan_rollback
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
-from requorum.engine.client_host import ClientHost
-from requorum.engine.describe import describe_host
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.lock import LockedError
 from requorum.engine.run import Run
-from requorum.engine.survey import ClientHostSurveyor
+from requorum.engine.survey.describe import describe_host
+from requorum.engine.survey.surveyor import ClientHostSurveyor
 from requorum.facts import marker as markers
 from requorum.facts.client_host import ClientHostFacts, ClientMachine, with_clients
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
@@ -36,7 +36,7 @@ from requorum.platforms.openshift import operations as master_operations
 from requorum.platforms.openshift.facts import Master
 from requorum.platforms.openshift.fixture import Masters as MastersFixture
 from requorum.platforms.registry import platforms_for
-from requorum.plugin.other_runs import refuse_if_locked
+from requorum.plugin.controller import refuse_if_locked
 from requorum.remote import Output
 from requorum.remote.lock import HostLock
 from tests.unit.builders import (

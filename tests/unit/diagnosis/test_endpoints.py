@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.diagnosis.endpoints import host_addresses, pending_client_work, unknown_urls, unserved_urls
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.api import MemberList
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, UnreachableHost

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.diagnosis.keep_stopped import keep_stopped_command, stays_stopped
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.runtime import CONTAINER, MANIFEST, PARKED, RuntimeFacts
 from requorum.facts.service import Unit

@@ -9,7 +9,7 @@ import pytest
 from requorum import operations
 from requorum.changes import MoveBack, ReloadUnits, RemoveFile, RestoreFile, RunEtcd
 from requorum.diagnosis.rollback import RollbackPlan, is_marker_lost, member_lines, plan_rollback, rollback_actions
-from requorum.diagnosis.unreachable import login_advice
+from requorum.diagnosis.verdict.unreachable import login_advice
 from requorum.etcd.storage.wal.log import ConfChange
 from requorum.facts import marker as markers
 from requorum.facts.host import HostFacts, UnreachableHost

@@ -10,7 +10,7 @@ from itertools import combinations
 
 import pytest
 
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts, UnreachableHost
 from tests.unit.builders import name, unreachable
 from tests.unit.diagnosis.messages import commands, starts

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.diagnosis.upgrade import upgrade_notes
-from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.diagnosis.health import upgrade_notes
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from tests.unit.builders import facts, machine, names
 
 

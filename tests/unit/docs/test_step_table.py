@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from requorum import api
-from requorum.plugin.step import ATTRIBUTE, Step
+from requorum.plugin.steps.step import ATTRIBUTE, Step
 
 PROJECT = Path(__file__).parents[3]
 PAGE = PROJECT / "docs/reference/steps.md"

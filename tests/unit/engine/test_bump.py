@@ -12,9 +12,9 @@ import pytest
 from requorum import operations
 from requorum.diagnosis.bump import describe_second_cluster
 from requorum.diagnosis.hazards.divergence import find_divergence
-from requorum.diagnosis.preflight import check_host
-from requorum.diagnosis.restore_preflight import _highest_revision
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.preflight.hosts import check_host
+from requorum.diagnosis.restore.preflight import _highest_revision
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.bump import add_forced_bump
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -24,7 +24,7 @@ from requorum.facts.bump import v2_data_command
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import DatabaseBump, Marker, Restore, line_of, parse
 from requorum.inventory import Inventory
-from requorum.plugin import confirm
+from requorum.plugin.output import confirm
 from tests.unit.builders import (
     STOPPED,
     THREE,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict import diagnose
+from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine import roles
 from requorum.engine.roles import Role
 from requorum.engine.run import Run
@@ -20,7 +20,7 @@ def test_only_for_a_large_database_without_a_bump(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size: int, bumps: bool, early: bool
 ) -> None:
     monkeypatch.setattr(roles, "client_roles", lambda facts: {Role.MASTERS.value} if facts.name == name(1) else set())
-    monkeypatch.setattr("requorum.diagnosis.capacity.database_bytes", lambda _: size)
+    monkeypatch.setattr("requorum.diagnosis.preflight.capacity.database_bytes", lambda _: size)
     monkeypatch.setattr(roles, "is_bump_pending", lambda *_: bumps)
     run = Run("recovery", inventory(), tmp_path, "r1", "eve@desk", 1, ())
     run.survey = survey(leaderless(0), emptied(1), emptied(2))

@@ -9,7 +9,7 @@ import pytest
 
 from requorum.changes import RemoveFile
 from requorum.diagnosis.rollback import plan_rollback
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.manifest import SAVED_MANIFEST
@@ -17,8 +17,8 @@ from requorum.facts.marker import Baseline
 from requorum.facts.pod import Pod
 from requorum.facts.runtime import PARKED
 from requorum.operations.etcd import stop
-from requorum.plugin.confirm import confirmation_text
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.confirm import confirmation_text
+from requorum.plugin.output.layout import flatten
 from requorum.runtimes.static_pod.changes import AwaitPod
 from requorum.runtimes.static_pod.probe import (
     remove_probe_while_running,

@@ -10,13 +10,13 @@ import pytest
 
 from requorum.audit.records import ChangeEnded, ChangeResult, VerdictGiven
 from requorum.changes import Change, RemoveFile, WriteFile
-from requorum.diagnosis.verdict import Diagnosis, Verdict
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
 from requorum.engine.lock import LockedError
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import PATH, marker_test
 from requorum.platforms.registry import platforms_for
-from requorum.plugin.other_runs import refuse_if_locked
+from requorum.plugin.controller import refuse_if_locked
 from requorum.problems import Problem
 from requorum.remote.lock import FREE, HostLock
 from tests.unit.builders import emptied, inventory, leaderless, name, recovery_marker, survey, unreachable

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.engine.discovery import discover
+from requorum.engine.survey.discovery import discover
 from requorum.etcd.config.env_file import EnvFile
 from requorum.facts import config_files, discovery, preamble
 from requorum.facts.deployment import Deployment, DiscoveryError, interpret

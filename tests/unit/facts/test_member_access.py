@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.facts.api import API_COMMAND, NOT_ACCEPTING
 from requorum.facts.process import IS_RUNNING
 from requorum.facts.shell import CTL

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
-from requorum.diagnosis.verdict import Verdict, diagnose
-from requorum.engine.survey import Surveyor
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.engine.survey.surveyor import Surveyor
 from requorum.etcd.config import env_file
 from requorum.facts.host import HostFacts
 from requorum.facts.manifest import ManifestError
@@ -21,7 +21,7 @@ from requorum.facts.open_files import OpenFile
 from requorum.facts.runtime import MANIFEST
 from requorum.runtimes.registry import parse_unit
 from tests.unit.builders import conf, data, emptied, healthy, inventory, name, process, stopped, survey
-from tests.unit.engine.test_survey_batches import SAMPLE, Counted, deaf, printed
+from tests.unit.engine.survey.test_survey_batches import SAMPLE, Counted, deaf, printed
 from tests.unit.facts.test_runtime_parsing import RUN, TEXTS, of_pod, of_unit
 
 AS_INSTALLED = "-v /var/lib/etcd/:/var/lib/etcd/:z"

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.wal_cache import Segment, WalCopy
+from requorum.engine.survey.wal_cache import Segment, WalCopy
 from requorum.facts.wal_files import FIRST, command
 from requorum.remote.transfer import received
 from tests.unit.local_shell import LocalShell, stand_in

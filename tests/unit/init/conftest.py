@@ -12,7 +12,7 @@ import pytest
 from requorum.cli import main
 from requorum.init.ansible import config
 from requorum.inventory import Inventory, load
-from requorum.plugin.layout import flatten
+from requorum.plugin.output.layout import flatten
 from requorum.remote import Remote, credentials
 from tests.unit.remote.conftest import operator_home, sshd, start_sshd  # noqa: F401 - fixtures
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.lineage import host_of
+from requorum.diagnosis.verdict.lineage import host_of
 from requorum.facts.api import Member
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.marker import line_of

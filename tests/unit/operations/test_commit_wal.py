@@ -12,10 +12,10 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from requorum.changes import Change, ChangeFailedError, CommitWal, CopyTree, RestoreWal, VerifyOnCopy
-from requorum.diagnosis.preflight import SANDBOX_BYTES, check_host
-from requorum.diagnosis.start_failures import start_command
-from requorum.diagnosis.survivor import UNKNOWN_LOSS, candidates, describe_loss, describe_uncommitted
-from requorum.engine.cluster import commit_wal_advice
+from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
+from requorum.diagnosis.preflight.start_failures import start_command
+from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS, candidates, describe_loss, describe_uncommitted
+from requorum.engine.fixtures.cluster import commit_wal_advice
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.wal.conf_change import ConfChange

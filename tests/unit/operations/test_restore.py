@@ -11,7 +11,7 @@ import pytest
 from requorum import operations
 from requorum.changes import Change, CreateDataDir, MoveAside, MoveBack, RemoveFile
 from requorum.changes.restore import CommitRestore, DiscardRestored, InstallRestored, StageRestore
-from requorum.diagnosis.restored import as_record
+from requorum.diagnosis.restore.records import as_record
 from requorum.diagnosis.rollback import plan_rollback, rollback_actions
 from requorum.facts.host import HostFacts
 from requorum.facts.marker import FORCED_PATH
@@ -29,7 +29,7 @@ from tests.unit.builders import (
     recovery_marker,
     survey,
 )
-from tests.unit.diagnosis.test_restore import ALL, CORRUPT, RECOVERY, SNAPSHOT, marker_of
+from tests.unit.diagnosis.restore.test_restore import ALL, CORRUPT, RECOVERY, SNAPSHOT, marker_of
 
 BACKUPS, MARKER = PurePosixPath("/backup"), marker_of(ALL)
 

@@ -21,11 +21,11 @@ from requorum.changes import (
     ReloadSettings,
     RemoveUnfinished,
 )
-from requorum.diagnosis.capacity import check_quota
-from requorum.diagnosis.preflight import check_host, check_joinable
+from requorum.diagnosis.preflight.capacity import check_quota
+from requorum.diagnosis.preflight.hosts import check_host, check_joinable
 from requorum.diagnosis.rollback import rollback_actions
 from requorum.diagnosis.wording import etcdctl
-from requorum.engine.baseline import HostBaseline
+from requorum.engine.fixtures.baseline import HostBaseline
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import foreign_edits
 from requorum.etcd.config.model import EtcdConfig
@@ -34,8 +34,8 @@ from requorum.facts import marker
 from requorum.facts.host import HostFacts
 from requorum.operations.backup import BackupPaths, copy_of
 from tests.unit.builders import emptied, healthy, leaderless, machine, name, peer, recovery_marker, stopped
-from tests.unit.diagnosis.test_capacity import GIB, of_size
-from tests.unit.engine.test_baseline import aborting
+from tests.unit.diagnosis.preflight.test_capacity import GIB, of_size
+from tests.unit.engine.fixtures.test_baseline import aborting
 from tests.unit.local_shell import LocalShell, stand_in
 
 SECRET = "hunter2-s3cret"

@@ -11,8 +11,8 @@ import pytest
 
 from requorum import operations
 from requorum.changes import BackUpV2, FetchTree, v2
-from requorum.diagnosis.preflight import SANDBOX_BYTES, check_host
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.facts.host import HostFacts
 from requorum.facts.v2_api import V2, V2Member
 from requorum.operations.backup import BackupPaths

@@ -20,13 +20,13 @@ from requorum.audit.records import (
     StepEnded,
     StepOutcome,
 )
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.engine.run import Run
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.plugin import controller
-from requorum.plugin.layout import flatten
 from requorum.plugin.outcome import NEVER_WRITTEN_WARNING, describe_step_changes, outcome
-from requorum.plugin.step import StepContext, note, set_current_step
+from requorum.plugin.output.layout import flatten
+from requorum.plugin.steps.step import StepContext, note, set_current_step
 from tests.unit.builders import (
     data,
     emptied,

@@ -15,7 +15,7 @@ from pathlib import Path
 import paramiko
 import pytest
 
-from requorum.engine.survey import Surveyor
+from requorum.engine.survey.surveyor import Surveyor
 from requorum.facts.host import UnreachableHost
 from requorum.inventory import EtcdHost
 from requorum.remote import LoginRefusedError, Remote, RemoteError, UnreachableError

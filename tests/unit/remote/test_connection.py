@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.engine.survey import Surveyor
+from requorum.engine.survey.surveyor import Surveyor
 from requorum.facts.host import UnreachableHost
 from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, LoginRefusedError, Remote, RemoteError, UnreachableError

@@ -10,9 +10,9 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum.engine.snapshot_file import SnapshotError
-from requorum.engine.snapshot_source import SnapshotSource
-from requorum.engine.snapshot_upload import Upload
+from requorum.engine.snapshots.file import SnapshotError
+from requorum.engine.snapshots.source import SnapshotSource
+from requorum.engine.snapshots.upload import Upload
 from requorum.etcd.snapshot import Snapshot
 from requorum.remote import CommandEnded, Remote
 from tests.unit.facts.samples import Sample

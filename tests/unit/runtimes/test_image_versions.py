@@ -8,8 +8,8 @@ from pathlib import PurePosixPath
 import pytest
 
 from requorum import operations
-from requorum.diagnosis.preflight import check_host, check_image_version, check_joinable, unknown_version_notes
-from requorum.diagnosis.start_failures import down_reasons
+from requorum.diagnosis.preflight.hosts import check_host, check_image_version, check_joinable, unknown_version_notes
+from requorum.diagnosis.preflight.start_failures import down_reasons
 from requorum.facts.host import HostFacts
 from requorum.facts.runtime import ASIDE, PARKED
 from requorum.facts.service import Unit

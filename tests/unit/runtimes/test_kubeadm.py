@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import Change
-from requorum.diagnosis.runtime import initial_cluster_tasks
+from requorum.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.engine.roles import Role
 from requorum.facts import manifest
 from requorum.facts.api import Member

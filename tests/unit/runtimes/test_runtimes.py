@@ -20,11 +20,11 @@ from requorum.changes import (
     WriteFile,
 )
 from requorum.diagnosis.health import boot_state_note, check_no_leftovers, check_starts_at_boot
-from requorum.diagnosis.preflight import check_host
+from requorum.diagnosis.preflight.hosts import check_host
+from requorum.diagnosis.preflight.runtime import probe_needs_all_members, runtime_conflicts, runtime_obstacles
+from requorum.diagnosis.preflight.start_failures import down_reasons, start_command
 from requorum.diagnosis.rollback import rollback_actions
-from requorum.diagnosis.runtime import probe_needs_all_members, runtime_conflicts, runtime_obstacles
-from requorum.diagnosis.start_failures import down_reasons, start_command
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.config import env_file
 from requorum.facts import manifest
 from requorum.facts.client_host import with_clients

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.config.model import Launch
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.facts.host import HostFacts, UnreachableHost

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.facts.host import HostFacts
 from requorum.facts.open_files import OpenFile
 from requorum.facts.process import Process

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.diagnosis.bump import may_lose_writes, uses_kubernetes
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts, UnreachableHost
@@ -31,7 +31,7 @@ from tests.unit.builders import (
 )
 from tests.unit.diagnosis.hazards.test_other_cluster import REFUSAL, bootstrap, new, serving
 from tests.unit.diagnosis.messages import advice, codes, proof
-from tests.unit.diagnosis.test_restore import SNAPSHOT
+from tests.unit.diagnosis.restore.test_restore import SNAPSHOT
 from tests.unit.pods import pod_unit
 
 GROWN = (*bootstrap([0]), *(ConfChange(20 * n, "add", node(n), f"m{n}", (peer(n),), term=2) for n in (1, 2)))

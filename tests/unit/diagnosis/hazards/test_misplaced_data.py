@@ -10,8 +10,8 @@ import pytest
 
 from requorum.diagnosis.hazards.misplaced_data import set_aside_command
 from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
-from requorum.diagnosis.survivor import candidates
-from requorum.diagnosis.verdict import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.survivor import candidates
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.data_dir import DataDir, inspect_data, unreadable
 from requorum.facts.host import HostFacts

@@ -9,7 +9,7 @@ import pytest
 
 from requorum.diagnosis.hazards.other_cluster import find_other_cluster, without_other_cluster
 from requorum.diagnosis.rollback import member_lines, plan_rollback
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.facts.host import HostFacts

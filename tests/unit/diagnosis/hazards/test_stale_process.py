@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.diagnosis.verdict import diagnose
+from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.etcd.config.model import Launch
 from requorum.facts.host import HostFacts
 from tests.unit.builders import emptied, healthy, inventory, leaderless, process, survey

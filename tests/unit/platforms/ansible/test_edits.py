@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.platforms.ansible import edits as ansible_edits
 from requorum.platforms.ansible.facts import AnsibleFile
 from requorum.platforms.ansible.inventory import Inventory

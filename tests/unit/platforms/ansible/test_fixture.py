@@ -11,9 +11,9 @@ import pytest
 from requorum.changes import Change
 from requorum.changes.executor import ChangeStoppedError, Model
 from requorum.diagnosis.rollback import RollbackPlan
-from requorum.diagnosis.verdict import Verdict, diagnose
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run, new_run
-from requorum.engine.survey import UnexpectedOutputError
+from requorum.engine.survey.surveyor import UnexpectedOutputError
 from requorum.platforms.ansible.fixture import AnsibleGroup
 from requorum.platforms.ansible.original import NAME, Original
 from requorum.platforms.ansible.reader import read

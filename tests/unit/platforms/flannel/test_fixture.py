@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from requorum.changes import RemoveFile
-from requorum.diagnosis.verdict import diagnose
-from requorum.engine.client_host import ClientHost
+from requorum.diagnosis.verdict.diagnose import diagnose
+from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run
 from requorum.facts.client_host import AnyFacts, with_clients
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost
@@ -19,7 +19,7 @@ from requorum.platforms.flannel.changes import RestartFlannel
 from requorum.platforms.flannel.facts import NO_API, NO_NETWORK, PROCESS, SERVED, UNKNOWN, Flannel, Lease
 from requorum.platforms.flannel.platform import FlannelPlatform
 from tests.unit.builders import healthy, inventory, leaderless, name, names, survey, unreachable
-from tests.unit.diagnosis.test_restore import ALL, RECOVERY, marker_of
+from tests.unit.diagnosis.restore.test_restore import ALL, RECOVERY, marker_of
 from tests.unit.platforms.flannel.test_operations import MINE, OTHER, conf, on, text
 
 

@@ -15,9 +15,9 @@ from requorum.diagnosis import endpoints
 from requorum.diagnosis.client_hosts import check_not_edited_externally
 from requorum.diagnosis.health import check_no_leftovers
 from requorum.diagnosis.rollback import rollback_actions
-from requorum.diagnosis.verdict import Verdict, diagnose
-from requorum.engine.describe import describe_host
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
 from requorum.engine.run import Run
+from requorum.engine.survey.describe import describe_host
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, MissingFactError
 from requorum.operations.marker import marker_for

@@ -10,10 +10,10 @@ import pytest
 
 from requorum.changes import Change
 from requorum.diagnosis.client_hosts import ClientSurvey, client_differences
-from requorum.diagnosis.verdict import Verdict, diagnose
-from requorum.engine.client_host import ClientHost
-from requorum.engine.coverage import unreadable_hosts
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run
+from requorum.engine.survey.coverage import unreadable_hosts
 from requorum.facts.client_host import ClientHostFacts, with_clients
 from requorum.facts.host import HostFacts, UnreachableHost
 from requorum.facts.runtime import RuntimeFacts

@@ -13,10 +13,10 @@ from requorum.changes import Change, ChangeSequence, ClientChange, EditFile, Rem
 from requorum.diagnosis import endpoints
 from requorum.diagnosis.client_hosts import check_not_edited_externally
 from requorum.diagnosis.health import check_no_leftovers
+from requorum.diagnosis.preflight.start_failures import start_command
 from requorum.diagnosis.rollback import rollback_actions
-from requorum.diagnosis.start_failures import start_command
-from requorum.diagnosis.verdict import Verdict, diagnose
-from requorum.engine.client_host import ClientHost
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.engine.fixtures.client_host import ClientHost
 from requorum.engine.run import Run
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts, MissingFactError, UnreachableHost

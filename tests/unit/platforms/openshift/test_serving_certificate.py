@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.diagnosis.verdict import diagnose
+from requorum.diagnosis.verdict.diagnose import diagnose
 from requorum.engine.run import Run
 from requorum.facts.client_host import with_clients
 from requorum.facts.host import HostFacts

@@ -1,0 +1,1 @@
+"""Check before the first change that the hosts allow every later one."""

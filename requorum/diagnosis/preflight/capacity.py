@@ -1,0 +1,253 @@
+"""Check alarms, quotas and disk space, so that the recovered cluster will accept writes.
+
+When any member reaches its quota, etcd raises the NOSPACE alarm, and all members refuse writes until it is cleared,
+even after a restart. Without a quorum the alarm cannot be cleared and the database cannot be compacted, but the quota
+can be raised in the configuration. So the operator raises the quota first, and the recovery clears the alarm once the
+survivor is a one-member cluster.
+"""
+
+from __future__ import annotations
+
+import re
+
+from requorum.diagnosis.preflight.requirements import Use, check_space
+from requorum.diagnosis.wording import etcdctl, lines
+from requorum.etcd.config.editable import is_single_file
+from requorum.etcd.config.model import EtcdConfig, variable_of
+from requorum.facts.bump import bump_stage
+from requorum.facts.host import HostFacts
+from requorum.problems import Problem
+
+NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
+QUOTA = "quota-backend-bytes"
+HEADROOM = 64 << 20
+"""The bytes that must be free below a quota if NOSPACE was raised, or if the survivor's quota is larger."""
+SEGMENT = 64 << 20
+"""The size of a WAL segment."""
+_NEW_WAL = Use("wal", 2 * SEGMENT, "a new WAL")
+"""A running etcd has preallocated the next segment too."""
+LARGE_BYTES = 100_000_000
+"""From this size on, loading, sending or comparing a database takes seconds or more."""
+LOAD_BYTES_PER_SECOND = 5_000_000
+"""The lowest rate at which a member is assumed to receive or read a database: about half of 100 Mbit/s."""
+_DEFAULT_QUOTA = 2 << 30
+_LARGEST_ADVISED_QUOTA = 8 << 30
+_UNLIMITED = 1 << 63
+"""A negative quota disables the limit."""
+_QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?(-?\d+)")
+
+
+def nospace_note(conf: EtcdConfig) -> str:
+    """Return what is left to do after the recovery has cleared the NOSPACE alarm."""
+    return lines(
+        "The database had reached its quota, and the NOSPACE alarm is now cleared. "
+        "Reclaim the space once the cluster is at full membership.",
+        _reclaim_space(conf),
+    )
+
+
+def nospace_remedy(conf: EtcdConfig) -> str:
+    """Return how to clear the NOSPACE alarm of a cluster that has a quorum."""
+    return lines(
+        _reclaim_space(conf),
+        f"If the quota is too small, raise {conf.locate(QUOTA)}. "
+        "Restart the members one at a time, each after the previous one responds.",
+        "Then clear the alarm:",
+        etcdctl(conf, "alarm disarm"),
+    )
+
+
+def _reclaim_space(conf: EtcdConfig) -> str:
+    return lines(
+        f"On the host of member {conf.name}, read the current revision:",
+        etcdctl(conf, "endpoint status -w json"),
+        "Compact the database at that revision:",
+        etcdctl(conf, "compact REVISION"),
+        "Defragment that member, then each of the others with its own endpoint:",
+        etcdctl(conf, "defrag"),
+    )
+
+
+def has_alarm(facts: HostFacts, kind: str) -> bool:
+    """Return whether the member's status or its database, which is read when there is no quorum, has this alarm.
+
+    The status alone is not enough, because etcd 3.2 and 3.3 do not list alarms in it.
+    """
+    errors = facts.api.status.errors if facts.api.status is not None else ()
+    db = facts.data.db if facts.data is not None else None
+    return any(kind in error for error in errors) or (db is not None and any(alarm.kind == kind for alarm in db.alarms))
+
+
+def check_quota(facts: HostFacts, survivor: HostFacts) -> list[Problem]:
+    """Return why the cluster forced from the survivor would refuse writes with this host as a member."""
+    problems, is_survivor = [], facts.name == survivor.name
+    if is_survivor and has_alarm(survivor, CORRUPT):
+        problems.append(
+            Problem(
+                "survivor-corrupt",
+                facts.name,
+                "The CORRUPT alarm is raised in this database: etcd found that members have different data. "
+                "Which data is correct is unknown, and a cluster forced from this member would refuse writes.",
+                "Restore the cluster from a snapshot that you trust, or ask for help.",
+            )
+        )
+    quota, size, raised = _quota(facts), database_bytes(survivor), has_alarm(survivor, NOSPACE)
+    keeps_running = is_survivor and facts.api.is_healthy and not facts.forced
+    headroom = HEADROOM if raised or quota < _quota(survivor) else 0
+    if size + headroom < quota or (keeps_running and not raised):
+        return problems
+    database = "The database" if is_survivor else f"The database of {survivor.name}"
+    summary = f"{database} has {size} bytes, and the quota on this host is {quota}. "
+    remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
+    if raised:
+        summary += "The NOSPACE alarm is raised, so the recovered cluster would refuse writes."
+        remedy += "\nThe recovery then clears the alarm."
+    else:
+        summary += "With that quota, etcd would soon raise NOSPACE, and the whole cluster would refuse writes."
+    return [*problems, Problem("quota-too-small", facts.name, summary, remedy)]
+
+
+def _raise_quota_advice(facts: HostFacts, quota: int) -> str:
+    conf, start = facts.conf, "Raise the quota on this host. Do not restart etcd."
+    if conf.launch is None and (facts.has_flag(QUOTA) or _configured_flag(facts)):
+        return (
+            f"Set --{QUOTA}={quota} on etcd's command line. Do not restart etcd. Then run:\n  systemctl daemon-reload"
+        )
+    key, found = conf.spell(QUOTA), conf.settings.get(QUOTA)
+    if is_single_file(conf) and key == variable_of(QUOTA):
+        return f"{start}\n  sed -i --follow-symlinks -e '$a {key}={quota}' -e '/^{key}=/d' {conf.path}"
+    place = f"{found.path}, line {found.line}" if found else conf.path
+    reload = conf.source.needs_reload(found.path if found else conf.path)
+    return lines(f"{start} Set {key} to {quota} in {place}.", "Then run:\n  systemctl daemon-reload" if reload else "")
+
+
+def check_capacity(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
+    """Return why a host cannot move its own data aside and store the survivor's next to it.
+
+    A joining member receives the survivor's whole database file, including its free pages.
+    """
+    uses = [Use("data", database_bytes(survivor), f"the data of {survivor.name}"), _NEW_WAL]
+    if joiner.has_data and joiner.marker is None:  # an earlier run may have taken this space already
+        uses.append(Use("backup", joiner.machine.data_used, "the backup of its own data"))
+    problems = [_nested_mount(joiner, path) for path in reversed(joiner.machine.mounted_within)]  # innermost first
+    return problems + check_space(joiner, [*uses, *_moved_wal(joiner)])
+
+
+def check_room_for_bump(survivor: HostFacts) -> list[Problem]:
+    """Return why the survivor cannot keep a bumped copy of its data next to the old data and the backups."""
+    used = survivor.machine.data_used
+    backups = database_bytes(survivor) + (0 if survivor.marker else used)  # an earlier run may have made the first
+    copy = 0 if bump_stage(survivor) else used + SEGMENT  # a new copy replaces a staged one
+    uses = [Use("data", copy, "a bumped copy of the data"), Use("backup", backups, "the backups")]
+    problems = [_nested_mount(survivor, path) for path in reversed(survivor.machine.mounted_within)]
+    return problems + check_space(survivor, [*uses, *_moved_wal(survivor)])
+
+
+def _moved_wal(facts: HostFacts) -> list[Use]:
+    """Return the space that a WAL on another file system takes in the data directory, and frees, when it is moved aside."""
+    size = facts.machine.provisions.wal_used
+    return [Use("data", size, "the old WAL"), Use("wal", -size, "")] if size else []
+
+
+def check_room_for_snapshot(facts: HostFacts, size: int, *, is_staged: bool) -> list[Problem]:
+    """Return why a host cannot move its data aside and run on a snapshot of this size. `is_staged`: it has the copy."""
+    problems = [_nested_mount(facts, path) for path in reversed(facts.machine.mounted_within)]
+    if not is_staged:
+        upload = Use("backup", 0 if facts.marker else size, "the copy of the snapshot")
+        problems += check_space(facts, [Use("data", size, "the restored data"), _NEW_WAL, upload, *_moved_wal(facts)])
+    if size >= (quota := _quota(facts)):
+        summary = (
+            f"The snapshot has {size} bytes, and the quota on this host is {quota}. "
+            "The restored cluster would refuse writes."
+        )
+        remedy = _raise_quota_advice(facts, max(_LARGEST_ADVISED_QUOTA, 2 * size))
+        problems.append(Problem("quota-too-small", facts.name, summary, remedy))
+    return problems
+
+
+def _nested_mount(facts: HostFacts, path: str) -> Problem:
+    """Return the problem of a file system that is mounted at `path`, inside the data or WAL directory."""
+    conf = facts.conf
+    if conf.own_wal_dir and f"{path}/".startswith(f"{conf.own_wal_dir}/"):
+        # etcd creates a WAL in a sibling directory and renames that into place (wal.Create).
+        return Problem(
+            "wal-mount-point",
+            facts.name,
+            f"A file system is mounted at {path}, so etcd cannot create a new WAL there.",
+            f"Use a subdirectory: set {conf.locate('wal-dir')} to {path}/wal. "
+            f"Make etcd's user the owner of {path}, because etcd recreates that subdirectory. "
+            "If there is a WAL already, stop etcd and move the WAL into the subdirectory first.",
+        )
+    if _is_unrelated_mount(facts, path):
+        return Problem(
+            "data-nested-mount",
+            facts.name,
+            f"A file system without etcd data is mounted at {path}, inside the data directory. It cannot be moved aside.",
+            f"Unmount it. You can mount it elsewhere, or in the same place after this host has joined.\n  umount {path}",
+        )
+    alternative = (
+        f"To keep using that disk instead, mount it at {conf.data_dir} with its contents in a directory `member`.\n"
+    )
+    return Problem(
+        "data-nested-mount",
+        facts.name,
+        f"A file system is mounted at {path}, inside etcd's data. "
+        "It cannot be moved aside, and it would hide the new data after the next boot.",
+        "Stop etcd on this host. Replace the mount with a copy of its contents:\n"
+        f"  cp -aT {path} {path}.copy && umount {path} && mv -T {path} {path}.below && mv -T {path}.copy {path}\n"
+        f"{alternative if path.endswith('/member') else ''}"
+        "Then remove its line from /etc/fstab and run:\n"
+        "  systemctl daemon-reload",
+    )
+
+
+def _is_unrelated_mount(facts: HostFacts, path: str) -> bool:
+    """Return whether a mount point is in the data directory but has none of etcd's files.
+
+    Such mounts are used for snapshots, because a pod can write nowhere else.
+    """
+    data_dir, wal_dir = facts.conf.data_dir, f"{facts.conf.wal_dir}/"
+    has_etcd_files = f"{path}/".startswith((f"{data_dir}/member/", wal_dir)) or wal_dir.startswith(f"{path}/")
+    return path.startswith(f"{data_dir}/") and not has_etcd_files
+
+
+def database_bytes(facts: HostFacts) -> int:
+    """Return the size of the database that this member sends to a joining member."""
+    if facts.api.status is not None:
+        return facts.api.status.db_bytes
+    return facts.data.db.size if facts.data is not None and facts.data.db is not None else 0
+
+
+def quota_bytes(facts: HostFacts) -> int | None:
+    """Return the member's quota; None if the limit is disabled."""
+    return None if (quota := _quota(facts)) == _UNLIMITED else quota
+
+
+def has_large_database(facts: HostFacts) -> bool:
+    """Return whether this member's database has `LARGE_BYTES` or more."""
+    return database_bytes(facts) >= LARGE_BYTES
+
+
+def seconds_to_load(through: HostFacts) -> int:
+    """Return how long this member may take to read its whole database, or a joining member to receive and load it."""
+    return database_bytes(through) // LOAD_BYTES_PER_SECOND
+
+
+def _configured_flag(facts: HostFacts) -> str:
+    """Return the value of a quota flag in ExecStart, or in a configuration variable that ExecStart expands; else empty.
+
+    This concerns only a source that does not include etcd's command. Otherwise the flag is among the settings.
+    """
+    if facts.conf.launch is not None:
+        return ""
+    lines = (line for line in facts.conf.text.splitlines() if not line.lstrip().startswith("#"))
+    match = _QUOTA_FLAG.search("\n".join((facts.unit.exec_start, *lines)))
+    return match[1] if match else ""
+
+
+def _quota(facts: HostFacts) -> int:
+    """Return the quota in bytes at etcd's next start. If no file sets it, a flag of the running process counts."""
+    running = _QUOTA_FLAG.search(" ".join(word for process in facts.processes for word in process.argv))
+    text = _configured_flag(facts) or facts.conf.get(QUOTA) or (running[1] if running else "")
+    quota = int(text) if re.fullmatch(r"-?\d+", text) else 0
+    return _UNLIMITED if quota < 0 else quota or _DEFAULT_QUOTA

@@ -1,0 +1,552 @@
+"""Check that a host can be changed safely, and that it can join the cluster."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+from pathlib import PurePosixPath
+
+from requorum.diagnosis.bump import can_bump
+from requorum.diagnosis.hazards.deleted_data import check_data_directory, has_wal_elsewhere
+from requorum.diagnosis.preflight.capacity import check_capacity, database_bytes
+from requorum.diagnosis.preflight.requirements import check_programs, check_sandbox, check_user_access
+from requorum.diagnosis.preflight.runtime import runtime_obstacles
+from requorum.diagnosis.preflight.start_failures import (
+    check_not_masked,
+    check_ownership,
+    port_conflicts,
+    start_obstacles,
+    stray_processes,
+)
+from requorum.diagnosis.restore.versions import check_etcdutl
+from requorum.diagnosis.wording import as_sentence
+from requorum.etcd.config.editable import editable_paths
+from requorum.etcd.config.model import ConfigError
+from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
+from requorum.facts.api import Member
+from requorum.facts.bump import has_bump_copy
+from requorum.facts.certificates import trust_mismatch
+from requorum.facts.host import HostFacts
+from requorum.facts.machine import BACKUP_STEM
+from requorum.facts.process import FORCE_FLAG, Process
+from requorum.problems import Problem
+
+MAX_CLOCK_SKEW_SECONDS = 5.0
+"""The largest clock difference between a joining host and the survivor. Certificates and leases need it; Raft does not."""
+
+SANDBOX_BYTES = 128 << 20
+"""The bytes that a sandbox etcd preallocates in addition to its data: a new WAL segment and the next one."""
+
+LEAVE_OUT = "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
+"""The alternative for a host that cannot join and so blocks the hosts after it."""
+
+_PEER_URLS = "initial-advertise-peer-urls"
+_MAX_LISTED = 3
+"""How many file names a message lists before it abbreviates."""
+_DATA_ENTRY = re.compile(
+    rf"(member|snap|wal|proxy|etcd|backup|{BACKUP_STEM}|lost\+found).*|.*\.(db|bak|old|tar|gz|tgz)"
+)
+"""Names to expect in an emptied data directory, from etcd, Requorum or an operator who moved etcd's files aside."""
+_WAL_ENTRY = re.compile(rf".*\.(wal|tmp|broken|bak|old)|({BACKUP_STEM}|lost\+found).*")
+"""The same for a separate WAL directory."""
+
+
+def check_host(
+    facts: HostFacts,
+    backup: PurePosixPath,
+    *,
+    survivor: str = "",
+    assumed: bool = False,
+    restores: bool = False,
+    fetches: bool = False,
+) -> list[Problem]:
+    """Return why nothing may be changed on this host.
+
+    Args:
+        facts: The host to check.
+        backup: The backup directory.
+        survivor: The survivor's name. Unless it is healthy and not forced, its etcd will be restarted with its present
+            data, so that must be possible too.
+        assumed: The outage is only assumed. The survivor would then be restarted although it is healthy now, and may
+            have uncommitted WAL entries.
+        restores: A snapshot is restored. There is no survivor then, and the data is moved aside without a copy.
+        fetches: The backups are sent to the control node.
+    """
+    survivor = "" if restores else survivor
+    will_start = facts.name == survivor and (assumed or facts.forced or not facts.api.is_healthy)
+    problems = _check_not_system_directory(facts) or _check_backup_location(facts, backup)
+    if facts.machine.uid != 0:
+        problems.append(not_root(facts.name))
+    if not facts.version_unconfirmed:
+        problems += check_binaries(facts)
+    problems += [*runtime_obstacles(facts), *_check_no_strays(facts, will_start=will_start)]
+    if will_start:
+        problems += [*start_obstacles(facts), *check_user_access(facts, creates_wal=False, repairs=False)]
+    elif not facts.unit.is_running:
+        problems += port_conflicts(facts)
+    problems += _check_no_yaml_config(facts)
+    if will_start:
+        problems += check_data_directory(facts)
+    problems += [*_check_force_flag(facts, will_start=will_start), *_check_settings(facts)]
+    if facts.name == survivor:
+        problems += [*_check_member_name(facts), *check_etcdutl(facts)]
+    problems += [*_check_access(facts), *check_programs(facts, fetches=fetches)]
+    return problems if restores else problems + _check_backup_space(facts, may_have_tail=assumed)
+
+
+def not_root(host: str) -> Problem:
+    """Return the problem that commands on a host do not run as root."""
+    remedy = "Log in as root, or set `sudo: true` under `ssh` in the inventory."
+    return Problem("not-root", host, "Commands do not run as root.", remedy)
+
+
+def _check_not_system_directory(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the data or WAL directory is, or contains, a directory that the system needs.
+
+    Its whole content is backed up, and is moved aside when the host joins. With `/var/lib`, that would destroy the host.
+    Other files in a directory that is dedicated to etcd are harmless: they are moved aside with the data.
+    """
+    directories = (
+        ("data directory", "data-dir", facts.conf.data_dir, facts.machine.system_dirs_in_data),
+        ("WAL directory", "wal-dir", facts.conf.own_wal_dir, facts.machine.system_dirs_in_wal),
+    )
+    return [
+        Problem(
+            "data-dir-not-dedicated",
+            facts.name,
+            f"The {label} {path} is or contains {_abbreviate(needed)}, which must not be moved.",
+            f"Correct {facts.conf.locate(setting)}. If etcd's data is there, move it into a dedicated directory.",
+        )
+        for label, setting, path, needed in directories
+        if needed
+    ]
+
+
+def _check_backup_location(facts: HostFacts, backup: PurePosixPath) -> list[Problem]:
+    parents = (path for path in (facts.conf.data_dir, facts.conf.wal_dir) if path and backup.is_relative_to(path))
+    parent = facts.machine.backup_inside or next(parents, "")
+    if not parent:
+        return []
+    summary = f"The backup directory {backup} is inside {parent}, which it is meant to back up."
+    return [Problem("backup-inside-data", facts.name, summary, "Set another `backup.directory` in the inventory.")]
+
+
+def _check_no_strays(facts: HostFacts, *, will_start: bool) -> list[Problem]:
+    runtime, remedy = facts.unit.runtime, "Stop that process by hand."
+    if will_start or facts.api.is_healthy:
+        remedy += f" Then check that the unit can start etcd:\n  systemctl start --no-block {runtime.short}"
+    if facts.api.is_healthy:
+        remedy += "\nWait until it is back before you stop etcd on the next host. The others may need its vote."
+    return [
+        Problem(
+            "etcd-outside-unit",
+            facts.name,
+            f"etcd process {process.pid} runs in {process.unit or process.group}, not in {runtime.unit}. "
+            "Stopping the unit would not stop it.",
+            remedy,
+        )
+        for process in stray_processes(facts)
+    ]
+
+
+def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd reads a YAML file that is not among its known settings, as in a static pod."""
+    if facts.conf.launch is not None:
+        return []
+    places = [f"{p.config_file}, read by process {p.pid}" for p in facts.processes if p.config_file]
+    places += [f"set in {path}" for path in facts.unit.config_file]
+    if not places:
+        return []
+    return [
+        Problem(
+            "config-yaml-unsupported",
+            facts.name,
+            f"etcd is started with a YAML configuration file ({', '.join(places)}). "
+            "It would ignore the variable with which Requorum forces a new cluster.",
+            "Requorum cannot recover an etcd that is started in this way. Follow etcd's own disaster recovery guide.",
+        )
+    ]
+
+
+def _unforce_advice(facts: HostFacts) -> str:
+    advice = "Remove the setting. If it was in a unit or a drop-in, reload systemd:\n  systemctl daemon-reload"
+    if facts.forced:
+        advice += f"\nThen restart etcd:\n  {facts.unit.advisor.restart_command(facts)}"
+    return advice
+
+
+def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
+    if places := manual_force_flags(facts):
+        return [
+            Problem(
+                "forced-by-hand",
+                facts.name,
+                f"A new cluster is already forced here, and not by Requorum: {', '.join(places)}. "
+                "At its next start, etcd would remove every other member.",
+                _unforce_advice(facts),
+            )
+        ]
+    if will_start and facts.conf.launch is None and facts.has_flag(FORCE_FLAG):  # a unit's flag is overridden
+        return [
+            Problem(
+                "force-flag-disabled",
+                facts.name,
+                f"--{FORCE_FLAG} is on etcd's command line, set to false. "
+                "etcd would ignore the variable with which Requorum forces a new cluster, or refuse to start.",
+                facts.unit.advisor.flag_removal_advice(facts, FORCE_FLAG),
+            )
+        ]
+    return []
+
+
+def _check_settings(facts: HostFacts) -> list[Problem]:
+    conf, problems = facts.conf, []
+    has_unread_flag = conf.launch is None and "-wal-dir" in facts.unit.exec_start
+    if has_unread_flag or any(has_wal_elsewhere(facts, process) for process in facts.processes):
+        summary = f"etcd writes its WAL to another directory than its settings specify: {conf.wal_dir}."
+        remedy = f"Set {conf.locate('wal-dir')} to the directory that contains the WAL. Do not restart etcd."
+        problems.append(Problem("wal-dir-mismatch", facts.name, summary, remedy))
+    known = {"data-dir": conf.data_dir, _PEER_URLS: conf.peer_urls, "advertise-client-urls": conf.client_urls}
+    problems += [_setting_missing(facts, setting) for setting, value in known.items() if not value]
+    try:
+        editable_paths(conf)
+    except ConfigError as error:
+        remedy = "Requorum has to edit the member list there. Follow etcd's own disaster recovery guide instead."
+        problems.append(Problem("config-not-editable", facts.name, as_sentence(str(error)), remedy))
+    return problems
+
+
+def _setting_missing(facts: HostFacts, setting: str, consequence: str = "") -> Problem:
+    summary = f"{facts.conf.path} does not set {facts.conf.spell(setting)}.{consequence}"
+    return Problem("config-setting-missing", facts.name, summary, "Add it with the value that this member uses.")
+
+
+def _check_own_peer_url(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
+    """Return a problem for each of the two hosts that advertises etcd's default peer URL, which is on localhost."""
+    return [
+        _setting_missing(facts, _PEER_URLS, f" No other host can reach its default, {facts.conf.peer_urls[0]}.")
+        for facts in (joiner, survivor)
+        if facts.conf.peer_urls and not facts.conf.get(_PEER_URLS)
+    ]
+
+
+def _check_member_name(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the member's name cannot be written into `initial-cluster`."""
+    conf = facts.conf
+    try:
+        editable_paths(conf)
+    except ConfigError:  # `_check_settings` reports that no name can be written
+        return []
+    try:
+        conf.edits({"initial-cluster": conf.name})
+    except ConfigError as error:
+        return [
+            Problem(
+                "member-name-invalid",
+                facts.name,
+                f"The member's name cannot go into the member list. {as_sentence(str(error))}",
+                f"Set {conf.locate('name')} to a name of letters, digits, dots and dashes. "
+                "Restart etcd if it is serving in a quorum.",
+            )
+        ]
+    return []
+
+
+def _check_access(facts: HostFacts) -> list[Problem]:
+    machine, problems = facts.machine, []
+    if machine.uid == 0 and machine.unwritable:
+        problems.append(
+            Problem(
+                "path-not-writable",
+                facts.name,
+                f"Cannot write to {', '.join(machine.unwritable)}.",
+                "Mount it read-write, or make it a directory that root owns. If it is immutable, this shows an i:\n"
+                f"  lsattr -d {shlex.join(machine.unwritable)}\n"
+                f"To clear that attribute:\n  chattr -i {shlex.join(machine.unwritable)}",
+            )
+        )
+    if cause := machine.inaccessible:
+        problems.append(Problem("data-inaccessible", facts.name, cause.summary, cause.remedy))
+    return problems
+
+
+def _check_backup_space(facts: HostFacts, *, may_have_tail: bool) -> list[Problem]:
+    """Return what prevents a backup, and the sandbox etcd that v2 data or uncommitted WAL entries require."""
+    machine, problems = facts.machine, []
+    needed = 2 * machine.data_used
+    purpose = f"A backup needs twice the size of the data: {needed} bytes."
+    if has_bump_copy(facts):  # Both copies exist. Snapshots remain: one at the end, and one first if etcd serves.
+        needed = database_bytes(facts) * (2 if facts.api.is_healthy else 1)
+        purpose = f"The remaining snapshots need {needed} bytes."
+    elif machine.data_free < needed:
+        summary = f"The data directory has {machine.data_free} bytes free. {purpose}"
+        problems.append(
+            Problem("data-no-space", facts.name, summary, "Free space there without touching etcd's files.")
+        )
+    if facts.has_data and facts.enables_v2:
+        needed += machine.data_used + SANDBOX_BYTES
+        purpose = f"A backup, a backup of the v2 data, and a sandbox etcd to read them need {needed} bytes."
+        problems += check_sandbox(facts, "reads the backup of the v2 data")
+    elif may_have_tail or (facts.data is not None and facts.data.has_tail):
+        needed += SANDBOX_BYTES
+        purpose = f"A backup and a sandbox etcd that runs on a second copy need {needed} bytes."
+        problems += check_sandbox(facts, "verifies the uncommitted WAL entries")
+    if machine.backup_free < needed:
+        summary = f"The backup directory has {machine.backup_free} bytes free. {purpose}"
+        remedy = "Free space there, or set another `backup.directory` in the inventory."
+        problems.append(Problem("backup-no-space", facts.name, summary, remedy))
+    return problems
+
+
+def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], backup: PurePosixPath) -> list[Problem]:
+    """Return a problem if hosts share the backup directory, so that their backups could be confused."""
+    share = facts.machine.backup_remote
+    others = [f.name for f in backed_up if f.name != facts.name and share and f.machine.backup_remote == share]
+    if not others:
+        return []
+    return [
+        Problem(
+            "backup-directory-shared",
+            facts.name,
+            f"The backup directory {backup} is shared by {', '.join((facts.name, *others))} ({share}).",
+            "Set `backup.directory` to a path that is separate on each host. A different symlink on each host also works.",
+        )
+    ]
+
+
+def check_forceable(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the survivor's etcd would crash under `--force-new-cluster` (etcd issue 12285)."""
+    version, log = facts.machine.etcd_version, facts.on_disk.log if facts.on_disk else None
+    can = capabilities(version)
+    if log is None or not can.has_learners or can.forces_with_learner:
+        return []
+    if not any(change.kind == "add-learner" and change.index > log.snapshot_index for change in log.conf_changes):
+        return []
+    return [
+        Problem(
+            "force-crashes-with-learner",
+            facts.name,
+            f"etcd {version} crashes under --force-new-cluster if its WAL adds a learner, as this one does (etcd issue 12285).",
+            "Install etcd 3.4.14 or a later 3.4 release. Do not start it by hand.",
+        )
+    ]
+
+
+def consistent_index_notes(facts: HostFacts) -> list[str]:
+    """Return a warning for etcd 3.5.0 to 3.5.2, which save the consistent index before the write that it covers."""
+    if not capabilities(facts.machine.etcd_version).saves_index_early:
+        return []
+    return [
+        f"etcd {facts.machine.etcd_version} can record a write as applied before it is (fixed in 3.5.3). "
+        "If it was killed at that moment, the write is lost and cannot be identified. "
+        "Install 3.5.3 or later once the cluster is at full membership."
+    ]
+
+
+def check_binaries(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd or etcdctl is missing or is an unsupported release.
+
+    A pod or a container takes both from its image, so the remedy is then never to install a package.
+    """
+    machine, name, in_image, problems = facts.machine, facts.name, facts.unit.runtime.uses_image, []
+    own_etcdctl = "The host's etcdctl takes precedence over the image's."
+    if not machine.etcdctl_version:
+        remedy = f"{own_etcdctl} Fix it or remove it." if in_image else "Install etcd-client."
+        problems.append(Problem("etcdctl-missing", name, "etcdctl is not installed, or does not run.", remedy))
+    if not machine.etcd_version:
+        remedy = f"Make sure that Docker can run the image {facts.image}." if in_image else "Install etcd-server."
+        problems.append(Problem("etcd-missing", name, "etcd is not installed, or does not run.", remedy))
+    elif not capabilities(machine.etcd_version).supported:
+        summary = f"etcd is {machine.etcd_version}. Requorum supports etcd {shown(OLDEST)} and later 3.x versions."
+        return [Problem("etcd-version-unsupported", name, summary, "Follow etcd's own disaster recovery guide.")]
+    elif facts.enables_v2 and facts.v2.there and not facts.v2.supports_v2:
+        remedy = f"{own_etcdctl} Remove it." if in_image else "Install the etcdctl of this etcd release."
+        summary = "etcd serves the v2 API, but the etcdctl on this host does not support it."
+        problems.append(Problem("etcdctl-lacks-v2", name, summary, remedy))
+    return problems
+
+
+def unknown_version_notes(facts: HostFacts) -> list[str]:
+    """Return a note if the version of etcd in the host's image is not known yet."""
+    if not facts.version_unconfirmed:
+        return []
+    fallback = f"The host's own etcd is {facts.machine.etcd_version}. " if facts.machine.uses_host_binary else ""
+    is_pod = facts.unit.runtime.kind == "static-pod"
+    why = "the kubelet removes both a minute after a pod exits" if is_pod else "no container of etcd is running"
+    return [
+        f"The etcd version in the image {facts.image} is not known yet. Neither its binary nor its log is available on "
+        f"{facts.name}: {why}. {fallback}This is not a fault. "
+        "A recovery extracts etcd from the image before it stops anything, and continues only with a suitable version."
+    ]
+
+
+def host_binary_note(read: HostFacts) -> str:
+    """Return a note if the version is that of the host's etcd instead of the image's; otherwise empty."""
+    if not read.machine.uses_host_binary:
+        return ""
+    return (
+        f"Version {read.machine.etcd_version} is the host's own etcd. The one in the image {read.image} could not be "
+        "extracted, or does not run here. If the image has another version, make sure that Docker can run the image, "
+        "and run the same command again."
+    )
+
+
+def check_image_version(read: HostFacts, survivor: HostFacts, *, joins: bool) -> list[Problem]:
+    """Return why a recovery must not continue with an etcd version that the survey could not determine.
+
+    The plan depends on the survivor's version (v2 backup, learners), so it must be made again once that is known.
+
+    Args:
+        read: The host's facts, with the version of the binary extracted from its image.
+        survivor: The survivor's facts as surveyed.
+        joins: Whether this host will join the survivor.
+    """
+    problems, version = check_binaries(read), read.machine.etcd_version
+    if not problems and read.name == survivor.name:
+        problems = check_etcdutl(read)
+    if not problems and read.name == survivor.name and version != survivor.machine.etcd_version:
+        summary = (
+            f"etcd is {version}. The recovery was planned before this version was known. No etcd has been stopped."
+        )
+        problems = [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
+    elif not problems and read.name == survivor.name and can_bump(survivor) and not can_bump(read):
+        summary = (
+            f"The recovery was planned before the programs in the image {read.image} could be run. "
+            "They lack the restore tool that the plan assumed. No etcd has been stopped."
+        )
+        problems = [Problem("version-found-late", read.name, summary, "Run the same command again to make a new plan.")]
+    if joins and not problems:
+        problems = _check_same_release(read, survivor)
+    if problems and (note := host_binary_note(read)):
+        problems[-1] = replace(problems[-1], remedy=f"{problems[-1].remedy}\n{note}")
+    return problems
+
+
+def manual_force_flags(facts: HostFacts) -> list[str]:
+    """Return the files and running processes in which someone other than Requorum forces a new cluster.
+
+    Requorum forces only a host that has its recovery marker.
+    """
+    return _force_places(facts, facts.manually_forced)
+
+
+def force_flags(facts: HostFacts) -> list[str]:
+    """Return the files and running processes in which anyone, including Requorum, forces a new cluster."""
+    own = ["in Requorum's own setting for the next start"] if facts.unit.forced else []
+    return [*own, *_force_places(facts, facts.processes)]
+
+
+def check_not_forced(facts: HostFacts) -> list[Problem]:
+    """Return a problem if a file or a running process still has `--force-new-cluster` enabled."""
+    if not (places := force_flags(facts)):
+        return []
+    summary = f"A new cluster is still being forced: {', '.join(places)}."
+    remedy = "Remove any such setting that is not Requorum's. Then run the same command again."
+    return [Problem("force-still-enabled", facts.name, summary, remedy)]
+
+
+def _force_places(facts: HostFacts, processes: Iterable[Process]) -> list[str]:
+    """Return the start-up files, other than Requorum's, and those of `processes` that force a new cluster."""
+    return [f"in {path}" for path in facts.unit.forces] + [
+        f"{process.force_setting} in the running process {process.pid}" for process in processes if process.forced
+    ]
+
+
+def check_joinable(
+    joiner: HostFacts,
+    survivor: HostFacts,
+    certificate_problems: Sequence[Problem],
+    *,
+    made: Collection[str] = (),
+    is_alone: bool = False,
+) -> list[Problem]:
+    """Return why a host cannot join the survivor's cluster.
+
+    Args:
+        joiner: The host that is to join.
+        survivor: The member that it joins.
+        certificate_problems: The problems already found in its certificates; they are included in the result.
+        made: The kinds of certificate that will be issued for it before it joins.
+        is_alone: It is restored as the only member, so no other host has to reach it.
+    """
+    name, conf = joiner.name, joiner.conf
+    problems = [*certificate_problems, *_check_member_name(joiner)]
+    if not is_alone:
+        problems += dict.fromkeys(_check_own_peer_url(joiner, survivor))
+    if "peer" not in made:
+        problems += trust_mismatch(joiner.certificates, name, survivor.certificates, survivor.name)
+    problems += check_not_masked(joiner)
+    if not joiner.version_unconfirmed and not survivor.version_unconfirmed:
+        problems += _check_same_release(joiner, survivor)
+    if conf.name == survivor.conf.name and name != survivor.name:
+        summary = f"{conf.spell('name')} is {conf.name}, the same as on {survivor.name}."
+        problems.append(Problem("member-name-duplicate", name, summary, f"Set a unique {conf.locate('name')}."))
+    if abs(skew := joiner.machine.clock - survivor.machine.clock) > MAX_CLOCK_SKEW_SECONDS:
+        summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."
+        problems.append(Problem("clock-skew", name, summary, "Synchronize the clocks of both hosts."))
+    if not joiner.machine.data_exists and (away := joiner.machine.dangling_link):
+        summary = f"The data directory {conf.data_dir} does not exist, because a symlink has no target: {away}."
+        remedy = "Mount the disk that the symlink leads to, or create its target, owned by etcd's user."
+        problems.append(Problem("data-dir-missing", name, summary, remedy))
+    return problems + _check_no_unrelated_files(joiner)
+
+
+def check_storage(joiner: HostFacts, survivor: HostFacts, *, keeps_data: bool) -> list[Problem]:
+    """Return why a joining host's etcd could not use the data that it keeps, or could not store the survivor's."""
+    if keeps_data:
+        problems = [] if joiner.machine.provisions.is_data_usable else check_ownership(joiner)
+    else:
+        problems = check_capacity(joiner, survivor)
+    return problems + check_user_access(joiner, creates_wal=not keeps_data)
+
+
+def _check_same_release(joiner: HostFacts, survivor: HostFacts) -> list[Problem]:
+    """Return a problem if both etcd versions are known and differ in their major or minor number."""
+    own, wanted = joiner.machine.etcd_version, survivor.machine.etcd_version
+    if joiner.version_unknown or survivor.version_unknown or release_of(own) == release_of(wanted):
+        return []
+    summary = f"etcd is {own} here and {wanted} on {survivor.name}."
+    return [Problem("etcd-version-mismatch", joiner.name, summary, "Use the same minor release on both hosts.")]
+
+
+def _check_no_unrelated_files(facts: HostFacts) -> list[Problem]:
+    """Return a problem if a joining host's emptied directory seems not to be etcd's, since its content is moved aside.
+
+    A directory owned by a dedicated etcd user is etcd's. If etcd runs as root, as in a container, the owner proves nothing.
+    """
+    machine, problems = facts.machine, []
+    owned = facts.unit.user not in ("", "root") and machine.wrong_owner != facts.conf.data_dir
+    unrelated = [name for name in machine.data_entries if not _DATA_ENTRY.fullmatch(name)]
+    if unrelated and not owned and "member" not in machine.data_entries and not machine.system_dirs_in_data:
+        problems.append(_unrelated_files(facts, f"data directory {facts.conf.data_dir}", "data-dir", unrelated))
+    unrelated = [name for name in machine.wal_entries if not _WAL_ENTRY.fullmatch(name)]
+    if unrelated and not machine.data_has_wal and not machine.system_dirs_in_wal:
+        problems.append(_unrelated_files(facts, f"WAL directory {facts.conf.wal_dir}", "wal-dir", unrelated))
+    return problems
+
+
+def _unrelated_files(facts: HostFacts, directory: str, setting: str, names: Sequence[str]) -> Problem:
+    return Problem(
+        "data-dir-not-dedicated",
+        facts.name,
+        f"The {directory} contains no etcd data, but it has other files: {_abbreviate(names)}.",
+        f"If it is not etcd's directory, correct {facts.conf.locate(setting)}. Otherwise move those files away.",
+    )
+
+
+def _abbreviate(names: Sequence[str]) -> str:
+    unique = list(dict.fromkeys(names))
+    more = f" and {len(unique) - _MAX_LISTED} more" if len(unique) > _MAX_LISTED else ""
+    return ", ".join(unique[:_MAX_LISTED]) + more
+
+
+def is_added(joiner: HostFacts, survivor: HostFacts, removals: Collection[Member]) -> bool:
+    """Return whether a host is already in the survivor's member list and stays there, so that it must join first.
+
+    etcd adds no further member while there is an unpromoted learner or, before 3.4, a voter that has not started.
+    """
+    listed = survivor.api.members.members if survivor.api.members else survivor.data.members if survivor.data else ()
+    remaining = {url for m in listed if m.id not in {r.id for r in removals} for url in m.peer_urls}
+    return bool(remaining & set(joiner.conf.peer_urls))

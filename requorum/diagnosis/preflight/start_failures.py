@@ -1,0 +1,242 @@
+"""Explain why a member that has its data is not running or accepts no writes, and how to start it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timezone
+from pathlib import PurePosixPath
+from urllib.parse import urlsplit
+
+from requorum.diagnosis.hazards.misplaced_data import describe_other_data, set_aside_command
+from requorum.diagnosis.preflight.capacity import has_alarm
+from requorum.etcd.storage.backend import DbMember
+from requorum.facts.advisor import ManualStep
+from requorum.facts.api import Member
+from requorum.facts.certificates import is_address
+from requorum.facts.host import HostFacts
+from requorum.facts.process import Process
+from requorum.problems import Problem
+
+GONE = "its data is gone"
+MIN_FREE_BYTES = 1 << 20
+"""With less free space than this, etcd cannot be expected to write."""
+
+
+def start_advice(intact: Sequence[HostFacts], owners: Mapping[str, str], quorum: int) -> tuple[str, ...]:
+    """Return which members to start and how: the most up-to-date WAL first, then the easiest to start.
+
+    The order matters. A member never votes for one whose WAL is behind its own, but an emptied host that the survey
+    cannot see votes for any candidate. Running members are mentioned only if they should already form a quorum.
+
+    Args:
+        intact: The hosts that have usable data.
+        owners: For each host, the host to which the data on it belongs, judging by the member's peer URL.
+        quorum: The number of voters that form a quorum.
+    """
+    able = [f for f in intact if not f.ran_committed]  # the others rejoin as new members once there is a quorum
+    intact = able if len(able) >= quorum else intact
+    down = sorted((f for f in intact if not f.unit.is_running), key=lambda f: (f.unit.fenced, f.unit.masked))
+    down.sort(key=lambda f: (f.data.last if f.data is not None else None) or (0, 0), reverse=True)
+    running = [f for f in intact if f.unit.is_running]
+    listed = [*down, *(running if len(running) >= quorum or not down else [])]
+    lines = [line for f in listed for line in _host_start_advice(f, owners.get(f.name, ""))]
+    crashing = [f for f in intact if f.unit.active == "failed" or f.unit.sub == "auto-restart"]
+    rerun = "Then run the same command again. It reports whether the cluster is at full membership."
+    return (*lines, rerun, *map(_crash_loop_advice, crashing))
+
+
+def _crash_loop_advice(facts: HostFacts) -> str:
+    """Return what to do about damage that the survey missed, since it reads only part of each database."""
+    return (
+        f"If etcd on {facts.name} exits at every start, read its log. Errors about a page, a checksum or an index mean "
+        "that its data is damaged. Errors about permissions, memory or space do not. Move damaged data aside:\n"
+        f"  {set_aside_command(f'{facts.conf.data_dir}/member')}\n"
+        f"Then set `lost: true` for {facts.name} in the inventory. The next run uses the other members."
+    )
+
+
+def _host_start_advice(facts: HostFacts, owner: str) -> list[str]:
+    if owner in ("", facts.name):
+        return [*map(str, down_reasons(facts)), f"{facts.name}: {start_command(facts)}"]
+    return [
+        f"{facts.name}: {facts.conf.data_dir} contains the data of {owner}'s member. Stop etcd on both hosts and back up "
+        f"what {owner} has now. Move the data to {owner}, preserving owner, modes and SELinux labels. "
+        f"Then start etcd on {owner}."
+    ]
+
+
+def stray_processes(facts: HostFacts) -> list[Process]:
+    """Return the etcd processes that run outside the service's unit, so that stopping the unit does not stop them.
+
+    None count while the unit has a main process, because a wrapper (su, runuser) may put etcd in another cgroup. A
+    process without arguments is starting or exiting, and is usually the survey's own `etcd --version`.
+    """
+    runtime = facts.unit.runtime
+    if runtime.uses_image or runtime.manifest_missing or facts.unit.main_pid:
+        return []
+    return [process for process in facts.processes if process.has_arguments and not process.belongs_to(runtime.unit)]
+
+
+def stop_command(stray: Process) -> str:
+    """Return the command that stops a stray etcd permanently and waits until it has exited.
+
+    An etcd started by hand may be inside sshd.service, which must keep running. A transient unit cannot be disabled.
+    """
+    if stray.unit.endswith(".service") and "etcd" in stray.unit:
+        return f"{{ systemctl disable --now {stray.unit} || systemctl stop {stray.unit}; }}"
+    return f"kill {stray.pid} && tail --pid={stray.pid} -f /dev/null"
+
+
+def start_command(facts: HostFacts) -> str:
+    """Return how to start etcd by hand on a host that has usable data. The last line is the command."""
+    unit = facts.unit
+    first = [  # a stray process holds the ports and the data
+        ManualStep(stop_command(stray), f"{stray} outside {unit.runtime.unit} and must stop first.")
+        for stray in stray_processes(facts)
+    ]
+    if facts.machine.saved_segment and not unit.is_running:
+        first.append(_restore_wal_step(facts))
+    return unit.advisor.start_advice(facts, first)
+
+
+def _restore_wal_step(facts: HostFacts) -> ManualStep:
+    """Return the step that restores the WAL segment that a recovery saved before it appended a commit record."""
+    saved, wal_dir = PurePosixPath(facts.machine.saved_segment), facts.conf.wal_dir
+    segment, temporary = saved.name.rpartition(".")[0], f"{wal_dir}/requorum.tmp"
+    # Copy and rename, as the WAL may be on another file system. Delete every saved version: a longer one that remained
+    # would look like a segment on which etcd has run.
+    return ManualStep(
+        f"cp -a {saved} {temporary} && sync && mv -f {temporary} {wal_dir}/{segment} && sync && "
+        f"rm {saved.parent}/{segment}.*",
+        "A recovery marked its WAL as committed, to form a one-member cluster. "
+        "It must start with the original WAL to meet its peers.",
+    )
+
+
+def lacks_usable_data(facts: HostFacts) -> bool:
+    """Return whether no acknowledged write can be read here: the data is gone, damaged, or new from an empty start."""
+    data = facts.data
+    return data is None or data.empty or data.unwritten or bool(data.error)
+
+
+def describe_unusable_data(facts: HostFacts) -> str:
+    """Return why a reachable host's data directory has no usable member data, as a clause without a final full stop."""
+    if facts.data is None or facts.data.empty:
+        if "member" not in facts.machine.data_entries:
+            return _with_other_data(GONE, facts)
+        no_wal = f"its data has no WAL ({facts.conf.wal_dir})"
+        return _with_other_data(no_wal, facts) if describe_other_data(facts) else f"{no_wal} and is unusable"
+    if facts.data.unwritten:
+        return _with_other_data("its WAL contains no writes, as when etcd starts with an empty data directory", facts)
+    return facts.data.error.removesuffix(".") or "it has another member's data"
+
+
+def _with_other_data(clause: str, facts: HostFacts) -> str:
+    other = describe_other_data(facts).removesuffix(".")
+    return f"{clause}. {other}" if other else clause
+
+
+def check_not_masked(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd's unit is masked. Requorum's own fence is never a mask."""
+    runtime = facts.unit.runtime
+    # If a pod's manifest is missing, the unit must stay masked; `runtime_obstacles` reports that case.
+    if runtime.manifest_missing or not facts.unit.masked:
+        return []
+    summary = f"{runtime.unit} is masked. Requorum did not mask it."
+    return [Problem("unit-masked", facts.name, summary, f"Run:\n  systemctl unmask {runtime.short}")]
+
+
+def port_conflicts(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd is not running and another process listens on one of its ports."""
+    taken = sorted((facts.conf.client_ports | facts.conf.peer_ports) & facts.machine.ports)
+    if facts.processes or not taken:
+        return []
+    summary = f"Another process listens on port {' and '.join(map(str, taken))}."
+    return [Problem("port-in-use", facts.name, summary, "Find that process and stop it:\n  ss -ltnp")]
+
+
+def start_obstacles(facts: HostFacts) -> list[Problem]:
+    """Return what would prevent etcd from starting with the data and certificates on this host.
+
+    This applies even while etcd is running: it may have started before the problem arose, and it will be restarted.
+    """
+    return [*check_not_masked(facts), *check_ownership(facts), *port_conflicts(facts), *_check_certificates(facts)]
+
+
+def check_ownership(facts: HostFacts) -> list[Problem]:
+    """Return a problem if etcd's user cannot use the data that the host has."""
+    loaded, path = facts.unit.load == "loaded", facts.machine.wrong_owner
+    runs_as_root = facts.unit.runtime.manifest_missing or (loaded and facts.unit.user in ("", "root"))
+    if not path or runs_as_root:
+        return []
+    user = facts.unit.user
+    summary = (
+        f"{path} is not owned, readable and writable by {user}."
+        if loaded
+        else f"The owner of {path} cannot read and write it."
+    )
+    return [Problem("data-permissions", facts.name, summary, "Restore its owner and mode with chown and chmod.")]
+
+
+def _check_certificates(facts: HostFacts) -> list[Problem]:
+    now = datetime.fromtimestamp(facts.machine.clock, timezone.utc)
+    return facts.certificates.problems(
+        facts.conf, now, but=facts.move.certificates if facts.move else (), host=facts.name
+    )
+
+
+def down_reasons(facts: HostFacts) -> list[Problem]:
+    """Return what keeps etcd from running properly on this host, as far as the facts show."""
+    machine, problems = facts.machine, []
+    if not machine.etcd_version and not facts.version_unknown:
+        summary = "etcd is not installed, or `etcd --version` fails."
+        problems.append(Problem("etcd-missing", facts.name, summary, "Reinstall the version that this host had."))
+    if machine.data_free < MIN_FREE_BYTES:
+        summary = f"The file system of {facts.conf.data_dir} has {machine.data_free} bytes free."
+        problems.append(
+            Problem("data-no-space", facts.name, summary, "Free space there without touching etcd's files.")
+        )
+    return [
+        *problems,
+        *check_ownership(facts),
+        *facts.unit.advisor.config_problems(facts),
+        *port_conflicts(facts),
+        *_check_certificates(facts),
+        *_check_peer_urls(facts),
+    ]
+
+
+def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
+    """Return the problem that a member advertises another peer URL than the one in its membership entry, `own`."""
+    conf = facts.conf
+    found = conf.settings.get("initial-advertise-peer-urls")
+    return Problem(
+        "peer-url-mismatch",
+        facts.name,
+        f"{found.path if found else conf.path} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
+        "but the other members know this one at "
+        f"{', '.join(own.peer_urls)}.",
+        f"Correct {conf.locate('initial-advertise-peer-urls')}.",
+    )
+
+
+def _check_peer_urls(facts: HostFacts) -> list[Problem]:
+    data, conf, problems = facts.data, facts.conf, []
+    own = next((m for m in data.members if m.id == data.node_id), None) if data is not None else None
+    if own is not None and own.peer_urls and not set(own.peer_urls) & set(conf.peer_urls):
+        problems.append(advertised_url_problem(facts, own))
+    listen_urls = conf.get("listen-peer-urls")
+    listening = {urlsplit(url).hostname for url in listen_urls.split(",")} if listen_urls else set()
+    expected_urls = own.peer_urls if own is not None and own.peer_urls else conf.peer_urls
+    expected = {urlsplit(url).hostname or "" for url in expected_urls}
+    # etcd listens only on IP addresses. If its peers use a host name, assume that it resolves to one of them.
+    if listening and all(map(is_address, expected)) and not listening & (expected | {"0.0.0.0", "::"}):
+        setting = conf.locate("listen-peer-urls")
+        summary = f"{setting} is {listen_urls}, but the other members know this one at {', '.join(expected_urls)}."
+        problems.append(Problem("peer-url-mismatch", facts.name, summary, f"Correct {setting}."))
+    return problems
+
+
+def hosts_with_alarm(answering: Sequence[HostFacts], kind: str) -> list[str]:
+    """Return the hosts whose member reports an alarm of this kind."""
+    return [f.name for f in answering if f.api.status and has_alarm(f, kind)]

@@ -1,0 +1,1 @@
+"""Decide whether a snapshot may be restored, and recognize an earlier restore."""

@@ -1,0 +1,139 @@
+"""Order the snapshots that were found, and add them to the refusal that no member has usable data.
+
+Only the revision shows which of two snapshots is newer, because a copy has a new modification time. Revisions are comparable
+only within one history: a cluster from its bootstrap or restore onwards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from requorum import invocation
+from requorum.audit.text import size
+from requorum.audit.times import age
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.diagnosis.wording import lines
+
+_CODES = ("no-usable-data", "no-eligible-survivor")
+_SHOWN, _SHOWN_OTHERS = 8, 3
+_FIRST = "These snapshots were found, highest revision first:"
+_OTHER = (
+    "These have other member IDs: they are from another cluster, or a restore lies in between. "
+    "Their revisions cannot be compared with those above, so check which you need:"
+)
+_UNREAD = "These files may contain the newest snapshot, but they are damaged or would take too long to read here:"
+
+
+@dataclass(frozen=True, slots=True)
+class FoundSnapshot:
+    """Something that `--restore` accepts. It has not been verified."""
+
+    source: str
+    """The value for `--restore`."""
+    age: float
+    """The seconds since a backup with a manifest was taken, or since any other file was modified."""
+    size: int
+    has_checksum: bool = True
+    revision: int | None = None
+    """None if the file was not read."""
+    member_ids: frozenset[int] = frozenset()
+    """Its members, including removed ones. Two snapshots of one history have some in common."""
+    cluster_id: str = ""
+    """Known only for a backup with a manifest."""
+
+
+def needs_snapshot(diagnosis: Diagnosis) -> bool:
+    """Return whether the diagnosis refuses because there is no member to recover from."""
+    return any(problem.code in _CODES for problem in diagnosis.problems)
+
+
+def with_snapshots(diagnosis: Diagnosis, found: Sequence[FoundSnapshot], searched: Sequence[str]) -> Diagnosis:
+    """Return the diagnosis with the snapshots, and the command that restores one, in the remedy. It must `needs_snapshot`."""
+    old = next(problem for problem in diagnosis.problems if problem.code in _CODES)
+    new = replace(old, remedy=lines(old.remedy, _describe(found, searched)))
+    return replace(
+        diagnosis,
+        problems=tuple(new if problem is old else problem for problem in diagnosis.problems),
+        advice=tuple(new.remedy if text == old.remedy else text for text in diagnosis.advice),
+    )
+
+
+def list_snapshots(found: Sequence[FoundSnapshot]) -> tuple[str, FoundSnapshot | None]:
+    """Return the list for the operator, and the snapshot to suggest; None if no revision is known."""
+    histories = _histories([one for one in found if one.revision is not None])
+    ordered = [one for history in histories for one in history]
+    # A recovery copies each member's database, so the newest copy may be of the damaged data itself.
+    best = next((one for one in ordered if one.has_checksum), next(iter(ordered), None))
+    text = []
+    for history in histories[:_SHOWN]:
+        heading = _FIRST if history is histories[0] else _OTHER
+        text += [heading, *_rows(history, _SHOWN if history is histories[0] else _SHOWN_OTHERS, best)]
+        if best is not None and best in history:
+            text.append(_warn_of_later_file(best, history))
+    if unread := sorted((one for one in found if one.revision is None), key=lambda one: one.age):
+        text += [_UNREAD, *_rows(unread, _SHOWN_OTHERS if histories else _SHOWN, None)]
+    return lines(*text), best
+
+
+def _histories(found: Sequence[FoundSnapshot]) -> list[list[FoundSnapshot]]:
+    """Group snapshots by history, each with its highest revision first.
+
+    The history that began last comes first. Its oldest file dates it, so that one fresh copy does not change the order.
+    """
+    histories: list[list[FoundSnapshot]] = []
+    for one in sorted(found, key=lambda one: (not one.cluster_id, -len(one.member_ids))):
+        if history := next((history for history in histories if _is_same_history(one, history[0])), None):
+            history.append(one)
+        else:
+            histories.append([one])
+    for history in histories:
+        history.sort(key=lambda one: (-(one.revision or 0), not one.has_checksum, not one.cluster_id, one.age))
+    return sorted(histories, key=lambda history: max(one.age for one in history))
+
+
+def _is_same_history(one: FoundSnapshot, other: FoundSnapshot) -> bool:
+    if one.cluster_id and other.cluster_id:
+        return one.cluster_id == other.cluster_id
+    return one.member_ids == other.member_ids or not one.member_ids.isdisjoint(other.member_ids)
+
+
+def _warn_of_later_file(best: FoundSnapshot, history: Sequence[FoundSnapshot]) -> str:
+    """A restore or a bootstrap with the old token keeps the IDs, so a lower revision can be the later one."""
+    latest = min((one for one in history if one.has_checksum or one is best), key=lambda one: one.age)
+    if latest.revision == best.revision:
+        return ""
+    return (
+        f"{latest.source} was written later, but has a lower revision than {best.source}. "
+        "Use it only if it was taken after a restore of the cluster."
+    )
+
+
+def _describe(found: Sequence[FoundSnapshot], searched: Sequence[str]) -> str:
+    if not found:
+        return f"No snapshot was found in {', '.join(searched)}."
+    text, best = list_snapshots(found)
+    if best is None:
+        latest = min(found, key=lambda one: one.age)
+        return lines(
+            text, "To verify one and see its revision, run:", f"  {invocation.command('plan', restore=latest.source)}"
+        )
+    has_copies = best.has_checksum and not all(one.has_checksum for one in found)
+    return lines(
+        text,
+        "A restore verifies its snapshot before any change. "
+        f"To restore the first{' that has a checksum' if has_copies else ''}, run:",
+        f"  {invocation.command('recovery', restore=best.source)}",
+    )
+
+
+def _rows(found: Sequence[FoundSnapshot], limit: int, best: FoundSnapshot | None) -> list[str]:
+    rows = [_row(one) for index, one in enumerate(found) if index < limit or one is best]
+    return [*rows, f"  and {len(found) - len(rows)} more" if len(found) > len(rows) else ""]
+
+
+def _row(one: FoundSnapshot) -> str:
+    details = [] if one.revision is None else [f"revision {one.revision}"]
+    details += [f"{'taken' if one.cluster_id else 'file modified'} {age(max(0, one.age))} ago", size(one.size)]
+    details += [] if one.has_checksum else ["a copy without a checksum"]
+    return f"  {one.source} ({', '.join(details)})"

@@ -1,0 +1,156 @@
+"""What the hosts record of restores: one that is unfinished, and the one that made the present cluster.
+
+Invariant: a record counts only together with data that has the cluster ID which it names. A restore takes a new token,
+so no cluster from before it has that ID.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import Marker, Restore
+from requorum.facts.restore import has_restored_data, started_hosts
+
+
+@dataclass(frozen=True)
+class RestoredCluster:
+    """A restore that a marker or a record describes, and the hosts that have its data."""
+
+    marker: Marker
+    restore: Restore
+    hosts: tuple[HostFacts, ...]
+    """The reached hosts with usable data of this cluster."""
+    has_started: bool
+    """It has passed its point of no return."""
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether it has quorum."""
+        return any(facts.api.is_healthy for facts in self.hosts)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of `hosts`."""
+        return tuple(facts.name for facts in self.hosts)
+
+
+def find_unfinished(reached: Sequence[HostFacts]) -> RestoredCluster | None:
+    """Return the restore that has to be resumed; None if there is none, or if only an ordinary recovery can continue it.
+
+    That is so once it is recorded as finished on some host, or a member of it has been forced.
+    """
+    markers = [facts.marker for facts in reached if facts.marker and facts.restore]
+    newest = max(markers, key=lambda marker: (marker.recovery, marker.forces), default=None)
+    if (
+        newest is None
+        or newest.forces
+        or any(f.restored_by and f.restored_by.recovery >= newest.recovery for f in reached)
+    ):
+        return None
+    return _describe(newest, reached)
+
+
+def find_restored_cluster(reached: Sequence[HostFacts]) -> RestoredCluster | None:
+    """Return the newest restored cluster that has started and whose data is still on some host."""
+    markers = [m for f in reached for m in (f.marker, f.restored_by) if m]
+    markers += [as_record(m) for f in reached for m in (f.marker, f.forced_by) if m and m.bump]
+    markers.sort(key=lambda m: m.recovery)
+    found = (_describe(marker, reached) for marker in reversed(markers))
+    return next((cluster for cluster in found if cluster and cluster.hosts and cluster.has_started), None)
+
+
+def record_for(reached: Iterable[HostFacts]) -> Marker | None:
+    """Return what every member is to have in `RESTORED_PATH` when a run ends; None if the cluster was not restored."""
+    hosts = list(reached)
+    cluster = find_unfinished(hosts) or find_restored_cluster(hosts)
+    return as_record(cluster.marker) if cluster else None
+
+
+def as_record(marker: Marker) -> Marker:
+    """Return the marker of a restore without what only an unfinished recovery needs. It is the same on every host.
+
+    A revision bump that restores the survivor's database counts as a restore, because it makes a new cluster in the same way.
+    """
+    marker = replace(marker, restore=marker.bump or marker.restore, bump=None)
+    return replace(marker, members=(), found=None, way_back="", unseen=(), forces=False, term=0, lossless=False)
+
+
+def find_superseded(reached: Sequence[HostFacts]) -> dict[str, str]:
+    """Return the hosts that took no part in a restore and still have the old cluster, each with a restored host."""
+    cluster = find_restored_cluster(reached)
+    return {f.name: cluster.names[0] for f in reached if _is_superseded(f, cluster)} if cluster else {}
+
+
+def without_empty_bootstraps(survey: Survey) -> Survey:
+    """Return the survey in which a host counts as empty if etcd has only bootstrapped there next to a restored cluster.
+
+    A reprovisioned host has the old token in its settings, so it bootstraps under another cluster ID than the restored one.
+    """
+    reached = reached_hosts(survey)
+    cluster, superseded = find_restored_cluster(reached), find_superseded(reached)
+    emptied = {
+        f.name: replace(f, data=DataDir(None, None, "", unwritten=True))
+        for f in reached
+        if cluster and f.name not in superseded and f.cluster_id != cluster.restore.cluster_id
+        if f.data is not None and f.data.unwritten and not f.api.is_healthy
+    }
+    return {**survey, **emptied}
+
+
+def is_outdated(facts: HostFacts, marker: Marker, reached: Sequence[HostFacts]) -> bool:
+    """Return whether a host's recovery marker is void because of a restore, its own or a later one.
+
+    A healthy member keeps the marker of its finished restore: a run was interrupted while it removed the markers.
+    """
+    restores = [m for f in reached for m in (f.marker, f.restored_by) if m and m.restore]
+    if any(m.recovery > marker.recovery for m in restores):
+        return True
+    if marker.restore is None:
+        return False
+    if any(f.marker and f.marker.recovery > marker.recovery for f in reached):
+        return True
+    is_finished = any(f.restored_by and f.restored_by.recovery == marker.recovery for f in reached)
+    return is_finished and not (facts.api.is_healthy and facts.cluster_id == marker.restore.cluster_id)
+
+
+def without_markers(survey: Survey) -> dict[str, HostFacts | UnreachableHost]:
+    """Return the survey on which a new restore begins. It replaces any unfinished recovery, and has its own baseline."""
+    return {name: replace(f, marker=None) if isinstance(f, HostFacts) else f for name, f in survey.items()}
+
+
+def _describe(marker: Marker, reached: Sequence[HostFacts]) -> RestoredCluster | None:
+    if marker.restore is None:
+        return None
+    hosts = tuple(facts for facts in reached if _has_data_of(facts, marker.restore))
+    marked = [facts for facts in reached if facts.marker and facts.marker.recovery == marker.recovery]
+    # The directory that shows the stage is removed before the marker is.
+    is_past_stages = any(facts.api.is_healthy or not has_restored_data(facts) for facts in hosts)
+    return RestoredCluster(marker, marker.restore, hosts, is_past_stages or bool(started_hosts(marked)))
+
+
+def _has_data_of(facts: HostFacts, restore: Restore) -> bool:
+    """Emptied hosts that have the restore's token can bootstrap under its IDs, but not at its revision."""
+    if facts.cluster_id != restore.cluster_id:
+        return False
+    if facts.api.is_healthy and facts.api.status is not None:
+        return facts.api.status.revision >= restore.revision
+    data = facts.data
+    return data is None or data.busy or (not data.error and (data.revision or 0) >= restore.revision)
+
+
+def _is_superseded(facts: HostFacts, cluster: RestoredCluster) -> bool:
+    restore = cluster.restore
+    if facts.name in restore.hosts or facts.cluster_id in (None, restore.cluster_id):
+        return False
+    # It has joined since, or a later recovery has made a cluster here. Its data is then not the old cluster's.
+    later = (facts.restored_by, facts.forced_by, facts.marker if facts.restore else None)
+    if any(m and m.recovery > cluster.marker.recovery for m in later):
+        return False
+    if facts.restored_by and facts.restored_by.recovery == cluster.marker.recovery:
+        return False
+    restored_urls = {url for member in restore.members for url in member.peer_urls}
+    return facts.name in restore.absent or bool(restored_urls & facts.urls_of_members)

@@ -1,0 +1,319 @@
+"""Decide whether a snapshot may be restored, and on which hosts.
+
+Invariant: a restore begins only if every host was read or is declared lost, and no host has data that the snapshot may
+lack, unless the inventory says `accept_loss: true`. Once begun, it continues only with the same snapshot, token and members.
+
+Readable data counts as contained in the snapshot only if both have one history, and neither its database nor its WAL goes
+beyond the snapshot's revision. Damaged data is no loss, except for a database that can still be read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from requorum import invocation
+from requorum.diagnosis.hazards.deleted_data import process_with_detached_files
+from requorum.diagnosis.preflight.certificates import host_time
+from requorum.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
+from requorum.diagnosis.restore.records import RestoredCluster, find_restored_cluster, find_unfinished
+from requorum.diagnosis.verdict import rules
+from requorum.diagnosis.verdict.lineage import host_of
+from requorum.diagnosis.verdict.members import Hosts, may_join
+from requorum.diagnosis.verdict.unreachable import (
+    addresses_of_host,
+    is_declared_lost,
+    unreachable_host_problem,
+    unreachable_member_problem,
+)
+from requorum.diagnosis.wording import RERUN, as_sentence, command, lines, names_of
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.marker import RESTORED_PATH, Restore, RestoredMember
+from requorum.problems import Problem
+
+_SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
+
+
+@dataclass(frozen=True)
+class Decision:
+    """What to do about a restore. With neither `restore` nor `problems`, the ordinary diagnosis applies."""
+
+    proof: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
+    restore: Restore | None = None
+    members: tuple[str, ...] = ()
+    """The hosts of `restore` on which this run works."""
+    started: tuple[str, ...] = ()
+    """Those of `members` that must not be fenced again, because the restored cluster has started."""
+    coordinator: str = ""
+    """The member through which the cluster is managed."""
+    loss: str = ""
+    is_already_restored: bool = False
+
+
+def decide_restore(hosts: Hosts, snapshot: Snapshot | None) -> Decision:
+    """Return whether to begin, resume or refuse a restore. `snapshot` is None without `--restore`."""
+    unfinished = find_unfinished(hosts.reached)
+    if unfinished is not None and (unfinished.hosts or not unfinished.has_started):
+        return _resume(hosts, unfinished, snapshot)
+    if snapshot is None:
+        return Decision()
+    present = find_restored_cluster(hosts.reached)
+    if present is not None and present.restore.snapshot == snapshot.sha256:
+        return _repeat(present)
+    return _begin(hosts, snapshot)
+
+
+def _begin(hosts: Hosts, snapshot: Snapshot) -> Decision:
+    inventory = hosts.inventory
+    if problems := rules.first_objection(_BEFORE_RESTORE, hosts):
+        return Decision(problems=tuple(problems))
+    chosen = _choose_hosts(hosts, snapshot)
+    names = tuple(facts.name for facts in chosen)
+    restore = Restore(
+        snapshot=snapshot.sha256,
+        source=snapshot.label,
+        members=tuple(RestoredMember(f.name, f.conf.name, tuple(f.conf.peer_urls)) for f in chosen),
+        revision=snapshot.revision,
+        absent=tuple(name for name in inventory.host_names if name not in names),
+    )
+    # Certificates are issued after the pattern of this host's, so it should have some.
+    coordinator = min(chosen, key=lambda f: bool(f.certificates.problems(f.conf, host_time(f)))).name
+    proof = (
+        f"The snapshot {snapshot.label} is at revision {snapshot.revision}.",
+        *(f"{name}: {_describe_host(facts)}" for name, facts in hosts.survey.items()),
+    )
+    return _weigh_losses(Decision(proof, (), restore, names, (), coordinator), hosts, hosts.reached, snapshot)
+
+
+def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot | None) -> Decision:
+    marker, restore = cluster.marker, cluster.restore
+    state = "has started" if cluster.has_started else "has not started yet"
+    proof = (f"Restore {marker.recovery}, begun by {marker.operator}, is unfinished. Its cluster {state}.",)
+    members = tuple(name for name in restore.hosts if name in cluster.names) if cluster.has_started else restore.hosts
+    has_lost_members = members != restore.hosts
+    needs_recovery = len(members) <= len(restore.hosts) // 2 or (has_lost_members and cluster.is_serving)
+    if snapshot is None and (cluster.is_serving or needs_recovery):
+        return Decision()
+    if snapshot is None or snapshot.sha256 != restore.snapshot:
+        return Decision(proof, (_unfinished(cluster, snapshot, needs_recovery=needs_recovery),))
+    if needs_recovery:
+        return _repeat(cluster)
+    if problems := _missing_hosts(hosts, cluster) or rules.first_objection(_BEFORE_RESTORE, hosts):
+        return Decision(proof, tuple(problems))
+    coordinator = marker.survivor if marker.survivor in members else members[0]
+    if cluster.has_started:
+        return Decision(proof, (), restore, members, members, coordinator, _SINCE_SNAPSHOT)
+    # The old cluster may have continued, or a host may have come back, since the first run.
+    with_old_data = [facts for facts in hosts.reached if facts.cluster_id != restore.cluster_id]
+    return _weigh_losses(Decision(proof, (), restore, members, (), coordinator), hosts, with_old_data, snapshot)
+
+
+def _repeat(cluster: RestoredCluster) -> Decision:
+    """The cluster comes from this very snapshot. `accept_loss` does not count: it may be left over from that restore."""
+    marker = cluster.marker
+    done = f"The cluster was already restored from this snapshot, by recovery {marker.recovery} of {marker.operator}."
+    again = f"To discard it and restore the snapshot again, remove {RESTORED_PATH} on every host and set `accept_loss: true`."
+    if cluster.is_serving:
+        return Decision((done, again), is_already_restored=True)
+    remedy = lines(
+        "Recover that cluster instead, to keep what was written since:",
+        command(invocation.command("recovery", restore="")),
+        again,
+    )
+    summary = f"{done} It has no quorum now, but its data is still on {names_of(cluster.hosts)}."
+    return Decision(problems=(Problem("restore-already-done", "", summary, remedy),))
+
+
+def _choose_hosts(hosts: Hosts, snapshot: Snapshot) -> list[HostFacts]:
+    """Return the hosts that start from the snapshot. As in any recovery, `survivor` is a member whatever `rejoin` says."""
+    inventory, reached = hosts.inventory, hosts.reached
+    allowed = [f for f in reached if may_join(inventory, f.name) or f.name == inventory.etcd.survivor]
+    return allowed or [min(reached, key=lambda facts: facts.name != snapshot.origin_host)]
+
+
+def _weigh_losses(decision: Decision, hosts: Hosts, holders: Sequence[HostFacts], snapshot: Snapshot) -> Decision:
+    """Add what would be lost on `holders`, and refuse unless the inventory accepts it."""
+    inventory = hosts.inventory
+    found = {f.name: describe_losses(f, snapshot, is_declared_lost=inventory.host(f.name).lost) for f in holders}
+    losses = [f"{name}: {text}" for name, texts in found.items() for text in texts]
+    if not losses:
+        return replace(decision, loss=_SINCE_SNAPSHOT)
+    if inventory.etcd.accept_loss:
+        # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
+        names = ", ".join(name for name, texts in found.items() if texts)
+        accepted = (
+            f"That includes whatever only the data on {names} has, as `accept_loss: true` allows. It is moved aside."
+        )
+        return replace(decision, proof=(*decision.proof, *losses), loss=lines(_SINCE_SNAPSHOT, accepted))
+    is_healthy = any(facts.api.is_healthy and found[facts.name] for facts in holders)
+    headline = "The cluster has quorum." if is_healthy else "Some hosts have data that the snapshot may lack."
+    summary = lines(f"{headline} A restore would lose every write after revision {snapshot.revision}.", *losses)
+    is_begun = decision.restore is not None and bool(decision.restore.token)
+    remedy = lines(
+        "To keep that data, abort the restore:" if is_begun else "To keep that data, run without --restore:",
+        command(invocation.command("abort" if is_begun else "recovery", restore="")),
+        "To give it up, set this line under `etcd:` in the inventory, then rerun. The data is then moved aside.",
+        command("accept_loss: true"),
+    )
+    return Decision(decision.proof, (Problem("restore-would-lose-data", "", summary, remedy),))
+
+
+def _describe_host(facts: HostFacts | UnreachableHost) -> str:
+    if isinstance(facts, UnreachableHost):
+        return "The host is unreachable and declared lost. A later run takes it in."
+    if facts.api.is_healthy:
+        return "It is serving a cluster that was never written to." if is_never_written(facts) else "It is serving."
+    if facts.data is None or lacks_usable_data(facts):
+        return f"{as_sentence(describe_unusable_data(facts))} etcd is {facts.unit.state}."
+    return f"Its data is intact, at revision {facts.data.revision}. etcd is {facts.unit.state}."
+
+
+def _unfinished(cluster: RestoredCluster, snapshot: Snapshot | None, *, needs_recovery: bool) -> Problem:
+    """Return the refusal of a run that has no snapshot, or another one."""
+    restore = cluster.restore
+    remedy = lines(
+        "Finish that restore first:" if needs_recovery else "Finish it. Any copy of that snapshot will do:",
+        command(invocation.command("recovery", restore="" if needs_recovery else restore.source)),
+    )
+    if not cluster.has_started:
+        remedy = lines(remedy, "Or undo it:", command(invocation.command("abort")))
+    summary = f"The restore of {restore.source} (SHA-256 {restore.snapshot[:16]}) is unfinished"
+    if snapshot is None:
+        return Problem("restore-unfinished", "", f"{summary}, and its cluster has no quorum yet.", remedy)
+    other = f"{snapshot.label} is another snapshot (SHA-256 {snapshot.sha256[:16]})."
+    return Problem("restore-other-snapshot", "", f"{summary}. {other}", remedy)
+
+
+def _missing_hosts(hosts: Hosts, cluster: RestoredCluster) -> list[Problem]:
+    """Refuse to start a cluster without one of the members that the first run has fixed."""
+    reached = {facts.name for facts in hosts.reached}
+    remedy = lines(
+        f"Bring the host up, under this name in the inventory. {RERUN}",
+        "If it will not come back, set `lost: true` for it, undo the restore, and restore again without it:",
+        command(invocation.command("abort")),
+    )
+    return [
+        Problem("restore-host-missing", name, "It is a member of the unfinished restore, but was not reached.", remedy)
+        for name in cluster.restore.hosts
+        if name not in reached and not cluster.has_started
+    ]
+
+
+def _host_may_be_running(hosts: Hosts) -> list[Problem]:
+    """Refuse while a host is neither inspected nor declared lost. It may have newer data, or be serving."""
+    inventory, survey = hosts.inventory, hosts.survey
+    return [
+        unreachable_host_problem(facts, addresses_of_host(name, inventory, survey), survey)
+        for name, facts in survey.items()
+        if isinstance(facts, UnreachableHost) and not is_declared_lost(name, inventory, survey)
+    ]
+
+
+def _member_without_host(hosts: Hosts) -> list[Problem]:
+    """Refuse while the old cluster has a member that was started, and that could not be fenced."""
+    serving = [f.api.members.members for f in hosts.healthy if f.api.members is not None]
+    listed = next(iter(serving or [candidate.members for candidate in hosts.candidates]), ())
+    return [
+        unreachable_member_problem(member, "", hosts.survey)
+        for member in listed
+        if member.client_urls and not host_of(member, hosts.inventory, hosts.survey)
+    ]
+
+
+_BEFORE_RESTORE: Sequence[rules.Rule[Hosts]] = (
+    rules.no_host_reached,
+    rules.runtime_conflict,
+    rules.unsupported_host,
+    rules.data_not_read,
+    _host_may_be_running,
+    _member_without_host,
+)
+"""The first objection refuses a restore, whatever `accept_loss` says."""
+
+
+def describe_losses(facts: HostFacts, snapshot: Snapshot, *, is_declared_lost: bool) -> list[str]:
+    """Return a sentence for each thing on a host that may be missing from the snapshot.
+
+    Declaring a reachable host lost gives up what no member could start on, as it does for a forced start.
+    """
+    if facts.api.is_healthy:
+        is_bare = facts.live_data is not None and facts.live_data.is_bare_control_plane
+        return [] if is_bare or is_never_written(facts) else [_describe_healthy(facts, snapshot)]
+    found = list(_in_member_data(facts, snapshot))
+    return found if is_declared_lost else [*found, *_elsewhere(facts, snapshot)]
+
+
+def is_never_written(facts: HostFacts) -> bool:
+    """Return whether a healthy member's cluster is empty. Only its WAL shows whether there were v2 writes."""
+    if facts.api.status is None or facts.api.status.revision > 1:
+        return False
+    data = facts.live_data
+    return data.unwritten if data is not None and not data.error else not facts.v2.served
+
+
+def _describe_healthy(facts: HostFacts, snapshot: Snapshot) -> str:
+    revision = facts.api.status.revision if facts.api.status is not None else 0
+    if revision > snapshot.revision:
+        return f"It is healthy at revision {revision}, {_ahead(revision, snapshot)}."
+    return f"It is healthy at revision {revision}, and may accept writes at any moment."
+
+
+def _in_member_data(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
+    data = facts.data
+    if process_with_detached_files(facts) is not None and not (data and data.unwritten):
+        yield "etcd is running on files that were deleted or moved. They cannot be compared, and stopping etcd may destroy them."
+    if data is not None and data.busy:
+        yield "etcd keeps writing to its database, so it cannot be compared with the snapshot."
+    elif data is not None and not data.error and (excess := _excess(data, snapshot, facts.matches_snapshot)):
+        yield f"Its data {excess}."
+    if facts.has_v2_data:
+        yield "It has v2 data, which no snapshot contains. An ordinary recovery keeps it."
+
+
+def _elsewhere(facts: HostFacts, snapshot: Snapshot) -> Iterator[str]:
+    data, machine = facts.data, facts.machine
+    if machine.data_hidden:
+        yield f"Its data cannot be compared with the snapshot. {as_sentence(machine.data_hidden)}"
+    revision = facts.db_only_revision or ((data.revision or 0) if data is not None and data.error else 0)
+    if revision > snapshot.revision:
+        yield (
+            f"Its database has no usable WAL, but is at revision {revision}, {_ahead(revision, snapshot)}. "
+            f"A copy of {facts.conf.snap_dir}/db can be restored instead."
+        )
+    for copy in facts.nearby_data:
+        if copy.data.unread:
+            yield f"The data in {copy.folder} could not be read from the host."
+        elif excess := _excess(copy.data, snapshot, None):
+            yield f"The data in {copy.folder} {excess}."
+    if machine.nearby_search_timed_out and not facts.has_data:
+        yield "The search around its data directory did not finish, so its data may have been moved there."
+
+
+def _excess(data: DataDir, snapshot: Snapshot, matches: bool | None) -> str:
+    """Return how data goes beyond the snapshot, as a predicate; empty if it does not.
+
+    `matches` is `HostFacts.matches_snapshot`. Without it, a common member counts as a common history.
+    """
+    if data.db is None or data.unwritten or data.is_bare_control_plane:
+        return ""
+    revision = data.db.revision
+    if revision > snapshot.revision:
+        return f"is at revision {revision}, {_ahead(revision, snapshot)}"
+    if data.error or data.log is None:
+        return ""
+    if revision <= 1:
+        return "was written to, but not through the v3 API. No snapshot contains v2 data; an ordinary recovery keeps it"
+    if not (snapshot.member_ids & {member.id for member in data.members} if matches is None else matches):
+        return f"is at revision {revision}, but is not known to share a history with the snapshot, so it cannot be compared"
+    last = data.log.last_index
+    writes = last - (data.consistent_index or 0) if data.unapplied_writes is None else data.unapplied_writes
+    if revision + writes > snapshot.revision and last > snapshot.consistent_index:
+        return f"is at revision {revision}, but its WAL may have later writes, up to revision {revision + writes}"
+    return ""
+
+
+def _ahead(revision: int, snapshot: Snapshot) -> str:
+    return f"which is {revision - snapshot.revision} ahead of the snapshot"

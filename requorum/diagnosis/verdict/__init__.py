@@ -1,0 +1,1 @@
+"""Decide what state the cluster is in, and which member survives."""

@@ -1,0 +1,487 @@
+"""Turn a survey into a verdict, a survivor and a role for each host.
+
+Invariant: a new cluster is forced only if no quorum responds, too few voters have their data to form one, and every
+host that might have newer data was either read or declared lost. Whatever cannot be established is refused. A quorum
+that depends on an emptied voter does not count as one (`hazards.rejoined_voter`).
+
+The diagnosis does no I/O. `restore` decides first whether a snapshot is to be restored. Otherwise it runs in one direction:
+
+1. `hazards.other_cluster` finds emptied hosts that have bootstrapped again. If that loss is accepted, they count as empty.
+   So do the emptied voters that `hazards.rejoined_voter` finds.
+2. `members` classifies each host and each member once.
+3. `rules` applies ordered lists of rules, each of which may refuse.
+4. `survivor` chooses the member to force, if it comes to that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum
+
+from requorum.diagnosis import addresses
+from requorum.diagnosis.bump import find_interrupted_swap
+from requorum.diagnosis.endpoints import pending_client_work
+from requorum.diagnosis.hazards.misplaced_data import describe_uninspected
+from requorum.diagnosis.hazards.other_cluster import OtherCluster, find_empty_control_plane, find_other_cluster
+from requorum.diagnosis.hazards.rejoined_voter import find_rejoined_voters, is_about_to_serve
+from requorum.diagnosis.keep_stopped import stale_member_problems, stays_stopped
+from requorum.diagnosis.preflight.hosts import manual_force_flags
+from requorum.diagnosis.preflight.runtime import pending_probes
+from requorum.diagnosis.restore.records import without_empty_bootstraps
+from requorum.diagnosis.restore.rules import Decision, decide_restore
+from requorum.diagnosis.verdict import evidence, rules
+from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, loss_with_quorum
+from requorum.diagnosis.verdict.lineage import find_stale_members
+from requorum.diagnosis.verdict.members import (
+    Hosts,
+    HostState,
+    MemberState,
+    Outage,
+    Quorum,
+    classify,
+    classify_outage,
+    classify_quorum,
+    may_join,
+)
+from requorum.diagnosis.verdict.rules import all_objections, first_objection
+from requorum.diagnosis.verdict.survivor import UNKNOWN_LOSS, choose_survivor
+from requorum.diagnosis.verdict.unreachable import Survey, connection_problems, reached_hosts
+from requorum.diagnosis.wording import lines, member_name
+from requorum.etcd.bump import Bump
+from requorum.etcd.snapshot import Snapshot
+from requorum.facts.api import Member, MemberList
+from requorum.facts.host import HostFacts
+from requorum.facts.marker import DatabaseBump, Restore
+from requorum.inventory import Inventory
+from requorum.problems import Problem
+
+
+class Verdict(str, Enum):
+    """The state of the cluster, as far as the survey establishes it."""
+
+    HEALTHY = "healthy"
+    """The cluster has quorum, and nothing is pending."""
+    DEGRADED = "degraded"
+    """The cluster has quorum, but a voting member has failed."""
+    RESTARTABLE = "restartable"
+    """The cluster accepts no writes, but needs no recovery: members must be started, or space must be freed."""
+    UNFINISHED = "unfinished"
+    """An earlier recovery has left steps pending, or a host has yet to join."""
+    LOST = "lost"
+    """The quorum cannot come back. A new cluster must be forced on the survivor."""
+    RESTORE = "restore"
+    """A new cluster is to start from the snapshot given with `--restore`, or such a restore is to be resumed."""
+    UNPROVEN = "unproven"
+    """The facts are incomplete or contradict each other."""
+
+
+@dataclass(frozen=True)
+class Diagnosis:
+    """The verdict and everything that follows from it. Hosts are listed in the order of the inventory."""
+
+    verdict: Verdict
+    proof: tuple[str, ...]
+    """The evidence for the verdict, including the headline of each problem. An entry may have several lines."""
+    advice: tuple[str, ...] = ()
+    """The remedy of each problem, in the order in which to follow them. An entry may have several lines."""
+    survivor: str = ""
+    """The host whose data becomes the cluster or, with quorum, the host through which the cluster is managed."""
+    loss: str = ""
+    """What a recovery may lose, in short sentences on one or more lines."""
+    members: tuple[str, ...] = ()
+    """The hosts that are in the cluster: the healthy ones or, without quorum, the survivor."""
+    others: tuple[str, ...] = ()
+    """The hosts on which etcd must stay stopped until they join."""
+    stale_members: tuple[str, ...] = ()
+    """The hosts whose member was removed and whose old data is still there."""
+    unfenced: tuple[str, ...] = ()
+    """Those of `stale_members` on which etcd is running or can start."""
+    joiners: tuple[str, ...] = ()
+    """The hosts that are to join the cluster."""
+    missing: tuple[str, ...] = ()
+    """The hosts that are not members and cannot join in this run."""
+    unknown_members: tuple[str, ...] = ()
+    """The names of failed members whose hosts are not in the inventory."""
+    removals: tuple[Member, ...] = ()
+    """The members that the running cluster is to remove."""
+    may_continue: bool = True
+    """Whether the runbook may continue. If not, `problems` says why."""
+    settling: bool = False
+    """Enough members are running to elect a leader by themselves, so a later survey may find a quorum."""
+    down: bool = False
+    """No member responds, not even those in `members`."""
+    problems: tuple[Problem, ...] = ()
+    """Why the runbook refuses to continue."""
+    never_written: bool = False
+    """The running cluster was never written to through the v3 API, so its members may have been emptied."""
+    unstarted: tuple[Member, ...] = ()
+    """The members that were added, have never started and have no host. They are dropped, and are not missing."""
+    other_cluster: tuple[str, ...] = ()
+    """Those of `others` that have bootstrapped another cluster, which may be discarded."""
+    other_cluster_contents: tuple[str, ...] = ()
+    """What that cluster contains. The numbers change while clients write to it."""
+    rejoined: tuple[str, ...] = ()
+    """Those of `others` that were emptied and have restored a quorum. The survivor is forced anyway, for a bump."""
+    is_survivor_exposed: bool = False
+    """The survivor is running, and the leader of that cluster can send it entries."""
+    stopped_after_abort: tuple[str, ...] = ()
+    """Those of `other_cluster` that an abort must not start, because their leader would reach a running original,
+    or because they would serve an empty Kubernetes cluster."""
+    restore: Restore | None = None
+    """Under RESTORE, the restore to carry out. `Run.marker.restore` has it with its token and bump."""
+    bump: Bump | None = None
+    """Whether the revision is bumped after the forced start; None if the recovery forces no member."""
+    bump_record: DatabaseBump | Restore | None = None
+    """The value of `Marker.any_bump`."""
+    is_already_restored: bool = False
+    """`--restore` was given, and the cluster already comes from that snapshot. The verdict is an ordinary one."""
+
+    @property
+    def acts(self) -> bool:
+        """Whether there is something to do, and it may be done."""
+        return self.may_continue and self.verdict in (
+            Verdict.LOST,
+            Verdict.RESTORE,
+            Verdict.UNFINISHED,
+            Verdict.DEGRADED,
+        )
+
+    def refused(self, problems: Iterable[Problem], *, first: bool = False) -> Diagnosis:
+        """Return this diagnosis as a refusal, with more problems. `proof` and `advice` get each new text once.
+
+        Args:
+            problems: The problems to add. If there are none, the diagnosis is returned as it is.
+            first: Their remedies must be followed before the existing ones.
+        """
+        new = tuple(problem for problem in dict.fromkeys(problems) if problem not in self.problems)
+        if not new:
+            return self
+        remedies = tuple(f"{p.host}: {p.remedy}" if p.host else p.remedy for p in new if p.remedy)
+        return replace(
+            self,
+            may_continue=False,
+            problems=new + self.problems if first else self.problems + new,
+            proof=tuple(dict.fromkeys((*self.proof, *(problem.headline for problem in new)))),
+            advice=tuple(dict.fromkeys(remedies + self.advice if first else self.advice + remedies)),
+        )
+
+
+def diagnose(inventory: Inventory, survey: Survey, snapshot: Snapshot | None = None) -> Diagnosis:
+    """Return the diagnosis of a cluster, given what was read from each etcd host, and the snapshot to restore if any."""
+    hosts = classify(inventory, survey)
+    decision = decide_restore(hosts, snapshot)
+    if decision.problems:
+        return _unproven(decision.proof, decision.problems)
+    if decision.restore is not None:
+        return _roles_in_restore(hosts, decision)
+    found = _diagnose_without_snapshot(inventory, survey)
+    return replace(found, proof=(*decision.proof, *found.proof), is_already_restored=decision.is_already_restored)
+
+
+def _diagnose_without_snapshot(inventory: Inventory, survey: Survey) -> Diagnosis:
+    other = find_other_cluster(inventory, survey)
+    if other is not None and other.is_accepted:
+        return _diagnose_without_other_cluster(inventory, survey, other)
+    if other is None and (problems := find_empty_control_plane(reached_hosts(survey))):
+        return _unproven((), [*problems, *connection_problems(survey)])
+    found = _diagnose_original(inventory, without_empty_bootstraps(survey))
+    if other is None or not (other.is_serving or (other.is_written and not found.may_continue)):
+        return found
+    # Any other verdict mistakes the two clusters for one, and its advice would let them meet.
+    return (found if found.verdict is Verdict.UNPROVEN else _unproven((), ())).refused([other.problem()], first=True)
+
+
+def _diagnose_without_other_cluster(inventory: Inventory, survey: Survey, other: OtherCluster) -> Diagnosis:
+    """Return the diagnosis of the original cluster, in which the hosts of `other` count as emptied."""
+    names = tuple(facts.name for facts in other.hosts)
+    found = _diagnose_original(inventory, other.disregarded_in(survey), names)
+    if found.members and not {facts.name for facts in other.originals} & set(found.members):
+        return _unproven(other.describe(), [other.incomplete(found.members)])
+    # A host that returns after its removal is fenced at once, like any other removed member.
+    removed_by = find_stale_members(reached_hosts(survey))
+    returned = {f.name for f in other.hosts if removed_by.get(f.name, f.name) not in names and not stays_stopped(f)}
+    is_original_running = any(facts.unit.is_running or facts.processes for facts in other.originals)
+    return replace(
+        found,
+        proof=(*other.describe(), *found.proof),
+        loss=lines(other.loss, found.loss if found.loss != NO_LOSS else "") if found.loss else "",
+        stale_members=_in_order(inventory, {*found.stale_members, *returned}),
+        unfenced=_in_order(inventory, {*found.unfenced, *returned}),
+        other_cluster=tuple(name for name in names if name in found.others),
+        other_cluster_contents=other.describe(),
+        is_survivor_exposed=any(facts.name == found.survivor for facts in other.exposed),
+        stopped_after_abort=names if is_original_running or other.is_bare else (),
+    )
+
+
+def _diagnose_original(inventory: Inventory, survey: Survey, bootstrapped: Sequence[str] = ()) -> Diagnosis:
+    """Return the diagnosis of a survey without another cluster. Voters that rejoined without data may count as emptied."""
+    found = _diagnose(classify(inventory, survey, bootstrapped))
+    rejoined = find_rejoined_voters(survey)
+    if rejoined is None or found.verdict is Verdict.UNPROVEN:
+        return found
+    if rejoined.allows_bump(inventory):
+        hosts = classify(inventory, rejoined.disregarded_in(survey), bootstrapped)
+        forced = _diagnose(replace(hosts, rejoined=frozenset(facts.name for facts in rejoined.hosts)))
+        if forced.acts or not rejoined.survivor.api.is_healthy:
+            return replace(
+                forced,
+                proof=(rejoined.description, *(line for line in forced.proof if line != evidence.NO_QUORUM)),
+                rejoined=tuple(facts.name for facts in rejoined.hosts),
+                settling=rejoined.is_electing,
+            )
+    return replace(found, loss=rejoined.loss_without_bump if found.loss else "")
+
+
+def _diagnose(hosts: Hosts) -> Diagnosis:
+    if swapping := find_interrupted_swap(hosts.reached):  # Its data directory looks emptied, but is not.
+        proof = (f"The revision bump on {swapping.name} was interrupted while its data was being replaced.",)
+        found = _roles_alone(hosts, Verdict.UNFINISHED, swapping.name, SINCE_FORCED, proof)
+        return found.refused(first_objection((rules.runtime_conflict, rules.unsupported_host), hosts))
+    if problems := first_objection(rules.EVERY_CLUSTER, hosts):
+        return _unproven((), problems)
+    found = _diagnose_with_quorum(hosts) if hosts.healthy else _diagnose_without_quorum(hosts)
+    return _add_earlier_recoveries(_add_moves(found, hosts), hosts)
+
+
+def _diagnose_with_quorum(hosts: Hosts) -> Diagnosis:
+    if problems := first_objection(rules.ONE_QUORUM, hosts):
+        return _unproven((), problems)
+    quorum = classify_quorum(hosts)
+    proof = evidence.describe_quorum(quorum)
+    if problems := first_objection(rules.WITH_QUORUM, quorum):
+        return _unproven(proof, problems)
+    roles = _roles_with_quorum(quorum, proof)
+    if problems := rules.nospace_alarm(quorum):
+        return replace(roles, verdict=Verdict.RESTARTABLE).refused(problems)
+    problems = all_objections(rules.BEFORE_MEMBERSHIP_CHANGE, quorum)
+    failed_voters = [one for one in quorum.failed if not one.member.is_learner and one.member.client_urls]
+    is_resuming = quorum.has_marker and not roles.removals and not problems
+    if failed_voters and not is_resuming:
+        failures = (f"Member {v.member.name} on {v.host or 'an unknown host'} does not respond." for v in failed_voters)
+        return replace(roles, verdict=Verdict.DEGRADED, proof=(*proof, *failures)).refused(problems)
+    if any(not member.is_learner for member in roles.unstarted):
+        return replace(roles, verdict=Verdict.DEGRADED).refused(problems)
+    if pending := _pending_work(quorum, is_complete=not roles.missing):
+        return replace(roles, verdict=Verdict.UNFINISHED, proof=(*proof, *pending)).refused(problems)
+    return roles.refused(problems)
+
+
+def _diagnose_without_quorum(hosts: Hosts) -> Diagnosis:
+    rollback, proof = hosts.join_rollback, tuple[str, ...]()
+    if rollback is not None:
+        proof = (f"{rollback.survivor} had begun to roll back the join of {member_name(rollback.dropped)}.",)
+    if problems := first_objection(rules.WITHOUT_QUORUM, hosts):
+        return replace(_unproven(proof, problems), settling=any(facts.v2.has_quorum for facts in hosts.current))
+    if rollback is not None:
+        return _roles_alone(hosts, Verdict.LOST, rollback.survivor, JOIN_ROLLBACK_LOSS, (evidence.NO_QUORUM, *proof))
+    outage = classify_outage(hosts)
+    if addresses.prevents_restart(outage):
+        found = _diagnose_force(outage)
+        return replace(found, loss=addresses.describe_loss(found.loss, outage), settling=addresses.may_elect(outage))
+    return _diagnose_restart(outage) if len(outage.intact) >= outage.quorum else _diagnose_force(outage)
+
+
+def _diagnose_restart(outage: Outage) -> Diagnosis:
+    """Return the diagnosis when enough voters have their data to form a quorum."""
+    proof = evidence.describe_outage(outage)
+    intact = [facts for facts in outage.hosts.current if facts.name in outage.intact]
+    if len(intact) == 1 and (recovery := _forcing_recovery(intact[0], outage.hosts)):
+        proof += (f"{intact[0].name} was forced by recovery {recovery} and has to be started again.",)
+        return _roles_alone(outage.hosts, Verdict.UNFINISHED, intact[0].name, SINCE_FORCED, proof)
+    # A forced process votes only for the members that have joined it.
+    voting = [
+        f for f in intact if f.processes and (not f.forced or (f.data and len(f.data.members) > 1 and f.forced_by))
+    ]
+    settling = len(voting) >= outage.quorum
+    problems = all_objections(rules.BEFORE_RESTART, addresses.without_moved(outage))
+    return Diagnosis(Verdict.RESTARTABLE, proof, settling=settling).refused(problems)
+
+
+def _diagnose_force(outage: Outage) -> Diagnosis:
+    """Return the diagnosis when too few voters are known to have their data."""
+    hosts, proof, intact = outage.hosts, evidence.describe_outage(outage), len(outage.intact)
+    if problems := all_objections(rules.BEFORE_FORCE, outage):
+        unknown = len(outage.having(MemberState.UNKNOWN))
+        if intact < outage.quorum <= intact + unknown:
+            reason = f"{intact} intact and {unknown} possibly running members could still form a quorum."
+        else:
+            reason = (
+                "Data that is unreadable, misplaced or on an unreachable host may hold the only copy of recent writes."
+            )
+        # A member that the operator now brings up or repairs must not meet an emptied voter.
+        problems = [*rules.emptied_voter_not_stopped(outage), *problems]
+        return _unproven((*proof, f"Refusing to force a new cluster. {reason}"), problems)
+    if outage.half_forced and len(outage.voters) == 1:  # the forced start had already removed the others
+        proof += (f"The forced start of {outage.newest.name} elected no leader, so it has to be repeated.",)
+    elif intact >= outage.quorum:
+        proof += (addresses.describe_need_to_force(outage),)
+    else:
+        proof += (f"At most {intact} of the {outage.quorum} members needed for a quorum can come back.",)
+    choice = choose_survivor(hosts.inventory, hosts.candidates, outage.intact | outage.half_forced)
+    proof += choice.evidence
+    if choice.survivor is None:
+        return _unproven(proof, choice.problems)
+    uninspected = describe_uninspected(reached_hosts(outage.survey), hosts.inventory, choice.survivor.revision)
+    unverified = (
+        f"If member {member.hex_id} has started after all, writes that only it has are lost, as `accept_loss: true` allows."
+        for member in outage.unverified
+    )
+    loss = lines(choice.loss, uninspected, *unverified)
+    has_read_all = all(v.state is MemberState.INTACT or v.member in outage.unstarted for v in outage.voters)
+    if outage.unstarted and outage.has_every_commit and has_read_all:
+        loss = loss.replace(UNKNOWN_LOSS, "No write is unaccounted for: the voters without data have never started.")
+    return replace(
+        _roles_alone(hosts, Verdict.LOST, choice.survivor.name, loss, proof),
+        unstarted=outage.hostless,
+        settling=any(
+            is_about_to_serve(f, len(outage.voters)) for f in outage.emptied if f.name not in hosts.bootstrapped
+        ),
+    )
+
+
+def _add_moves(found: Diagnosis, hosts: Hosts) -> Diagnosis:
+    """Add the members whose addresses have changed, and refuse if one cannot run on its new address."""
+    found = replace(found, proof=(*found.proof, *addresses.describe_moves(hosts)))
+    return found.refused(addresses.obstacles(hosts, found.survivor, (found.survivor, *found.joiners)))
+
+
+def _add_earlier_recoveries(found: Diagnosis, hosts: Hosts) -> Diagnosis:
+    """Add the members that were removed earlier, and the writes that are lost with an earlier survivor."""
+    stale = hosts.having(HostState.STALE)
+    losses = [survivor.loss for survivor in hosts.lost_survivors.values()]
+    found = replace(
+        found,
+        stale_members=_in_order(hosts.inventory, hosts.removed_by),
+        unfenced=tuple(facts.name for facts in stale if not stays_stopped(facts)),
+        proof=(*found.proof, *evidence.describe_stale_members(hosts), *losses),
+        loss=lines(*losses, f"Further loss: {found.loss}" if losses and found.loss else found.loss),
+    )
+    # A run that continues fences the stale members itself.
+    return found if found.may_continue else found.refused(stale_member_problems(stale), first=True)
+
+
+def _pending_work(quorum: Quorum, *, is_complete: bool) -> list[str]:
+    """Return what is left to do in a cluster with quorum. `is_complete`: every host is a member or about to join."""
+    hosts, joiners = quorum.hosts, quorum.joiners
+    dropped = [one.member for one in quorum.having(MemberState.NEVER_STARTED)]
+    listed = replace(quorum.listed, members=tuple(m for m in quorum.listed.members if m not in dropped))
+    pending = pending_on_hosts(hosts.reached, joiners, quorum.member_hosts, listed)
+    pending += [f"Learner {member.hex_id} has to be removed." for member in dropped]
+    pending += addresses.pending_updates(quorum)
+    pending += pending_client_work(hosts.inventory, hosts.survey, listed, whole=is_complete)
+    stale = hosts.having(HostState.STALE)
+    pending += [f"{f.name}: It has to be fenced." for f in stale if not f.fenced and f.name not in joiners]
+    if is_complete:
+        forced = [facts for facts in hosts.reached if facts.has_removable_force_marker]
+        pending += [f"{facts.name}: The record of its forced start has to be removed." for facts in forced]
+        pending += pending_probes(hosts.reached)
+    return pending
+
+
+def _forcing_recovery(facts: HostFacts, hosts: Hosts) -> str:
+    """Return the recovery that forced this host into a cluster of one and still has to start it; empty if none.
+
+    A finished recovery counts only while members that it removed are present. Otherwise this is an ordinary cluster.
+    """
+    if facts.own_marker is not None and facts.own_marker.forces:
+        return facts.own_marker.recovery
+    return facts.forced_by.recovery if facts.forced_by is not None and facts.name in hosts.removed_by.values() else ""
+
+
+def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> Diagnosis:
+    """Return the roles and the loss for a cluster with quorum, under the provisional verdict HEALTHY."""
+    inventory, reached = quorum.hosts.inventory, quorum.hosts.reached
+    healthy, joiners = {facts.name for facts in quorum.hosts.healthy}, quorum.joiners
+    removals = tuple(one.member for one in quorum.to_remove)
+    unstarted = tuple(one.member for one in quorum.having(MemberState.NEVER_STARTED))
+    is_recovery = quorum.has_marker or any(f.forced_by for f in reached) or not all(m.is_learner for m in removals)
+    loss = loss_with_quorum(
+        quorum.anchor,
+        quorum.listed,
+        reached,
+        unwritten=not quorum.is_written and is_recovery,
+        never_joined=[one.host for one in quorum.to_remove if one.member.name and not one.member.client_urls],
+    )
+    return Diagnosis(
+        verdict=Verdict.HEALTHY,
+        proof=proof,
+        survivor=quorum.anchor.name,
+        loss=loss,
+        members=_in_order(inventory, healthy),
+        others=_in_order(inventory, quorum.outsiders),
+        joiners=_in_order(inventory, joiners),
+        missing=_in_order(inventory, set(inventory.host_names) - healthy - joiners),
+        unknown_members=tuple(
+            member_name(one.member) for one in quorum.failed if not one.host and one.member not in unstarted
+        ),
+        removals=removals,
+        never_written=not quorum.is_written,
+        unstarted=unstarted,
+    )
+
+
+def _roles_alone(hosts: Hosts, verdict: Verdict, survivor: str, loss: str, proof: tuple[str, ...]) -> Diagnosis:
+    """Return a diagnosis in which the survivor starts as a cluster of one and the other hosts join it."""
+    inventory = hosts.inventory
+    others = {facts.name for facts in hosts.reached} - {survivor}
+    joiners = {name for name in others if may_join(inventory, name)}
+    return Diagnosis(
+        verdict=verdict,
+        proof=proof,
+        survivor=survivor,
+        loss=loss,
+        members=(survivor,),
+        others=_in_order(inventory, others),
+        joiners=_in_order(inventory, joiners),
+        missing=_in_order(inventory, set(inventory.host_names) - joiners - {survivor}),
+        down=True,
+    )
+
+
+def _roles_in_restore(hosts: Hosts, decision: Decision) -> Diagnosis:
+    """Return a diagnosis in which all members start from the snapshot at once, and no host joins."""
+    inventory = hosts.inventory
+    return Diagnosis(
+        verdict=Verdict.RESTORE,
+        proof=decision.proof,
+        survivor=decision.coordinator,
+        loss=decision.loss,
+        members=_in_order(inventory, decision.members),
+        others=_in_order(inventory, {facts.name for facts in hosts.reached} - set(decision.started)),
+        missing=_in_order(inventory, set(inventory.host_names) - set(decision.members)),
+        down=not hosts.healthy,
+        restore=decision.restore,
+    )
+
+
+def _unproven(proof: tuple[str, ...], problems: Sequence[Problem]) -> Diagnosis:
+    return Diagnosis(Verdict.UNPROVEN, proof, may_continue=False).refused(problems)
+
+
+def _in_order(inventory: Inventory, names: Collection[str]) -> tuple[str, ...]:
+    return tuple(host.name for host in inventory.etcd.hosts if host.name in names)
+
+
+def pending_on_hosts(
+    reached: Sequence[HostFacts], joiners: Collection[str], member_hosts: Collection[str], listed: MemberList
+) -> list[str]:
+    """Return one line for each thing that an earlier recovery, or the outage itself, has left to do."""
+    pending = [f"{name}: It has to rejoin the cluster." for name in sorted(joiners)]
+    pending += [f"Member {member_name(m)} is a learner and has to be promoted." for m in listed.members if m.is_learner]
+    for facts in reached:
+        name, marker = facts.name, facts.marker
+        if facts.unit.fenced and (name in joiners or name in member_hosts):  # any other host is meant to stay fenced
+            pending.append(f"{name}: It is still fenced.")
+        if facts.unit.forced:
+            pending.append(f"{name}: --force-new-cluster is still enabled.")
+        elif facts.forced and marker:
+            pending.append(f"{name}: etcd was started with --force-new-cluster and has to be restarted.")
+        pending += [
+            f"{name}: --force-new-cluster is enabled, but not by Requorum ({where})."
+            for where in manual_force_flags(facts)
+        ]
+        if marker:
+            pending.append(f"{name}: Recovery {marker.recovery}, started by {marker.operator}, is unfinished.")
+    return pending

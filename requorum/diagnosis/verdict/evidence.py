@@ -1,0 +1,85 @@
+"""Describe the classified hosts and members. These lines become `Diagnosis.proof`; no decision depends on them."""
+
+from __future__ import annotations
+
+from requorum.diagnosis.hazards.deleted_data import check_data_directory
+from requorum.diagnosis.preflight.start_failures import describe_unusable_data
+from requorum.diagnosis.restore.records import find_superseded
+from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
+from requorum.diagnosis.verdict.members import ClassifiedMember, Hosts, HostState, MemberState, Outage, Quorum
+from requorum.diagnosis.verdict.unreachable import addresses_of_member, describe_listeners
+from requorum.diagnosis.verdict.unstarted import describe_unstarted
+from requorum.diagnosis.wording import as_sentence, member_name, member_names, names_of
+from requorum.facts.host import HostFacts
+
+NO_QUORUM = "No member responds to a linearizable read."
+
+
+def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
+    """Return which members are healthy, and anything unusual about them."""
+    healthy = quorum.hosts.healthy
+    count = f"{len(healthy)} of {len(quorum.listed.voters)} voting members"
+    found = [f"{count} respond to a linearizable read: {names_of(healthy)}."]
+    found += [f"{f.name}: {as_sentence(text)}" for f in healthy for text in f.v2.differences(f.api.members)]
+    found += [str(problem) for f in healthy for problem in check_data_directory(f)]
+    found += [describe_unstarted(one.member) for one in quorum.having(MemberState.NEVER_STARTED)]
+    if not quorum.is_written:
+        found.append("Nothing was ever written to this cluster through the v3 API. Its members may have been emptied.")
+    return tuple(found)
+
+
+def describe_outage(outage: Outage) -> tuple[str, ...]:
+    """Return the member list that counts and the condition of each voter."""
+    names = member_names(voter.member for voter in outage.voters)
+    return (
+        NO_QUORUM,
+        f"The newest WAL, on {outage.newest.name}, lists {len(outage.voters)} voting members: {names}. "
+        f"A quorum needs {outage.quorum}.",
+        *(_describe_voter(voter, outage) for voter in outage.voters if voter.state is not MemberState.NEVER_STARTED),
+        *(describe_unstarted(m) for m in outage.hostless if m not in outage.unverified),
+        *outage.stale_copies,
+    )
+
+
+def _describe_voter(voter: ClassifiedMember, outage: Outage) -> str:
+    name, facts = member_name(voter.member), voter.facts
+    subject = name if voter.host in ("", name) else f"{name} on {voter.host}"
+    if voter.member in outage.unstarted:
+        subject += " (added, no start recorded)"
+    if voter.host in outage.hosts.bootstrapped and facts is not None:
+        return f"{subject}: Its data is gone, and it has bootstrapped another cluster. etcd is {facts.unit.state}."
+    if voter.host in outage.hosts.rejoined:
+        return f"{subject}: Its own data is gone. It has only what it has received since it rejoined."
+    if voter.state is MemberState.LOST:
+        return f"{subject}: The host is unreachable and declared lost."
+    if facts is None:
+        where = "The host is unreachable." if voter.host else "Its host is not in the inventory."
+        if listeners := describe_listeners(addresses_of_member(voter.member), outage.survey):
+            return f"{subject}: {where} The member is running, so it cannot count as lost: {listeners}"
+        return f"{subject}: {where} The member may be running."
+    if voter.state is MemberState.HALF_FORCED:
+        return f"{subject}: A forced start began but elected no leader. It can only be forced again."
+    data = "Its data is intact." if voter.state is MemberState.INTACT else as_sentence(describe_unusable_data(facts))
+    return f"{subject}: {data} etcd is {facts.unit.state}."
+
+
+def describe_stale_members(hosts: Hosts) -> tuple[str, ...]:
+    """Return a line for each host whose member was removed."""
+    causes = dict.fromkeys(find_superseded(hosts.reached), "The cluster was restored without it")
+    return tuple(
+        f"{facts.name}: {causes.get(facts.name, 'Its member was removed')}, according to {hosts.removed_by[facts.name]}. "
+        f"{_describe_stale_data(facts)} It must be fenced before anything else."
+        for facts in hosts.having(HostState.STALE)
+    )
+
+
+def _describe_stale_data(facts: HostFacts) -> str:
+    if is_freshly_bootstrapped(facts):
+        return "It was emptied, and etcd has started there without data."
+    if facts.api.is_healthy and facts.api.status is not None:
+        return (
+            f"It is serving in the old cluster, which has a quorum of its own (revision {facts.api.status.revision})."
+        )
+    if facts.data is not None and not facts.data.error:
+        return f"It has stale data (revision {facts.data.revision})."
+    return "It has stale data."

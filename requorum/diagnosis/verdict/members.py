@@ -1,0 +1,359 @@
+"""Classify each host and each member once. The rules and the verdict build on these values.
+
+`classify` gives every host of the inventory a `HostState`. The members of the list that counts then get a
+`MemberState`: from `classify_quorum` if a member is healthy, otherwise from `classify_outage`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+
+from requorum.diagnosis.hazards.stale_copies import drop_stale_copies
+from requorum.diagnosis.preflight.start_failures import hosts_with_alarm
+from requorum.diagnosis.restore.records import find_restored_cluster
+from requorum.diagnosis.verdict.data_loss import LostSurvivor, find_lost_survivors
+from requorum.diagnosis.verdict.lineage import (
+    JoinRollback,
+    can_follow,
+    find_stale_members,
+    host_of,
+    own_id,
+    unfinished_join_rollback,
+)
+from requorum.diagnosis.verdict.survivor import Candidate, candidates
+from requorum.diagnosis.verdict.unreachable import Survey, is_declared_lost, reached_hosts
+from requorum.diagnosis.verdict.unstarted import (
+    accepts_connections,
+    is_in_every_quorum,
+    is_unannounced,
+    unstarted_on_disk,
+)
+from requorum.facts.api import Member, MemberList
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+
+
+class HostState(Enum):
+    """What the survey found on a host."""
+
+    HEALTHY = auto()
+    """Its member responds to a linearizable read."""
+    DOWN = auto()
+    """It was reached, but no member responds there."""
+    STALE = auto()
+    """Its member was removed from the cluster, and its old data is still there. It counts for no verdict."""
+    UNREACHABLE = auto()
+    """It could not be surveyed."""
+
+
+class MemberState(Enum):
+    """The condition of a member in the list that counts."""
+
+    HEALTHY = auto()
+    """It responds to a linearizable read."""
+    JOINING = auto()
+    """Its host is to start it, for the first time or with the data that it has. Only with quorum."""
+    NEVER_STARTED = auto()
+    """It was added and has never started. No host of the inventory advertises its URL, and nothing responds there."""
+    INTACT = auto()
+    """It does not respond, but it could be started with the data that it has."""
+    HALF_FORCED = auto()
+    """A forced start began on its data and never elected a leader. It can only be forced again. Only without quorum."""
+    DAMAGED = auto()
+    """Its data cannot be read, and the operator has not declared it lost."""
+    NO_USABLE_DATA = auto()
+    """Its host was reached, but the member cannot continue with what is there."""
+    LOST = auto()
+    """Its host is unreachable and declared lost, and nothing responds at its addresses."""
+    UNKNOWN = auto()
+    """It may be running: its host is unreachable and does not count as lost, or is not in the inventory."""
+
+
+@dataclass(frozen=True)
+class ClassifiedMember:
+    """A member, its host and its condition."""
+
+    member: Member
+    host: str
+    """The host's name; empty if the inventory does not list it."""
+    facts: HostFacts | None
+    """None if the host was not reached."""
+    state: MemberState
+
+
+@dataclass(frozen=True)
+class Hosts:
+    """The etcd hosts of the inventory, classified."""
+
+    inventory: Inventory
+    survey: Survey
+    states: Mapping[str, HostState]
+    removed_by: Mapping[str, str]
+    """For each stale host, a host whose cluster has removed its member."""
+    lost_survivors: Mapping[str, LostSurvivor]
+    """The hosts that an earlier recovery has forced and whose data is gone."""
+    candidates: tuple[Candidate, ...]
+    """The hosts that are not stale and whose data is readable and was ever written to, best first."""
+    join_rollback: JoinRollback | None
+    """A rollback of a join that an earlier run began and did not finish."""
+    bootstrapped: frozenset[str] = frozenset()
+    """The hosts that count as emptied, although they have bootstrapped another cluster since."""
+    rejoined: frozenset[str] = frozenset()
+    """The hosts that count as emptied, although they have rejoined under their old IDs since."""
+
+    def having(self, *states: HostState) -> list[HostFacts]:
+        """Return the facts of the reached hosts that are in one of these states."""
+        return [facts for facts in self.reached if self.states[facts.name] in states]
+
+    @property
+    def reached(self) -> list[HostFacts]:
+        """All hosts that were reached."""
+        return reached_hosts(self.survey)
+
+    @property
+    def current(self) -> list[HostFacts]:
+        """The reached hosts that are not stale."""
+        return self.having(HostState.HEALTHY, HostState.DOWN)
+
+    @property
+    def healthy(self) -> list[HostFacts]:
+        """The hosts that are not stale and whose member responds to a linearizable read."""
+        return self.having(HostState.HEALTHY)
+
+
+@dataclass(frozen=True)
+class Quorum:
+    """A cluster that has quorum, with the members that it lists."""
+
+    hosts: Hosts
+    anchor: HostFacts
+    """The host whose member list counts: the survivor of a recovery if it is healthy, otherwise the leader."""
+    leader: HostFacts
+    """The leader's host, or the first healthy host if the leader's is not among them."""
+    listed: MemberList
+    members: tuple[ClassifiedMember, ...]
+    is_written: bool
+    """Something has been written through the v3 API."""
+    has_marker: bool
+    """A reached host has the marker of an unfinished recovery."""
+    out_of_space: tuple[str, ...]
+    """The hosts that report a NOSPACE alarm, unless a resumed recovery is going to clear it."""
+
+    def having(self, *states: MemberState) -> list[ClassifiedMember]:
+        """Return the members that are in one of these states."""
+        return [member for member in self.members if member.state in states]
+
+    @property
+    def member_hosts(self) -> set[str]:
+        """The inventory hosts that have a listed member."""
+        return {member.host for member in self.members if member.host}
+
+    @property
+    def failed(self) -> list[ClassifiedMember]:
+        """The members that are not healthy."""
+        return [member for member in self.members if member.state is not MemberState.HEALTHY]
+
+    @property
+    def to_remove(self) -> list[ClassifiedMember]:
+        """The members that cannot come back."""
+        return self.having(MemberState.NO_USABLE_DATA, MemberState.LOST, MemberState.NEVER_STARTED)
+
+    @property
+    def outsiders(self) -> set[str]:
+        """The reached hosts that have no member in this cluster, or will have none after the removals."""
+        staying = self.member_hosts - {member.host for member in self.to_remove}
+        return {f.name for f in self.hosts.reached if f.name not in staying} | self.hosts.removed_by.keys()
+
+    @property
+    def joiners(self) -> set[str]:
+        """The hosts that are to join, or to finish joining."""
+        new = {name for name in self.outsiders if may_join(self.hosts.inventory, name)}
+        return new | {member.host for member in self.having(MemberState.JOINING)}
+
+
+@dataclass(frozen=True)
+class Outage:
+    """A cluster without quorum, with the voters that its newest WAL lists."""
+
+    hosts: Hosts
+    survey: Survey
+    """The survey without nearby copies of data that are known to contain nothing new."""
+    stale_copies: tuple[str, ...]
+    """A description of each of those copies."""
+    newest: Candidate
+    """The candidate whose member list counts."""
+    voters: tuple[ClassifiedMember, ...]
+    intact: frozenset[str]
+    """The hosts that have the data of a voter, and on which it could be started."""
+    half_forced: frozenset[str]
+    """The hosts that have the data of a voter, and on which it can only be forced."""
+    unstarted: tuple[Member, ...] = ()
+    """The voters and learners whose start no data records."""
+    has_every_commit: bool = False
+    """Every quorum needs one of the voters whose data was read, so nothing was committed without them."""
+
+    @property
+    def hostless(self) -> tuple[Member, ...]:
+        """Those of `unstarted` that have no host in the inventory, and at whose URLs nothing responds."""
+        inventory, survey = self.hosts.inventory, self.survey
+        return tuple(
+            m for m in self.unstarted if not host_of(m, inventory, survey) and not accepts_connections(m, survey)
+        )
+
+    @property
+    def unverified(self) -> tuple[Member, ...]:
+        """Those of `hostless` that could have started later, and have received writes that were not read."""
+        return () if self.has_every_commit else tuple(member for member in self.hostless if not member.is_learner)
+
+    def having(self, *states: MemberState) -> list[ClassifiedMember]:
+        """Return the voters that are in one of these states."""
+        return [voter for voter in self.voters if voter.state in states]
+
+    @property
+    def quorum(self) -> int:
+        """The number of voters that a quorum needs."""
+        return len(self.voters) // 2 + 1
+
+    @property
+    def emptied(self) -> list[HostFacts]:
+        """The hosts of voters that could vote without their data. A stopped etcd does not start on damaged data."""
+        return [
+            voter.facts
+            for voter in self.having(MemberState.NO_USABLE_DATA, MemberState.DAMAGED)
+            if voter.facts is not None and (voter.state is MemberState.NO_USABLE_DATA or voter.facts.unit.is_running)
+        ]
+
+
+def may_join(inventory: Inventory, name: str) -> bool:
+    """Return whether the inventory allows a host to join the cluster."""
+    return inventory.etcd.rejoin is None or name in inventory.etcd.rejoin
+
+
+def has_damaged_data(facts: HostFacts, inventory: Inventory) -> bool:
+    """Return whether a host's data cannot be read. Once the host is declared lost, its data counts as gone instead."""
+    return facts.data is not None and bool(facts.data.error) and not inventory.host(facts.name).lost
+
+
+def classify(inventory: Inventory, survey: Survey, bootstrapped: Iterable[str] = ()) -> Hosts:
+    """Classify the etcd hosts of the inventory. For `bootstrapped`, see `Hosts`."""
+    reached = reached_hosts(survey)
+    removed_by = find_stale_members(reached)
+    current = [facts for facts in reached if facts.name not in removed_by]
+    states = dict.fromkeys(survey, HostState.UNREACHABLE)
+    states |= {f.name: HostState.HEALTHY if f.api.is_healthy else HostState.DOWN for f in current}
+    states |= dict.fromkeys(removed_by, HostState.STALE)
+    unwritten = {f.name for f in current if f.data is not None and f.data.unwritten}
+    ranked = candidates(current, keep_tail=inventory.etcd.keep_tail)
+    restored = find_restored_cluster(reached)
+    since = restored.marker.recovery if restored else ""  # a restore has discarded the writes of any earlier survivor
+    lost_survivors = find_lost_survivors(inventory, survey, current)
+    return Hosts(
+        inventory=inventory,
+        survey=survey,
+        states=states,
+        removed_by=removed_by,
+        lost_survivors={name: lost for name, lost in lost_survivors.items() if lost.recovery >= since},
+        candidates=tuple(c for c in ranked if c.name not in unwritten),
+        join_rollback=unfinished_join_rollback(current),
+        bootstrapped=frozenset(bootstrapped),
+    )
+
+
+def classify_quorum(hosts: Hosts) -> Quorum:
+    """Classify the members that the running cluster lists. At least one host must be healthy."""
+    inventory, survey, healthy = hosts.inventory, hosts.survey, hosts.healthy
+    leader = next((f for f in healthy if f.api.status and f.api.status.leader == f.api.status.member_id), healthy[0])
+    anchor = next(iter([f for f in healthy if f.own_marker] or [f for f in healthy if f.forced_by]), leader)
+    listed = {f.name: f.api.members for f in healthy if f.api.members is not None}[anchor.name]
+    is_written = anchor.api.status is None or anchor.api.status.revision > 1
+    has_marker = any(f.marker for f in hosts.reached)
+
+    def state_of(member: Member, host: str, facts: HostFacts | None) -> MemberState:
+        if is_unannounced(member) and not _is_host_for(member, host, facts) and not accepts_connections(member, survey):
+            return MemberState.NEVER_STARTED
+        if facts is None:
+            return _unreached_state(member, host, hosts)
+        if hosts.states[host] is HostState.HEALTHY:
+            return MemberState.HEALTHY
+        if not member.client_urls:
+            return MemberState.JOINING
+        if can_follow(facts, member, listed, written=is_written):
+            in_recovery = has_marker or member.is_learner or facts.unit.fenced or facts.move is not None
+            return MemberState.JOINING if in_recovery else MemberState.INTACT
+        if has_damaged_data(facts, inventory) and not member.is_learner:
+            return MemberState.DAMAGED
+        return MemberState.NO_USABLE_DATA
+
+    located = [_locate(member, inventory, survey) for member in listed.members]
+    classified = [ClassifiedMember(*found, state_of(*found)) for found in located]
+    clears_alarm = anchor.forced or anchor.needs_verification
+    return Quorum(
+        hosts=hosts,
+        anchor=anchor,
+        leader=leader,
+        listed=listed,
+        members=tuple(
+            replace(m, host="", facts=None) if m.state is MemberState.NEVER_STARTED else m for m in classified
+        ),
+        is_written=is_written,
+        has_marker=has_marker,
+        out_of_space=() if clears_alarm else tuple(hosts_with_alarm(healthy, "NOSPACE")),
+    )
+
+
+def classify_outage(hosts: Hosts) -> Outage:
+    """Classify the voters that the newest WAL lists. There must be at least one candidate."""
+    inventory, ranked = hosts.inventory, hosts.candidates
+    newest = max([c for c in ranked if not c.half_forced] or ranked, key=lambda c: c.last)
+    survey, stale_copies = (hosts.survey, []) if newest.refusal else drop_stale_copies(hosts.survey, newest)
+    voters = [member for member in newest.members if not member.is_learner]
+    by_id = {c.node_id: c for c in ranked}
+    with_data = [by_id[member.id] for member in voters if member.id in by_id]
+    intact = frozenset(c.name for c in with_data if not c.half_forced)
+    half_forced = frozenset(c.name for c in with_data if c.half_forced)
+    data = next(facts.data for facts in hosts.current if facts.name == newest.name and facts.data is not None)
+    unstarted = unstarted_on_disk(data, hosts.reached)
+
+    def state_of(member: Member, host: str, facts: HostFacts | None) -> MemberState:
+        if not host and member in unstarted and not accepts_connections(member, survey):
+            return MemberState.NEVER_STARTED
+        if facts is None:
+            return _unreached_state(member, host, hosts)
+        if host in half_forced:
+            return MemberState.HALF_FORCED
+        if host in intact:
+            return MemberState.INTACT
+        return MemberState.DAMAGED if has_damaged_data(facts, inventory) else MemberState.NO_USABLE_DATA
+
+    located = [_locate(member, inventory, survey) for member in voters]
+    return Outage(
+        hosts=hosts,
+        survey=survey,
+        stale_copies=tuple(stale_copies),
+        newest=newest,
+        voters=tuple(ClassifiedMember(*found, state_of(*found)) for found in located),
+        intact=intact,
+        half_forced=half_forced,
+        unstarted=unstarted,
+        has_every_commit=is_in_every_quorum({c.node_id for c in with_data}, data),
+    )
+
+
+def _is_host_for(member: Member, host: str, facts: HostFacts | None) -> bool:
+    """Return whether the host of an unstarted member can start it, or may. etcd refuses to start under another URL."""
+    if facts is None:
+        return bool(host)
+    return own_id(facts) == member.id or set(facts.conf.peer_urls) == set(member.peer_urls)
+
+
+def _locate(member: Member, inventory: Inventory, survey: Survey) -> tuple[Member, str, HostFacts | None]:
+    host = host_of(member, inventory, survey)
+    facts = survey.get(host)
+    return member, host, facts if isinstance(facts, HostFacts) else None
+
+
+def _unreached_state(member: Member, host: str, hosts: Hosts) -> MemberState:
+    lost = host and is_declared_lost(host, hosts.inventory, hosts.survey, member)
+    return MemberState.LOST if lost else MemberState.UNKNOWN

@@ -1,0 +1,487 @@
+"""The rules that can refuse a recovery, in the order in which they are applied.
+
+A rule takes classified hosts or members and returns problems; an empty list means that it has no objection. The order
+matters for safety: a later rule relies on the earlier ones having passed, and its remedy could destroy data that an
+earlier rule protects. The lists are at the end of this module; docs/design/hazards.md describes the hazards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from typing import TypeVar
+
+from requorum import invocation
+from requorum.diagnosis.addresses import cannot_listen, moved_member_still_voting
+from requorum.diagnosis.hazards import blockers, cloned_member, deleted_data, foreign_cluster, misplaced_data
+from requorum.diagnosis.keep_stopped import emptied_voter_problems
+from requorum.diagnosis.preflight.capacity import nospace_remedy
+from requorum.diagnosis.preflight.runtime import runtime_conflicts
+from requorum.diagnosis.preflight.start_failures import (
+    describe_unusable_data,
+    down_reasons,
+    hosts_with_alarm,
+    start_advice,
+    start_command,
+)
+from requorum.diagnosis.restore.records import find_superseded
+from requorum.diagnosis.verdict.data_loss import unaccepted_losses
+from requorum.diagnosis.verdict.lineage import fenced_without_marker, host_of
+from requorum.diagnosis.verdict.members import Hosts, MemberState, Outage, Quorum, has_damaged_data
+from requorum.diagnosis.verdict.unreachable import (
+    addresses_of_host,
+    connection_problems,
+    expected_host,
+    find_unread_data,
+    is_declared_lost,
+    is_listening,
+    reached_hosts,
+    shows_signs_of_life,
+    unreachable_host_problem,
+    unreachable_member_problem,
+)
+from requorum.diagnosis.wording import RERUN, as_sentence, command, lines, member_names, names_of, set_lost
+from requorum.etcd.storage.backend import DbMember
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.v2_api import V3_DOWN_ADVICE
+from requorum.problems import Problem
+
+Subject = TypeVar("Subject")
+Rule = Callable[[Subject], list[Problem]]
+
+
+def first_objection(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Problem]:
+    """Return the problems of the first rule that finds any. The rules after it are not applied."""
+    return next((problems for rule in rules if (problems := rule(subject))), [])
+
+
+def all_objections(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Problem]:
+    """Return the problems of all rules, in their order."""
+    return [problem for rule in rules for problem in rule(subject)]
+
+
+# Rules for every cluster
+
+
+def no_host_reached(hosts: Hosts) -> list[Problem]:
+    """Refuse if there are no facts at all."""
+    if hosts.reached:
+        return []
+    summary = "No host of the inventory could be reached."
+    return [Problem("no-host-reachable", "", summary), *connection_problems(hosts.survey)]
+
+
+def runtime_conflict(hosts: Hosts) -> list[Problem]:
+    """Refuse if etcd is run in two ways on a host, or not in the way that the inventory declares."""
+    return runtime_conflicts(hosts.reached, hosts.inventory.etcd.runtime)
+
+
+def unsupported_host(hosts: Hosts) -> list[Problem]:
+    """Refuse if the facts of a host cannot be trusted, or its etcd cannot be operated."""
+    return blockers.find_blockers(hosts.reached, hosts.inventory)
+
+
+def data_only_in_open_files(hosts: Hosts) -> list[Problem]:
+    """Refuse if data exists only in files that a running etcd has open."""
+    return deleted_data.find_deleted_data(hosts.survey)
+
+
+def member_on_two_hosts(hosts: Hosts) -> list[Problem]:
+    """Refuse if a member would be counted twice."""
+    return cloned_member.find_cloned_members(hosts.current)
+
+
+def data_not_read(hosts: Hosts) -> list[Problem]:
+    """Refuse if a reached host did not deliver its data."""
+    return find_unread_data(hosts.reached)
+
+
+def fenced_by_unknown_recovery(hosts: Hosts) -> list[Problem]:
+    """Refuse if a recovery has fenced members, and the cluster that it made may run on a host that was not read."""
+    return blockers.removed_elsewhere(hosts.inventory, hosts.survey, fenced_without_marker(hosts.current))
+
+
+def earlier_survivor_lost(hosts: Hosts) -> list[Problem]:
+    """Refuse to fall back to data from before a forced start until the operator has accepted the loss."""
+    return unaccepted_losses(hosts.lost_survivors, hosts.inventory, hosts.survey)
+
+
+def member_lists_differ(hosts: Hosts) -> list[Problem]:
+    """Refuse if the healthy members belong to more than one cluster."""
+    lists = {f.name: f.api.members for f in hosts.healthy if f.api.members is not None}
+    if len({(listed.cluster_id, frozenset(m.id for m in listed.members)) for listed in lists.values()}) <= 1:
+        return []
+    summary = lines(
+        "The healthy members disagree about who is in the cluster.",
+        *(f"{name} reports cluster {one.cluster_id:x}: {member_names(one.members)}." for name, one in lists.items()),
+        *(f"{f.name} is at revision {f.api.status.revision}." for f in hosts.healthy if f.api.status is not None),
+    )
+    remedy = "Do not continue by hand either. Find out which members your clients write to, and stop the others."
+    return [Problem("member-lists-differ", "", summary, remedy)]
+
+
+# Rules for a cluster with quorum: is it the right cluster?
+
+
+def named_survivor_not_a_member(quorum: Quorum) -> list[Problem]:
+    """Refuse if the operator expects the data on a host that is not in the running cluster."""
+    named = quorum.hosts.inventory.etcd.survivor
+    if not named or named in quorum.member_hosts:
+        return []
+    return [
+        Problem(
+            "survivor-not-member",
+            "",
+            f"The inventory sets `survivor: {named}`, but that host is not a member of the running cluster.",
+            lines(
+                "If the running cluster is yours, set `survivor: auto`.",
+                f"If {named} has your data, stop etcd on the other hosts.",
+            ),
+        )
+    ]
+
+
+def quorum_of_other_cluster(quorum: Quorum) -> list[Problem]:
+    """Refuse if data on a host contradicts the running cluster."""
+    hosts, superseded = quorum.hosts, find_superseded(quorum.hosts.reached)
+    others = [facts for facts in hosts.reached if facts.name not in superseded]
+    return foreign_cluster.foreign_cluster_with_quorum(quorum.anchor, quorum.listed, others, hosts.removed_by)
+
+
+def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
+    """Refuse if an unfinished recovery may have forced a host outside the running cluster."""
+    return blockers.other_recovery(quorum.hosts.inventory, quorum.hosts.survey, members=quorum.member_hosts)
+
+
+def corrupt_alarm(quorum: Quorum) -> list[Problem]:
+    """Refuse if etcd itself reports differing data. If NOSPACE is raised too, `nospace_alarm` refuses instead."""
+    reporting = hosts_with_alarm(quorum.hosts.healthy, "CORRUPT")
+    if not reporting or quorum.out_of_space:
+        return []
+    return [
+        Problem(
+            "alarm-corrupt",
+            "",
+            f"The CORRUPT alarm is raised, so members have different data. Reported by {', '.join(reporting)}.",
+            "Find out which members have your data before you restart any of them.",
+        )
+    ]
+
+
+def nospace_alarm(quorum: Quorum) -> list[Problem]:
+    """Refuse if the cluster has exceeded its quota. That needs maintenance, not a recovery."""
+    if not quorum.out_of_space:
+        return []
+    summary = f"The NOSPACE alarm is raised, so etcd refuses every write. Reported by {', '.join(quorum.out_of_space)}."
+    return [Problem("alarm-nospace", "", summary, nospace_remedy(quorum.anchor.conf))]
+
+
+# Rules for a cluster with quorum: may its membership be changed?
+
+
+def member_needs_operator(quorum: Quorum) -> list[Problem]:
+    """Refuse while a failed member could still come back: it has its data, or its data or host is in doubt."""
+    problems = []
+    for one in quorum.having(MemberState.INTACT, MemberState.DAMAGED, MemberState.UNKNOWN):
+        if one.facts is None:
+            problems.append(unreachable_member_problem(one.member, one.host, quorum.hosts.survey))
+        elif one.state is MemberState.DAMAGED:
+            problems.append(_damaged_data_problem(one.facts))
+        else:
+            summary = "Its member does not respond, but it has its data and need not be replaced."
+            problems += [
+                *down_reasons(one.facts),
+                Problem("member-stopped", one.host, summary, start_command(one.facts)),
+            ]
+    return problems
+
+
+def sender_has_lost_its_directory(quorum: Quorum) -> list[Problem]:
+    """Refuse if the member that would send its data to a joiner or a backup cannot read it."""
+    if not quorum.failed and not quorum.joiners:
+        return []
+    return deleted_data.problems_before_join(quorum.anchor, quorum.leader, quorum.hosts.healthy)
+
+
+def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
+    """Refuse to remove a voter if too few are healthy to explain the quorum.
+
+    A member with a slow disk can vote and still miss the survey's deadline. The quorum may depend on it.
+    """
+    needed, healthy = len(quorum.listed.voters) // 2 + 1, len(quorum.hosts.healthy)
+    removals = [one.member for one in quorum.to_remove]
+    if healthy >= needed or all(member.is_learner for member in removals):
+        return []
+    return [
+        Problem(
+            "quorum-depends-on-slow-member",
+            "",
+            f"A quorum needs {needed} members, but only {healthy} responded. "
+            "Another member is voting and did not respond in time.",
+            lines(
+                f"Do not stop or remove {member_names(removals)} yet.",
+                f"Find that member and make it respond. Its service log may report a slow disk. {RERUN}",
+            ),
+        )
+    ]
+
+
+# Rules for a cluster without quorum: is the quorum really gone, and is the data all of one cluster?
+
+
+def quorum_on_v2_api(hosts: Hosts) -> list[Problem]:
+    """Refuse if the v2 API reports a quorum that the v3 API does not."""
+    reporting = [facts for facts in hosts.current if facts.v2.has_quorum]
+    if not reporting:
+        return []
+    summary = f"No host responds on the v3 API, but the v2 API of {names_of(reporting)} reports a healthy member."
+    return [Problem("v3-api-down", "", summary, V3_DOWN_ADVICE)]
+
+
+def database_still_written(hosts: Hosts) -> list[Problem]:
+    """Refuse if a member keeps writing to its database, which takes a quorum."""
+    return deleted_data.find_active_writers(hosts.current)
+
+
+def other_recovery_unfinished(hosts: Hosts) -> list[Problem]:
+    """Refuse if an unfinished recovery may have forced a host whose data is not known."""
+    return blockers.other_recovery(hosts.inventory, hosts.survey)
+
+
+def data_of_two_clusters(hosts: Hosts) -> list[Problem]:
+    """Refuse if the data on the hosts does not belong to one history."""
+    return foreign_cluster.foreign_cluster_on_disk(hosts.current)
+
+
+def dropped_voter_may_be_running(hosts: Hosts) -> list[Problem]:
+    """Refuse to finish a join rollback while the voter that it drops shows signs of life."""
+    if hosts.join_rollback is None:
+        return []
+    dropped = hosts.join_rollback.dropped
+    host = host_of(dropped, hosts.inventory, hosts.survey)
+    if not shows_signs_of_life(host, dropped, hosts.survey):
+        return []
+    return [unreachable_member_problem(dropped, host, hosts.survey)]
+
+
+def no_usable_data(hosts: Hosts) -> list[Problem]:
+    """Refuse if there is nothing to recover from."""
+    if hosts.candidates or hosts.join_rollback is not None:
+        return []
+    current = hosts.current
+    summary = lines(
+        "No reached host has readable member data.",
+        *(f"{facts.name}: {as_sentence(describe_unusable_data(facts))}" for facts in current),
+    )
+    remedy = lines(
+        "Bring up a host that has data, or restore the cluster from a snapshot:",
+        command(invocation.command("recovery", restore="SNAPSHOT")),
+        "SNAPSHOT is a local file, HOST:PATH, or the directory of a backup.",
+    )
+    if any(facts.data is not None and facts.data.unwritten for facts in current):
+        remedy = lines(remedy, "If this cluster is new and never had any data, start etcd on its hosts by hand.")
+    return [
+        *misplaced_data.find_misplaced_data(current, hosts.inventory, 0),
+        Problem("no-usable-data", "", summary, remedy),
+        *connection_problems(hosts.survey),
+    ]
+
+
+# Rules for a cluster without quorum: is a forced start needed, and has all data been seen?
+
+
+def emptied_voter_not_stopped(outage: Outage) -> list[Problem]:
+    """Ask that voters without data be kept stopped. This accompanies other refusals, and never refuses by itself."""
+    return emptied_voter_problems(outage.emptied)
+
+
+def damaged_data(outage: Outage) -> list[Problem]:
+    """Refuse while data is unreadable."""
+    return [_damaged_data_problem(f) for f in outage.hosts.current if has_damaged_data(f, outage.hosts.inventory)]
+
+
+def data_in_wrong_place(outage: Outage) -> list[Problem]:
+    """Refuse while a host without member data has something nearby that may be newer."""
+    ranked, voter_hosts = outage.hosts.candidates, {voter.host for voter in outage.voters}
+    # A host without a listed voter may have had a member that joined after the newest WAL ends.
+    others = [facts for facts in reached_hosts(outage.survey) if facts.name not in voter_hosts]
+    return misplaced_data.find_misplaced_data(
+        [*outage.emptied, *others],
+        outage.hosts.inventory,
+        max(c.revision for c in ranked),
+        max(c.max_revision for c in ranked),
+    )
+
+
+def voter_may_be_running(outage: Outage) -> list[Problem]:
+    """Refuse while a voter is neither inspected nor declared lost."""
+    return [unreachable_member_problem(v.member, v.host, outage.survey) for v in outage.having(MemberState.UNKNOWN)]
+
+
+def unlisted_host_unreachable(outage: Outage) -> list[Problem]:
+    """Refuse while any other host is unreachable and not declared lost. Its member may be newer than every WAL read."""
+    inventory, survey = outage.hosts.inventory, outage.survey
+    covered = {voter.host for voter in outage.voters} | _uncommitted_voters(outage).keys()
+    problems = []
+    for name, facts in survey.items():
+        if isinstance(facts, UnreachableHost) and name not in covered and not is_declared_lost(name, inventory, survey):
+            addresses = addresses_of_host(name, inventory, survey)
+            problem = unreachable_host_problem(facts, addresses, survey)
+            if not is_listening(addresses, survey):
+                new_host = (
+                    "If it is a new host that never had a member, take it out of the inventory until it is ready."
+                )
+                problem = replace(problem, remedy=lines(problem.remedy, new_host))
+            problems.append(problem)
+    return problems
+
+
+def uncommitted_voter_may_be_running(outage: Outage) -> list[Problem]:
+    """Refuse while a voter whose addition may be committed is neither inspected nor declared lost.
+
+    The commit index reaches the disk later than the entry. With that voter, other members may have formed a quorum and
+    accepted more writes.
+    """
+    inventory, survey = outage.hosts.inventory, outage.survey
+    hostless = {member.id for member in outage.hostless}
+    added = [member for member in _uncommitted_voters(outage).values() if member.id not in hostless]
+    return [unreachable_member_problem(member, host_of(member, inventory, survey), survey) for member in added]
+
+
+def unstarted_voter_may_have_started(outage: Outage) -> list[Problem]:
+    """Refuse if a voter could have started after the last entry that was read, until the operator accepts that risk."""
+    if outage.hosts.inventory.etcd.accept_loss and outage.hosts.inventory.etcd.survivor:
+        return []
+    best = next((c for c in outage.hosts.candidates if not c.refusal), outage.newest)
+    return [
+        Problem(
+            "unstarted-member-unverified",
+            "",
+            f"Member {member.hex_id} was added at {', '.join(member.peer_urls)}, and had not started when the WAL of "
+            f"{outage.newest.name} ended. The lost members could have continued with it, so it may have later writes.",
+            lines(
+                "If a host has that address, add it to etcd.hosts in the inventory.",
+                "If the member never started, set these two lines under `etcd:` in the inventory, then rerun:",
+                command(f"survivor: {best.name}"),
+                command("accept_loss: true"),
+            ),
+        )
+        for member in outage.unverified
+    ]
+
+
+def members_can_be_started(outage: Outage) -> list[Problem]:
+    """Tell the operator which members to start. It applies only if enough of them have their data for a quorum."""
+    inventory, count = outage.hosts.inventory, len(outage.intact)
+    intact = [
+        facts
+        for host in inventory.etcd.hosts
+        if host.name in outage.intact and isinstance(facts := outage.survey[host.name], HostFacts)
+    ]
+    members = {member.id: member for member in outage.newest.members}
+    owners = {f.name: expected_host(members[f.data.node_id], inventory) for f in intact if f.data and f.data.node_id}
+    have = "1 member has its data" if count == 1 else f"{count} members have their data"
+    return [
+        Problem(
+            "members-stopped",
+            "",
+            f"{have}, which is enough for a quorum. Do not force a new cluster.",
+            lines(
+                "Follow all of these steps in order. The member with the newest WAL comes first.",
+                *start_advice(intact, owners, outage.quorum),
+            ),
+        )
+    ]
+
+
+def _uncommitted_voters(outage: Outage) -> dict[str, DbMember]:
+    """Return the voters that the newest WAL adds in uncommitted entries, and that are neither reached nor lost.
+
+    The key is the host's name, or the member's ID if the inventory does not list its host.
+    """
+    inventory, survey = outage.hosts.inventory, outage.survey
+    facts = survey[outage.newest.name]
+    if not isinstance(facts, HostFacts) or facts.data is None:
+        return {}
+    listed = {voter.member.id for voter in outage.voters}
+    added = [member for member in facts.data.eventual_members if not member.is_learner and member.id not in listed]
+    located = [(member, host_of(member, inventory, survey)) for member in added]
+    return {
+        host or f"{member.id:x}": member
+        for member, host in located
+        if not isinstance(survey.get(host), HostFacts)
+        and not (host and is_declared_lost(host, inventory, survey, member))
+    }
+
+
+def _damaged_data_problem(facts: HostFacts) -> Problem:
+    return Problem(
+        "data-damaged",
+        facts.name,
+        f"Its data cannot be read, and may contain the only copy of recent writes. "
+        f"{as_sentence(facts.data.error if facts.data else '')}",
+        lines(
+            "Do not start etcd on this data. Repair it, or put back an undamaged disk.",
+            f"If it is damaged for good, {set_lost(facts.name)}. The data is then moved aside and kept.",
+        ),
+    )
+
+
+EVERY_CLUSTER: Sequence[Rule[Hosts]] = (
+    no_host_reached,
+    runtime_conflict,
+    unsupported_host,
+    data_only_in_open_files,  # before any rule whose remedy stops etcd, which would destroy that data
+    member_on_two_hosts,
+    data_not_read,
+    fenced_by_unknown_recovery,
+    earlier_survivor_lost,
+)
+"""Applied first. The first objection makes the verdict UNPROVEN."""
+
+ONE_QUORUM: Sequence[Rule[Hosts]] = (member_lists_differ,)
+"""Applied if a member is healthy, before the members are classified. An objection makes the verdict UNPROVEN."""
+
+WITH_QUORUM: Sequence[Rule[Quorum]] = (
+    named_survivor_not_a_member,
+    quorum_of_other_cluster,
+    other_recovery_outside_quorum,
+    corrupt_alarm,
+)
+"""Applied next. The first objection makes the verdict UNPROVEN."""
+
+BEFORE_MEMBERSHIP_CHANGE: Sequence[Rule[Quorum]] = (
+    member_needs_operator,
+    sender_has_lost_its_directory,
+    quorum_depends_on_slow_member,
+    moved_member_still_voting,
+)
+"""All are applied. An objection leaves the verdict as it is, but stops the run."""
+
+WITHOUT_QUORUM: Sequence[Rule[Hosts]] = (
+    quorum_on_v2_api,
+    database_still_written,
+    other_recovery_unfinished,
+    data_of_two_clusters,
+    dropped_voter_may_be_running,
+    no_usable_data,
+)
+"""Applied if no member is healthy, before the voters are classified. The first objection makes the verdict UNPROVEN."""
+
+BEFORE_RESTART: Sequence[Rule[Outage]] = (
+    emptied_voter_not_stopped,
+    damaged_data,
+    cannot_listen,
+    members_can_be_started,
+)
+"""All are applied if enough voters have their data. The operator must follow the remedies in this order."""
+
+BEFORE_FORCE: Sequence[Rule[Outage]] = (
+    damaged_data,
+    data_in_wrong_place,
+    voter_may_be_running,
+    unlisted_host_unreachable,
+    uncommitted_voter_may_be_running,
+    unstarted_voter_may_have_started,
+)
+"""All are applied if too few voters have their data. Any objection makes the verdict UNPROVEN."""

@@ -1,0 +1,319 @@
+"""Choose the survivor: the member whose data becomes the new cluster.
+
+Invariant: no reached member can keep more of the Raft log than the survivor, unless the inventory says
+`accept_loss: true`. Members are ranked as in a Raft election, by the term and then the index of their last WAL entry.
+A member on which a forced start would panic, or would keep wrong entries, is never chosen.
+
+What a forced start keeps follows `restartAsStandaloneNode` in etcd's etcdserver/raft.go. The *tail* of a WAL is its
+entries above the commit index on disk; some of them may have been acknowledged (docs/design/wal.md).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timezone
+
+from requorum.diagnosis.verdict.lineage import is_half_forced, last_committed
+from requorum.diagnosis.wording import lines, restore_command
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.uncommitted import Tail
+from requorum.facts.api import Member
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+from requorum.problems import Problem
+
+UNKNOWN_LOSS = "Any write that reached only the lost members is lost. How many there were is unknown."
+
+
+@dataclass(frozen=True)
+class Candidate:
+    """A member with readable data. Entries that an interrupted forced start appended count in none of the fields."""
+
+    name: str
+    """The member's host."""
+    node_id: int
+    cluster_id: int
+    members: tuple[Member, ...]
+    """The member list according to this data."""
+    last: tuple[int, int]
+    """The term and index of the last WAL entry."""
+    commit: int
+    """The commit index in the WAL."""
+    consistent_index: int
+    """The last index that was applied to the database."""
+    revision: int
+    committed: int
+    """The last index that is known to be committed."""
+    committed_by_cluster: int
+    """Like `committed`, but without entries that a recovery committed here alone, if other WALs may contradict them."""
+    last_keepable: tuple[int, int]
+    """The term and index of the last entry that a forced start can keep. It stops before the member's own removal."""
+    keep_tail: bool
+    """The inventory's `keep_tail`."""
+    half_forced: bool
+    """A forced start began on this data but never elected a leader."""
+    has_stale_entries: bool
+    """The WAL has outdated entries above a snapshot that the member received."""
+    tail: Tail | None
+    leader_lost: float | None
+    """When the member lost its leader, in Unix time."""
+
+    @property
+    def refusal(self) -> str:
+        """Why this member must not be the survivor; empty if it may."""
+        own = next((m for m in self.members if m.id == self.node_id), None)
+        if own is None:
+            return "It was removed and is not in its own member list, so etcd would panic."
+        if own.is_learner:
+            return "It is a learner, so etcd would panic."
+        if self.has_stale_entries:
+            return "Its WAL contains stale entries above a snapshot that it received."
+        if self.keep_tail and self.tail is not None and self.tail.unread:
+            return f"Its uncommitted WAL entries cannot be read ({self.tail.unread}). `keep_tail: false` discards them."
+        return ""
+
+    @property
+    def last_kept(self) -> int:
+        """The index of the last entry that a forced start will keep."""
+        return self.last_keepable[1] if self.keep_tail else self.committed
+
+    @property
+    def extent(self) -> tuple[int, ...]:
+        """How far the data goes that a forced start keeps. A greater extent includes everything in a lesser one.
+
+        This is Raft's term and index of the last keepable entry, or the committed index if the tail is discarded. Equal
+        extents mean equal data, because two logs that share an entry are identical up to it.
+        """
+        return self.last_keepable if self.keep_tail else (self.committed_by_cluster,)
+
+    @property
+    def rank(self) -> tuple[int, ...]:
+        """The sort key, greater being better: extent, then Raft's order, then committed index, then revision."""
+        return (*self.extent, *self.last, self.committed, self.revision)
+
+    @property
+    def max_revision(self) -> int:
+        """The highest revision that the whole WAL can produce. Each entry adds at most one."""
+        return self.revision + max(0, self.last[1] - self.consistent_index)
+
+    @property
+    def description(self) -> str:
+        """The values that decide the rank, for a message."""
+        ignored = " (ignoring an interrupted forced start)" if self.half_forced else ""
+        return (
+            f"{self.name}: last entry {self.last[1]} of term {self.last[0]}{ignored}, commit index {self.commit}, "
+            f"consistent index {self.consistent_index}, revision {self.revision}"
+        )
+
+
+@dataclass(frozen=True)
+class Choice:
+    """The result of choosing a survivor: either `survivor` or `problems` is set."""
+
+    evidence: tuple[str, ...]
+    """The candidates and the reasons for the choice."""
+    survivor: Candidate | None = None
+    loss: str = ""
+    problems: tuple[Problem, ...] = ()
+
+
+def candidates(reached: Sequence[HostFacts], *, keep_tail: bool) -> list[Candidate]:
+    """Return a candidate for every host with readable member data, best first."""
+    found = []
+    for facts in reached:
+        data, half_forced = facts.data, is_half_forced(facts)
+        if data is None or data.error or data.log is None or data.db is None:
+            continue
+        last = data.before_force if half_forced else data.last
+        if last is None:
+            continue
+        committed = data.log.commit if half_forced else data.last_committed
+        disputed = not half_forced and _may_lack_committed_entries(data, reached)
+        candidate = Candidate(
+            name=facts.name,
+            node_id=data.log.node_id,
+            cluster_id=data.log.cluster_id,
+            members=tuple(Member(m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in data.members),
+            last=last,
+            commit=data.log.commit,
+            consistent_index=data.db.consistent_index or 0,
+            revision=data.db.revision,
+            committed=committed,
+            committed_by_cluster=last_committed(facts, data) if disputed else committed,
+            last_keepable=last if half_forced else (data.last_keepable_term, data.last_keepable_index),
+            keep_tail=keep_tail,
+            half_forced=half_forced,
+            has_stale_entries=data.log.stale,
+            tail=data.tail,
+            leader_lost=data.leader_lost,
+        )
+        found.append(candidate)
+    return sorted(found, key=lambda c: c.rank, reverse=True)
+
+
+def _may_lack_committed_entries(data: DataDir, reached: Sequence[HostFacts]) -> bool:
+    """Return whether another WAL has committed an entry in a later term than the one in which this WAL ends.
+
+    If none has, Raft's election rule guarantees that this WAL contains everything committed up to its end. The database
+    alone cannot show that, because v2 writes do not advance its consistent index.
+    """
+    read = [(f.data, f.data.log) for f in reached if f.data is not None and not f.data.error and f.data.log is not None]
+    terms = [wal.commit_term if other.last_committed == wal.commit else wal.last_term for other, wal in read]
+    return any(term is None or term > data.last_term for term in terms)
+
+
+def _best(among: Sequence[Candidate]) -> Candidate:
+    """Return the candidate of the highest rank; on a tie, the first in the inventory."""
+    return max(among, key=lambda c: c.rank)
+
+
+def choose_survivor(inventory: Inventory, ranked: Sequence[Candidate], intact: Collection[str]) -> Choice:
+    """Choose among `ranked`, which must not be empty. Only the hosts in `intact`, those of voters, are eligible."""
+    eligible = [c for c in ranked if c.name in intact and not c.refusal]
+    refusals = tuple(f"{c.name} cannot be the survivor. {c.refusal}" for c in ranked if c.refusal)
+    newest, named = _best(ranked), inventory.etcd.survivor
+    if not eligible:
+        return Choice(refusals, problems=(_no_eligible_survivor(newest),))
+    chosen = _best(eligible) if named is None else next((c for c in eligible if c.name == named), None)
+    if chosen is None:
+        problem = Problem(
+            "survivor-not-eligible",
+            "",
+            f"The inventory sets `survivor: {named}`, but that host is not a candidate.",
+            f"Set `survivor: auto`, or one of: {', '.join(c.name for c in eligible)}.",
+        )
+        return Choice(refusals, problems=(problem,))
+    is_behind = chosen.extent < newest.extent
+    if is_behind and not (inventory.etcd.accept_loss and inventory.etcd.survivor):
+        return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, ranked),))
+
+    unkeepable = _describe_unkeepable(chosen, ranked)
+    loss = lines(unkeepable, describe_loss(chosen))
+    reason = "No candidate can keep more data." if unkeepable else "No candidate has more data."
+    if is_behind:
+        shortfall = _describe_shortfall(chosen, newest)
+        loss = lines(shortfall, "They are lost, as `accept_loss: true` allows.", loss)
+        reason = f"The inventory selects it and accepts the loss. {shortfall}"
+    evidence = (
+        *(f"Candidate {c.description}." for c in eligible),
+        *refusals,
+        f"The survivor is {chosen.name}. {reason}",
+        *describe_uncommitted(chosen),
+    )
+    return Choice(evidence, chosen, loss)
+
+
+def _no_eligible_survivor(newest: Candidate) -> Problem:
+    """Return the problem that no member can be forced. A learner or removed member may still beat the last snapshot."""
+    return Problem(
+        "no-eligible-survivor",
+        "",
+        "No member can be forced safely.",
+        lines(
+            "Restore the cluster from a snapshot, or ask for help.",
+            f"{newest.name} may have the newest data (revision {newest.revision}). Leave its data as it is.",
+            "Unless you have a snapshot at a higher revision, restore from a copy of its member/snap/db:",
+            restore_command(f"{newest.name}:COPY"),
+        ),
+    )
+
+
+def _survivor_behind(
+    inventory: Inventory, chosen: Candidate, eligible: Sequence[Candidate], ranked: Sequence[Candidate]
+) -> Problem:
+    """Return the problem that another member has more data than `chosen`, with the operator's options."""
+    is_named = inventory.etcd.survivor is not None
+    best_eligible, newest = _best(eligible), _best(ranked)
+    best_without_tail = _best([replace(c, keep_tail=False) for c in ranked])
+    options = []
+    if newest.refusal and best_without_tail.name == newest.name and not best_without_tail.refusal:
+        options.append(
+            f"To make {newest.name} the survivor, set `keep_tail: false`{' and `survivor: auto`' * is_named} under "
+            f"`etcd:` in the inventory. Its WAL entries above {newest.committed} are then lost."
+        )
+    if chosen.extent < best_eligible.extent:
+        complete = best_eligible.extent >= newest.extent
+        gain = "That avoids this loss." if complete else "It has the most data of the members that can be forced."
+        options.append(f"To use {best_eligible.name}, set `survivor: auto` in the inventory. {gain}")
+    if newest.refusal and chosen.revision < newest.revision:
+        options += [
+            f"To keep the data of {newest.name} (revision {newest.revision}), leave it as it is. "
+            "Ask for help, or restore the cluster from a copy of its member/snap/db:",
+            restore_command(f"{newest.name}:COPY"),
+        ]
+    select = "" if is_named else f"`survivor: {chosen.name}` and "
+    undeclare = f" Also remove `lost: true` from {chosen.name}." if inventory.host(chosen.name).lost else ""
+    options.append(
+        f"To use {chosen.name} anyway, set {select}`accept_loss: true` under `etcd:` in the inventory.{undeclare} "
+        "What it lacks is then lost. The data of the other members is moved aside and kept."
+    )
+    why = f"The inventory selects {chosen.name}" if is_named else f"{chosen.name} is the best member that can be forced"
+    summary = lines(
+        f"{why}, but {newest.name} has more data.",
+        _describe_shortfall(chosen, newest),
+        f"{newest.description}.",
+        f"{chosen.description}.",
+    )
+    return Problem("survivor-behind", "", summary, lines(*options))
+
+
+def describe_loss(survivor: Candidate) -> str:
+    """Return what is lost if this member is forced, one fact per line. What only lost members had cannot be counted."""
+    name, discarded = survivor.name, survivor.last[1] - survivor.last_kept
+    if not discarded:
+        known = f"Every acknowledged write in the WAL of {name} is kept."
+    elif survivor.keep_tail:
+        known = f"The last {discarded} WAL entries of {name} are lost. The first of them removes it from the cluster."
+    else:
+        entries = survivor.tail.description if survivor.tail else f"{discarded} entries"
+        known = f"The uncommitted WAL entries of {name} are lost, because of `keep_tail: false`: {entries}."
+    return lines(known, UNKNOWN_LOSS, _describe_leader_loss(survivor))
+
+
+def _describe_leader_loss(survivor: Candidate) -> str:
+    if survivor.leader_lost is None:
+        return f"It is not known when {survivor.name} lost its leader."
+    time = datetime.fromtimestamp(survivor.leader_lost, timezone.utc)
+    return f"{survivor.name} lost its leader at {time:%Y-%m-%d %H:%M:%S} UTC."
+
+
+def _describe_unkeepable(survivor: Candidate, ranked: Sequence[Candidate]) -> str:
+    """Return what longer WALs contain that no forced start can keep; empty if there is nothing."""
+
+    def reason(c: Candidate) -> str:
+        if c.keep_tail:
+            return f"entry {c.last_kept + 1} removes {c.name} from the cluster"
+        return f"`keep_tail: false` discards its entries above {c.last_kept}"
+
+    return "\n".join(
+        f"The WAL of {c.name} continues to entry {c.last[1]} of term {c.last[0]}, but {reason(c)}.\n"
+        f"Those of its entries that {survivor.name} lacks are lost."
+        for c in ranked
+        if c.last > survivor.last and c.last_kept < c.last[1]
+    )
+
+
+def _describe_shortfall(chosen: Candidate, newest: Candidate) -> str:
+    """Return how far one candidate is behind another. The revisions are those of the databases on disk."""
+    revisions, entries = max(0, newest.revision - chosen.revision), max(0, newest.extent[-1] - chosen.extent[-1])
+    text = f"{chosen.name} lacks {revisions} revisions and {entries} WAL entries that {newest.name} has."
+    if chosen.last[0] < newest.last[0]:
+        text += f" Its WAL ends in term {chosen.last[0]}, the other in term {newest.last[0]}."
+    return text
+
+
+def describe_uncommitted(survivor: Candidate) -> tuple[str, ...]:
+    """Return what happens to the survivor's WAL entries above its commit index; empty if there are none."""
+    found = []
+    if survivor.committed > survivor.commit:
+        found.append(
+            f"The database of {survivor.name} is at index {survivor.consistent_index}, ahead of its commit index "
+            f"{survivor.commit}. The commit index will be raised, or joiners would lack those entries."
+        )
+    if survivor.tail is not None and survivor.tail.count:
+        fate = "are kept" if survivor.keep_tail else "are discarded (`keep_tail: false`)"
+        found.append(f"The uncommitted WAL entries of {survivor.name} {fate}: {survivor.tail.description}.")
+    if survivor.keep_tail and survivor.last_kept > survivor.commit:
+        found.append("Writes that timed out for their clients, or that the lost majority overwrote, may appear.")
+    return tuple(found)

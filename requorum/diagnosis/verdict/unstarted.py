@@ -1,0 +1,81 @@
+"""Members that were added and have never started, usually because of a wrong URL in `etcdctl member add`.
+
+Invariant: such a member is dropped without its host only if no record shows a start, nothing listens at its URL, and it
+cannot have a write that the inspected members lack. A member announces its name and client URLs through Raft when it
+starts, so a quorum knows of every start. Without quorum the WALs must show it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.etcd.storage.backend import DbMember
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.api import Member
+from requorum.facts.host import HostFacts
+
+
+def is_unannounced(member: Member | DbMember) -> bool:
+    """Return whether an entry of a member list has neither a name nor client URLs."""
+    return not member.name and not member.client_urls
+
+
+def has_unplaced_member(reached: Sequence[HostFacts]) -> bool:
+    """Return whether a member may never have started, and has a URL that none of these hosts advertises."""
+    advertised = {url for facts in reached for url in facts.conf.peer_urls}
+    listed: list[Member | DbMember] = [m for f in reached if f.api.members for m in f.api.members.members]
+    listed += [m for f in reached if f.data for m in f.data.eventual_members]
+    return any(is_unannounced(member) and not advertised.issuperset(member.peer_urls) for member in listed)
+
+
+def accepts_connections(member: Member | DbMember, survey: Survey) -> bool:
+    """Return whether a reached host could connect to one of a member's peer URLs."""
+    return any(set(member.peer_urls) & set(facts.listening_peer_urls) for facts in reached_hosts(survey))
+
+
+def unstarted_on_disk(newest: DataDir, reached: Sequence[HostFacts]) -> tuple[Member, ...]:
+    """Return the members of `newest` whose start no host's data records, including those of uncommitted additions.
+
+    The database of etcd 3.5 may lack the names of members that have started. There the WAL must reach back to the
+    addition, because the announcement would follow it.
+    """
+    if newest.log is None or newest.db is None or newest.has_outdated_members:
+        return ()
+    everything = [facts.data for facts in reached if facts.data is not None]
+    started = {data.node_id for data in everything} | {id_ for data in everything for id_ in data.announced}
+    started |= {m.id for data in everything for m in data.members if not is_unannounced(m)}
+    added = {c.node_id for c in newest.log.conf_changes if c.kind.startswith("add") and c.index >= newest.log.begins}
+    listed = {member.id: member for member in (*newest.members, *newest.eventual_members)}
+    return tuple(
+        Member(m.id, "", m.peer_urls, (), m.is_learner)
+        for m in listed.values()
+        if is_unannounced(m) and m.id not in started and (m.id in added or newest.db.term is None)
+    )
+
+
+def unstarted_members(survey: Survey, host: str) -> tuple[Member, ...]:
+    """Return the members that have never started, according to the quorum of a host or else to its data."""
+    facts = survey.get(host)
+    if not isinstance(facts, HostFacts):
+        return ()
+    if facts.api.is_healthy:
+        return tuple(filter(is_unannounced, facts.members))
+    return unstarted_on_disk(facts.data, reached_hosts(survey)) if facts.data is not None else ()
+
+
+def is_in_every_quorum(inspected: Collection[int], newest: DataDir) -> bool:
+    """Return whether every quorum includes one of these members, so that their WALs contain every committed entry.
+
+    That must be true before and after an uncommitted membership change. With several, the lists between are unknown.
+    """
+    lists = [{m.id for m in listed if not m.is_learner} for listed in (newest.members, newest.eventual_members)]
+    if len(lists[0] ^ lists[1]) > 1:
+        return False
+    return all(len(voters.difference(inspected)) <= len(voters) // 2 for voters in lists)
+
+
+def describe_unstarted(member: Member) -> str:
+    """Return a sentence that identifies such a member."""
+    kind = "Learner" if member.is_learner else "Member"
+    return f"{kind} {member.hex_id} was added at {', '.join(member.peer_urls)} and has never started."

@@ -1,0 +1,1 @@
+"""Take, fetch, verify and remove backups."""

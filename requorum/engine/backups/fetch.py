@@ -1,0 +1,325 @@
+"""Fetch large backups to the control node while the recovery goes on.
+
+The journal is the only shared state: a step records that a fetch is pending, and whoever completes it records the verified
+archive. The controller fetches in the background, and a late step does whatever is left. A lock per archive keeps them apart.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import re
+import shutil
+import tempfile
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path, PurePosixPath
+from shlex import quote
+from typing import cast
+
+from requorum.audit.journal import Journal, JournalError, Tail
+from requorum.audit.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
+from requorum.audit.text import size
+from requorum.changes import ChangeFailedError, FetchTree, Shell
+from requorum.changes.archive import find_fault
+from requorum.changes.backup import SUMS
+from requorum.changes.executor import Executor
+from requorum.changes.fetch import Downloads, FetchCancelledError
+from requorum.diagnosis.preflight.capacity import database_bytes
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.operations.backup import BackupPaths, Copy, data_copies
+from requorum.problems import Problem
+from requorum.remote import CommandEnded, Remote, RemoteError, harmless
+
+POLL_SECONDS = 0.1
+CANCEL_SECONDS = 2.0
+"""How long a cancelled transfer may take to end."""
+RESERVE = 16 << 20
+"""The bytes allowed on the control node for the configuration archives, the journal and the reports."""
+
+_CONTENTS = "files that match the host's checksums"
+
+
+class _Ledger:
+    """What a run's journal says about its fetches."""
+
+    def __init__(self, journal: Path) -> None:
+        self._tail = Tail(journal)
+        self.pending: dict[str, FetchPending] = {}
+        """Every requested fetch by its archive, including the finished ones."""
+        self.fetched: dict[str, BackupVerified] = {}
+        self.failed_steps: set[str] = set()
+        self.is_writable = False
+
+    def refresh(self) -> _Ledger:
+        """Read the new records. Raises JournalError and OSError."""
+        for record in (entry.record for entry in self._tail.new()):
+            if isinstance(record, FetchPending):
+                self.pending[record.copy] = record
+            elif isinstance(record, BackupVerified) and record.copy:
+                self.fetched[record.copy] = record
+            elif isinstance(record, StepEnded) and record.outcome == "failed":
+                self.failed_steps.add(record.step)
+            elif isinstance(record, Noted) and record.topic == "writable":
+                self.is_writable = True
+        return self
+
+    @property
+    def unfetched(self) -> list[FetchPending]:
+        return [one for name, one in self.pending.items() if name not in self.fetched]
+
+
+@contextmanager
+def _locked(archive: Path) -> Iterator[None]:
+    """Wait until nothing else is fetching an archive. Raises OSError."""
+    archive.parent.mkdir(mode=0o700, exist_ok=True)
+    with archive.with_name(f".{archive.name}.lock").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def _earlier_archives(run: Run) -> dict[tuple[str, str], Path]:
+    """Return the archives that earlier runs of this recovery have fetched to this control node, by host and place."""
+    found: dict[tuple[str, str], Path] = {}
+    for journal in sorted(run.folder.parent.glob("*/journal.jsonl")) if run.recovery != run.name else ():
+        if run.recovery <= journal.parent.name != run.name and (journal.parent / "backup").is_dir():
+            with suppress(JournalError, OSError):
+                for record in _Ledger(journal).refresh().fetched.values():
+                    if (archive := journal.parent / record.copy).is_file():
+                        found[record.host, record.place] = archive
+    return found
+
+
+@dataclass(frozen=True)
+class _Fetch(FetchTree):
+    """A fetch that happens once in a run, whichever thread or process gets to it first, and is journaled."""
+
+    complete: Callable[[Shell], bool] = field(kw_only=True, compare=False, repr=False)
+
+    def do(self, shell: Shell) -> bool:
+        return self.complete(shell)
+
+
+class _Fetcher:
+    """Completes pending fetches, in one thread."""
+
+    def __init__(self, run: Run, journal: Journal) -> None:
+        self._run, self._journal = run, journal
+        self.ledger = _Ledger(journal.path)
+        self.cancelled = threading.Event()
+
+    def change(self, pending: FetchPending) -> _Fetch:
+        """Return the change that completes a fetch."""
+        return _Fetch(
+            pending.host,
+            pending.place,
+            str(self._run.folder / pending.copy),
+            size=pending.size,
+            complete=lambda shell: self.complete(pending, shell),
+        )
+
+    def complete(self, pending: FetchPending, shell: Shell) -> bool:
+        """Fetch and journal an archive, unless that is done. It only reads the host. Raises as `FetchTree.download` does."""
+        change = self.change(pending)
+        try:
+            with _locked(Path(change.to)):
+                if pending.copy in self.ledger.refresh().fetched:
+                    return False
+                digest = self._reuse(change, shell) or change.download(cast("Downloads", shell), self.cancelled)
+                if self.cancelled.is_set():
+                    raise FetchCancelledError
+                self._journal.add(
+                    BackupVerified(pending.step, pending.host, pending.place, pending.copy, digest, _CONTENTS)
+                )
+        except OSError as error:
+            reason = error.strerror or error
+            raise ChangeFailedError(f"{change.to} cannot be written on the control node: {reason}") from error
+        return True
+
+    def _reuse(self, change: FetchTree, shell: Shell) -> str:
+        """Link an earlier run's archive if it equals the host's copy, and return its SHA-256; otherwise empty."""
+        if (earlier := _earlier_archives(self._run).get((change.host, change.source))) is None:
+            return ""
+        sums = shell.run(harmless(f"cat {quote(change.source)}/{SUMS}"), seconds=30).stdout
+        with suppress(OSError):  # not every file system has hard links
+            if not find_fault(earlier, sums):
+                os.link(earlier, change.to)
+                return change.sha256()
+        return ""
+
+
+def _request(run: Run, step: str, host: str, copy: Copy) -> FetchPending:
+    archive = BackupPaths(copy.place.parent, run.recovery, run.backup_folder).fetched_copy(host, copy.label)
+    pending = FetchPending(step, host, str(copy.place), os.path.relpath(str(archive), run.folder), copy.size)
+    run.journal.add(pending)
+    return pending
+
+
+def fetch_later(executor: Executor, run: Run, host: str, copies: list[Copy]) -> None:
+    """Have finished copies fetched before the run ends, or at once with `backup.fetch: before`.
+
+    Raises as `Executor.apply` does.
+    """
+    for copy in copies if run.inventory.backup.fetch else ():
+        pending = _request(run, run.step, host, copy)
+        if run.inventory.backup.fetch == "before":
+            executor.apply([_Fetcher(run, run.journal).change(pending)])
+
+
+def finish_fetches(executor: Executor, run: Run) -> None:
+    """Complete this run's fetches, and fetch the copies that earlier runs of the recovery have made.
+
+    Raises RemoteError, and as `Executor.apply` does.
+    """
+    if not run.inventory.backup.fetch:
+        return
+    fetcher = _Fetcher(run, run.journal)
+    for host in run.hosts(Role.AFFECTED) if run.recovery != run.name else ():
+        for position, copy in _list_copies(run, host):
+            own = [one for one in fetcher.ledger.refresh().pending.values() if one.host == host]
+            if all(one.place != str(copy.place) for one in own):
+                is_taken = any(one.copy.endswith(f"/{host}-{copy.label}.tar.gz") for one in own)
+                _request(run, run.step, host, copy._replace(label=position * is_taken + copy.label))
+    is_done = run.inventory.backup.fetch == "before"
+    requested = fetcher.ledger.refresh().pending.values()
+    executor.apply([fetcher.change(one) for one in requested if not is_done or one.step == run.step])
+
+
+def _list_copies(run: Run, host: str) -> list[tuple[str, Copy]]:
+    """Return this recovery's complete copies from before its end, newest first, each with the position in its name."""
+    directory = run.inventory.backup.directory
+    script = f"""#: list the complete copies of this recovery
+cd {quote(str(directory))} 2>/dev/null || exit 0
+for copy in etcd-*-{quote(run.recovery)}; do [ ! -f "$copy"/{SUMS} ] || du -s -B1 "$copy" || exit; done"""
+    result = run.remotes[host].run(harmless(script), seconds=60)
+    if result.exit != 0:
+        advice = "Check that directory's disk (dmesg). Then rerun."
+        raise RemoteError(host, expected=f"a list of {directory}", found=result.stderr.strip(), advice=advice)
+    pattern = rf"^(\d+)\t(etcd-(data|wal|snapshot-before)-((?:(\d+)\.(\d+)-)?){re.escape(run.recovery)})$"
+    rows = sorted(re.findall(pattern, result.stdout, re.MULTILINE), key=lambda r: (int(r[4] or 0), int(r[5] or 0)))
+    return [
+        (position or "0.0-", Copy(label, PurePosixPath(directory, name), int(used)))
+        for used, name, label, position, _, _ in reversed(rows)
+    ]
+
+
+def check_fetched(run: Run) -> list[Problem]:
+    """Return a problem for each requested archive that is not verified, or is no longer in the run's directory."""
+    ledger = _Ledger(run.journal.path).refresh()
+    return [
+        Problem("backup-not-fetched", one.host, f"{one.place} is not in {run.folder / name}.", "Rerun to fetch it.")
+        for name, one in ledger.pending.items()
+        if name not in ledger.fetched or not (run.folder / name).is_file()
+    ]
+
+
+def check_fetch_space(run: Run) -> list[Problem]:
+    """Return a problem if the control node has no room for the backups that this run will fetch."""
+    diagnosis, reached = run.current_diagnosis, run.reached
+    if not run.inventory.backup.fetch or diagnosis.verdict is Verdict.RESTORE or diagnosis.survivor not in reached:
+        return []
+    is_lost, earlier = diagnosis.verdict is Verdict.LOST, _earlier_archives(run)
+    paths = BackupPaths(run.inventory.backup.directory, run.recovery, None)
+    needed = RESERVE + database_bytes(reached[diagnosis.survivor]) * (1 if is_lost else 2)  # the snapshots
+    for host in run.hosts(Role.AFFECTED if is_lost else Role.NEW_MEMBERS):
+        copies = [one for one in data_copies(reached[host], paths) if (host, str(one.place)) not in earlier]
+        data = reached[host].data
+        newest_segment = data.log.end.offset if copies and data and data.log else 0  # a copy's size leaves it out
+        needed += sum(one.size for one in copies) + newest_segment
+    if (free := shutil.disk_usage(run.folder).free) >= needed:
+        return []
+    summary = f"{run.folder.parent} on the control node has {size(free)} free. The fetched backups need {size(needed)}."
+    remedy = (
+        "Free space there, or choose another directory with `--reports DIR`.\n"
+        "To keep the backups only on the hosts, set `backup.fetch: false`."
+    )
+    return [Problem("backup-no-space", "", summary, remedy)]
+
+
+def temporary_space_notes(run: Run) -> list[str]:
+    """Return a warning if the survivor's database would not fit in TMPDIR, where a comparison key by key needs it."""
+    survivor = run.reached.get(run.current_diagnosis.survivor)
+    if survivor is None or run.current_diagnosis.verdict is not Verdict.LOST:
+        return []
+    with suppress(OSError):
+        directory, needed = tempfile.gettempdir(), database_bytes(survivor)
+        if (free := shutil.disk_usage(directory).free) < needed:
+            return [
+                f"{directory} on the control node has {size(free)} free, and the database has {size(needed)}. "
+                "If a check has to fetch the database, the run stops there. To prevent that, set TMPDIR to a larger disk."
+            ]
+    return []
+
+
+class BackgroundFetch:
+    """Fetches the pending backups one at a time, each over a connection of its own.
+
+    Without quorum it waits until the cluster accepts writes, so that it takes no disk or processor time from the survivor's
+    start. It tries each backup once: the step that calls `finish_fetches` repeats and reports a failure.
+    """
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        self._journal = Journal(run.journal.path)  # unlike the run's, it stays open to other threads after Ctrl-C
+        self._fetcher = _Fetcher(run, self._journal)
+        self._is_ending = threading.Event()
+        self._tried: set[str] = set()
+        self._thread = threading.Thread(target=self._follow, name="requorum-fetch", daemon=True)
+
+    def start(self) -> None:
+        """Start following the journal."""
+        self._thread.start()
+
+    def unfetched(self) -> list[FetchPending]:
+        """Return the backups that are not on the control node yet."""
+        with suppress(JournalError, OSError):
+            return _Ledger(self._journal.path).refresh().unfetched
+        return []
+
+    def finish(self, seconds: float) -> bool:
+        """Fetch what is pending, even without quorum. Wait for that at most `seconds`, and return whether it has ended."""
+        self._is_ending.set()
+        if self._thread.is_alive():
+            self._thread.join(seconds)
+        return not self._thread.is_alive()
+
+    def close(self) -> None:
+        """Cancel any transfer, and remove its files and the locks."""
+        self._fetcher.cancelled.set()
+        self.finish(CANCEL_SECONDS)
+        for leftover in self._run.backup_folder.glob(".*.tar.gz.*"):
+            with suppress(OSError):
+                leftover.unlink()
+
+    def _follow(self) -> None:
+        has_quorum = self._run.current_diagnosis.verdict is not Verdict.LOST
+        with suppress(JournalError, OSError, FetchCancelledError):
+            while not self._fetcher.cancelled.is_set():
+                is_ending, ledger = self._is_ending.is_set(), self._fetcher.ledger.refresh()
+                untried = (
+                    o for o in ledger.unfetched if o.copy not in self._tried and o.step not in ledger.failed_steps
+                )
+                if (pending := next(untried, None)) and (has_quorum or ledger.is_writable or is_ending):
+                    self._fetch(pending)
+                elif is_ending:
+                    return
+                else:
+                    self._is_ending.wait(POLL_SECONDS)
+
+    def _fetch(self, pending: FetchPending) -> None:
+        def record(ended: CommandEnded) -> None:
+            if not self._fetcher.cancelled.is_set():  # the journal may already have its last record
+                result = (ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
+                self._journal.add(CommandRan(pending.step, ended.host, ended.command, *result))
+
+        self._tried.add(pending.copy)
+        remote = Remote(self._run.remotes[pending.host].host, on_command=record)
+        try:
+            with suppress(ChangeFailedError, RemoteError):
+                self._fetcher.complete(pending, remote)
+        finally:
+            remote.close()

@@ -1,0 +1,87 @@
+"""Recognize the backups that a cluster made before a restore or a revision bump.
+
+`--keep` may remove those, so a cluster's name is not enough: two clusters can share a name and a directory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from requorum.audit.backup_dir import SNAPSHOT, Backup, PastBump
+from requorum.engine.snapshots.file import SnapshotError, open_store, read_file
+from requorum.engine.snapshots.store import KeyValue
+from requorum.facts.marker import Marker, Restore
+
+
+def find_predecessors(
+    cluster_id: str, snapshot: Path, records: Iterable[Marker], earlier: Sequence[Backup]
+) -> dict[str, str]:
+    """Return `Manifest.predecessors` for a new backup.
+
+    Args:
+        cluster_id: The cluster's present ID.
+        snapshot: The new backup's snapshot.
+        records: The members' records of their last restore. A revision bump that changed the ID left one too.
+        earlier: The other backups with the cluster's name.
+    """
+    by_id: dict[str, list[Backup]] = {}
+    for backup in earlier:
+        by_id.setdefault(backup.manifest.cluster_id, []).append(backup)
+
+    def recorded_by(id_: str) -> dict[str, str]:
+        return {old: until for one in by_id.get(id_, ()) for old, until in one.manifest.predecessors.items()}
+
+    def has_ended(id_: str, until: str) -> bool:
+        """A cluster that was backed up after the restore was copied by it, not replaced."""
+        return id_ != cluster_id and all(one.manifest.stamp <= until for one in by_id.get(id_, ()))
+
+    found = recorded_by(cluster_id)
+    record = next((one for one in records if one.restore and f"{one.restore.cluster_id:x}" == cluster_id), None)
+    if record and record.restore:
+        for id_, backups in by_id.items():
+            if id_ not in found and has_ended(id_, record.since) and _is_source(backups, record.restore, snapshot):
+                found |= {**recorded_by(id_), id_: record.since}
+    return {id_: until for id_, until in found.items() if has_ended(id_, until)}
+
+
+def find_bumps(records: Iterable[Marker], earlier: Sequence[Backup]) -> tuple[PastBump, ...]:
+    """Return `Manifest.bumps` for a new backup. The arguments are those of `find_predecessors`."""
+    recorded = (one.database_bump for one in records if one.database_bump)
+    found = {PastBump(f"{one.cluster_id:x}", one.revision, one.bump) for one in recorded}
+    return tuple(sorted(found.union(*(one.manifest.bumps for one in earlier))))
+
+
+def _is_source(backups: Sequence[Backup], restore: Restore, snapshot: Path) -> bool:
+    """Return whether these backups of one cluster are from the restored hosts, and of the restored data."""
+    if not any(one.manifest.host in (*restore.hosts, *restore.absent) for one in backups):
+        return False
+    if any(one.manifest.files[SNAPSHOT].sha256 == restore.snapshot for one in backups):
+        return True
+    wanted = restore.revision or max(one.manifest.revision for one in backups)
+    nearest = min(backups, key=lambda one: abs(one.manifest.revision - wanted))
+    try:
+        with open_store(read_file(nearest.snapshot, SNAPSHOT)) as old, open_store(read_file(snapshot, SNAPSHOT)) as new:
+            revision = min(nearest.manifest.revision, wanted)
+            if not restore.revision:  # a bump records none, and its survivor may have been behind the backup
+                revision = max((one.mod_revision for one in new.between() if one.mod_revision <= revision), default=0)
+            return has_same_history(old.between(), new.between(), revision)
+    except SnapshotError:
+        return False
+
+
+def has_same_history(first: Iterable[KeyValue], second: Iterable[KeyValue], revision: int) -> bool:
+    """Return whether two sorted stores share keys that neither has changed since a revision, and agree on all of them.
+
+    One equal key is not enough, because the first writes of every Kubernetes cluster are the same.
+    """
+    others = (one for one in second if one.mod_revision <= revision)
+    other, has_match = next(others, None), False
+    for one in first:
+        while other and other.key < one.key:
+            other = next(others, None)
+        if other and other.key == one.key and one.mod_revision <= revision:
+            if other != one:
+                return False
+            has_match = True
+    return has_match

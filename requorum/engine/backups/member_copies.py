@@ -1,0 +1,94 @@
+"""Verify that the backup of a member's data is complete and readable. Changes nothing."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from pathlib import PurePosixPath
+
+from requorum.changes.backup import SUMS
+from requorum.engine.comparisons.keys import fetched_store
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember, discard_advice
+from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.etcd.storage.errors import DataError
+from requorum.problems import Problem
+from requorum.remote import harmless
+
+__all__ = ["check_copy_complete", "discard_advice", "has_database", "has_wal", "verified_revision"]
+
+_DATABASE = re.compile(r"^\w+  \./member/snap/db$", re.MULTILINE)
+_DAMAGE = re.compile(r"integrity check failed|freepages|\bpage\b|invalid database|checksum")
+_SEGMENT = re.compile(r"^\w+  \./(.*/)?[0-9a-f]+-[0-9a-f]+\.wal$", re.MULTILINE)
+
+
+def has_wal(sums: str) -> bool:
+    """Return whether a checksum file lists a WAL segment of the member, in any directory (`wal-dir` or a symlink may move it).
+
+    Only regular files have checksums, so a symlink that leaves the copy does not count. A WAL with a database next to it,
+    outside `member`, belongs to an old copy and does not count either.
+    """
+    parents = {str(PurePosixPath(directory).parent) for directory in _SEGMENT.findall(sums)}
+    return any(parent == "member" or f"  ./{parent}/snap/db\n" not in sums for parent in parents)
+
+
+def has_database(sums: str) -> bool:
+    """Return whether a checksum file lists the member's database."""
+    return bool(_DATABASE.search(sums))
+
+
+def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[Problem]:
+    """Return a problem if the member has a WAL or a database that is missing from this recovery's backup."""
+    facts, paths = etcd.surveyed, cluster.backup
+    wal_copy = paths.wal(facts) if facts.conf.own_wal_dir else paths.data(facts)
+    required = [(wal_copy, has_wal, "WAL")] if facts.machine.data_has_wal else []
+    if cluster.surveyed_revision(etcd):
+        required.append((paths.data(facts), has_database, "database"))
+    remote = cluster.run.remotes[etcd.name]
+    return [
+        Problem(
+            "backup-incomplete",
+            etcd.name,
+            f"The backup {copy} contains no {part}, although the member has one.",
+            f"If part of the data is on a disk that is not mounted, mount it.\n{discard_advice(copy)}",
+        )
+        for copy, is_listed, part in required
+        if not is_listed(remote.run(harmless(f"cat {shlex.quote(f'{copy}/{SUMS}')}"), seconds=30).stdout)
+    ]
+
+
+def verified_revision(cluster: Cluster, etcd: EtcdMember, database: PurePosixPath) -> tuple[int, str]:
+    """Return the revision of a copied database or a snapshot, and a note if `snapshot status` could not read it.
+
+    The file has been verified by its checksum. If etcd's tool fails without reporting damage, Requorum reads every
+    record instead. Raises UnexpectedOutputError for a damaged file.
+    """
+    try:
+        return etcd.snapshot_revision(str(database)), ""
+    except UnexpectedOutputError as error:
+        failure = error.found
+    advice = (
+        f"{discard_advice(database.parents[2] if database.name == 'db' else database.parent)}\n"
+        "If the new copy fails too, the member's own database is damaged.\n"
+        "In that case move its data aside and use another member."
+    )
+    if _reports_damage(failure):
+        raise UnexpectedOutputError(etcd.name, expected=f"an intact {database}", found=failure, advice=advice)
+    try:
+        with fetched_store(cluster.run.remotes[etcd.name], str(database)) as store:
+            store.check_other_buckets()
+            store.hashes()  # reads every record
+            count, revision = store.key_count, store.db.revision
+    except DataError as error:
+        raise UnexpectedOutputError(
+            etcd.name, expected=f"an intact {database}", found=f"{failure}\n{error}", advice=advice
+        ) from None
+    reason = failure.strip().partition("\n")[0]
+    return revision, f"`snapshot status` failed on {database} ({reason}). Requorum read its {count} keys instead."
+
+
+def _reports_damage(failure: str) -> bool:
+    """Return whether bbolt found a bad page. Leaked pages do not count: old tools report them for any newer database."""
+    lines = [line for line in failure.splitlines() if "unreachable unfreed" not in line]
+    if "unreachable unfreed" in failure:
+        lines = [line for line in lines if "integrity check failed" not in line]
+    return any(_DAMAGE.search(line) for line in lines)

@@ -1,0 +1,209 @@
+"""Compare a running member with a database on the control node, key by key. Changes nothing.
+
+The member lists its keys in pages, and its host hashes each page. Only a page that differs from the file is fetched.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import islice, pairwise
+
+from requorum import progress
+from requorum.engine.comparisons.member_hash import COMPACTED
+from requorum.engine.snapshots.file_image import FileImage
+from requorum.engine.snapshots.store import KeyValue, SnapshotStore
+from requorum.engine.snapshots.upload import DIGEST
+from requorum.engine.survey.member_data import fetch_database
+from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.facts import key_pages
+from requorum.facts.shell import CTL
+from requorum.remote import Remote, temp_directory
+
+KEYS_SHOWN = 10
+FUTURE = "future revision"
+_KEY_OVERHEAD = 100
+_PAGES_PER_COMMAND = 32
+
+_GET = f"""{CTL}{DIGEST}
+set -o pipefail
+PATIENCE=300s
+next_page() {{ IFS= read -rd '' from && IFS= read -rd '' to && IFS= read -rd '' length; }}
+get() {{  # prints the keys from $from up to $to
+  if [ -n "$to" ]; then ctl get "$@" -w json -- "$from" "$to"; else ctl get "$@" --from-key -w json -- "$from"; fi
+}} < /dev/null
+"""
+"""The bounds are keys, so they are sent on standard input, which the journal does not record."""
+
+Difference = tuple[bytes, KeyValue | None, KeyValue | None]
+"""A key, as saved and as served."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Page:
+    """The keys from `start` up to, but not including, `end`. An empty bound is no bound."""
+
+    start: bytes
+    end: bytes
+    length: int
+    """The length of the end of etcdctl's output for these keys."""
+    digest: str
+
+
+class SavedKeys:
+    """The keys in a database, in pages. These are computed only if a member needs them, and only once."""
+
+    def __init__(self, store: SnapshotStore, bounds: Iterable[bytes] = ()) -> None:
+        """`bounds` are those of the member's own pages, which keep a page small even if the member has other keys."""
+        self.store, self._bounds = store, bounds
+        self.page_bytes = key_pages.page_bytes(store.db.size)
+        self._lock = threading.Lock()
+
+    def pages(self) -> list[_Page]:
+        """Return pages that cover all possible keys. The first has only those that begin with NUL, and usually none."""
+        with self._lock:
+            return self._pages
+
+    @cached_property
+    def _pages(self) -> list[_Page]:
+        # The bounds become arguments of etcdctl, so they cannot contain NUL.
+        starts = {b"", b"\x01", *(key.partition(b"\0")[0] for key in (*self._bounds, *self._own_bounds()))}
+        pages = []
+        with progress.task("Hash the saved keys", total=len(starts), unit="pages") as task:
+            for start, end in pairwise([*sorted(starts), b""]):
+                text = _as_etcdctl_prints(self.store.between(start, end))
+                pages.append(_Page(start, end, len(text), hashlib.sha256(text).hexdigest()))
+                task.advance(1)
+        return pages
+
+    def _own_bounds(self) -> Iterator[bytes]:
+        used = 0
+        for key, size in self.store.sizes():
+            if used >= self.page_bytes:
+                yield key
+                used = 0
+            used += size + _KEY_OVERHEAD
+
+
+@contextmanager
+def fetched_store(remote: Remote, database: str) -> Iterator[SnapshotStore]:
+    """Fetch a database that etcd is not writing to, and yield its store. Raises DataError and RemoteError."""
+    with temp_directory() as directory, fetch_database(remote, database, directory).open("rb") as file:
+        yield SnapshotStore(FileImage(file))
+
+
+@dataclass(frozen=True)
+class KeyComparison:
+    """One member and the saved keys. Every method raises UnexpectedOutputError if etcd does not list its keys."""
+
+    remote: Remote
+    saved: SavedKeys
+    source: str
+    """What the messages call the database, such as "snapshot"."""
+
+    def describe(self, revision: int) -> tuple[list[str], int | None]:
+        """Describe the first keys that differ at a revision.
+
+        If the revision has been compacted, only the keys that were not written since are compared. The second result is
+        then the number of saved keys that were left out, and otherwise None.
+        """
+        left_out = None
+        try:
+            found = list(islice(self.differences(revision), KEYS_SHOWN + 1))
+        except UnexpectedOutputError as error:
+            if FUTURE in error.found:
+                return [f"every key: the member has not reached revision {revision}"], None
+            if COMPACTED not in error.found:
+                raise
+            found, left_out = [], 0
+            for key, saved, served in self.differences(0):
+                if served is None or served.mod_revision > revision:
+                    left_out += saved is not None
+                elif len(found) <= KEYS_SHOWN:
+                    found.append((key, saved, served))
+        return [*map(self._describe, found[:KEYS_SHOWN]), *["and more"] * (len(found) > KEYS_SHOWN)], left_out
+
+    def differences(self, revision: int) -> Iterator[Difference]:
+        """Yield each key that differs at a revision (0 for the current one)."""
+        first, *pages = self.saved.pages()
+        yield from self._differences_in(first, revision)
+        script = f'while next_page; do get --rev={revision} | tail -c "$length" | digest || exit 1; done'
+        with progress.task("Compare the keys", self.remote.name, len(pages), unit="pages") as task:
+            for at in range(0, len(pages), _PAGES_PER_COMMAND):
+                batch = pages[at : at + _PAGES_PER_COMMAND]
+                found = self._run(script, [(page.start, page.end, page.length) for page in batch]).split()
+                if len(found) != len(batch):
+                    raise self._unexpected(f"{len(found)} hashes for {len(batch)} pages")
+                for page, digest in zip(batch, found, strict=True):
+                    if digest != page.digest:
+                        yield from self._differences_in(page, revision)
+                    task.advance(1)
+
+    def _differences_in(self, page: _Page, revision: int) -> Iterator[Difference]:
+        saved = {one.key: one for one in self.saved.store.between(page.start, page.end)}
+        # etcdctl accepts an empty first key only with --from-key, so a limit ends the first page.
+        end, limit = (page.end, 0) if page.start else (b"", len(saved) + 1)
+        output = self._run(f"next_page && get --rev={revision} --limit={limit}", [(page.start, end, 0)])
+        try:
+            listed = [
+                KeyValue(
+                    base64.b64decode(one["key"]),
+                    one["create_revision"],
+                    one["mod_revision"],
+                    one["version"],
+                    base64.b64decode(one.get("value", "")),
+                    one.get("lease", 0),
+                )
+                for one in json.loads(output).get("kvs", ())
+            ]
+        except (ValueError, KeyError, TypeError, AttributeError) as error:
+            raise self._unexpected(f"{len(output)} characters of other output ({type(error).__name__})") from None
+        served = {one.key: one for one in listed if not page.end or one.key < page.end}
+        for key in sorted(saved.keys() | served.keys()):
+            if saved.get(key) != served.get(key):
+                yield key, saved.get(key), served.get(key)
+
+    def _run(self, script: str, pages: list[tuple[bytes, bytes, int]]) -> str:
+        stdin = b"".join(b"%s\0%s\0%d\0" % page for page in pages)
+        seconds = progress.seconds_for(5 * len(pages) * self.saved.page_bytes, base=330)
+        result = self.remote.run(_GET + script, stdin=stdin, seconds=seconds)
+        if result.exit != 0:
+            raise self._unexpected(result.stderr.strip().rpartition("\n")[2] or f"exit code {result.exit}")
+        return result.stdout
+
+    def _unexpected(self, found: str) -> UnexpectedOutputError:
+        advice = "Check etcd's service log, then rerun."
+        return UnexpectedOutputError(self.remote.name, expected="the member's keys", found=found, advice=advice)
+
+    def _describe(self, difference: Difference) -> str:
+        """Describe a difference without showing a value."""
+        key, saved, served = difference
+        name = key.decode(errors="backslashreplace")
+        if saved is None or served is None:
+            return f"{name}: {'missing' if saved else f'not in the {self.source}'}"
+        if saved.mod_revision != served.mod_revision:
+            return f"{name}: revision {served.mod_revision} instead of {saved.mod_revision}"
+        return f"{name}: another {'value' if saved.value != served.value else 'version or lease'}"
+
+
+def _as_etcdctl_prints(keys: Iterable[KeyValue]) -> bytes:
+    """Return what follows the header in the output of `etcdctl get -w json`. It cannot be the end of any other list."""
+    items = [
+        b'{"key":"%s","create_revision":%d,"mod_revision":%d,"version":%d%s%s}'
+        % (
+            base64.b64encode(one.key),
+            one.create_revision,
+            one.mod_revision,
+            one.version,
+            b',"value":"%s"' % base64.b64encode(one.value) if one.value else b"",
+            b',"lease":%d' % one.lease if one.lease else b"",
+        )
+        for one in keys
+    ]
+    return b'},"kvs":[%s],"count":%d}\n' % (b",".join(items), len(items)) if items else b"}}\n"

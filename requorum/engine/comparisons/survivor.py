@@ -1,0 +1,127 @@
+"""Compare the survivor's data after a forced start with the backup made before it. Changes nothing."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable, Sequence
+from typing import Literal, TypeVar
+
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.comparisons.hashes import DatabaseFile, has_same_hash
+from requorum.engine.comparisons.keys import KeyComparison, SavedKeys, fetched_store
+from requorum.engine.comparisons.member_hash import count_keys, page_bounds
+from requorum.engine.fixtures.cluster import Cluster
+from requorum.engine.survey.member_data import read_database
+from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.facts.bump import is_bumped
+from requorum.problems import Problem
+from requorum.remote import RemoteError, harmless
+
+Result = TypeVar("Result")
+
+
+def inspect_copy_advice() -> str:
+    """Return what to do if the survivor differs from its backup, or the backup cannot be read."""
+    return (
+        "Inspect the backup in the survivor's backup directory: etcd-data-* for v3 keys, etcd-v2-* for v2 keys.\n"
+        "To continue without this comparison, move that backup away and rerun.\n"
+        "The report then says that the data was not compared."
+    )
+
+
+def compare_with_backup(cluster: Cluster) -> tuple[list[Problem], str]:
+    """Compare the survivor's keys with its backup, at the backup's revision.
+
+    A resumed recovery compares with the backup that was made before the forced start.
+
+    Returns:
+        A problem if keys differ, and the reason if the comparison is missing or incomplete (otherwise empty).
+    """
+    if cluster.diagnosis.verdict is Verdict.LOST:
+        database = str(cluster.backup.database(cluster.survivor.surveyed))
+    else:
+        database = find_in_last_copy(cluster, "data", "member/snap/db")
+    if not database:
+        return [], describe_missing_copy(cluster, "data")
+    problems, skipped = compare_with_database(cluster, database)
+    # A bump compacts the backup's revision, and is made only after the complete comparison.
+    return problems, "" if is_bumped(cluster.survivor.surveyed) else skipped
+
+
+def compare_with_database(cluster: Cluster, database: str, at: int = 0) -> tuple[list[Problem], str]:
+    """Compare the survivor's keys with a database on its host. The result is that of `compare_with_backup`.
+
+    `at` is the survivor's revision that corresponds to the database's newest one, if they differ.
+    """
+    differing, skipped = _compare(cluster, database, at)
+    return difference_problems(cluster.survivor.name, database, differing), skipped
+
+
+def difference_problems(host: str, copy: str, differences: Sequence[str]) -> list[Problem]:
+    """Return one problem that lists the differences between the survivor and a backup; none if there are none."""
+    summary = "\n".join([f"The survivor's keys differ from the backup {copy}:", *differences])
+    return [Problem("survivor-differs-from-backup", host, summary, inspect_copy_advice())] if differences else []
+
+
+def not_compared_note(reason: str) -> str:
+    """Return the note for a comparison that is missing or incomplete."""
+    return f"The survivor's data was not fully compared with the backup: {reason}"
+
+
+def describe_missing_copy(cluster: Cluster, content: str) -> str:
+    """Return the reason for skipping a comparison whose backup is gone."""
+    location = f"{cluster.backup.directory} on {cluster.survivor.name}"
+    return f"{location} contains no copy of its {content} from before the forced start"
+
+
+def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) -> str:
+    """Return the path of a file in this recovery's last backup before the forced start; empty if there is none."""
+    paths, remote = cluster.backup, cluster.run.remotes[cluster.survivor.name]
+    directory, glob = shlex.quote(str(paths.directory)), f"etcd-{kind}-*{shlex.quote(paths.recovery)}/{file}"
+    listing = remote.run(harmless(f"cd {directory} && ls -d {glob} 2>/dev/null || true"), seconds=30)
+    pattern = re.compile(rf"etcd-{kind}-(?:(\d+)\.(\d+)-)?{re.escape(paths.recovery)}/{file}")
+    copies = [match for line in listing.stdout.splitlines() if (match := pattern.fullmatch(line.strip()))]
+    last = max(copies, key=lambda match: (int(match[1] or 0), int(match[2] or 0)), default=None)  # by term and index
+    return str(paths.directory / last[0]) if last else ""
+
+
+def _compare(cluster: Cluster, database: str, at: int) -> tuple[list[str], str]:
+    """Return the keys that differ from a copied database, and what could not be compared."""
+    survivor = cluster.survivor
+    remote, facts = cluster.run.remotes[survivor.name], survivor.surveyed
+    try:
+        # Not `snapshot status`: it reports the last record, which a compaction at a deletion removes.
+        db = read_database(remote, database.removesuffix("/db"), read_db())
+        # The survivor is asked first, because the rest can outlast Kubernetes' compaction. That would hide missing keys.
+        count = count_keys(remote, facts, at or db.revision)
+        if has_same_hash(remote, facts, DatabaseFile(remote, facts, database, db, str(cluster.backup.sandbox)), at):
+            return [], ""
+        with fetched_store(remote, database) as store:
+            comparison = KeyComparison(remote, SavedKeys(store, page_bounds(remote, facts)), "backup")
+            differing, left_out = retry_once(lambda: comparison.describe(at or db.revision))
+            if left_out is not None and count not in (None, store.key_count):
+                differing.append(f"{count} keys instead of {store.key_count}, before the revision was compacted")
+    except (DataError, OSError) as error:
+        raise UnexpectedOutputError(
+            survivor.name, expected=f"a readable {database}", found=str(error), advice=inspect_copy_advice()
+        ) from None
+    except UnexpectedOutputError as error:
+        if not survivor.is_healthy():
+            raise
+        return [], f"etcdctl could not list the survivor's keys: {error.found}"
+    compacted = (
+        f"revision {db.revision} has been compacted, so only the keys that still exist and were not written since "
+        "were compared"
+    )
+    return differing, "" if left_out is None else compacted
+
+
+def retry_once(read: Callable[[], Result]) -> Result:
+    """Call `read`, and once more if it fails: a comparison is not skipped for a transient error."""
+    try:
+        return read()
+    except RemoteError:
+        return read()

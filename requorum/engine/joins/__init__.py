@@ -1,0 +1,1 @@
+"""Bring hosts back into the cluster, and handle those that return with old data."""

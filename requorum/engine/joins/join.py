@@ -1,0 +1,161 @@
+"""Checks before a learner is promoted or a member is restarted. A voter that does not respond can stop all writes."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+from requorum import progress
+from requorum.audit.journal import JournalError
+from requorum.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, seconds_to_load
+from requorum.diagnosis.preflight.hosts import LEAVE_OUT
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.engine.joins.survivor_restart import is_started_only_by_systemd
+from requorum.engine.roles import Role
+from requorum.engine.survey.shared_history import have_common_record
+from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.facts.api import LEARNER_REFUSAL
+from requorum.facts.host import HostFacts
+from requorum.facts.shell import CTL
+from requorum.problems import Problem
+from requorum.remote import Remote, RemoteError, harmless
+
+
+class Learner:
+    """A host that was added as a learner and has started.
+
+    It is ready for promotion if it responds under the learner's ID, has no alarm, has reached a revision that the survivor
+    has just written, and has as many keys. etcd itself only checks that the learner's WAL has caught up. It does not notice
+    writes that are in the survivor's database but missing from a truncated WAL (etcd issue 14009).
+
+    The learner is queried on its own host, because its advertised client URL may be firewalled or point to localhost.
+    It accepts no login with a password. If a query needs one, its database is compared with the survivor's instead.
+    """
+
+    def __init__(self, cluster: Cluster, etcd: EtcdMember) -> None:
+        self._cluster, self._etcd = cluster, etcd
+        self._revision = 0
+        """The survivor's revision after a test write, which the learner has to reach; 0 before that write."""
+
+    def check_ready(self) -> list[Problem]:
+        """Return why the learner must not be promoted yet. Empty also if it is a voter already, and under `--plan`."""
+        reason = self._obstacle() if self._cluster.run.mode == "recovery" else ""
+        if not reason:
+            return []
+        remedy = f"{self._etcd.log_advice}\nFix the cause and rerun.\n{LEAVE_OUT}"
+        return [Problem("learner-not-ready", self._etcd.name, reason, remedy)]
+
+    def _obstacle(self) -> str:
+        survivor, conf = self._cluster.survivor, self._etcd.surveyed.conf
+        listed = survivor.members.of(conf.peer_urls)
+        if listed is None:
+            return f"No member has the peer URL {', '.join(conf.peer_urls)}."
+        if not listed.is_learner:
+            return ""
+        if not self._revision:
+            survivor.write_test_key()
+            self._revision = survivor.revision()
+        try:
+            return self._obstacle_in_responses(listed.id)
+        except UnexpectedOutputError as error:
+            if LEARNER_REFUSAL not in error.found:
+                raise
+        remotes = self._cluster.run.remotes
+        own, other = (
+            (remotes[self._etcd.name], conf.snap_dir),
+            (remotes[survivor.name], survivor.surveyed.conf.snap_dir),
+        )
+        # Under constant writes a database cannot be read. The members' hashes are still compared after the promotion.
+        if have_common_record(own, self._revision, other) is False:
+            return f"The learner's database lacks the survivor's newest record up to revision {self._revision}."
+        return ""
+
+    def _obstacle_in_responses(self, learner_id: int) -> str:
+        survivor, status = self._cluster.survivor, self._etcd.status
+        if status.member_id != learner_id:
+            return f"Member {status.member_id:x} responds on this host, instead of the learner {learner_id:x}."
+        if status.errors:
+            return f"The learner has an alarm: {', '.join(status.errors)}."
+        if status.revision < self._revision:
+            return f"The learner is at revision {status.revision}. The survivor is at {self._revision}."
+        count, expected = self._count_keys(self._etcd), self._count_keys(survivor)
+        if count != expected:
+            return f"The learner has {count} keys at revision {self._revision}. The survivor has {expected}."
+        return ""
+
+    def _count_keys(self, etcd: EtcdMember) -> int:
+        """Count a member's keys at the test revision, with a serializable read: a learner refuses linearizable ones."""
+        seconds = 20 + seconds_to_load(self._cluster.survivor.surveyed)
+        count = f"get '' --prefix --keys-only --limit=1 --consistency=s --rev={self._revision} -w json"
+        script = f"{CTL}PATIENCE={seconds}s ctl {count}"
+        result = self._cluster.run.remotes[etcd.name].run(script, seconds=seconds + 10)
+        try:
+            return int(json.loads(result.stdout).get("count", 0))  # not limited by --limit; omitted if it is 0
+        except (ValueError, AttributeError):
+            if LEARNER_REFUSAL not in result.stderr:
+                self._revision = 0  # it may have been compacted, so the next check writes again and uses a new revision
+            found = result.stderr.strip() or result.stdout[:200]
+            raise UnexpectedOutputError(
+                etcd.name, expected="a count of keys", found=found, advice=etcd.log_advice
+            ) from None
+
+
+def is_restarted_later(cluster: Cluster, survivor: HostFacts) -> bool:
+    """Return whether a later step replaces the forced process. `survivor` has the current unit and processes.
+
+    A resumed run restarts a single voter at once, because it cannot always tell which timers the process has.
+    """
+    if not survivor.forced:
+        return False
+    if cluster.diagnosis.verdict is Verdict.LOST and cluster.run.hosts(Role.BUMPED):
+        return True
+    return bool(cluster.run.hosts(Role.RESTARTED_LAST)) and is_started_only_by_systemd(survivor)
+
+
+def unhealthy_peers(cluster: Cluster, etcd: EtcdMember) -> list[str]:
+    """Return the other members that are unhealthy now. Restarting `etcd` while there are any may lose quorum."""
+    others = [name for name in cluster.run.hosts(Role.FINAL_MEMBERS) if name != etcd.name]
+    with ThreadPoolExecutor(max_workers=max(1, len(others))) as pool:
+        health = list(pool.map(lambda name: cluster.member(name).is_healthy(), others))
+    return [name for name, is_healthy in zip(others, health, strict=True) if not is_healthy]
+
+
+POLL_SECONDS = 2.0
+
+
+@contextmanager
+def showing_catch_up(cluster: Cluster, joiner: EtcdMember) -> Iterator[None]:
+    """Report the growth of the joiner's database while it starts and catches up inside this block."""
+    total = database_bytes(cluster.survivor.surveyed)
+    if cluster.run.mode != "recovery" or total < LARGE_BYTES:
+        yield
+        return
+    with showing_growth(cluster.run.remotes[joiner.name], joiner.surveyed.conf.snap_dir, total):
+        yield
+
+
+@contextmanager
+def showing_growth(remote: Remote, snap_dir: str, total: int) -> Iterator[None]:
+    """Poll the size of the largest file in `snap_dir`: etcd receives a snapshot under one name, and renames it twice."""
+    script = harmless(f"""#: measure the database that is being received
+find -H {shlex.quote(snap_dir)} -maxdepth 1 -type f -printf '%s\\n' 2>/dev/null | sort -n | tail -n 1""")
+    finished = threading.Event()
+
+    def poll(task: progress.Task) -> None:
+        while not finished.wait(POLL_SECONDS):
+            with suppress(RemoteError, JournalError, ValueError):  # the step itself reports what is wrong
+                task.update(min(total, int(remote.run(script, seconds=10).stdout)))
+
+    with progress.task("Receive the database", remote.name, total) as task:
+        thread = threading.Thread(target=poll, args=(task,), name="requorum-catch-up", daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            finished.set()
+        thread.join()  # not after a failure or an interrupt, when the host may be unreachable

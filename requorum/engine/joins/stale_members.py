@@ -1,0 +1,338 @@
+"""Handle hosts that were unreachable in the survey and come back with their old data.
+
+Before the forced start, such a host stops the run. After it, the host is fenced and its data is compared with the survivor's.
+"""
+
+from __future__ import annotations
+
+import shlex
+import socket
+from collections import Counter
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeVar
+from urllib.parse import urlsplit
+
+from requorum import invocation
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.diagnosis.verdict.lineage import is_freshly_bootstrapped
+from requorum.diagnosis.verdict.unreachable import Survey, likely_urls
+from requorum.engine.comparisons.hashes import DatabaseFile, has_same_hash
+from requorum.engine.comparisons.keys import KeyComparison, SavedKeys, fetched_store
+from requorum.engine.comparisons.member_hash import COMPACTED, page_bounds, require_revision
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.engine.lock import LockedError
+from requorum.engine.run import Run
+from requorum.engine.survey.member_data import read_database
+from requorum.engine.survey.surveyor import (
+    ReprovisionedError,
+    Surveyor,
+    UnexpectedOutputError,
+    as_unreachable,
+    foreign_urls,
+)
+from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.facts import ports
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.shell import PROBE
+from requorum.inventory import EtcdHost
+from requorum.problems import Problem
+from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote.connection import connect
+from requorum.remote.endpoint import resolve
+
+Seen = TypeVar("Seen")
+
+PROBE_SECONDS = 2.0
+"""The timeout of one connection attempt. It is short, because the cluster is down while these run."""
+
+
+def do_not_force_advice() -> str:
+    """Return the warning for a recovery that stops before the forced start because the situation has changed."""
+    return f"Do not force a new cluster manually. To undo the changes so far, run `{invocation.command('abort')}`."
+
+
+def stop_manually_advice() -> str:
+    """Return what to do about a removed member that Requorum cannot fence."""
+    return (
+        "Removed members can form their old quorum and accept writes that the recovered cluster will never have.\n"
+        "Confirm that the address still belongs to that host.\n"
+        "Stop and disable etcd there, or power the host off.\n"
+        "Then fix the error shown above and rerun."
+    )
+
+
+@dataclass(frozen=True)
+class _OpenPort:
+    """An etcd URL that accepted a connection."""
+
+    url: str
+    seen_from: str
+
+    def __str__(self) -> str:
+        return f"{self.url} accepts connections from {self.seen_from}."
+
+
+# Before the forced start
+
+
+def check_none_returned(cluster: Cluster) -> list[Problem]:
+    """Return a problem if a host that was unreachable in the survey shows signs of life now.
+
+    SSH is tried from the control node, and etcd's ports from the control node and every reachable host, all concurrently.
+    A refused connection is not a sign of life: a host that was declared lost may well be running without etcd.
+    """
+    run, reached = cluster.run, cluster.reached
+    run.defer_if_assumed()
+    unreachable = _unreachable_hosts(run)
+    if not unreachable:
+        return []
+    probes: list[Callable[[], Sequence[object]]] = [
+        *(partial(_probe_ssh, host, run.surveyor) for host in unreachable),
+        *_port_probes(foreign_urls(reached), [run.remotes[facts.name] for facts in reached]),
+    ]
+    signs = [str(sign) for sign in _run_concurrently(probes)]
+    if not signs:
+        return []
+    lines = ["A host that was unreachable in the survey is back.", *signs]
+    diagnosis = cluster.diagnose_again()
+    if diagnosis.verdict is not Verdict.LOST:
+        return [_verdict_changed(diagnosis, lines)]
+    remedy = f"Rerun. Requorum fences the hosts that are back, and then continues.\n{do_not_force_advice()}"
+    return [Problem("host-returned", "", "\n".join([*lines, "Quorum is still lost."]), remedy)]
+
+
+def check_quorum_still_lost(cluster: Cluster) -> list[Problem]:
+    """Return a problem if the verdict is no longer `lost`. Surveys again only if some host was unreachable."""
+    cluster.run.defer_if_assumed()
+    if not _unreachable_hosts(cluster.run):
+        return []
+    diagnosis = cluster.diagnose_again()
+    return [] if diagnosis.verdict is Verdict.LOST else [_verdict_changed(diagnosis)]
+
+
+def check_no_data_returned(cluster: Cluster) -> list[Problem]:
+    """Return a problem if a fenced host has gained a WAL since the survey: a disk was mounted, or data was restored.
+
+    A WAL that changes neither the verdict nor the survivor is ignored. An emptied host's etcd may have created one just
+    before it was fenced.
+    """
+
+    def has_wal(facts: HostFacts) -> bool:
+        script = f"ls {shlex.quote(facts.conf.wal_dir)} 2>/dev/null | grep '[.]wal$' || true"
+        return bool(cluster.run.remotes[facts.name].run(script, seconds=30).stdout.strip())
+
+    cluster.run.defer_if_assumed()
+    emptied = [facts for facts in cluster.reached if facts.name in cluster.diagnosis.others and not facts.has_data]
+    lines = [f"{facts.name} has data again." for facts in emptied if has_wal(facts)]
+    diagnosis = cluster.diagnose_again() if lines else cluster.diagnosis
+    if (diagnosis.verdict, diagnosis.survivor) == (Verdict.LOST, cluster.diagnosis.survivor):
+        return []
+    if diagnosis.verdict is not Verdict.LOST:
+        return [_verdict_changed(diagnosis, lines)]
+    summary = "\n".join([*lines, f"{diagnosis.survivor} now has the most recent data."])
+    remedy = f"Rerun. Requorum then uses {diagnosis.survivor} as the survivor.\n{do_not_force_advice()}"
+    return [Problem("data-returned", "", summary, remedy)]
+
+
+def _verdict_changed(diagnosis: Diagnosis, cause: Sequence[str] = ()) -> Problem:
+    lines = [*cause, f"The verdict is now: {diagnosis.verdict.value}.", *(() if diagnosis.advice else diagnosis.proof)]
+    return Problem("verdict-changed", "", "\n".join(lines), "\n".join([*diagnosis.advice, do_not_force_advice()]))
+
+
+# After the forced start
+
+
+def check_unreachable_stopped(cluster: Cluster) -> list[Problem]:
+    """Return a problem if etcd listens on a host that was unreachable in the survey.
+
+    Call this once those hosts are no longer members. etcd's ports are probed from the control node and from the survivor,
+    because SSH may be the only thing that is broken there. Raises RemoteError if the survivor cannot be reached.
+    """
+    run, survivor = cluster.run, cluster.survivor
+    hosts_by_url = likely_urls(survivor.surveyed, run.inventory, run.survey)
+    open_ports = _run_concurrently(_port_probes(list(hosts_by_url), [run.remotes[survivor.name]]))
+    first_by_url = {port.url: port for port in reversed(open_ports)}
+    listening = [
+        f"{name or 'Former address of a removed member'}: {first_by_url[url]}"
+        for url, name in hosts_by_url.items()
+        if url in first_by_url
+    ]
+    if not listening:
+        return []
+    reasons = _run_concurrently([partial(_explain_unfenced, host, run) for host in _unreachable_hosts(run)])
+    lines = ["etcd is listening on a host that is no longer a member.", *listening, *reasons]
+    return [Problem("stale-member-listening", "", "\n".join(lines), stop_manually_advice())]
+
+
+def _explain_unfenced(host: EtcdHost, run: Run) -> list[str]:
+    try:
+        facts = run.surveyor.one(host.name)
+    except RemoteError as error:
+        return [f"{host.name} cannot be inspected: {error.found}", error.advice]
+    return [] if facts.fenced else [f"{host.name} is reachable now. A rerun reports which cluster it belongs to."]
+
+
+class ReturnedMember(EtcdMember):
+    """etcd on a host that was unreachable in the survey and has been surveyed since."""
+
+    def __init__(self, run: Run, facts: HostFacts) -> None:
+        super().__init__(run, facts.name)
+        self._facts = facts
+
+    @property
+    def surveyed(self) -> HostFacts:
+        """The facts that were read when the host came back."""
+        return self._facts
+
+
+def returned_stale_members(cluster: Cluster) -> list[ReturnedMember]:
+    """Lock and return the hosts of removed members that were unreachable in the survey and are reachable now.
+
+    The result is empty in a read-only run, and if the new verdict does not allow any change. A host whose output cannot be
+    parsed counts as still unreachable, so that the others get fenced. Raises RemoteError, also if another run has locked
+    one of these hosts.
+    """
+    run = cluster.run
+    if not run.changes:
+        return []
+    if not _run_concurrently([partial(_probe_ssh, host, run.surveyor) for host in _unreachable_hosts(run)]):
+        return []
+    survey = _survey_again(run)
+    diagnosis = diagnose(run.inventory, survey)
+    names = set(diagnosis.stale_members if diagnosis.acts else ()) - set(run.reached)
+    returned = [facts for name, facts in survey.items() if name in names and isinstance(facts, HostFacts)]
+    for facts in returned:
+        _lock(run, facts)
+    return [ReturnedMember(run, facts) for facts in returned]
+
+
+def _survey_again(run: Run) -> Survey:
+    """Survey again. A newly reachable host whose output cannot be parsed counts as unreachable."""
+    unparsed: dict[str, UnreachableHost] = {}
+    while True:
+        remotes = {name: remote for name, remote in run.surveyor.remotes.items() if name not in unparsed}
+        try:
+            return {**replace(run.surveyor, remotes=remotes).all(run.survey), **unparsed}
+        except UnexpectedOutputError as error:
+            if error.host not in remotes.keys() - run.reached.keys():
+                raise
+            unparsed[error.host] = as_unreachable(error.host, error)
+
+
+def _lock(run: Run, facts: HostFacts) -> None:
+    found, advice = f"a lock held by {facts.lock.description}", "Wait until that run has ended, then rerun."
+    if not facts.lock.alive:
+        try:
+            return run.lock_hosts({facts.name: facts})
+        except LockedError as error:
+            found, advice = str(error), error.advice
+    raise RemoteError(facts.name, expected="a host that is not locked", found=found, advice=advice)
+
+
+# Probes
+
+
+def _unreachable_hosts(run: Run) -> list[EtcdHost]:
+    return [run.inventory.host(name) for name, facts in run.survey.items() if isinstance(facts, UnreachableHost)]
+
+
+def _run_concurrently(probes: Sequence[Callable[[], Sequence[Seen]]]) -> list[Seen]:
+    with ThreadPoolExecutor(max_workers=max(1, len(probes))) as pool:
+        return [seen for results in pool.map(lambda probe: probe(), probes) for seen in results]
+
+
+def _probe_ssh(host: EtcdHost, surveyor: Surveyor) -> list[str]:
+    """Describe the host's response to SSH; nothing if it shows no sign of life."""
+    try:
+        connect(resolve(host), PROBE_SECONDS, login_seconds=PROBE_SECONDS).close()
+        sign = f"{host.name} is reachable over SSH."
+    except RemoteError as error:
+        failure = as_unreachable(host.name, error)
+        if not failure.alive:
+            return []
+        sign = f"{host.name} {failure.responder} SSH: {failure.reason}"  # a login may take longer than the probe allows
+    return [] if host.lost and _is_reprovisioned(host.name, surveyor) else [sign]
+
+
+def _is_reprovisioned(name: str, surveyor: Surveyor) -> bool:
+    """Return whether the host is up but has no trace of the cluster. Any other error may come from a host that is booting."""
+    try:
+        surveyor.one(name)
+    except RemoteError as error:
+        return isinstance(error, ReprovisionedError)
+    return False
+
+
+def _port_probes(urls: list[str], remotes: list[Remote]) -> list[Callable[[], list[_OpenPort]]]:
+    return [
+        *(partial(_probe_from_control_node, url) for url in urls),
+        *(partial(_probe_from_host, remote, urls) for remote in remotes),
+    ]
+
+
+def _probe_from_control_node(url: str) -> list[_OpenPort]:
+    parts = urlsplit(url)
+    try:
+        socket.create_connection((parts.hostname or "", parts.port or 0), timeout=PROBE_SECONDS).close()
+    except OSError:
+        return []
+    return [_OpenPort(url, "the control node")]
+
+
+def _probe_from_host(remote: Remote, urls: list[str]) -> list[_OpenPort]:
+    result = remote.run(harmless(ports.command(urls)), seconds=30)
+    return [_OpenPort(url, remote.name) for url in ports.parse(result.stdout)]
+
+
+# Comparing a removed member's data
+
+
+def compare_stale_member(cluster: Cluster, old: EtcdMember) -> str:
+    """Describe how a removed member's data differs from the survivor's: both revisions, and counts of differing keys.
+
+    The removed member's last state is compared with the survivor's state at the lower of the two revisions.
+    """
+    survivor, data = cluster.survivor, old.surveyed.data
+    set_aside = "Its data is kept in a separate directory."
+    if is_freshly_bootstrapped(old.surveyed):
+        return "The removed member contains no data. Its data directory was emptied, and etcd then started by itself."
+    if data is None or data.db is None:
+        return f"The removed member has no readable database. {set_aside}"
+    try:
+        # Read again, because the member may have accepted writes between the survey and its fence.
+        db = read_database(cluster.run.remotes[old.name], old.surveyed.conf.snap_dir, read_db())
+        revision, current = db.revision, survivor.revision()
+        counts = _count_differences(cluster, old, db, min(revision, current))
+    except (DataError, OSError, UnexpectedOutputError) as error:
+        reason = error.found if isinstance(error, UnexpectedOutputError) else str(error)
+        if COMPACTED in reason:
+            reason = f"revision {min(revision, current)} has been compacted on the survivor"
+        return f"The removed member cannot be compared with {survivor.name}: {reason.rstrip('.')}. {set_aside}"
+    revisions = f"The removed member is at revision {revision}, the survivor at {current}."
+    if not counts:
+        return f"{revisions} No key differs at revision {min(revision, current)}."
+    return (
+        f"{revisions} {counts.total()} keys differ: {counts['old']} only on {old.name}, {counts['survivor']} only on "
+        f"{survivor.name}, {counts['both']} with different values. Nothing is merged. {set_aside}"
+    )
+
+
+def _count_differences(cluster: Cluster, old: EtcdMember, db: Db, revision: int) -> Counter[str]:
+    """Count the keys that differ from the survivor's at a revision, by where they exist: `old`, `survivor` or `both`."""
+    remotes, survivor = cluster.run.remotes, cluster.survivor.surveyed
+    remote, path = remotes[survivor.name], f"{old.surveyed.conf.snap_dir}/db"
+    file = DatabaseFile(remotes[old.name], old.surveyed, path, db, str(cluster.backup.sandbox))
+    require_revision(remote, revision)  # before anything is fetched
+    if revision == db.revision and has_same_hash(remote, survivor, file):
+        return Counter()
+    with fetched_store(file.remote, path) as store:
+        comparison = KeyComparison(remote, SavedKeys(store, page_bounds(remote, survivor)), "removed member")
+        return Counter(
+            "both" if saved and served else "old" if saved else "survivor"
+            for key, saved, served in comparison.differences(revision)
+            if not key.startswith(PROBE.encode())
+        )

@@ -1,0 +1,1 @@
+"""Find, read and try the snapshot of a restore."""

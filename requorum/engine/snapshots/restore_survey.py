@@ -1,0 +1,80 @@
+"""Read what the diagnosis needs to compare the hosts' data with a snapshot. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from typing import TypeVar
+
+from requorum.diagnosis.verdict.unreachable import Survey, reached_hosts
+from requorum.engine.survey.member_data import read_database
+from requorum.engine.survey.surveyor import Surveyor
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.auth_store import AuthStore
+from requorum.etcd.storage.backend import read_db, read_record
+from requorum.etcd.storage.bolt_reader import Range
+from requorum.etcd.storage.errors import DataError
+from requorum.facts.bump import v2_data_command
+from requorum.facts.host import HostFacts
+from requorum.remote import Remote, RemoteError, harmless
+
+Value = TypeVar("Value")
+
+
+def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Survey:
+    """Return the survey with `matches_snapshot`, `has_v2_data`, and the data of healthy members without v3 writes."""
+
+    def read(facts: HostFacts) -> HostFacts:
+        data, status = facts.data, facts.api.status
+        if facts.api.is_healthy and status is not None and status.revision <= 1 and facts.live_data is None:
+            return replace(facts, live_data=surveyor.data(facts))
+        if data is None or data.error or data.db is None or data.unwritten:
+            return facts
+        remote = surveyor.remotes[facts.name]
+        facts = replace(facts, has_v2_data=facts.enables_v2 and _has_v2_data(remote, facts))
+        if not 1 < data.db.revision <= snapshot.revision:
+            return facts
+        return replace(facts, matches_snapshot=_has_record(remote, facts.conf.snap_dir, data.db.revision, snapshot))
+
+    with ThreadPoolExecutor(max_workers=max(1, len(survey))) as pool:
+        return {**survey, **{facts.name: facts for facts in pool.map(read, reached_hosts(survey))}}
+
+
+def read_users(snapshot: Snapshot) -> AuthStore | None:
+    """Return the users and roles in a snapshot; None if it does not have authentication enabled."""
+    return _read_file(snapshot.local_path, read_db()).auth if snapshot.auth_enabled else None
+
+
+def _has_v2_data(remote: Remote, facts: HostFacts) -> bool:
+    """Return whether a member may have v2 keys or users; True if that is unknown."""
+    try:
+        result = remote.run(harmless(v2_data_command(facts.conf.snap_dir, facts.conf.wal_dir)), seconds=300)
+    except RemoteError:
+        return True
+    return result.stdout.strip() != "no"
+
+
+def _has_record(remote: Remote, snap: str, revision: int, snapshot: Snapshot) -> bool:
+    """Return whether a database at `revision` has the snapshot's newest record up to there; False if that is unknown."""
+    try:
+        record = _read_file(snapshot.local_path, read_record((revision + 1).to_bytes(8, "big")))
+        return record is not None and record == read_database(remote, snap, read_record(record[1]))
+    except (DataError, RemoteError, OSError):
+        return False
+
+
+def _read_file(path: str, reader: Generator[list[Range], list[bytes], Value]) -> Value:
+    with open(path, "rb") as file:
+
+        def block(offset: int, size: int) -> bytes:
+            file.seek(offset)
+            return file.read(size)
+
+        wanted = next(reader)
+        while True:
+            try:
+                wanted = reader.send([block(*one) for one in wanted])
+            except StopIteration as end:
+                value: Value = end.value
+                return value

@@ -1,0 +1,192 @@
+"""Search directories for snapshots, and read the revision of each. Changes nothing."""
+
+from __future__ import annotations
+
+import math
+import os
+import posixpath
+import shlex
+import time
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from requorum.audit.backup_dir import MANIFEST, SNAPSHOT, list_backups
+from requorum.diagnosis.restore.found_snapshots import FoundSnapshot, needs_snapshot, with_snapshots
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.backups.store import backups_directory
+from requorum.engine.snapshots.archives import is_archive, newest_candidates
+from requorum.engine.snapshots.file import SnapshotError, read_summary
+from requorum.engine.snapshots.unpack import NoSnapshotError, unpack
+from requorum.engine.survey.member_data import read_database
+from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.facts import snapshot_files
+from requorum.facts.snapshot_files import (
+    BLOCK,
+    CHECKSUM_BYTES,
+    DATABASE,
+    IGNORED,
+    MAGIC_BYTES,
+    NEWEST,
+    SnapshotFile,
+    format_of,
+)
+from requorum.inventory import Inventory
+from requorum.remote import Remote, RemoteError, harmless, temp_directory
+
+READ_SECONDS = 15
+"""How long the files of one directory are read. The remaining ones are listed without a revision."""
+MAX_PACKED_BYTES = 256 << 20
+"""A larger archive is listed without being fetched or unpacked."""
+_DEPTH = 5
+
+
+def suggest_snapshots(diagnosis: Diagnosis, inventory: Inventory, remotes: Iterable[Remote], runs: Path) -> Diagnosis:
+    """Return the diagnosis with the snapshots that could be restored. For any other refusal, nothing is searched.
+
+    Args:
+        remotes: The etcd hosts that the survey reached.
+        runs: The directory that contains this cluster's runs.
+    """
+    if not needs_snapshot(diagnosis):
+        return diagnosis
+    directory, local, hosts = str(inventory.backup.directory), backups_directory(inventory), list(remotes)
+    with ThreadPoolExecutor(max_workers=len(hosts) + 2) as pool:
+        searches = [
+            *(pool.submit(search_host, remote, directory) for remote in hosts),
+            pool.submit(search_control_node, local, inventory.cluster),
+            pool.submit(search_runs, runs),
+        ]
+    found = [one for search in searches for one in search.result()]
+    return with_snapshots(diagnosis, found, [f"{directory} on the reached hosts", str(local), str(runs)])
+
+
+def search_host(remote: Remote, directory: str) -> list[FoundSnapshot]:
+    """Return the snapshots below a directory on a host; none if the host does not respond."""
+    try:
+        files = snapshot_files.parse(remote.run(harmless(snapshot_files.command(directory, _DEPTH)), seconds=20).stdout)
+    except (RemoteError, ValueError):  # the refusal matters more than this list
+        return []
+    return _read_all(files, remote, time.monotonic() + READ_SECONDS)
+
+
+def search_control_node(directory: Path, cluster: str) -> list[FoundSnapshot]:
+    """Return the cluster's backups in a local directory, and the other snapshots below it."""
+    files = _identify(_walk(directory, _DEPTH, time.monotonic() + READ_SECONDS))
+    found = _read_all(files, None, time.monotonic() + READ_SECONDS)
+    with suppress(OSError):
+        found += _in_backups(directory, cluster)
+    return found
+
+
+def find_skipped(directory: str, only: str, remote: Remote | None = None) -> list[str]:
+    """Return the files that may be damaged or unreadable snapshots, where a search found `only`. Raises RemoteError."""
+    if remote:
+        output = remote.run(harmless(snapshot_files.list_command(directory, _DEPTH)), seconds=20).stdout
+        files = {line[1:]: line[0] == "r" for line in output.split("\n") if line and line[1:] != only}
+    else:
+        paths = _walk(Path(directory), _DEPTH, time.monotonic() + READ_SECONDS)
+        files = {str(path): os.access(path, os.R_OK) for path in paths if not path.samefile(only)}
+    return sorted(
+        path
+        for path, is_readable in files.items()
+        if not is_readable or snapshot_files.is_named_like_snapshot(path, only)
+    )
+
+
+def search_runs(runs: Path) -> list[FoundSnapshot]:
+    """Return the `backup/` of each run that has a snapshot or a member's data, as a restore would read it."""
+    deadline, found = time.monotonic() + READ_SECONDS, []
+    for run in reversed(_children(runs)):
+        if read := _read_all(_identify(newest_candidates(_archives_of(run))), None, deadline):
+            newest = max(read, key=lambda one: (one.revision or 0, one.has_checksum))
+            found.append(replace(newest, source=str(run / "backup")))
+    return found
+
+
+def _in_backups(parent: Path, cluster: str) -> Iterator[FoundSnapshot]:
+    for backup in list_backups(parent, cluster):
+        if not backup.damage(SNAPSHOT, hashes=False):
+            manifest = backup.manifest
+            age, size = time.time() - manifest.taken_at.timestamp(), manifest.files[SNAPSHOT].size
+            found = FoundSnapshot(
+                str(backup.directory), age, size, revision=manifest.revision, cluster_id=manifest.cluster_id
+            )
+            with suppress(OSError, DataError):
+                found = _with_summary(found, read_summary(backup.snapshot), size)
+            yield found
+
+
+def _children(directory: Path) -> list[Path]:
+    with suppress(OSError):  # it may belong to another operator
+        return sorted(directory.iterdir())
+    return []
+
+
+def _archives_of(run: Path) -> list[Path]:
+    return list(filter(is_archive, _children(run / "backup")))
+
+
+def _walk(directory: Path, depth: int, deadline: float) -> Iterator[Path]:
+    """Yield the files below a directory, except those of Requorum's backups and runs, which are listed as a whole."""
+    for path in _children(directory) if depth and time.monotonic() < deadline else ():
+        if any(fnmatchcase(path.name, pattern) for pattern in IGNORED):
+            continue
+        if os.path.isfile(path):
+            yield path
+        elif not (os.path.islink(path) or os.path.exists(path / MANIFEST) or _archives_of(path)):
+            yield from _walk(path, depth - 1, deadline)
+
+
+def _identify(paths: Iterable[Path]) -> list[SnapshotFile]:
+    """Return the most recently modified local files that may contain a snapshot. Links to one file count once."""
+    files = {}
+    for path in paths:
+        with suppress(OSError), path.open("rb") as file:
+            if found := format_of(file.read(MAGIC_BYTES)):
+                stat = path.stat()
+                files[path.resolve()] = SnapshotFile(
+                    str(path), stat.st_size, time.time() - stat.st_mtime, found != DATABASE
+                )
+    return sorted(files.values(), key=lambda one: one.age)[:NEWEST]
+
+
+def _read_all(files: Iterable[SnapshotFile], remote: Remote | None, deadline: float) -> list[FoundSnapshot]:
+    """Describe the files, except archives of other things. Packed files are read last, since they take longer."""
+    listed = []
+    for file in sorted(files, key=lambda one: one.is_packed):
+        found = FoundSnapshot(f"{remote.name}:{file.path}" if remote else file.path, file.age, file.size)
+        if time.monotonic() < deadline and not (file.is_packed and file.size > MAX_PACKED_BYTES):
+            try:
+                found = _with_summary(found, *_read(file, remote, deadline))
+            except NoSnapshotError:
+                continue
+            except (SnapshotError, DataError, RemoteError, OSError):
+                pass  # it is listed without a revision, and `--restore` gives the reason
+        listed.append(found)
+    return listed
+
+
+def _read(file: SnapshotFile, remote: Remote | None, deadline: float) -> tuple[Db, int]:
+    """Return the summary and the size of the database in a file."""
+    path = Path(file.path)
+    if not file.is_packed:
+        parent, name = posixpath.split(file.path)
+        return read_database(remote, parent, read_db(), name) if remote else read_summary(path), file.size
+    with temp_directory() as temporary:
+        if remote:  # the host may lack the program that unpacks it
+            path, seconds = temporary / "packed", max(1, math.ceil(deadline - time.monotonic()))
+            remote.fetch(f"timeout {seconds} cat {shlex.quote(file.path)}", path, seconds=seconds + 10, size=file.size)
+        unpack(path, file.path, copy := temporary / "db", deadline)
+        return read_summary(copy), copy.stat().st_size
+
+
+def _with_summary(found: FoundSnapshot, db: Db, size: int) -> FoundSnapshot:
+    if size < db.size or size % BLOCK not in (0, CHECKSUM_BYTES):
+        raise DataError("the database is truncated")
+    members = frozenset((*(member.id for member in db.members), *db.removed))
+    return replace(found, revision=db.revision, member_ids=members, has_checksum=bool(size % BLOCK))

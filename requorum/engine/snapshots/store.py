@@ -1,0 +1,219 @@
+"""Read the key-value store in a snapshot, or any other complete database, in bounded memory."""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+import weakref
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property, lru_cache
+from typing import Any, NamedTuple
+
+from requorum.etcd.storage.backend import buckets_of, read_image, revision_of, user_key
+from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, newest_meta
+from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.kubernetes import KUBERNETES_PREFIXES
+from requorum.etcd.storage.protobuf import parse, signed
+from requorum.etcd.storage.wal.segment import crc32c
+from requorum.etcd.versions import release_of, shown
+
+_KEYS = b"key"
+_INDEX_BITS = 16
+"""A record's place is one number: its page, and its index in that page."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyValue:
+    """A key as etcd serves it."""
+
+    key: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+    value: bytes
+    lease: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Index:
+    locations: KeyIndex
+    """The newest record of each key that exists. The empty record of a bump has the empty key, which no client sees."""
+    records: int
+    records_hash: int
+    last_record: int
+
+
+def with_bump_record(live_hash: int, revision: int) -> int:
+    """Return the hash of a store that was bumped to a revision: a compacted store, followed by one empty record."""
+    return crc32c(revision.to_bytes(8, "big") + b"_" + bytes(8), live_hash)
+
+
+class SnapshotStore:
+    """A complete database that etcd is not writing to. Every method raises DataError for a damaged one."""
+
+    def __init__(self, image: Image) -> None:
+        self._image = image
+        self._meta = newest_meta(image[:HEAD])
+        self._buckets = buckets_of(list(scan(image, self._meta, Bucket(self._meta.root, None))))
+        if _KEYS not in self._buckets or b"meta" not in self._buckets:
+            raise DataError("it is a bbolt database, but it lacks etcd's buckets `key` and `meta`")
+        self.db = read_image(image)
+        self._items_of = lru_cache(maxsize=8)(self._read_items)
+
+    def check_other_buckets(self) -> None:
+        """Read every record that is not a key's."""
+        for name, one in self._buckets.items():
+            for _ in scan(self._image, self._meta, one) if name != _KEYS else ():
+                pass
+
+    @property
+    def etcd_version(self) -> str:
+        """The newest release that the cluster or the storage format is recorded with, such as `3.5`; empty if none."""
+        recorded = [
+            release_of(value.decode(errors="replace"))
+            for name, wanted in ((b"cluster", b"clusterVersion"), (b"meta", b"storageVersion"))
+            if name in self._buckets
+            for _, key, value in scan(self._image, self._meta, self._buckets[name])
+            if key == wanted
+        ]
+        return shown(max(recorded, default=()))
+
+    @property
+    def key_count(self) -> int:
+        """The number of keys that exist at the newest revision."""
+        return len(self._index.locations) - (self._bump_record >= 0)
+
+    @property
+    def is_kubernetes(self) -> bool:
+        """Whether any key is one that a Kubernetes API server writes."""
+        first = map(self._index.locations.first, KUBERNETES_PREFIXES)
+        return any(one and one.key.startswith(KUBERNETES_PREFIXES) for one in first)
+
+    @property
+    def last_record(self) -> int:
+        """The revision of the last record, to which a bump is added. After a compaction it can be below the store's."""
+        return self._index.last_record
+
+    def hashes(self) -> tuple[int, int]:
+        """Return what `etcdctl endpoint hashkv` reports for this store, and what it would after a compaction.
+
+        Up to the last compacted revision, etcd hashes only the newest record of each key (mvcc/hash.go). The second
+        hash leaves out the record of an earlier bump, which another bump replaces.
+        """
+        index = self._index
+        if index.records == self.key_count:
+            return index.records_hash, index.records_hash
+        is_newest, bump = bytearray(index.records), self._bump_record
+        for one in index.locations.between():
+            is_newest[one.number] = 1
+        stored = live = crc32c(_KEYS)
+        for number, (_, revision, record) in enumerate(scan(self._image, self._meta, self._buckets[_KEYS])):
+            if is_newest[number] or revision_of(revision)[0] > self.db.compact_revision:
+                stored = crc32c(record, crc32c(revision, stored))
+            if is_newest[number] and number != bump:
+                live = crc32c(record, crc32c(revision, live))
+        return stored, live
+
+    def sizes(self) -> Iterator[tuple[bytes, int]]:
+        """Yield each key in etcd's order, with the size of its record."""
+        return ((one.key, one.size) for one in self._index.locations.between(b"\0"))
+
+    def between(self, start: bytes = b"", end: bytes = b"") -> Iterator[KeyValue]:
+        """Yield the keys from `start` up to, but not including, `end`, in etcd's order. An empty bound is no bound."""
+        for one in self._index.locations.between(start or b"\0", end):
+            page, index = divmod(one.place, 1 << _INDEX_BITS)
+            found = parse(self._items_of(page)[index][2])
+            number = found.number
+            yield KeyValue(one.key, number(2), number(3), number(4), found.bytes(5), signed(number(6)))
+
+    @property
+    def _bump_record(self) -> int:
+        """The number of the empty record that a bump has left, or -1."""
+        first = self._index.locations.first(b"")
+        return first.number if first and not first.key else -1
+
+    @cached_property
+    def _index(self) -> _Index:
+        count, crc, last = 0, crc32c(_KEYS), 0
+
+        def records() -> Iterator[tuple[bytes, int, int, int]]:
+            nonlocal count, crc, last
+            for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
+                for place, (_, revision, record) in enumerate(leaf.items(), leaf.id << _INDEX_BITS):
+                    last, is_tombstone = revision_of(revision)
+                    crc = crc32c(record, crc32c(revision, crc))
+                    yield user_key(record), count, place, -1 if is_tombstone else len(record)
+                    count += 1
+
+        locations = KeyIndex(records())
+        return _Index(locations, count, crc, last)
+
+    def _read_items(self, number: int) -> list[Item]:
+        return (self._buckets[_KEYS].inline or page_at(self._image, self._meta, number)).items()
+
+
+_CACHE_KIB = 48 << 10
+_BATCH = 2000
+
+
+class Location(NamedTuple):
+    """One record of a key."""
+
+    key: bytes
+    number: int  # counts all records, in the order of their revisions
+    place: int
+    size: int  # negative for a deletion
+
+
+class KeyIndex:
+    """The keys that exist after some records. Thread-safe. Raises OSError if the temporary file cannot be written."""
+
+    def __init__(self, records: Iterable[tuple[bytes, int, int, int]]) -> None:
+        """Index records that have the fields of `Location`, and come in the order of their revisions."""
+        self._lock = threading.Lock()
+        self._sql = sqlite3.connect("", check_same_thread=False)  # SQLite unlinks this file as soon as it has opened it
+        weakref.finalize(self, self._sql.close)
+        with self._using():
+            self._sql.executescript(
+                f"PRAGMA journal_mode = OFF; PRAGMA cache_size = -{_CACHE_KIB};"
+                "CREATE TABLE records (key, number, place, size);"
+                "CREATE TABLE keys (key BLOB PRIMARY KEY, number, place, size) WITHOUT ROWID"
+            )
+            self._sql.executemany("INSERT INTO records VALUES (?, ?, ?, ?)", records)
+            # Sorting first is faster than inserting at random places of a table that exceeds the cache.
+            self._sql.execute("INSERT OR REPLACE INTO keys SELECT * FROM records ORDER BY key, number")
+            self._sql.execute("DELETE FROM keys WHERE size < 0")
+            self._sql.commit()
+            self._count: int = self._sql.execute("SELECT count(*) FROM keys").fetchone()[0]
+
+    def __len__(self) -> int:
+        return self._count
+
+    def first(self, start: bytes) -> Location | None:
+        """Return the first key that is not below `start`."""
+        rows = self._select("key >= ?", (start,), 1)
+        return Location(*rows[0]) if rows else None
+
+    def between(self, start: bytes = b"", end: bytes = b"") -> Iterator[Location]:
+        """Yield the keys from `start` up to, but not including, `end`, in etcd's order. An empty end is no bound."""
+        condition, ends = ("key >= ? AND key < ?", (end,)) if end else ("key >= ?", ())
+        while rows := self._select(condition, (start, *ends), _BATCH):
+            yield from map(Location._make, rows)
+            start = rows[-1][0] + b"\0"
+
+    def _select(self, condition: str, values: tuple[bytes, ...], limit: int) -> list[Any]:
+        with self._using():
+            return self._sql.execute(
+                f"SELECT * FROM keys WHERE {condition} ORDER BY key LIMIT {limit}", values
+            ).fetchall()
+
+    @contextmanager
+    def _using(self) -> Iterator[None]:
+        try:
+            with self._lock:
+                yield
+        except sqlite3.OperationalError as error:
+            raise OSError(f"the index of its keys cannot be kept in TMPDIR or /var/tmp: {error}") from None

@@ -1,0 +1,206 @@
+"""Put the snapshot on the hosts of a restore, and verify that their own etcd starts on it.
+
+This is a precondition. If it fails, whatever it has put on a host is removed again.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import PurePosixPath
+
+from requorum.audit.text import size
+from requorum.changes import sandbox
+from requorum.changes.snapshot_trial import trial_script
+from requorum.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
+from requorum.diagnosis.preflight.requirements import check_sandbox
+from requorum.diagnosis.restore.versions import check_not_newer, check_restore_tool
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.engine.snapshots.file import SnapshotError
+from requorum.engine.snapshots.upload import Destination, Upload
+from requorum.etcd.snapshot import Snapshot
+from requorum.facts import machine
+from requorum.facts.host import HostFacts
+from requorum.facts.restore import has_restored_data
+from requorum.facts.runtime import TOOLS
+from requorum.problems import Problem
+from requorum.remote import Remote, RemoteError, harmless
+from requorum.remote.recording import recorded_errors
+from requorum.runtimes.image_tools import ExtractTools, RemoveTools
+
+SANDBOX_EXTRA = 200_000_000
+"""What the sandbox needs apart from the database: two WAL segments, and room to grow."""
+
+_STACK_TRACE = re.compile(r',"stacktrace":"[^"]*"')
+
+
+def distribute_snapshot(run: Run) -> tuple[list[Problem], list[str]]:
+    """Copy the snapshot to every host that still needs it, all at once, and start it in a sandbox.
+
+    One host of each combination of etcd and restore tool runs a sandbox. Unless the run is a recovery, only the free
+    space is checked.
+
+    Returns:
+        The problems, and notes for the report.
+    """
+    if run.snapshot is None:
+        raise RuntimeError("this run has no snapshot")
+    hosts = [facts for name in run.hosts(Role.RESTORED) if not has_restored_data(facts := run.reached[name])]
+    return _Distribution(run, run.snapshot, hosts).carry_out()
+
+
+def _trial_hosts(hosts: Iterable[HostFacts], origin: str) -> set[str]:
+    """Return one host for each set of programs. The snapshot's own host is preferred, since it has the file first."""
+    chosen: dict[tuple[str, ...], str] = {}
+    for facts in sorted(hosts, key=lambda facts: facts.name != origin):
+        machine = facts.machine
+        programs = (facts.image, machine.etcd_version, machine.etcdctl_version, machine.etcdutl_version)
+        chosen.setdefault(programs, facts.name)
+    return set(chosen.values())
+
+
+@dataclass
+class _Distribution:
+    run: Run
+    snapshot: Snapshot
+    hosts: Sequence[HostFacts]
+    notes: list[str] = field(default_factory=list)
+    before: dict[str, Destination] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.tried = _trial_hosts(self.hosts, self.snapshot.origin_host)
+
+    @property
+    def directory(self) -> PurePosixPath:
+        return self.run.inventory.backup.directory
+
+    def carry_out(self) -> tuple[list[Problem], list[str]]:
+        tried = (facts for facts in self.hosts if facts.name in self.tried)
+        problems = [problem for facts in tried for problem in check_sandbox(facts, "tests the snapshot")]
+        if problems := problems + self._on_all(self._check_space):
+            return problems, []
+        if self.run.mode != "recovery":
+            return [], ["A recovery copies the snapshot to the hosts, and starts it in a sandbox before any change."]
+        if problems := self._on_all(self._put_and_try):
+            problems += self._on_all(self._remove)
+        return problems, sorted(self.notes)
+
+    def _on_all(self, work: Callable[[HostFacts], list[Problem]]) -> list[Problem]:
+        def guarded(facts: HostFacts) -> list[Problem]:
+            try:
+                return work(facts)
+            except SnapshotError as error:
+                return [error.problem]
+            except RemoteError as error:
+                summary = f"The snapshot could not be copied to this host or started there: {error.found}"
+                return [Problem("snapshot-upload-failed", facts.name, summary, error.advice)]
+
+        pool = ThreadPoolExecutor(max_workers=max(1, len(self.hosts)))
+        try:
+            return [problem for found in pool.map(guarded, self.hosts) for problem in found]
+        finally:
+            pool.shutdown(wait=False)  # Ctrl-C must not wait for the uploads
+
+    def _upload(self, facts: HostFacts) -> Upload:
+        return Upload(self.run.remotes[facts.name], self.snapshot, self.directory)
+
+    def _check_space(self, facts: HostFacts) -> list[Problem]:
+        found = self.before[facts.name] = self._upload(facts).inspect()
+        needed = 0 if found.has_file else self.snapshot.size
+        needed += self.snapshot.size + SANDBOX_EXTRA if facts.name in self.tried else 0
+        if found.free >= needed:
+            return []
+        purpose = "the snapshot and the sandbox that tests it" if facts.name in self.tried else "the snapshot"
+        summary = f"{self.directory} has {size(found.free)} free, and needs {size(needed)} for {purpose}."
+        remedy = "Free space there, or set `backup.directory` to a directory on a larger disk."
+        return [Problem("snapshot-no-space", facts.name, summary, remedy)]
+
+    def _put_and_try(self, facts: HostFacts) -> list[Problem]:
+        if not self.before[facts.name].has_file:
+            self._upload(facts).send()
+        if facts.name not in self.tried:
+            return []
+        with sandbox_programs(self.run.remotes[facts.name], facts) as (current, adapt):
+            bump = self.run.restore_bump
+            problems = check_restore_tool(current, bumps=bool(bump and bump.amount))
+            return check_not_newer(self.snapshot, [current]) or problems or self._try(current, adapt)
+
+    def _try(self, facts: HostFacts, adapt: Callable[[str], str]) -> list[Problem]:
+        snapshot, version = self.snapshot, facts.machine.etcd_version
+        loading = snapshot.size // LOAD_BYTES_PER_SECOND
+        scratch = str(self.directory / "etcd-scratch-restore")  # one name, so that a later run removes a killed run's
+        script = trial_script(snapshot, str(self._upload(facts).path), scratch, facts.conf.data_dir, version, loading)
+        result = self.run.remotes[facts.name].run(
+            adapt(script), seconds=2 * (sandbox.SECONDS + loading) + 60, change=True
+        )
+        failure = result.stderr.strip() or f"exit code {result.exit}"
+        if error := failure if result.exit != 0 else _describe_difference(result.stdout, snapshot):
+            reason = recorded_errors(_STACK_TRACE.sub("", error)).strip()[:1500]
+            summary = f"etcd {version} does not start on the snapshot {snapshot.label}.\n{reason}"
+            remedy = "If the message points to this host, correct that and rerun. Otherwise restore another snapshot."
+            return [Problem("snapshot-rejected", facts.name, summary, remedy)]
+        self.notes.append(
+            f"etcd {version} on {facts.name} started on the snapshot in a sandbox, "
+            f"and served {snapshot.key_count} keys at revision {snapshot.revision}."
+        )
+        return []
+
+    def _remove(self, facts: HostFacts) -> list[Problem]:
+        upload = self._upload(facts)
+        if upload.remove(self.before[facts.name]):
+            return []
+        summary = f"The copy of the snapshot could not be removed: {upload.path}"
+        return [
+            Problem("snapshot-upload-failed", facts.name, summary, "Remove it, unless you will rerun this restore.")
+        ]
+
+
+def _describe_difference(answer: str, snapshot: Snapshot) -> str:
+    """Return how the sandbox's response differs from the snapshot; empty if it does not."""
+    try:
+        count = int(json.loads(answer).get("count", 0))
+    except (ValueError, AttributeError, TypeError):
+        return "The sandbox's response is not a list of keys."
+    return (
+        ""
+        if count == snapshot.key_count
+        else f"The sandbox served {count} keys, but the file has {snapshot.key_count}."
+    )
+
+
+SANDBOX_TOOLS = f"{TOOLS}-sandbox"
+
+
+def _relocate(script: str) -> str:
+    """Return a script that finds in SANDBOX_TOOLS what it would otherwise find in TOOLS."""
+    return script.replace(TOOLS, SANDBOX_TOOLS)
+
+
+@contextmanager
+def sandbox_programs(remote: Remote, facts: HostFacts) -> Iterator[tuple[HostFacts, Callable[[str], str]]]:
+    """Yield the facts with the versions that a restore will use, and a function that makes a script use those programs.
+
+    Raises SnapshotError and RemoteError.
+    """
+    extract = ExtractTools(facts.name, facts.image)
+    if not facts.unit.runtime.uses_image or remote.run(harmless(extract.test())).exit == 0:
+        yield facts, str
+        return
+    try:
+        result = remote.run(_relocate(extract.script()), seconds=extract.seconds + 30, change=True)
+        if result.exit == 0:
+            result = remote.run(harmless(_relocate(machine.VERSIONS_COMMAND)))
+        if result.exit != 0:
+            error = recorded_errors(result.stderr).strip()[-500:]
+            summary = f"The snapshot cannot be tested, because the image's etcd is not available: {error}"
+            remedy = f"Make sure that the container runtime can pull the image {facts.image}, then rerun."
+            raise SnapshotError(Problem("etcd-missing", facts.name, summary, remedy))
+        yield replace(facts, machine=machine.parse_versions(result.stdout, facts.machine)), _relocate
+    finally:
+        with suppress(RemoteError):
+            remote.run(harmless(_relocate(RemoveTools(facts.name).script())), seconds=60)

@@ -1,0 +1,190 @@
+"""Take the one snapshot out of a compressed file or an archive, as a stream.
+
+Formats are recognized by content. No name from an archive is ever used as a path.
+"""
+
+from __future__ import annotations
+
+import importlib
+import io
+import math
+import sys
+import tarfile
+import time
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+from types import ModuleType
+from typing import IO, Any
+
+from requorum import progress
+from requorum.engine.snapshots.file import SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
+from requorum.etcd.storage.errors import DataError
+from requorum.facts.snapshot_files import DATABASE, format_of
+from requorum.inventory.problem import printable
+from requorum.problems import Problem
+
+MAX_BYTES = 32 << 30
+"""The most that a file may unpack to. It is four times the largest database that etcd recommends."""
+MAX_ENTRIES = 10_000
+_MAX_LAYERS = 3
+"""Enough for a compressed snapshot in a compressed tar archive."""
+_BLOCK = 1 << 20
+_ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
+_DECOMPRESSORS = {"gzip": "gzip", "xz": "lzma", "bzip2": "bz2", "zstd": _ZSTD}
+"""The module for each format. It is imported only when needed, because Python can be built without it."""
+_ZIP_METHODS = {zipfile.ZIP_BZIP2: "bzip2", zipfile.ZIP_LZMA: "xz", 93: "zstd"}
+_READ_ERRORS = (OSError, EOFError, ValueError, DataError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
+
+
+class NoSnapshotError(SnapshotError):
+    """An archive contains something else than a snapshot."""
+
+
+def read_any(path: Path, label: str, temporary: Callable[[], Path]) -> Snapshot:
+    """Verify and describe a snapshot, whether it is packed or not.
+
+    `temporary` returns the directory for the unpacked copy. Raises SnapshotError, and OSError if that directory is full.
+    """
+    try:
+        with path.open("rb") as file:
+            found, modified = format_of(file.read(HEAD)), path.stat().st_mtime
+    except OSError as error:
+        raise unreadable(label, error) from None
+    if found in ("", DATABASE):
+        return read_file(path, label)
+    copy = temporary() / path.name
+    name = unpack(path, label, copy)
+    snapshot = read_file(copy, label)
+    notes = (f"The snapshot is the file {name} in this archive.",) if name else ()
+    return replace(snapshot, modified_at=modified, notes=(*notes, *snapshot.notes))
+
+
+def unpack(path: Path, label: str, to: Path, deadline: float = math.inf) -> str:
+    """Write the database in a packed file to `to`. Return its name in the archive; empty if it was only compressed.
+
+    `deadline` is a `time.monotonic` value. Raises SnapshotError, and OSError if `to` cannot be written.
+    """
+    reader = _Reader(label, deadline)
+    with to.open("wb") as file, progress.task("Unpack the snapshot") as task:
+        for block in reader.read(path):
+            task.advance(file.write(block))
+    if reader.name is None:
+        summary = f"{label} contains no etcd v3 snapshot or database."
+        raise NoSnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
+    return reader.name
+
+
+def require_within_limit(label: str, size: int) -> None:
+    """Raise SnapshotError if a file unpacks to more than the limit."""
+    if size > MAX_BYTES:
+        raise _not_unpacked(label, f"its content is larger than the limit of {MAX_BYTES >> 30} GiB")
+
+
+def _not_unpacked(label: str, reason: str) -> SnapshotError:
+    remedy = "Extract the snapshot yourself, and give that file to `--restore`."
+    return SnapshotError(Problem("snapshot-compressed", "", f"{label} was not unpacked, because {reason}.", remedy))
+
+
+class _Stream(io.RawIOBase):
+    """A stream whose first bytes can be inspected before it is read. Every read passes the size so far to `check`."""
+
+    def __init__(self, source: IO[bytes], check: Callable[[int], None]) -> None:
+        self.head = source.read(HEAD)
+        self._start, self._source, self._check, self._size = io.BytesIO(self.head), source, check, 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        data = self._start.read(len(buffer)) or self._source.read(len(buffer))
+        buffer[: len(data)] = data
+        self._size += len(data)
+        self._check(self._size)
+        return len(data)
+
+
+@dataclass
+class _Reader:
+    label: str
+    deadline: float
+    name: str | None = None
+    """The name of the database, once it has been found."""
+    entries: int = 0
+    listed_bytes: int = 0
+    errors: tuple[type[Exception], ...] = _READ_ERRORS
+    """What damaged input raises, including the errors of the decompressors in use."""
+
+    def read(self, path: Path) -> Iterator[bytes]:
+        """Yield the blocks of the database in a file."""
+        try:
+            with path.open("rb") as file:
+                is_zip = format_of(file.read(HEAD)) == "zip"
+                file.seek(0)
+                yield from self._read_zip(file) if is_zip else self._read_layer(file, "", 0)
+        except NotImplementedError:
+            raise _not_unpacked(self.label, "its compression method is not supported") from None
+        except self.errors as error:
+            raise damaged(self.label, f"it cannot be unpacked ({printable(str(error))})") from None
+
+    def _load_decompressor(self, found: str) -> ModuleType:
+        try:
+            module = importlib.import_module(_DECOMPRESSORS[found])
+        except ImportError:
+            reason = f"the control node's Python lacks the module {_DECOMPRESSORS[found]}, which reads {found} files"
+            raise _not_unpacked(self.label, reason) from None
+        own = (getattr(module, name) for name in ("LZMAError", "ZstdError") if hasattr(module, name))
+        self.errors = tuple({*self.errors, *own})
+        return module
+
+    def _read_zip(self, file: IO[bytes]) -> Iterator[bytes]:
+        with zipfile.ZipFile(file) as archive:
+            for entry in archive.infolist():
+                self._count_entry(entry.file_size)
+                if entry.flag_bits & 1:
+                    raise _not_unpacked(self.label, "it is encrypted")
+                if method := _ZIP_METHODS.get(entry.compress_type):
+                    self._load_decompressor(method)
+                with archive.open(entry) as content:
+                    yield from self._read_layer(content, entry.filename, 1)
+
+    def _read_layer(self, source: IO[bytes], name: str, depth: int) -> Iterator[bytes]:
+        raw = _Stream(source, self._check)
+        found, stream = format_of(raw.head), io.BufferedReader(raw)
+        if found == DATABASE:
+            self._accept(printable(name), raw.head)
+            yield from iter(lambda: stream.read(_BLOCK), b"")
+        elif found in _DECOMPRESSORS and depth < _MAX_LAYERS:
+            with self._load_decompressor(found).open(stream) as content:
+                yield from self._read_layer(content, name, depth + 1)
+        elif found == "tar" and depth < _MAX_LAYERS:
+            with tarfile.open(fileobj=stream, mode="r|") as archive:
+                for entry in archive:
+                    self._count_entry(entry.size)
+                    if entry.isfile() and (member := archive.extractfile(entry)):
+                        yield from self._read_layer(member, entry.name, depth + 1)
+            while stream.read(_BLOCK):  # a decompressor verifies its checksum only at the end
+                pass
+
+    def _accept(self, name: str, head: bytes) -> None:
+        if self.name is not None:
+            raise _not_unpacked(self.label, f"it contains several databases, such as {self.name} and {name}")
+        meta = newest_meta(head)
+        self._check(meta.pages * meta.page_size)
+        self.name = name
+
+    def _count_entry(self, size: int) -> None:
+        self.entries += 1
+        self.listed_bytes += size
+        if self.entries > MAX_ENTRIES:
+            raise _not_unpacked(self.label, f"it has more than the limit of {MAX_ENTRIES:,} entries")
+        self._check(self.listed_bytes)
+
+    def _check(self, size: int) -> None:
+        require_within_limit(self.label, size)
+        if time.monotonic() > self.deadline:
+            raise _not_unpacked(self.label, "that takes too long")

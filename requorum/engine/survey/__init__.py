@@ -1,0 +1,1 @@
+"""Read the hosts and their data. Changes nothing."""

@@ -1,0 +1,125 @@
+"""Verify Requorum's login to etcd before the first change, and that authentication is still enabled afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import cache
+from typing import TypeVar
+
+from requorum.diagnosis.preflight import authentication
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.etcd.storage.auth_store import ROOT, AuthStore
+from requorum.facts import login
+from requorum.facts.api import denial_in
+from requorum.facts.host import HostFacts
+from requorum.facts.login import ClientCertificate
+from requorum.inventory import EtcdAuth
+from requorum.problems import Problem
+from requorum.remote import Remote, harmless
+
+Parsed = TypeVar("Parsed")
+
+
+@dataclass(frozen=True)
+class LoginCheck:
+    """Checks `etcd.auth` against the survivor: by logging in if it has quorum, and otherwise against its database."""
+
+    auth: EtcdAuth | None
+    remotes: Mapping[str, Remote]
+    reached: Mapping[str, HostFacts]
+    diagnosis: Diagnosis
+    restored_users: AuthStore | None = None
+    """The users in the snapshot. In a restore they count instead of the survivor's."""
+
+    def run(self) -> tuple[bool, list[Problem]]:
+        """Return whether v3 authentication was found enabled, and why Requorum cannot log in. Raises RemoteError."""
+        found, auth = self.diagnosis, self.auth
+        hosts = [facts for name, facts in self.reached.items() if name in (*found.members, *found.joiners)]
+        if auth and auth.cert:
+            # Also if the diagnosis refuses: a running member looks unhealthy if its host lacks the certificate.
+            users = [facts for facts in self.reached.values() if facts.processes or facts in hosts]
+            pairs = self._certificates(users)
+            if problems := [one for pair in pairs for one in authentication.check_certificate(*pair)]:
+                return False, problems
+        survivor = self.reached.get(found.survivor)
+        if survivor is None or not found.may_continue:
+            return False, []
+        if found.restore is not None:
+            return self._check_stored(survivor, hosts, self.restored_users)
+        if survivor.api.is_healthy:
+            is_enabled, problems = self._check_live(survivor, hosts)
+        else:
+            store = survivor.data.db.auth if survivor.data and survivor.data.db else None
+            is_enabled, problems = self._check_stored(survivor, hosts, store)
+        # The v2 API has its own users. If the credentials are for the v3 API, the v2 comparisons are skipped instead.
+        if survivor.v2.denied and not is_enabled:
+            problems.append(authentication.v2_denial(survivor, auth))
+        return is_enabled, problems
+
+    def _check_stored(
+        self, survivor: HostFacts, hosts: list[HostFacts], store: AuthStore | None
+    ) -> tuple[bool, list[Problem]]:
+        if store is None:
+            return False, []
+        problems: list[Problem] = []
+        if self.auth and (password := self.remotes[survivor.name].etcd_login.password):
+            problems = authentication.check_password(survivor.name, self.auth, password, store)
+            if not problems and authentication.uses_password(survivor, self.auth):
+                problems = authentication.check_user(survivor.name, self.auth, store)
+        return True, problems or self._check_common_names(hosts, store.is_root)
+
+    def _check_live(self, survivor: HostFacts, hosts: list[HostFacts]) -> tuple[bool, list[Problem]]:
+        remote = self.remotes[survivor.name]
+        # Without etcd.auth, a healthy member has authentication enabled only if its own certificate is a user.
+        may_be_enabled = self.auth or (self.diagnosis.acts and authentication.accepts_common_name(survivor))
+        if not may_be_enabled or not is_auth_enabled(remote):
+            return False, []
+        result = remote.run(harmless(login.ROOT_COMMAND))
+        if result.exit != 0:
+            if error := denial_in(result.stderr):
+                return True, [authentication.denial(survivor, self.auth, error)]
+            raise _unexpected(remote, "a list of users", result.stderr)
+
+        @cache
+        def is_root(user: str) -> bool:
+            return ROOT in _read(remote, harmless(login.roles_command(user)), str.split, "a user's roles")
+
+        return True, self._check_common_names(hosts, is_root)
+
+    def _check_common_names(self, hosts: list[HostFacts], is_root: Callable[[str], bool]) -> list[Problem]:
+        """Check each host on which the certificate is the user: their certificates can have different names."""
+        pairs = self._certificates([facts for facts in hosts if not authentication.uses_password(facts, self.auth)])
+        return [one for facts, own in pairs for one in authentication.check_common_name(facts, self.auth, own, is_root)]
+
+    def _certificates(self, hosts: list[HostFacts]) -> list[tuple[HostFacts, ClientCertificate]]:
+        def read(facts: HostFacts) -> ClientCertificate:
+            remote = self.remotes[facts.name]
+            return _read(remote, login.CERTIFICATE_COMMAND, login.parse_certificate, "the client certificate")
+
+        with ThreadPoolExecutor(max_workers=max(1, len(hosts))) as pool:
+            return list(zip(hosts, pool.map(read, hosts), strict=True))
+
+
+def is_auth_enabled(remote: Remote) -> bool:
+    """Return whether a member that has quorum requires a login on the v3 API. Raises RemoteError."""
+    return _read(remote, harmless(login.ENABLED_COMMAND), login.parse_enabled, "whether authentication is enabled")
+
+
+def _read(remote: Remote, command: str, parse: Callable[[str], Parsed], expected: str) -> Parsed:
+    result = remote.run(command)
+    try:
+        if result.exit != 0:
+            raise ValueError(result.stderr or f"exit {result.exit}")
+        return parse(result.stdout)
+    except ValueError as error:
+        raise _unexpected(remote, expected, str(error)) from None
+
+
+def _unexpected(remote: Remote, expected: str, error: str) -> UnexpectedOutputError:
+    found = error.strip().rpartition("\n")[2]
+    return UnexpectedOutputError(
+        remote.name, expected=expected, found=found, advice="Check etcd's service log, then rerun."
+    )

@@ -1,0 +1,80 @@
+"""The figures by which clusters are compared: spare members, database size, certificate lifetime and backup age."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from cryptography import x509
+
+from requorum.audit.backup_dir import list_backups
+from requorum.diagnosis.preflight.capacity import quota_bytes
+from requorum.diagnosis.verdict.diagnose import Diagnosis
+from requorum.engine.backups.store import backups_directory
+from requorum.facts.host import HostFacts
+from requorum.inventory import Inventory
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterStatus:
+    """The state of one cluster. None means that a figure is unknown."""
+
+    verdict: str = ""
+    tolerated_failures: int | None = None
+    """How many more voters may fail before quorum is lost. A voter that was not seen to be healthy counts as failed."""
+    database_bytes: int | None = None
+    """The size on the member that is closest to its quota."""
+    quota_bytes: int | None = None
+    """That member's quota; None if the limit is disabled."""
+    certificate_seconds: float | None = None
+    """The time until the first certificate expires, by its host's clock. It is negative after that."""
+    backup_seconds: float | None = None
+    """The age of the newest backup."""
+
+
+def cluster_status(inventory: Inventory, reached: Collection[HostFacts], diagnosis: Diagnosis) -> ClusterStatus:
+    """Return the status from a survey and the control node's backups. No host is contacted."""
+    sizes = [(size, quota_bytes(facts)) for facts in reached if (size := _database_bytes(facts)) is not None]
+    fullest = max(sizes, key=lambda one: (one[0] / one[1] if one[1] else 0, one[0])) if sizes else (None, None)
+    return ClusterStatus(
+        verdict=diagnosis.verdict.value,
+        tolerated_failures=_tolerated_failures([facts for facts in reached if facts.name in diagnosis.members]),
+        database_bytes=fullest[0],
+        quota_bytes=fullest[1],
+        certificate_seconds=min((left for facts in reached for left in _certificate_seconds(facts)), default=None),
+        backup_seconds=_backup_seconds(inventory),
+    )
+
+
+def _tolerated_failures(members: Collection[HostFacts]) -> int | None:
+    healthy = [facts.api for facts in members if facts.api.is_healthy]
+    ids = {api.status.member_id for api in healthy if api.status}
+    lists = [api.members for api in healthy if api.members]
+    return min((max(0, len(ids & {voter.id for voter in one.voters}) - one.quorum) for one in lists), default=None)
+
+
+def _database_bytes(facts: HostFacts) -> int | None:
+    if facts.api.status is not None:
+        return facts.api.status.db_bytes
+    return facts.data.db.size if facts.data is not None and facts.data.db is not None else None
+
+
+def _certificate_seconds(facts: HostFacts) -> Iterator[float]:
+    """Yield the time left for each certificate file. Expired CAs in a bundle count only if it has no valid one."""
+    files = [(f.pem, f.setting.endswith("ca-file")) for f in facts.certificates.files if "key-file" not in f.setting]
+    files += [(pem, False) for _, pem in facts.ca.kubeadm.clients] if facts.ca.kubeadm else []
+    for pem, is_bundle in files:
+        with suppress(ValueError):  # the checks report a file that is missing or not PEM
+            ends = [one.not_valid_after_utc.timestamp() for one in x509.load_pem_x509_certificates(pem)]
+            left = [end - facts.machine.clock for end in ends]
+            yield min((one for one in left if one > 0), default=max(left)) if is_bundle else min(left)
+
+
+def _backup_seconds(inventory: Inventory) -> float | None:
+    try:
+        backups = list_backups(backups_directory(inventory), inventory.cluster)
+    except OSError:
+        return None
+    return time.time() - backups[0].manifest.taken_at.timestamp() if backups else None

@@ -1,0 +1,59 @@
+"""The hosts that a check is meant for but cannot read. It is reported as skipped there. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.fixtures.cluster import Cluster
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.facts.host import HostFacts
+
+UNREACHABLE = "the host is unreachable"
+
+
+def unreadable_hosts(run: Run, role: str) -> dict[str, str]:
+    """Return the hosts that lack a role only because the survey could not read them, each with the reason."""
+    inventory, present = run.inventory, run.hosts(role)
+    meant: Collection[str] = ()
+    reasons: dict[str, str] = {}
+    reason = "its member is not healthy"
+    if role in (Role.REACHED, Role.MEMBERS):
+        meant = inventory.host_names
+    elif role == Role.CLIENT_HOSTS:
+        meant = inventory.client_host_names
+    elif role == Role.MASTERS:
+        masters = [name for name, facts in run.reached.items() if facts.machine.is_master]
+        unlisted = [name for name in masters if name not in inventory.master_names]
+        reasons = dict.fromkeys(unlisted, "this master is not listed under `masters:` in the inventory")
+        meant = [name for name in inventory.master_names if name not in run.hosts(Role.KUBERNETES)]
+        reason = "no master was found on the host"
+    elif role == Role.KUBERNETES and present:
+        meant = [name for name in inventory.master_names or inventory.host_names if name not in run.all_reached]
+    elif role == Role.FLANNEL:
+        nodes = [host.name for host in inventory.nodes.hosts] if inventory.nodes else []
+        meant = [name for name in (inventory.all_names if present else nodes) if name not in run.all_reached]
+    elif role == Role.V2_SURVIVOR and not present:
+        enabled = [name for name, facts in run.reached.items() if facts.enables_v2]
+        survivor = run.current_diagnosis.survivor
+        meant = [survivor] if survivor in enabled else enabled[:1]
+        reason = "the member through which Requorum compares them does not serve the v2 API"
+    reasons |= {name: reason if name in run.all_reached else UNREACHABLE for name in meant}
+    return {name: why for name, why in reasons.items() if name not in present}
+
+
+def missing_quorum(run: Run, when: Collection[Verdict]) -> str:
+    """Return why a check that is meant for a healthy cluster cannot run under this verdict; empty if that is not so."""
+    found = run.current_diagnosis
+    if Verdict.HEALTHY not in when or (found.verdict in when and (Verdict.LOST in when or not found.down)):
+        return ""
+    has_healthy_member = any(facts.api.is_healthy for facts in run.reached.values())
+    return f"the verdict is {found.verdict.value}" if has_healthy_member else "no member is healthy"
+
+
+def describe_left_out(cluster: Cluster, was_read: Callable[[HostFacts], object] = lambda facts: True) -> str:
+    """Return which etcd hosts a comparison had to leave out: the unreachable ones, and those that fail `was_read`."""
+    run = cluster.run
+    names = [name for name in run.inventory.host_names if name not in run.reached or not was_read(run.reached[name])]
+    return f"{', '.join(names)} could not be included" if names else ""

@@ -1,0 +1,69 @@
+"""Describe a host's facts for the journal and the report."""
+
+from __future__ import annotations
+
+from requorum.diagnosis.verdict.lineage import removals
+from requorum.facts.client_host import AnyFacts, ClientHostFacts
+from requorum.facts.host import HostFacts, UnreachableHost
+
+
+def describe_host(facts: AnyFacts | UnreachableHost) -> tuple[tuple[str, str], ...]:
+    """Return a host's facts as pairs of label and text."""
+    if isinstance(facts, UnreachableHost):
+        return (("unreachable", facts.reason), ("next", facts.advice))
+    shared = [*(client.summary for client in facts.clients.values()), *_describe_lock(facts)]
+    if isinstance(facts, ClientHostFacts):
+        return (("etcd", "none (client-only host)"), ("host name", facts.machine.hostname), *shared)
+    rows = [
+        ("etcd", f"{facts.conf.name}, version {facts.machine.etcd_version or 'unknown'}, {facts.unit.state}"),
+        ("runs as", f"{facts.unit.runtime.kind}: {facts.unit.runtime.why}"),
+        ("host name", facts.machine.hostname),
+        ("health", "serves linearizable reads" if facts.api.is_healthy else "does not serve linearizable reads"),
+        ("data", f"{facts.conf.data_dir}, {facts.machine.data_used} bytes used, {facts.machine.data_free} free"),
+    ]
+    if facts.api.members:
+        rows.append(("member list", ", ".join(f"{m.hex_id} {m.name}" for m in facts.api.members.members)))
+    rows += [("endpoint health", line) for line in facts.api.health]
+    rows += [("cluster-health (v2)", line) for line in facts.v2.health]
+    rows.append(("v2 API", _describe_v2(facts)))
+    if facts.data is not None:
+        rows.append(("on disk", facts.data.error or facts.data.description))
+    rows += shared
+    if facts.forced_by:
+        recovery, unseen = facts.forced_by.recovery, ", ".join(facts.forced_by.unseen)
+        if _is_force_pending(facts):
+            rows.append(("to be forced", f"by recovery {recovery}, which has not reached that step"))
+        elif unseen:
+            rows.append(("was forced", f"by recovery {recovery}; unreachable then and not restarted since: {unseen}"))
+        else:
+            rows.append(("was forced", f"by recovery {recovery}; some hosts that it removed have not rejoined"))
+    if facts.marker:
+        rows.append(("marker", f"recovery {facts.marker.recovery}, started by {facts.marker.operator}"))
+    return tuple(rows)
+
+
+def _is_force_pending(facts: HostFacts) -> bool:
+    """Return whether the forced start, which is recorded beforehand, is still to come: no member has been removed."""
+    before = facts.forced_by.member_ids - removals(facts) if facts.forced_by else frozenset()
+    if facts.api.members:
+        now = {member.id for member in facts.api.members.members}
+    else:
+        now = {member.id for member in facts.data.eventual_members} if facts.data and not facts.data.error else set()
+    return len(before) > 1 and before <= now and not facts.forced
+
+
+def _describe_lock(facts: AnyFacts) -> list[tuple[str, str]]:
+    lock = facts.lock
+    return [("lock", f"{lock.description}; it {'is running' if lock.alive else 'has ended'}")] if lock.run else []
+
+
+def _describe_v2(facts: HostFacts) -> str:
+    if facts.v2.served:
+        return "; ".join(("served", *(facts.v2.differences(facts.api.members))))
+    if not facts.enables_v2:
+        return f"disabled (from etcd 3.4 on, it needs {facts.conf.spell('enable-v2')})"
+    if facts.v2.there and not facts.v2.supports_v2:
+        return "enabled, but the etcdctl on this host does not support it; install the etcdctl of this etcd release"
+    if facts.v2.asked:
+        return f"enabled, but not responding: {facts.v2.error}"
+    return "enabled; not queried, because no member is running here"

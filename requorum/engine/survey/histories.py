@@ -1,0 +1,135 @@
+"""Read what tells a cluster that emptied hosts have bootstrapped from the original one. Changes nothing.
+
+The survey does not read the disks of healthy members. Here they are read if the responses leave a doubt, and if one of
+the WALs is still short enough to begin with a bootstrap.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from itertools import combinations
+
+from requorum.diagnosis.bump import is_kubeadm
+from requorum.diagnosis.hazards.other_cluster import bootstrapped_since, is_founder
+from requorum.engine.snapshots.file_image import FileImage
+from requorum.engine.snapshots.store import SnapshotStore
+from requorum.engine.survey.member_data import SEGMENTS, fetch_database, read_data
+from requorum.engine.survey.shared_history import find_unrelated
+from requorum.etcd.storage.backend import Db, DbMember
+from requorum.etcd.storage.data_dir import DataDir, unreadable
+from requorum.etcd.storage.errors import DataError
+from requorum.facts.host import HostFacts
+from requorum.facts.shell import CTL
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
+
+_COUNT_KEYS = harmless(
+    f"{CTL}listed=$(PATIENCE=25s ctl get '' --prefix --keys-only --limit=1 -w json) || exit\n"
+    """[[ $listed =~ \\"count\\":([0-9]+) ]] && echo "${BASH_REMATCH[1]}" || echo 0"""
+)
+
+
+def read_histories(
+    remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts], read: Callable[[HostFacts], DataDir]
+) -> dict[str, HostFacts]:
+    """Return the facts with `live_data`, `unrelated_to` and `key_count` filled in where they are needed.
+
+    Args:
+        remotes: The connections, by host.
+        reached: The surveyed hosts.
+        read: Reads a host's data directory.
+    """
+    found = {name: replace(facts, live_data=None) for name, facts in reached.items()}
+    healthy = [facts for facts in found.values() if facts.api.is_healthy]
+    if healthy and _is_in_doubt(list(found.values())):
+        with ThreadPoolExecutor(max_workers=len(healthy)) as pool:
+            has_founder = any(facts.data is not None and is_founder(facts.data) for facts in found.values())
+            if has_founder or any(pool.map(lambda facts: _has_short_wal(remotes[facts.name], facts), healthy)):
+                live = pool.map(lambda f: _read_busy(remotes[f.name], f) if is_kubeadm(f) else read(f), healthy)
+                found |= {f.name: replace(f, live_data=data) for f, data in zip(healthy, live, strict=True)}
+                unrelated = find_unrelated(remotes, [replace(f, data=f.on_disk) for f in found.values()])
+                found |= {name: replace(found[name], unrelated_to=f.unrelated_to) for name, f in unrelated.items()}
+    hosts = list(found.values())
+    others = {other.name: other for facts in hosts for other in bootstrapped_since(facts, hosts)}
+    return found | {name: replace(f, key_count=_count_keys(remotes[name], f)) for name, f in others.items()}
+
+
+def _read_busy(remote: Remote, facts: HostFacts) -> DataDir:
+    """Return a healthy member's WAL, with its own responses in place of its database.
+
+    Kubernetes writes all the time, and a database that changes cannot be read in several round trips.
+    """
+    status = facts.api.status
+    if status is None or facts.api.members is None:
+        return unreadable("the member did not report its status", unread=True)
+    listed = tuple(DbMember(m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in facts.members)
+    db = Db(
+        page_size=0,
+        txid=0,
+        consistent_index=status.raft_index,
+        term=status.raft_term,
+        revision=status.revision,
+        compact_revision=0,
+        members=listed,
+        removed=(),
+        learners=None,
+        auth_enabled=False,
+        alarms=(),
+        size=status.db_bytes,
+    )
+    try:
+        data = read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db, facts.machine.etcd_version)
+        # A record that is read while etcd writes it looks damaged.
+        return (
+            read_data(remote, facts.conf.wal_dir, facts.conf.snap_dir, db, facts.machine.etcd_version)
+            if data.error
+            else data
+        )
+    except LocalDiskFullError:
+        raise
+    except RemoteError as error:
+        return unreadable(str(error), unread=True)
+
+
+def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
+    """Return whether a member with data is outside the quorum, or the healthy members' responses do not fit together.
+
+    Within one cluster an entry adds at most one revision. A member that is applying entries may also raise a doubt.
+    So does a kubeadm cluster with a failed voter or with only one, because an emptied node may have made its quorum.
+    """
+    healthy = [facts.api for facts in reached if facts.api.is_healthy]
+    lists = {frozenset(m.id for m in api.members.members) for api in healthy if api.members is not None}
+    voters = [len(f.api.members.voters) for f in reached if is_kubeadm(f) and f.api.members is not None]
+    pairs = combinations([api.status for api in healthy if api.status is not None], 2)
+    return (
+        any(facts.data is not None and facts.data.has_wal and not facts.data.error for facts in reached)
+        or len(lists) > 1
+        or any(count == 1 or count > len(healthy) for count in voters)
+        or any(abs(a.revision - b.revision) > abs(a.raft_index - b.raft_index) for a, b in pairs)
+    )
+
+
+def _has_short_wal(remote: Remote, facts: HostFacts) -> bool:
+    """Return whether the segments that a survey reads are the whole WAL."""
+    try:
+        listed = remote.run(harmless(f"ls {shlex.quote(facts.conf.wal_dir)}"), seconds=15).stdout.split()
+    except RemoteError:
+        return False
+    sequence = [name.partition("-")[0] for name in listed if name.endswith(".wal")]
+    return "0" * 16 in sequence and len(sequence) <= SEGMENTS
+
+
+def _count_keys(remote: Remote, facts: HostFacts) -> int | None:
+    """Return the number of v3 keys, from the member or else from its database; None if it cannot be read."""
+    try:
+        if facts.api.is_healthy:
+            return int(remote.run(_COUNT_KEYS, seconds=30).stdout)
+        if facts.data is not None and facts.data.unwritten:
+            return 0
+        path = f"{facts.conf.snap_dir}/db"
+        with temp_directory() as directory, fetch_database(remote, path, directory).open("rb") as file:
+            return SnapshotStore(FileImage(file)).key_count
+    except (RemoteError, DataError, ValueError):
+        return None

@@ -1,0 +1,186 @@
+"""Read a member's WAL and database from the control node. Neither has to fit in memory."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from requorum.engine.snapshots.file_image import FileImage
+from requorum.engine.survey import wal_cache
+from requorum.etcd.storage import raft_snapshot
+from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.data_dir import DataDir, inspect_data
+from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.expected_state import ExpectedState, Prediction, predict
+from requorum.etcd.storage.raft_snapshot import ConfState
+from requorum.etcd.storage.replayed import pending_writes, read_leases
+from requorum.etcd.storage.wal.log import Entries, Log
+from requorum.facts.database import read_database as read_database
+from requorum.facts.host import HostFacts
+from requorum.remote import Remote, temp_directory, transfer
+from requorum.remote.client import BULK_BYTES
+from requorum.remote.watch import with_watch
+
+SEGMENTS = 2
+"""How many of the newest WAL segments are fetched first. The very newest may not contain an entry yet."""
+LIMIT = 1 << 30
+"""No older segments are fetched once this many bytes have arrived."""
+_SMALL_ENTRY = 300
+"""The bytes that a short write takes in the WAL."""
+
+
+def read_data(remote: Remote, wal: str, snap: str, db: Db | DataError, version: str = "") -> DataDir:
+    """Return a member's data: the database that was already read, and the part of the WAL that it has not applied.
+
+    `wal` is the WAL directory. `snap` is the directory of the database and the Raft snapshots.
+    `version` is that of the etcd which would start on this data, if it is known.
+    Raises RemoteError if the WAL cannot be fetched.
+    """
+    newest = SEGMENTS
+    written = max(db.size, (db.consistent_index or 0) * _SMALL_ENTRY) if isinstance(db, Db) else 0
+    while True:
+        with wal_cache.segments(remote, wal, newest, written) as (segments, scan):
+            data = inspect_data(segments, db, scan)
+            is_exhausted = len(segments) < newest or sum(len(content) for _, content in segments) >= LIMIT
+        if data.log is not None and data.db is not None and not data.has_bootstrap_entries:
+            data = replace(data, raft=_raft_membership(remote, snap, data.last_committed))
+        if is_exhausted or data.log is None or not (data.log.needs_more or data.unread_entries or data.lacks_changes):
+            return replace(data, error=data.error or _describe_missing_snapshot(remote, snap, data, version))
+        newest *= 2
+
+
+def _raft_membership(remote: Remote, snap: str, settled: int) -> ConfState | None:
+    """Return the membership in the newest Raft snapshot; None if there is no snapshot. Raises RemoteError."""
+    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
+    return raft_snapshot.newest(result.stdout, settled)
+
+
+def _describe_missing_snapshot(remote: Remote, snap: str, data: DataDir, version: str) -> str:
+    """Return why etcd cannot start on a database that is behind the WAL's newest snapshot; empty if it can.
+
+    This happens if an older copy of the database was restored. It also happens if etcd before 3.3.21 or 3.4.8 died after
+    recording a received snapshot in the WAL and before writing the snapshot's file. Raises RemoteError.
+    """
+    log, applied = data.log, data.consistent_index
+    if log is None or applied is None or log.snapshot_index <= applied:
+        return ""
+    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
+    received = log.snapshot_index + 1 == (log.first_index or log.last_index + 1)
+    missing = raft_snapshot.missing(result.stdout, log.snapshot_term, log.snapshot_index, version, received=received)
+    if result.exit or not missing:
+        return ""
+    try:  # A running etcd may have created or installed this snapshot since its database was read.
+        applied = read_database(remote, snap, read_db()).consistent_index or 0
+    except DataError:
+        return ""
+    if applied >= log.snapshot_index:
+        return ""
+    return (
+        f"its database (member/snap/db) ends at entry {applied}, but its WAL continues from snapshot {log.snapshot_index}; "
+        f"etcd cannot start, because {missing} in {snap} is missing or unreadable"
+    )
+
+
+def compute_expected_state(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> ExpectedState:
+    """Return what a sandbox etcd must show after a stopped member's WAL has been committed up to index `commit`.
+
+    The database is fetched only in the rare cases that `pending_writes` lists.
+    Raises DataError if no prediction is possible, and RemoteError if the WAL or the database cannot be fetched.
+    """
+    with _unapplied(remote, facts, data, commit) as found:
+        snap, _, name = found.database.rpartition("/")
+        db = read_database(remote, snap, read_db(), name)
+        pending = pending_writes(db, found.entries, commit, facts.machine.etcd_version)
+        if pending is not None and pending.uses_leases:
+            pending = replace(pending, leases=read_database(remote, snap, read_leases(), name))
+        return ExpectedState(found.sha256, pending or _predict(remote, facts, found, commit))
+
+
+def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Prediction:
+    """Predict every key of a stopped member at index `commit`, from its whole database.
+
+    Raises as `compute_expected_state` does.
+    """
+    with _unapplied(remote, facts, data, commit) as found:
+        return _predict(remote, facts, found, commit)
+
+
+@dataclass(frozen=True)
+class _Unapplied:
+    """The WAL entries that etcd will apply at its next start, and the database to which it will apply them."""
+
+    entries: Entries
+    sha256: str
+    """The checksum of the records in the newest segment."""
+    database: str
+    """The member's own, or a received snapshot with which etcd will replace it."""
+
+
+@contextmanager
+def _unapplied(remote: Remote, facts: HostFacts, data: DataDir, commit: int) -> Iterator[_Unapplied]:
+    log = data.log
+    if log is None or data.consistent_index is None:
+        raise DataError(data.error or "expected a WAL and a database, found none")
+    snap = facts.conf.snap_dir
+    _require_snapshot_applied(remote, snap, log, data.consistent_index, commit, facts.machine.etcd_version)
+    received = log.snapshot_index if log.snapshot_index > data.consistent_index else 0
+    path = f"{snap}/{received:016x}.snap.db" if received else f"{snap}/db"
+    if received and remote.run(f"[ -f {shlex.quote(path)} ]", seconds=60).exit:
+        raise DataError(
+            f"etcd cannot start: the database is behind snapshot {received} of the WAL, and {path} is missing"
+        )
+    newest = SEGMENTS
+    while True:
+        with wal_cache.segments(remote, facts.conf.wal_dir, newest) as (segments, scan):
+            reread, entries = scan.read(segments, data.consistent_index)
+            if reread.end != log.end or reread.commit != log.commit:
+                raise DataError("the WAL has changed since it was read: is etcd running?")
+            is_short = reread.needs_more or reread.first_index is None or reread.first_index > entries_from(data)
+            if not is_short or len(segments) < newest:
+                sha256 = wal_cache.sha256_of(dict(segments)[log.end.segment], log.end.offset)
+                yield _Unapplied(entries, sha256, path)
+                return
+        newest *= 2
+
+
+def _predict(remote: Remote, facts: HostFacts, found: _Unapplied, commit: int) -> Prediction:
+    with temp_directory() as directory:
+        image = fetch_database(remote, found.database, directory)
+        with image.open("rb") as file:
+            return predict(FileImage(file), found.entries, commit, facts.machine.etcd_version)
+
+
+def _require_snapshot_applied(remote: Remote, snap: str, log: Log, applied: int, commit: int, version: str) -> None:
+    """Raise DataError if `commit` would confirm a snapshot beyond the database's last applied entry: etcd would panic."""
+    index, term = max((one for one in log.unconfirmed if one[0] <= commit), default=(0, 0))
+    if index <= applied:
+        return
+    result = remote.run(raft_snapshot.command(snap), seconds=60, clients_data=True)
+    if raft_snapshot.missing(result.stdout, term, index, version, received=False):
+        raise DataError(
+            f"its database (member/snap/db) ends at entry {applied}, but its uncommitted WAL entries include snapshot {index}. "
+            "etcd could not start if they were committed. If the database was replaced by an older one, restore the original."
+        )
+
+
+def fetch_database(remote: Remote, path: str, directory: Path) -> Path:
+    """Download a whole database into a local directory, and return its path.
+
+    Raises RemoteError, and DataError if what arrived cannot be decompressed.
+    """
+    image, quoted = directory / "db", shlex.quote(path)
+    script = f'{transfer.SEND}\nrq_watch_read "Fetch the database" "$(stat -Lc %s {quoted})" send < {quoted}'
+    remote.fetch(with_watch(script), image, seconds=wal_cache.STALL_SECONDS, size=BULK_BYTES)
+    try:
+        transfer.decode(image)
+    except transfer.MALFORMED as error:
+        raise DataError(f"{path} was fetched but cannot be decompressed: {error}") from None
+    return image
+
+
+def entries_from(data: DataDir) -> int:
+    """Return the index of the first WAL entry that a prediction needs."""
+    return max(data.consistent_index or 0, data.log.snapshot_index if data.log else 0) + 1

@@ -1,0 +1,650 @@
+"""Survey the hosts, without changing them.
+
+All hosts are read at once, each with one command for discovery and one batch for the rest.
+The data directory of an unhealthy member is read as soon as its facts are known.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
+from functools import partial
+from shlex import quote
+from typing import TypeVar
+
+from requorum.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
+from requorum.diagnosis.hazards.misplaced_data import is_empty_host
+from requorum.diagnosis.verdict.lineage import drop_finished_markers
+from requorum.diagnosis.verdict.unstarted import has_unplaced_member
+from requorum.engine.platform import Platform
+from requorum.engine.survey.discovery import Hints, discover
+from requorum.engine.survey.histories import read_histories
+from requorum.engine.survey.member_data import read_data, read_database
+from requorum.engine.survey.shared_history import find_unrelated, have_common_record
+from requorum.etcd.config.manifest import ManifestSource
+from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
+from requorum.etcd.config.unit import UnitSource
+from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.data_dir import DataDir, unreadable
+from requorum.etcd.storage.errors import DataError
+from requorum.facts import api as members
+from requorum.facts import (
+    ca,
+    certificate_requests,
+    certificates,
+    client_host,
+    config_files,
+    leader_loss,
+    machine,
+    marker,
+    pod,
+    ports,
+    preamble,
+    process,
+    v2_api,
+)
+from requorum.facts.addresses import parse_resolved, resolve_command
+from requorum.facts.client_host import ClientHostFacts
+from requorum.facts.clients import ClientState
+from requorum.facts.deployment import DiscoveryError, unreadable_file
+from requorum.facts.host import PARTIAL_FACTS, QUICK_FACTS, STATIC_FACTS, FactName, HostFacts, UnreachableHost, commands
+from requorum.facts.mounts import remapped_directories
+from requorum.facts.nearby_data import NearbyData
+from requorum.facts.service import Unit
+from requorum.parsing.secrets import redact_value
+from requorum.parsing.urls import host_of
+from requorum.remote import (
+    LocalDiskFullError,
+    LoginRefusedError,
+    Output,
+    Remote,
+    RemoteError,
+    UnreachableError,
+    harmless,
+)
+from requorum.remote import lock as hostlock
+from requorum.runtimes.registry import parse_unit, runtime_for
+
+Found = TypeVar("Found")
+
+TIMEOUT_EXITS = (124, 137)
+"""The exit codes of a command that ran out of time."""
+
+SLOW_MACHINE_SECONDS = 60
+_RERUN = "Correct this on the host, then rerun this command."
+
+
+class UnexpectedOutputError(RemoteError):
+    """A host returned output that Requorum cannot interpret."""
+
+
+class ConfigMovedError(UnexpectedOutputError):
+    """A file of etcd's settings is gone, or they now refer to one that was not read."""
+
+
+class UndiscoveredError(UnexpectedOutputError):
+    """It could not be determined how a host runs etcd."""
+
+
+class ReprovisionedError(UndiscoveredError):
+    """A host has neither an etcd configuration nor etcd data."""
+
+
+@dataclass(frozen=True, slots=True)
+class PendingRead:
+    """A read that the survey is waiting for."""
+
+    what: str
+    """`facts`, `data` or `ports`."""
+    since: float
+    """When the read began, as `time.monotonic()`."""
+
+
+class _Readers:
+    """Reads hosts in parallel, and lets other threads see which reads have not finished."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._pending: dict[str, PendingRead] = {}
+
+    def pending(self) -> dict[str, PendingRead]:
+        with self._lock:
+            return dict(self._pending)
+
+    def begin(self, name: str, what: str) -> None:
+        with self._lock:
+            self._pending[name] = PendingRead(what, time.monotonic())
+
+    def each(self, names: Iterable[str], what: str, read: Callable[[str], Found]) -> dict[str, Found]:
+        def tracked(name: str) -> Found:
+            self.begin(name, what)
+            try:
+                return read(name)
+            finally:
+                with self._lock:
+                    self._pending.pop(name, None)
+
+        hosts = list(names)
+        with ThreadPoolExecutor(max_workers=max(1, len(hosts))) as pool:
+            return dict(zip(hosts, pool.map(tracked, hosts), strict=True))
+
+
+@dataclass(frozen=True)
+class Surveyor:
+    """Reads the facts of the etcd hosts."""
+
+    remotes: Mapping[str, Remote]
+    backup_directory: str
+    """The directory whose free space is measured for backups."""
+    platforms: Sequence[Platform] = ()
+    lost: frozenset[str] = frozenset()
+    """The hosts that are declared lost. If one was reprovisioned, it counts as unreachable."""
+    leaders_lost: dict[tuple[str, tuple[int, int] | None], float] = field(default_factory=dict)
+    """When each member lost its leader, by host and last WAL entry. The log of a pod's next container no longer shows it."""
+    hints: Mapping[str, Hints] = field(default_factory=dict)
+    """What the inventory says about each host's deployment."""
+    _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
+
+    def pending(self) -> dict[str, PendingRead]:
+        """Return the reads that `all` is waiting for, by host. It is safe to call this from another thread."""
+        return self._readers.pending()
+
+    def all(
+        self, known: Mapping[str, HostFacts | UnreachableHost] | None = None
+    ) -> dict[str, HostFacts | UnreachableHost]:
+        """Survey every host. For a host in `known`, read only what can have changed.
+
+        If a member does not serve a linearizable read, its data is read from disk. Markers of finished recoveries are
+        left out.
+        """
+        before, each = known or {}, self._readers.each
+        found = each(self.remotes, "facts", lambda name: self._facts_and_data(name, before.get(name)))
+        found |= self._after_settling(found)
+        reached = {name: facts for name, facts in found.items() if isinstance(facts, HostFacts)}
+        unhealthy = [name for name, facts in reached.items() if _is_unhealthy_member(facts)]
+        quorum = any(facts.api.is_healthy for facts in reached.values())
+        located = [name for name, facts in reached.items() if facts.machine.addresses]
+        reached |= each(
+            located, "facts", lambda name: locate_member(self.remotes[name], reached[name], reached.values())
+        )
+        found |= reached
+        if not quorum:  # with quorum, old copies do not matter
+            nearby = [name for name, facts in reached.items() if facts.machine.nearby_data and is_empty_host(facts)]
+            with_data = [facts for facts in reached.values() if facts.data is not None and not is_empty_host(facts)]
+            reached |= find_unrelated(self.remotes, with_data)
+            reached |= each(nearby, "data", lambda name: self._with_nearby_data(reached[name], with_data))
+        if any(reached[name].processes for name in unhealthy):
+            # A running member may have received entries since. Ask the quorum again, so that it does not seem to be behind.
+            others = [name for name in reached if name not in unhealthy]
+            reached |= each(others, "facts", lambda name: self._with_fresh_status(reached[name]))
+        reached |= self._with_histories(reached)
+        if len(reached) < len(found) or has_unplaced_member(list(reached.values())):
+            reached |= self._with_listening_peers(reached)
+        return drop_finished_markers({name: reached.get(name, found[name]) for name in self.remotes})
+
+    def _facts_and_data(self, name: str, known: HostFacts | UnreachableHost | None) -> HostFacts | UnreachableHost:
+        """Survey one host and go straight on to its data, while the connection to a dead host is still timing out."""
+        found = self.one_or_unreachable(name, known)
+        if not isinstance(found, HostFacts):
+            return found
+        facts = without_foreign_response(found)
+        self._readers.begin(name, "data")
+        if _is_unhealthy_member(facts):
+            return self._with_data(facts)
+        return self._with_db_only_revision(facts) if not facts.has_data and facts.machine.has_database else facts
+
+    def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        return read_histories(self.remotes, reached, self.data)
+
+    def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        """Probe the other members' URLs from each reached host: on an unreachable host, only SSH may be broken."""
+        urls = foreign_urls(list(reached.values()))
+
+        def probe(name: str) -> HostFacts:
+            result = self.remotes[name].run(harmless(ports.command(urls)), seconds=30)
+            return replace(reached[name], listening_peer_urls=ports.parse(result.stdout))
+
+        return self._readers.each(reached, "ports", probe)
+
+    def one(self, name: str) -> HostFacts:
+        """Return the facts of one host, without its data. Raises RemoteError."""
+        remote, hints = self.remotes[name], self.hints.get(name, Hints())
+        try:
+            found = discover(name, remote, hints.unit)
+        except DiscoveryError as error:
+            raise _as_remote_error(error) from None
+        bound = preamble.variables(found.conf, found.unit, hints.bin_dir, found.neighbours)
+        batch = self._commands(name, found.source, again=False)
+
+        def parse(outputs: Mapping[str, Output]) -> HostFacts:
+            facts = _parse_host(name, outputs, self.platforms, found.source)
+            return replace(facts, bin_dir=hints.bin_dir, neighbours=found.neighbours)
+
+        remote.variables = bound
+        return self._read(name, batch, bound, parse)
+
+    def again(self, facts: HostFacts, *names: str) -> HostFacts:
+        """Return a host's facts with the named ones read again; by default, all that can change. Raises RemoteError."""
+        source = facts.conf.source
+        available = self._commands(facts.name, source, again=True)
+        wanted = _expand(names, facts.clients) if names else [one for one in available if one not in STATIC_FACTS]
+        if not wanted:
+            return facts
+        available.update(PARTIAL_FACTS.items())
+        batch = {one: available[one] for one in wanted}
+        parse = partial(_parse_host, facts.name, platforms=self.platforms, source=source, known=facts)
+        try:
+            return self._read(facts.name, batch, facts.variables, parse)
+        except ConfigMovedError:
+            return self.one(facts.name)
+
+    def _read(
+        self,
+        name: str,
+        batch: Mapping[str, str],
+        bound: Mapping[str, str],
+        parse: Callable[[Mapping[str, Output]], HostFacts],
+    ) -> HostFacts:
+        """Run a batch. If it shows that the variables in `bound` were out of date, run it again with the current ones."""
+        remote, quick = self.remotes[name], _quick_facts(self.platforms)
+
+        def outputs() -> Mapping[str, Output]:
+            said = remote.batch(batch, together=quick)
+            if "machine" in said and said["machine"].exit in TIMEOUT_EXITS:  # It searches the disks, which may be busy.
+                said |= remote.batch({"machine": batch["machine"]}, seconds=SLOW_MACHINE_SECONDS)
+            return said
+
+        found = parse(outputs())
+        if "conf" in batch:
+            remote.variables = found.variables
+            if len(batch) > 1 and found.variables != bound:
+                found = parse(outputs())
+        return self._with_remapped_data(found) if "machine" in batch else found
+
+    def _commands(self, host: str, source: ConfigSource, *, again: bool) -> dict[str, str]:
+        own = commands(self.backup_directory, again=again)
+        clients = _client_commands(self.platforms, host, again=again)
+        return dict([("conf", config_files.command(config_files.paths_of(source))), *own.items(), *clients.items()])
+
+    def _with_remapped_data(self, facts: HostFacts) -> HostFacts:
+        """Record a volume that shows etcd other data than the host has at that path. A link or mount may make them equal."""
+        for source, target in remapped_directories(facts.conf, facts.unit.volumes):
+            if self.remotes[facts.name].run(f"[ {quote(source)} -ef {quote(target)} ]", seconds=15).exit != 0:
+                return replace(facts, machine=replace(facts.machine, bound=f"{source} {target}"))
+        return facts
+
+    def one_or_unreachable(
+        self, name: str, known: HostFacts | UnreachableHost | None = None
+    ) -> HostFacts | UnreachableHost:
+        """Return the facts of one host, or why it is unreachable. Raises UnexpectedOutputError."""
+        try:
+            return _or_unreachable(name, lambda: self.again(known) if isinstance(known, HostFacts) else self.one(name))
+        except ReprovisionedError as error:
+            if name not in self.lost:
+                raise
+            return as_unreachable(name, error, alive=False)
+
+    def _after_settling(
+        self, found: Mapping[str, HostFacts | UnreachableHost]
+    ) -> dict[str, HostFacts | UnreachableHost]:
+        """Wait for node services that are between two states, and return new facts; none if there was no need to wait.
+
+        After a boot, the kubelet often exits once because the container runtime is not ready, and systemd restarts it.
+        Every host is read again, because the diagnosis compares their clocks and their data.
+        """
+        runtimes = {name: facts.unit.runtime for name, facts in found.items() if isinstance(facts, HostFacts)}
+        settling = [name for name, runtime in runtimes.items() if runtime.node in pod.SETTLING]
+        if not settling:
+            return {}
+
+        def settles(name: str) -> bool:
+            command = harmless(pod.settle_command(runtimes[name].unit))
+            try:
+                return self.remotes[name].run(command, seconds=pod.SETTLE_SECONDS + 15).exit == 0
+            except RemoteError:  # the next read reports a host that stays unreachable
+                return False
+
+        settled = self._readers.each(settling, "facts", settles)
+        fresh = self._readers.each(self.remotes, "facts", lambda name: self._facts_and_data(name, None))
+        for name in settling:
+            if not settled[name] and isinstance(facts := fresh[name], HostFacts):
+                # This reading may have caught the moment in which a failing service is active.
+                runtime = replace(facts.unit.runtime, node=runtimes[name].node)
+                fresh[name] = replace(facts, unit=replace(facts.unit, runtime=runtime))
+        return fresh
+
+    def _with_fresh_status(self, facts: HostFacts) -> HostFacts:
+        """Query a healthy member again. Keep its earlier status if it is no longer healthy."""
+        if not facts.api.is_healthy:
+            return facts
+        try:
+            fresh = self.again(facts, "api")
+        except RemoteError:
+            return facts
+        return fresh if fresh.api.is_healthy else facts
+
+    def _with_data(self, facts: HostFacts) -> HostFacts:
+        with ThreadPoolExecutor(max_workers=1) as pool:  # in parallel, because a container's log is slow to read
+            lost = pool.submit(self.leader_lost, facts)
+            data = self.data(facts)
+        if (at := lost.result()) is not None:
+            self.leaders_lost[facts.name, data.last] = at
+        return replace(facts, data=replace(data, leader_lost=self.leaders_lost.get((facts.name, data.last))))
+
+    def _with_db_only_revision(self, facts: HostFacts) -> HostFacts:
+        """Add the revision of a database that has no WAL. A damaged one counts as empty: nothing can be recovered from it."""
+        for _ in range(2):
+            try:
+                revision = read_database(self.remotes[facts.name], facts.conf.snap_dir, read_db()).revision
+            except DataError:  # etcd may have written to it during the read
+                continue
+            except RemoteError as error:
+                return replace(facts, data=unreadable(str(error), unread=True))
+            return replace(facts, db_only_revision=revision if revision > 1 else 0)
+        return facts
+
+    def _with_nearby_data(self, facts: HostFacts, with_data: Sequence[HostFacts]) -> HostFacts:
+        """Read the data near the configured directory, and compare it with that of the members.
+
+        Data that was never written to is dropped: some packages start etcd when they are installed.
+        """
+        read = [self._read_nearby(self.remotes[facts.name], path, with_data) for path in facts.machine.nearby_data]
+        near = tuple(one for one in read if not one.data.unwritten)
+        return replace(
+            facts, nearby_data=near, machine=replace(facts.machine, nearby_data=tuple(one.folder for one in near))
+        )
+
+    def _read_nearby(self, remote: Remote, path: str, with_data: Sequence[HostFacts]) -> NearbyData:
+        # If the path is a WAL directory that is no longer configured, its database is next to it.
+        member = path.removesuffix("/wal")
+        try:
+            data = _read_directories(remote, f"{member}/wal", f"{member}/snap")
+        except LocalDiskFullError:
+            raise
+        except RemoteError as error:
+            return NearbyData(path, unreadable(str(error), unread=True))
+        own, others = (remote, f"{member}/snap"), {f.name: (self.remotes[f.name], f.conf.snap_dir) for f in with_data}
+        related = [name for name, at in others.items() if data.db and have_common_record(own, data.db.revision, at)]
+        return NearbyData(path, data, frozenset(related))
+
+    def leader_lost(self, facts: HostFacts) -> float | None:
+        """Return the Unix time at which a member lost its leader; None if it is unknown."""
+        try:
+            return leader_loss.parse(self.remotes[facts.name].run(harmless(leader_loss.COMMAND), seconds=15).stdout)
+        except RemoteError:
+            return None
+
+    def data(self, facts: HostFacts) -> DataDir:
+        """Read a member's data directory. Failures are reported in `error`, except that LocalDiskFullError is raised."""
+        if facts.machine.data_hidden:
+            return unreadable(facts.machine.data_hidden)
+        read = partial(
+            _read_directories,
+            self.remotes[facts.name],
+            facts.conf.wal_dir,
+            facts.conf.snap_dir,
+            facts.machine.etcd_version,
+        )
+        try:
+            found = read()
+            for _ in range(5 if found.busy else 1):  # a file that is read in the middle of a write looks damaged
+                found = read() if found.error else found
+            return found
+        except LocalDiskFullError:
+            raise
+        except RemoteError as error:
+            return unreadable(str(error), unread=True)
+
+
+@dataclass(frozen=True)
+class ClientHostSurveyor:
+    """Reads the facts of the client-only hosts."""
+
+    remotes: Mapping[str, Remote]
+    platforms: Sequence[Platform] = ()
+    _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
+
+    def pending(self) -> dict[str, PendingRead]:
+        """Return the reads that `all` is waiting for, by host. It is safe to call this from another thread."""
+        return self._readers.pending()
+
+    def all(self) -> dict[str, ClientHostFacts | UnreachableHost]:
+        """Survey every client-only host."""
+        return self._readers.each(self.remotes, "facts", lambda name: _or_unreachable(name, lambda: self.one(name)))
+
+    def one(self, name: str) -> ClientHostFacts:
+        """Return the facts of one host. Raises RemoteError.
+
+        A host that times out counts as unreachable, so that it does not hold up the recovery.
+        """
+        batch = {**client_host.COMMANDS, **_client_commands(self.platforms, name, again=False)}
+        outputs = self.remotes[name].batch(batch, together=_quick_facts(self.platforms))
+        if late := [fact for fact, output in outputs.items() if _is_incomplete(output)]:
+            found, advice = f"no complete output in time ({', '.join(late)})", "Check whether the host is overloaded."
+            raise RemoteError(name, expected="complete output from the survey commands", found=found, advice=advice)
+        clients = _parse_clients(name, outputs, self.platforms, {})
+        return ClientHostFacts(
+            name=name,
+            machine=_parse(name, "machine", outputs, client_host.parse),
+            lock=_parse(name, "lock", outputs, hostlock.parse),
+            clients=clients,
+        )
+
+    def again(self, facts: ClientHostFacts, *names: str) -> ClientHostFacts:
+        """Return a host's facts with the named clients read again. Raises RemoteError."""
+        available = _client_commands(self.platforms, facts.name, again=True)
+        batch = {one: available[one] for one in _expand(names, facts.clients)}
+        if not batch:
+            return facts
+        outputs = self.remotes[facts.name].batch(batch, together=_quick_facts(self.platforms))
+        return replace(facts, clients=_parse_clients(facts.name, outputs, self.platforms, facts.clients))
+
+
+def _is_unhealthy_member(facts: HostFacts) -> bool:
+    return facts.has_data and not facts.api.is_healthy
+
+
+def _expand(names: Iterable[str], clients: Collection[str]) -> list[str]:
+    """Return the fact names with `clients` replaced by the names of the host's clients."""
+    return [one for name in names for one in (clients if name == "clients" else [name])]
+
+
+def _client_commands(platforms: Sequence[Platform], host: str, *, again: bool) -> dict[str, str]:
+    return {platform.name: command for platform in platforms if (command := platform.command(host, again=again))}
+
+
+def _quick_facts(platforms: Sequence[Platform]) -> frozenset[str]:
+    return frozenset({*QUICK_FACTS, *(platform.name for platform in platforms if platform.is_quick)})
+
+
+def _read_directories(remote: Remote, wal: str, snap: str, version: str = "") -> DataDir:
+    db: Db | DataError
+    try:
+        db = read_database(remote, snap, read_db())
+    except DataError as error:
+        db = error
+    return read_data(remote, wal, snap, db, version)
+
+
+def _or_unreachable(name: str, read: Callable[[], Found]) -> Found | UnreachableHost:
+    """Return the result of `read`, or why the host is unreachable. Raises UnexpectedOutputError."""
+    try:
+        return read()
+    except UnexpectedOutputError:
+        raise
+    except RemoteError as error:
+        return as_unreachable(name, error)
+
+
+def as_unreachable(name: str, error: RemoteError, *, alive: bool | None = None) -> UnreachableHost:
+    """Return the facts of a host whose survey failed with this error."""
+    if alive is None:
+        alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
+    return UnreachableHost(name, error.found, error.advice, alive, jump=error.jump)
+
+
+def foreign_urls(reached: Sequence[HostFacts]) -> list[str]:
+    """Return the member URLs that these hosts know of and that belong, or used to belong, to none of them."""
+    former = {address for facts in reached if facts.move for address in facts.move.former}
+    urls = set().union(*map(_known_urls, reached)) - set().union(*map(_own_urls, reached))
+    return sorted(url for url in urls if host_of(url) not in former)
+
+
+def _known_urls(facts: HostFacts) -> set[str]:
+    """Return the member URLs in a host's configuration, member list, data and marker.
+
+    Raises UnexpectedOutputError for a malformed URL: a member that cannot be probed may still be running.
+    """
+    conf = facts.conf
+    urls = {url for _, url in conf.initial_cluster}
+    if malformed := ", ".join(sorted(redact_value(url) for url in urls if url and not is_url(url))):
+        raise UnexpectedOutputError(
+            facts.name,
+            expected=f"only comma-separated NAME=URL pairs in {conf.locate('initial-cluster')}, "
+            f"line {conf.line_of('initial-cluster')}",
+            found=malformed,
+            advice="Correct that line on the host, then run the same command again. etcd does not need a restart.",
+        )
+    return urls | facts.urls_of_members
+
+
+def _own_urls(facts: HostFacts) -> set[str]:
+    return {*facts.conf.peer_urls, *facts.conf.client_urls}
+
+
+def _parse_host(
+    name: str,
+    outputs: Mapping[str, Output],
+    platforms: Sequence[Platform],
+    source: ConfigSource,
+    known: HostFacts | None = None,
+) -> HostFacts:
+    """Parse the outputs of a batch. Facts that the batch did not include are taken from `known`."""
+
+    def read(fact: FactName, parse: Callable[[str], Found], before: Callable[[HostFacts], Found]) -> Found:
+        if known is not None and fact not in outputs:
+            return before(known)
+        return _parse(name, fact, outputs, parse)
+
+    clients = _parse_clients(name, outputs, platforms, known.clients if known else {})
+    api = read("api", lambda text: members.parse_api(text, outputs["api"].stderr), lambda facts: facts.api)
+    if "members" in outputs:
+        api = replace(api, members=read("members", members.parse_list, lambda facts: facts.api.members))
+    host = read("machine", lambda text: machine.parse(text, known.machine if known else None), lambda f: f.machine)
+    if "versions" in outputs:
+        host = _parse(name, "versions", outputs, lambda text: machine.parse_versions(text, host))
+    if "conf" in outputs and isinstance(source, ManifestSource):  # without the manifest, the unit cannot be read either
+        read("conf", lambda text: _require_manifest(name, text, source), lambda _: None)
+    unit = read("unit", parse_unit, lambda facts: facts.unit)
+    recovery_marker, forced_by, restored_by = read(
+        "mark", marker.parse_all, lambda facts: (facts.marker, facts.forced_by, facts.restored_by)
+    )
+    return HostFacts(
+        name=name,
+        machine=host,
+        conf=read(
+            "conf", lambda text: _parse_config(name, text, source, unit, host.etcd_version), lambda facts: facts.conf
+        ),
+        unit=unit,
+        processes=read("process", process.parse, lambda facts: facts.processes),
+        api=api,
+        certificates=read("certificates", certificates.parse, lambda facts: facts.certificates),
+        marker=recovery_marker,
+        forced_by=forced_by,
+        restored_by=restored_by,
+        lock=read("lock", hostlock.parse, lambda facts: facts.lock),
+        ca=read("ca", ca.parse, lambda facts: facts.ca),
+        issuing=read("issuing", certificate_requests.parse, lambda facts: facts.issuing),
+        clients=clients,
+        move=known.move if known else None,
+        bin_dir=known.bin_dir if known else "",
+        neighbours=known.neighbours if known else (),
+        v2=read("v2", v2_api.parse, lambda facts: facts.v2),
+    )
+
+
+def _require_manifest(name: str, output: str, source: ManifestSource) -> None:
+    if source.path in config_files.parse(output).missing:
+        raise ConfigMovedError(name, expected="etcd's settings", found=f"no {source.path}", advice=_RERUN)
+
+
+def _parse_config(name: str, output: str, source: ConfigSource, unit: Unit, version: str) -> EtcdConfig:
+    """Return the settings in the output of the `conf` command. Raises ValueError or UnexpectedOutputError."""
+    files = config_files.parse(output)
+    for path, reason in files.unreadable.items():
+        raise _as_remote_error(unreadable_file(name, path, reason))
+    try:
+        if isinstance(source, UnitSource | ManifestSource):
+            return replace(source, version=version).parse(files.texts)
+        if source.paths[0] not in files.texts:
+            raise MissingFileError(source.paths[0], unit.runtime.unit)
+        return runtime_for(unit).parse_config(files.texts[source.paths[0]])
+    except MissingFileError as error:
+        raise ConfigMovedError(name, expected="etcd's settings", found=str(error), advice=_RERUN) from None
+
+
+def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
+    problem, kind = error.problem, ReprovisionedError if error.is_blank else UndiscoveredError
+    found = f"{problem.summary.removesuffix('.')} ({problem.code})"
+    return kind(problem.host, expected="an etcd member and its settings", found=found, advice=problem.remedy)
+
+
+def _parse_clients(
+    name: str, outputs: Mapping[str, Output], platforms: Sequence[Platform], known: Mapping[str, ClientState]
+) -> dict[str, ClientState]:
+    """Return the clients on a host. Those that the batch did not include are taken from `known`."""
+    clients = dict(known)
+    for platform in (one for one in platforms if one.name in outputs):
+        platform.check_output(name, outputs[platform.name])
+        parse = partial(platform.parse, known=known.get(platform.name))
+        state = _parse(name, platform.name, outputs, parse, quick=platform.is_quick)
+        if state is None:
+            clients.pop(platform.name, None)
+        else:
+            clients[platform.name] = state
+    return clients
+
+
+def _parse(
+    name: str, fact: str, outputs: Mapping[str, Output], parse: Callable[[str], Found], *, quick: bool = False
+) -> Found:
+    """Parse the output for one fact. Raises UnexpectedOutputError."""
+    output = outputs[fact]
+    try:
+        if (quick or fact in QUICK_FACTS or fact == "machine") and _is_incomplete(output):
+            # Empty output would parse as a valid fact: no process, no marker, no lock, no saved WAL segment.
+            raise ValueError("no complete output in time")
+        return parse(output.stdout)
+    except ValueError as error:
+        found = f"{error}" + (f"; {output.stderr.strip()}" if output.stderr.strip() else "")
+        advice = _RERUN
+        if isinstance(error, marker.DamagedMarkerError):
+            advice = error.advice
+        elif output.exit in TIMEOUT_EXITS:
+            found, advice = (
+                "no complete output in time",
+                "Check whether the host is overloaded, then rerun this command.",
+            )
+        raise UnexpectedOutputError(
+            name, expected=f"valid information about {fact}", found=found, advice=advice
+        ) from None
+
+
+def _is_incomplete(output: Output) -> bool:
+    return output.exit in TIMEOUT_EXITS or output.truncated
+
+
+def locate_member(remote: Remote, facts: HostFacts, reached: Collection[HostFacts]) -> HostFacts:
+    """Return a host's facts with its move, if any. The host is asked only if a move is suspected and involves names.
+
+    Raises RemoteError.
+    """
+    address, resolved = remote.host.address, dict[str, tuple[str, ...]]()
+    if names := names_to_resolve(facts, address):
+        resolved = parse_resolved(remote.run(harmless(resolve_command(names)), seconds=30).stdout)
+    located = with_move(facts, address, resolved, stalled=is_stalled(reached))
+    remote.variables = located.variables
+    return located

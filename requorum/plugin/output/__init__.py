@@ -1,0 +1,1 @@
+"""What the operator sees and confirms in the terminal."""

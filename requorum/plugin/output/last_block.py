@@ -1,0 +1,116 @@
+"""The last block of the output. It starts with the outcome and ends with the path of the report."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from requorum.audit.records import Ended, PlannedStep
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.run import Run
+from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
+from requorum.plugin.output.layout import labelled, sentence, unique
+from requorum.plugin.output.readiness import Readiness
+from requorum.plugin.output.restore import contents, restore_of
+from requorum.plugin.output.terminal import display_name
+from requorum.problems import Problem
+
+_DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
+
+
+def outcome_line(ended: Ended, answer: str, *, is_restore: bool = False) -> tuple[str, str]:
+    """Return the start of the last block and its tone."""
+    name = "SKIPPED" if ended.exit == NONE_CHOSEN else _DRY_RUN_OUTCOMES.get(ended.result, ended.result.upper())
+    if is_restore and ended.result == "recovered":
+        name = "RESTORED"
+    return labelled(name, answer), "passed" if ended.exit == DONE else "failed"
+
+
+def blocking_problems(run: Run) -> tuple[Problem, ...]:
+    """Return the problems that keep this run from acting."""
+    if run.mode == "abort":
+        return run.rollback_plan.problems
+    return () if run.diagnosis is None or run.diagnosis.may_continue else run.diagnosis.problems
+
+
+def unshown_refusal(run: Run, is_shown: Callable[[str], bool]) -> list[str]:
+    """Return the blocking problems and their advice, except for what a failure block has shown."""
+    advice: Sequence[str] = ()
+    if run.mode == "abort":
+        advice = run.rollback_plan.advice
+    elif run.diagnosis is not None and not run.diagnosis.may_continue:
+        advice = run.diagnosis.advice
+    problems = [f"[{p.code}] {p.headline}" for p in blocking_problems(run) if not is_shown(p.headline)]
+    shown = {f"{p.host}: {p.remedy}" for p in blocking_problems(run) if p.remedy and is_shown(p.remedy)}
+    advice = [message for message in unique(advice) if message not in shown and not is_shown(message)]
+    return [labelled(label, *messages) for label, messages in (("reason", problems), ("next", advice)) if messages]
+
+
+def failed_steps(steps: Sequence[PlannedStep]) -> list[str]:
+    """Return which steps failed on which hosts. Site steps can share a number, so those get their title too."""
+    hosts: dict[str, list[str]] = {}
+    for step in steps:
+        label = f"{step.number}" if isinstance(step.number, int) else f"{step.number} ({step.title})"
+        hosts.setdefault(label, []).append(display_name(step.host))
+    lines = [f"Step {label} on {', '.join(unique(names))}." for label, names in hosts.items()]
+    return [labelled("failed", *lines, 'See "found" and "next" above.')] if lines else []
+
+
+def skipped_steps(steps: Sequence[tuple[PlannedStep, str]]) -> list[str]:
+    """Return which steps were skipped on which hosts, and why. Steps with the same reason share a line."""
+    lines = []
+    for reason in unique(reason for _, reason in steps):
+        same = [step for step, why in steps if why == reason]
+        numbers, hosts = unique(str(step.number) for step in same), sorted({display_name(step.host) for step in same})
+        where = f" on {', '.join(hosts)}" if len(same) == len(numbers) * len(hosts) else ""
+        lines.append(f"Step{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}{where}: {sentence(reason)}")
+    return [labelled("skipped", *lines)] if lines else []
+
+
+def counts(run: Run, total: Tally) -> list[str]:
+    """Return how many checks, or how many preconditions of a healthy cluster, ended in each way. Raises JournalError."""
+    if run.mode == "checks":
+        return [labelled("checks", f"{total.passed} passed, {len(total.failed)} failed, {len(total.skipped)} skipped")]
+    if run.checks_readiness:
+        return [labelled("total", f"preconditions: {precondition_counts(run)}")]
+    return []
+
+
+def precondition_counts(run: Run) -> str:
+    """Return the counts of a healthy cluster's preconditions. Raises JournalError."""
+    return Readiness(entry.record for entry in run.journal.entries()).describe_counts()
+
+
+def cluster_state(run: Run, ended: Ended, final: Diagnosis | None) -> list[str]:
+    """Return the verdict, the survivor or snapshot, the members' health and the tasks that are left to the operator."""
+    if not ended.verdict:
+        return []
+    acted = run.changes and run.acts
+    lines = [labelled("verdict", f"{ended.verdict} (at the start)" if acted else ended.verdict)]
+    if ended.survivor and run.acts:
+        lines.append(labelled("survivor", ended.survivor))
+    if ended.result == "recovered" and (restore := restore_of(run)):
+        what = contents(run.snapshot) if run.snapshot else f"Revision {restore.revision}"
+        lines.append(labelled("snapshot", f"  {run.snapshot.label if run.snapshot else restore.source}", f"{what}."))
+    if ended.result == "recovered" and (bump := run.bump) and bump.result not in ended.by_hand:
+        lines.append(labelled("revision", bump.result.partition("\n")[0]))  # the rest is a manual task
+    diagnosis = run.current_diagnosis
+    is_summarized = run.acts and run.mode in ("recovery", "plan")
+    if diagnosis.loss and (run.acts or diagnosis.verdict is Verdict.LOST) and not is_summarized and run.mode != "abort":
+        lines.append(labelled("data loss", diagnosis.loss))
+    if members := _members(ended, final):
+        lines.append(labelled("members", members))
+    if ended.writable_at and (ended.healthy or final is None):  # omitted if the final survey found no healthy member
+        lines.append(
+            labelled("writable", f"since {ended.writable_at[:19]}Z{'' if ended.healthy else ', not rechecked'}")
+        )
+    return [*lines, *(labelled("to do", task) for task in ended.by_hand)]
+
+
+def _members(ended: Ended, final: Diagnosis | None) -> str:
+    """Return the health of the members. A count is given only if one was measured and the answer does not have it."""
+    if final is None:
+        return "not checked at the end"
+    if ended.healthy:
+        is_in_answer = ended.result in ("recovered", "healthy")
+        return "" if is_in_answer else f"{len(ended.healthy)} of {len(ended.healthy) + len(ended.missing)} healthy"
+    return "no quorum" if final.verdict is Verdict.LOST or final.down else ""

@@ -1,0 +1,62 @@
+"""The controller's output stream. It remembers what it has shown, so that no message has to be printed twice."""
+
+from __future__ import annotations
+
+import io
+import os
+import sys
+from collections.abc import Callable
+
+import pytest
+from _pytest.config import create_terminal_writer
+
+from requorum.audit.progress_display import ProgressDisplay
+from requorum.audit.text import visible
+from requorum.plugin.output.layout import flatten
+from requorum.plugin.output.progress_hooks import ProgressHooks
+
+Write = Callable[[str, str], None]
+"""Prints a text in a tone: a step outcome, "bold", or "" for plain."""
+
+_MARKUP = {
+    "failed": "red",
+    "interrupted": "red",
+    "blocked": "yellow",
+    "skipped": "yellow",
+    "passed": "green",
+    "bold": "bold",
+}
+_MIN_MESSAGE_LENGTH = 20
+"""Shorter texts never count as shown: they could match part of another message by chance."""
+
+
+class Screen:
+    """Writes to the real standard output, even while pytest captures the output of a step. Thread-safe."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        with config.pluginmanager.getplugin("capturemanager").global_and_fixture_disabled():
+            if isinstance(sys.stdout, io.TextIOWrapper):
+                # In a file or a pipe, pytest's own lines would otherwise stay buffered and appear after ours.
+                sys.stdout.reconfigure(line_buffering=True)
+            stream = os.fdopen(os.dup(sys.stdout.fileno()), "w", encoding="utf-8", errors="replace")
+        self._writer = create_terminal_writer(config, stream)
+        self._display = ProgressDisplay(stream)
+        config.pluginmanager.register(ProgressHooks(config, self._display))
+        self._shown: list[str] = []
+        self.columns = (os.get_terminal_size(stream.fileno()).columns or None) if stream.isatty() else None
+        """The width of the terminal; None for a file or a pipe."""
+
+    def write(self, text: str, tone: str = "") -> None:
+        """Print a text at once, above any progress bars. It may quote hosts, so control characters are made visible."""
+        marked = self._writer.markup(visible(text), **({_MARKUP[tone]: True} if tone in _MARKUP else {}))
+        self._display.write(f"{marked}\n")
+        self.remember(text)
+
+    def remember(self, text: str) -> None:
+        """Count a text as shown, for example because pytest prints it."""
+        self._shown.append(flatten(visible(text)))
+
+    def is_shown(self, message: str) -> bool:
+        """Return whether this message has been shown, however it was wrapped."""
+        flat = flatten(visible(message))
+        return len(flat) >= _MIN_MESSAGE_LENGTH and any(flat in text for text in self._shown)

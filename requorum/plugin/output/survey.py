@@ -1,0 +1,162 @@
+"""What the terminal shows of a survey: the hosts it is waiting for, the members table and the verdict."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from requorum.diagnosis.hazards.other_cluster import find_other_cluster
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.run import Run
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.facts.restore import has_restored_data
+from requorum.plugin.output.layout import flatten, labelled, table
+from requorum.plugin.output.restore import describe_snapshot, restore_of
+from requorum.plugin.output.screen import Write
+from requorum.problems import Problem
+
+FIRST_REPORT_SECONDS, REPORT_SECONDS = 2.0, 5.0
+"""When a slow survey first says what it is waiting for, and how often after that."""
+SLOW_HOST_SECONDS = 1.0
+
+_MEANINGS = {
+    Verdict.HEALTHY: "The cluster has quorum.",
+    Verdict.DEGRADED: "The cluster has quorum, but a member has failed.",
+    Verdict.RESTARTABLE: "The cluster can be brought back without forcing a new one.",
+    Verdict.UNFINISHED: "No new cluster has to be forced, but recovery steps are pending.",
+    Verdict.LOST: "Quorum is lost and cannot return by itself.",
+    Verdict.RESTORE: "A new cluster is to start from the snapshot.",
+    Verdict.UNPROVEN: "It could not be established that a recovery is safe.",
+}
+_READS = {"facts": "to respond", "data": "to send its WAL and database", "ports": "to probe the unreachable members"}
+
+
+@contextmanager
+def reporting_progress(run: Run, write: Write) -> Iterator[None]:
+    """While a survey runs inside this block, say regularly what it is waiting for. A fast survey prints nothing."""
+    began, finished = time.monotonic(), threading.Event()
+
+    def report() -> None:
+        delay = FIRST_REPORT_SECONDS
+        while not finished.wait(delay):
+            write(labelled("waiting", *describe_wait(run, began, time.monotonic())), "")
+            delay = REPORT_SECONDS
+
+    thread = threading.Thread(target=report, name="requorum-survey-progress", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        finished.set()
+        thread.join()
+
+
+def describe_wait(run: Run, began: float, now: float) -> list[str]:
+    """Return what a survey is waiting for and for how long, one line per slow host. Times are monotonic."""
+    slow = [
+        f"for {name} {_READS[read.what]} ({now - read.since:.0f} s so far)"
+        for name, read in run.pending_hosts().items()
+        if now - read.since >= SLOW_HOST_SECONDS
+    ]
+    if slow:
+        return slow
+    if run.diagnosis is not None and run.diagnosis.settling:
+        what = "the members to elect a leader"
+    elif run.changes and (busy := [name for name, facts in run.all_reached.items() if facts.lock.busy]):
+        what = f"another run's change on {', '.join(busy)} to finish"
+    elif run.changes and (locked := [name for names in run.holders().values() for name in names]):
+        what = f"another run to unlock {', '.join(locked)}"
+    else:
+        what = "the survey to finish"
+    return [f"for {what} ({now - began:.0f} s so far)"]
+
+
+def describe_survey(run: Run, shown_later: Sequence[Problem] = ()) -> list[tuple[str, str]]:
+    """Return the verdict, the members table and the evidence, each with its tone.
+
+    The evidence leaves out the problems in `shown_later`, because they get a failure block with their remedies.
+    """
+    diagnosis = run.current_diagnosis
+    postponed = [flatten(problem.headline) for problem in shown_later]
+    evidence = [line for line in diagnosis.proof if not any(flatten(line) in headline for headline in postponed)]
+    is_refused_restore = bool(run.restore) and diagnosis.verdict is Verdict.UNPROVEN
+    meaning = (
+        "It could not be established that a restore is safe." if is_refused_restore else _MEANINGS[diagnosis.verdict]
+    )
+    if diagnosis.rejoined and diagnosis.verdict is Verdict.LOST:
+        meaning = "Quorum was lost, and has returned only through a member that lost its data."
+    heading = labelled("cluster", f"{run.inventory.cluster}: {diagnosis.verdict.value}", meaning)
+    parts = [(f"\n{heading}", "bold"), (f"\n{members_table(run)}", "")]
+    if run.snapshot:
+        parts.append((f"\n{describe_snapshot(run.snapshot)}", ""))
+    return [*parts, (f"\n{labelled('evidence', *evidence)}", "")] if evidence else parts
+
+
+def describe_abort(run: Run) -> str:
+    """Return which recovery `--abort` found, and what it would do on each host."""
+    plan = run.rollback_plan
+    if plan.hosts and (restore := restore_of(run)):
+        heading = f"Recovery {plan.recovery} was started by {plan.operator}. It restores {restore.source}."
+    elif plan.hosts:
+        heading = f"Recovery {plan.recovery} was started by {plan.operator}. Its survivor is {plan.survivor}."
+    elif plan.problems:
+        heading = "No reachable host has a recovery marker."
+    else:
+        heading = "No host has a recovery marker."
+    return labelled("abort", heading, *(() if plan.problems else plan.actions))
+
+
+def members_table(run: Run) -> str:
+    """Return a table with one row per host of the inventory. A dash stands for a value that was not read."""
+    rows = [("host", "reachable", "etcd state", "data", "last index")]
+    other = find_other_cluster(run.inventory, run.survey)
+    bootstrapped = {facts.name for facts in other.hosts} if other else set()
+    for name, facts in run.all_hosts.items():
+        if isinstance(facts, UnreachableHost):
+            reachable = "SSH error" if facts.alive and not facts.jump else "no"
+            rows.append((name, reachable, "-" if name in run.survey else "client only", "-", "-"))
+        elif isinstance(facts, HostFacts):
+            diagnosis = run.current_diagnosis
+            is_stale = name in diagnosis.stale_members
+            state, data = _etcd_state(facts), _data_state(facts, is_stale)
+            is_bare = facts.on_disk is not None and facts.on_disk.is_bare_control_plane
+            if name in diagnosis.other_cluster or is_bare or (name in bootstrapped and facts.api.is_healthy):
+                state, data = "serving" if facts.api.is_healthy else state, "other cluster"
+            rows.append((name, "yes", state, data, _last_index(facts)))
+        else:
+            rows.append((name, "yes", "client only", "-", "-"))
+    return table(rows)
+
+
+def _etcd_state(facts: HostFacts) -> str:
+    status = facts.api.status
+    if status is not None and status.is_learner:
+        return "learner"
+    if facts.api.is_healthy:
+        return "healthy"
+    if facts.processes:
+        return "unhealthy"
+    if facts.fenced:
+        return "fenced"
+    return {"failed": "failed", "activating": "restarting"}.get(facts.unit.active, "stopped")
+
+
+def _data_state(facts: HostFacts, is_stale: bool) -> str:
+    if facts.data is not None and facts.data.error:
+        return "unreadable"
+    if not facts.has_data:
+        return "no WAL" if facts.machine.has_database else "none"
+    if facts.data is not None and facts.data.unwritten:
+        return "empty"
+    if has_restored_data(facts):
+        return "restored"
+    return "stale" if is_stale else "present"
+
+
+def _last_index(facts: HostFacts) -> str:
+    """Return the index of the last WAL entry if the WAL was read, otherwise the Raft index that etcd reports."""
+    if facts.data is not None and facts.data.last is not None:
+        return str(facts.data.last[1])
+    return str(facts.api.status.raft_index) if facts.api.status is not None else "-"

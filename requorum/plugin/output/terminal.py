@@ -1,0 +1,227 @@
+"""Live progress: one line for each step and host, plus notes and waits.
+
+The lines come from following the journal file, because pytest-xdist's workers cannot print.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from dataclasses import dataclass
+from datetime import datetime
+
+from requorum.audit.journal import Entry, Journal, JournalError, Tail
+from requorum.audit.records import (
+    ChangeEnded,
+    ChangeIntended,
+    Mode,
+    Noted,
+    PhaseEnded,
+    Planned,
+    PlannedStep,
+    StepBegan,
+    StepEnded,
+    WaitBegan,
+)
+from requorum.audit.text import title_of
+from requorum.engine.roles import CONTROL_NODE
+from requorum.plugin.output.layout import LABEL_WIDTH, WIDTH, is_command, labelled, plural, status_and_number, wrap
+from requorum.plugin.output.readiness import Readiness
+from requorum.plugin.output.screen import Write
+
+POLL_SECONDS = 0.1
+SLOW_CHANGE_SECONDS = 1.5
+"""A change that takes longer than this gets a "waiting" line."""
+
+_STATUS = {"passed": "ok", "failed": "FAILED", "interrupted": "stopped", "deferred": "later"}
+"""How outcomes are shown. The others are shown as they are."""
+_DRY_RUN_STATUS = {"plan": "planned", "preconditions": "ready"}
+"""These replace "ok" for a step that was only simulated or checked, so that a log does not suggest it was applied."""
+_SHOWN_ELSEWHERE = ("manual-task", "rolled-back", "rollback-failed")
+"""The topics of notes that appear in the last block or in a failure block instead."""
+_INDENT = " " * 24
+"""Continuation lines start below the host name."""
+
+
+@dataclass
+class _PendingChange:
+    """A change that has started and has no known result."""
+
+    entry: Entry
+    record: ChangeIntended
+    since: float
+    """When the follower first saw it, on the monotonic clock."""
+    announced: bool = False
+
+
+class Follower:
+    """Prints a run's journal from its first entry as it grows.
+
+    Args:
+        refusals: also print why the steps were refused. pytest prints that itself unless a worker found the reason.
+        verbose: in a plan, show the contents of the files that would change.
+        columns: the terminal's width. Without one, a step's result always stays on one line, for grep.
+        readiness: print one line for each precondition, instead of one for each step and host.
+    """
+
+    def __init__(
+        self,
+        journal: Journal,
+        write: Write,
+        mode: Mode,
+        *,
+        refusals: bool = False,
+        verbose: bool = False,
+        columns: int | None = None,
+        readiness: bool = False,
+    ) -> None:
+        self._tail, self._write, self._mode = Tail(journal.path), write, mode
+        self._refusals, self._verbose, self._columns = refusals, verbose, columns
+        self._readiness = Readiness() if readiness else None
+        self._steps: dict[str, PlannedStep] = {}
+        self._began: dict[str, str] = {}
+        self._blocked = 0
+        self._pending: dict[tuple[str, str], _PendingChange] = {}
+        self._stopping = threading.Event()
+        self._thread = threading.Thread(target=self._follow, name="requorum-terminal", daemon=True)
+
+    @property
+    def has_started(self) -> bool:
+        """Whether `start` was called."""
+        return self._thread.ident is not None
+
+    def start(self) -> None:
+        """Start following the journal."""
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Print the remaining entries and stop."""
+        self._stopping.set()
+        self._thread.join()
+
+    def _follow(self) -> None:
+        is_last_pass = False
+        while True:
+            try:
+                for entry in self._tail.new():
+                    self._print(entry)
+                self._print_slow_changes()
+            except JournalError as error:
+                self._write(labelled("error", "Progress cannot be shown any more.", str(error)), "failed")
+                return
+            if is_last_pass:
+                break
+            is_last_pass = self._stopping.wait(POLL_SECONDS)
+        if self._blocked:
+            self._write(labelled("blocked", f"{plural(self._blocked, 'later step')} did not start."), "blocked")
+
+    def _prefix(self, status: str, entry: Entry, step: str) -> str:
+        planned = self._steps.get(step)
+        number, host = (planned.number, display_name(planned.host)) if planned else ("", "")
+        return f"{entry.at[11:19]}Z {status_and_number(status, number, 11)}  {host}: "
+
+    def _print_message(self, status: str, entry: Entry, step: str, text: str) -> None:
+        self._write(wrap(text, self._prefix(status, entry, step), _INDENT), "")
+
+    def _print_commands(self, status: str, entry: Entry, step: str, commands: list[str]) -> None:
+        """Print commands unbroken. The first shares the line with the prefix if it fits there."""
+        prefix, indent = self._prefix(status, entry, step), " " * LABEL_WIDTH
+        first, *rest = commands
+        lines = [prefix + first] if len(prefix + first) <= WIDTH else [prefix.rstrip(), indent + first]
+        self._write("\n".join([*lines, *(indent + line for line in rest)]), "")
+
+    def _print(self, entry: Entry) -> None:
+        record = entry.record
+        if self._readiness is not None and not (isinstance(record, Noted) and not record.step):
+            for text, tone in self._readiness.add(record):
+                self._write(text, tone)
+        elif isinstance(record, Planned):
+            self._steps = {step.step: step for step in record.steps}
+        elif isinstance(record, StepBegan):
+            self._began[record.step] = entry.at
+        elif isinstance(record, WaitBegan):
+            self._print_message("waiting", entry, record.step, f"{record.what} (at most {record.seconds:.0f} s)")
+        elif isinstance(record, Noted) and record.step:
+            if record.topic not in _SHOWN_ELSEWHERE:
+                self._print_message("note", entry, record.step, record.text)
+        elif isinstance(record, Noted) and self._refusals:
+            self._write(labelled("refused", record.text), "failed")
+        elif isinstance(record, ChangeIntended):
+            self._pending[record.step, record.change] = _PendingChange(entry, record, time.monotonic())
+        elif isinstance(record, ChangeEnded):
+            if record.result != "unknown":
+                self._pending.pop((record.step, record.change), None)
+            if self._mode == "plan":
+                self._print_planned_change(entry, record)
+        elif isinstance(record, PhaseEnded) and record.outcome == "deferred":
+            self._print_message("later", entry, record.step, record.found)
+        elif isinstance(record, StepEnded):
+            self._print_result(entry, record)
+
+    def _print_slow_changes(self) -> None:
+        """Announce each slow change once."""
+        for change in self._pending.values():
+            if not change.announced and time.monotonic() - change.since > SLOW_CHANGE_SECONDS:
+                change.announced = True
+                limit = f" (at most {change.record.seconds:.0f} s)" if change.record.seconds else ""
+                what = self._where(change.record) + title_of(change.record.shown) + limit
+                self._print_commands("waiting", change.entry, change.record.step, [what])
+
+    def _print_planned_change(self, entry: Entry, record: ChangeEnded) -> None:
+        first, *rest = record.shown.splitlines() if self._verbose else without_file_contents(record.shown)
+        self._print_commands("plan", entry, record.step, [self._where(record) + first, *rest])
+
+    def _where(self, change: ChangeIntended | ChangeEnded) -> str:
+        """Return the words that name a change's host, unless that is the host of its step."""
+        planned = self._steps.get(change.step)
+        return "" if planned and planned.host == change.host else f"on {display_name(change.host)}: "
+
+    def _print_result(self, entry: Entry, record: StepEnded) -> None:
+        if record.outcome == "blocked":
+            self._blocked += 1
+            return
+        status = _STATUS.get(record.outcome, record.outcome)
+        if record.outcome == "passed":
+            status = _DRY_RUN_STATUS.get(self._mode, status)
+        elif record.outcome == "interrupted" and any(step == record.step for step, _ in self._pending):
+            status = "UNKNOWN"
+        planned = self._steps.get(record.step)
+        title = planned.title if planned else record.step
+        duration = _duration(self._began[record.step], entry.at) if record.step in self._began else ""
+        prefix = self._prefix(status, entry, record.step)
+        if record.outcome == "skipped":
+            self._write(wrap(f"{title} ({record.reason.rstrip('.')})", prefix, _INDENT), record.outcome)
+            return
+        line = prefix + title + duration
+        if self._columns is not None and len(line) > self._columns and not is_command(title):
+            # The underscore keeps the number and its unit on one line.
+            line = wrap(title + duration.replace(" s)", "_s)"), prefix, _INDENT).replace("_s)", " s)")
+        self._write(line, record.outcome)
+
+
+def display_name(host: str) -> str:
+    """Return a host's name for messages."""
+    return "control node" if host == CONTROL_NODE else host
+
+
+def without_file_contents(shown: str) -> list[str]:
+    """Return the lines of a change, with each unified diff reduced to one line that names the file."""
+    source = shown.splitlines()
+    lines: list[str] = []
+    in_diff = False
+    for line, following in zip(source, [*source[1:], ""], strict=True):
+        if line.startswith("--- ") and following.startswith("+++ "):
+            old, new, in_diff = line[4:], following[4:], True
+            lines.append(
+                f"remove {old}" if new == "/dev/null" else f"{'create' if old == '/dev/null' else 'edit'} {new}"
+            )
+        elif not in_diff or line[:1] not in " +-@\\":
+            in_diff = False
+            lines.append(line)
+    return lines
+
+
+def _duration(began: str, ended: str) -> str:
+    """Return a step's duration in parentheses, or nothing if the clock was set back during the step."""
+    seconds = (datetime.fromisoformat(ended[:-1]) - datetime.fromisoformat(began[:-1])).total_seconds()
+    return f" ({seconds:.1f} s)" if seconds >= 0 else ""

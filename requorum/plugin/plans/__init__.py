@@ -1,0 +1,1 @@
+"""Write a plan, and hold a recovery to an approved one."""

@@ -1,0 +1,189 @@
+"""`--plan-file`: let a recovery start only if it is the approved one, and resume only under the plan that it began with."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Literal, NoReturn
+
+import pytest
+
+from requorum import __version__, invocation
+from requorum.audit import plan_file
+from requorum.audit.journal import Journal, JournalError
+from requorum.audit.plan_comparison import compare
+from requorum.audit.plan_file import Plan, PlanFileError
+from requorum.audit.records import PlanRecorded
+from requorum.engine.run import Run
+from requorum.inventory import Inventory
+from requorum.plugin import options
+from requorum.plugin.output.confirm import NotConfirmedError
+from requorum.plugin.output.layout import labelled, plural
+from requorum.plugin.output.screen import Write
+from requorum.plugin.plans import differences as plan_differences
+from requorum.plugin.plans.basis import basis_of, placeholders_of, simulated_changes
+from requorum.plugin.plans.simulation import SimulationError, simulate
+from requorum.plugin.site.collection import SiteCollection
+
+_WITHOUT = "To go on without an approved plan, omit --plan-file."
+
+
+@dataclass(frozen=True)
+class Approved:
+    """The file given with `--plan-file`. It is read once, so that what is checked, kept and hashed is the same."""
+
+    plan: Plan
+    content: bytes
+
+    @property
+    def sha256(self) -> str:
+        """What `sha256sum` prints for the file."""
+        return hashlib.sha256(self.content).hexdigest()
+
+
+APPROVED = pytest.StashKey[Approved]()
+
+
+def load(config: pytest.Config, inventory: Inventory) -> None:
+    """Read the file given with `--plan-file`, if there is one. Raises UsageError."""
+    given: str | None = config.option.plan_file
+    if given is None:
+        return
+    path = config.invocation_params.dir / os.path.expanduser(given)
+    try:
+        with (path / plan_file.NAME if given and path.is_dir() else path).open("rb") as file:
+            content = file.read(plan_file.MAX_BYTES + 1)
+        plan = plan_file.parse(content)
+        if plan.cluster != inventory.cluster:
+            raise PlanFileError(f"is for cluster {plan.cluster}, but the inventory describes {inventory.cluster}")
+    except (OSError, PlanFileError) as error:
+        fault = f"cannot be read: {error.strerror}" if isinstance(error, OSError) else error
+        raise options.usage_error(
+            f"The plan file `{given}` {fault}. Nothing was changed.",
+            f"Give the {plan_file.NAME} of a plan for this cluster. To make one, run:",
+            f"  {invocation.command('plan')}",
+        ) from None
+    config.stash[APPROVED] = Approved(plan, content)
+
+
+def plan_in_force(run: Run) -> str:
+    """Return the hash of the plan under which the unfinished recovery runs; empty if there is none."""
+    return max((facts.marker.plan for facts in run.reached.values() if facts.marker), default="")
+
+
+class Approval:
+    """Holds one recovery to its plan. Create it before the survey, which keeps the plan's survivor where it can."""
+
+    def __init__(self, config: pytest.Config, run: Run, write: Write) -> None:
+        self._config, self._run, self._write = config, run, write
+        self._approved = config.stash.get(APPROVED, None)
+        self._checked_survey: float | None = None
+        if self._approved:
+            run.approved_plan, run.approved_survivor = self._approved.sha256, self._approved.plan.basis.survivor
+
+    def require(self, sites: SiteCollection | None) -> None:
+        """Compare the latest survey with the plan, unless that was done. Raises NotConfirmedError if it is not covered."""
+        run, approved, is_first = self._run, self._approved, self._checked_survey is None
+        if run.mode != "recovery" or self._checked_survey == run.surveyed_at:
+            return
+        self._checked_survey, in_force = run.surveyed_at, plan_in_force(run)
+        if approved is None:
+            if in_force and is_first:
+                began = f"Recovery {run.recovery} began under the approved plan {in_force[:12]}."
+                self._write(labelled("warning", began, "Without --plan-file, this run is not held to it."), "bold")
+            return
+        self._keep(approved)
+        if in_force not in ("", approved.sha256):
+            self._refuse(
+                approved,
+                [
+                    f"Recovery {run.recovery} began under another plan, {in_force[:12]}. This one is {approved.sha256[:12]}."
+                ],
+                f"Resume with that plan. It is the {plan_file.NAME} in the directory of each run under it.\n{_WITHOUT}",
+            )
+        is_resumed = bool(in_force) or self._is_finishing(approved)
+        differences = self._differences(approved, sites, is_resumed=is_resumed)
+        if differences and is_resumed:
+            self._refuse(approved, differences, f"Undo the difference, then run the same command again.\n{_WITHOUT}")
+        if differences:
+            self._refuse(
+                approved, differences, f"Make a new plan and have it approved:\n  {invocation.command('plan')}"
+            )
+        self._record(approved, "resumed" if is_resumed else "matches")
+        if is_first:
+            plan = approved.plan
+            same = f"The cluster and the {plural(len(plan.changes), 'change')} are as planned."
+            result = f"Recovery {run.recovery} resumes under it." if is_resumed else same
+            self._write(
+                labelled("plan", f"{approved.sha256[:12]}, made by {plan.operator} in run {plan.run}.", result), ""
+            )
+
+    def summary(self) -> list[str]:
+        """Return planned against done, for the last block."""
+        if self._approved and not self._run.acts:
+            return [labelled("plan", f"{self._approved.sha256[:12]} was not used.")]
+        with suppress(JournalError):  # the outcome matters more
+            if self._approved and (comparison := compare(entry.record for entry in self._run.journal.entries())):
+                return [labelled("plan", f"{self._approved.sha256[:12]}: {comparison.counts}")]
+        return []
+
+    def _is_finishing(self, approved: Approved) -> bool:
+        """Return whether the plan's recovery was stopped while it removed its markers, and only the force marker is left."""
+        run, diagnosis = self._run, self._run.current_diagnosis
+        survivor = run.reached.get(diagnosis.survivor)
+        is_ours = bool(
+            survivor and survivor.api.is_healthy and survivor.forced_by and survivor.forced_by.plan == approved.sha256
+        )
+        return is_ours and not (diagnosis.others or diagnosis.joiners or diagnosis.removals or diagnosis.missing)
+
+    def _differences(self, approved: Approved, sites: SiteCollection | None, *, is_resumed: bool) -> list[str]:
+        run, plan = self._run, approved.plan
+        now = basis_of(run, sites)
+        if is_resumed:
+            return plan_differences.on_resume(plan.basis, now)
+        differences = plan_differences.at_start(plan.basis, now)
+        if (plan.basis.roles, plan.basis.verdict) != (now.roles, now.verdict):
+            return differences  # most changes differ as a result, and would bury the cause
+        try:
+            changes = simulated_changes(simulate(self._config, run), placeholders_of(run))
+        except SimulationError as error:
+            return [*differences, "The simulation of the recovery fails now.", *str(error).splitlines()]
+        changed = plan_differences.in_changes(plan.changes, changes)
+        if changed and plan.requorum != __version__:
+            changed.append(f"The plan was made by Requorum {plan.requorum}. This is {__version__}.")
+        return [*differences, *changed]
+
+    def _keep(self, approved: Approved) -> None:
+        copy = self._run.folder / plan_file.NAME
+        try:
+            copy.write_bytes(approved.content)
+        except OSError as error:
+            raise JournalError(f"The plan cannot be saved as {copy}: {error.strerror or error}.") from None
+
+    def _refuse(self, approved: Approved, differences: list[str], advice: str) -> NoReturn:
+        plan = approved.plan
+        self._run.journal.add(
+            PlanRecorded("differs", approved.sha256, plan.run, plan.operator, differences=tuple(differences))
+        )
+        raise NotConfirmedError("\n".join(["The approved plan does not cover this recovery.", *differences]), advice)
+
+    def _record(self, approved: Approved, result: Literal["matches", "resumed"]) -> None:
+        plan, earlier = approved.plan, self._applied_earlier(approved) if result == "resumed" else ()
+        changes, placeholders = tuple(change.key for change in plan.changes), placeholders_of(self._run)
+        self._run.journal.add(
+            PlanRecorded(result, approved.sha256, plan.run, plan.operator, changes, placeholders, earlier)
+        )
+
+    def _applied_earlier(self, approved: Approved) -> tuple[int, ...]:
+        """Return the planned changes that this control node's journals of the same recovery show as applied."""
+        run, applied = self._run, set[int]()
+        for copy in run.folder.parent.glob(f"*/{plan_file.NAME}"):
+            with suppress(OSError, JournalError):  # a damaged journal shows nothing
+                if copy.parent == run.folder or copy.read_bytes() != approved.content:
+                    continue
+                earlier = compare(entry.record for entry in Journal(copy.with_name(run.journal.path.name)).entries())
+                if earlier and run.recovery in dict(earlier.plan.placeholders):
+                    applied |= {index for index, row in enumerate(earlier.rows) if row.is_applied}
+        return tuple(sorted(applied))

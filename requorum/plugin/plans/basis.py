@@ -1,0 +1,129 @@
+"""Describe a run in the terms of a plan file: the state of the cluster, and the simulated changes."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import shlex
+from collections.abc import Iterable, Sequence
+
+from requorum.audit.plan_file import Basis, PlannedChange
+from requorum.audit.plan_text import RECOVERY, REPORTS, stable_text
+from requorum.audit.records import ChangeEnded, Planned, PlannedStep, Record
+from requorum.diagnosis.rollback import member_lines
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.run import Run
+from requorum.facts.host import HostFacts
+from requorum.plugin.output.restore import restore_of
+from requorum.plugin.site.collection import SiteCollection
+
+SURVIVOR, MEMBER, FENCED, REJOINS, STALE = "survivor", "member", "fenced", "rejoins", "stale data"
+RESTORED = "restored"
+"""Roles in a plan file."""
+
+
+def basis_of(run: Run, sites: SiteCollection | None) -> Basis:
+    """Return what the run's plan depends on. Raises RemoteError."""
+    diagnosis = run.current_diagnosis
+    survivor = run.reached.get(diagnosis.survivor)
+    is_forced = diagnosis.verdict is Verdict.LOST
+    last = survivor.data.last if is_forced and survivor and survivor.data else None
+    restore = restore_of(run)
+    return Basis(
+        verdict=diagnosis.verdict.value,
+        survivor="" if restore else diagnosis.survivor,
+        data_loss=_stable_loss(diagnosis.loss),
+        roles={name: _roles_of(name, run) for name in run.inventory.all_names},
+        cluster_id=_cluster_id(survivor) if survivor else "",
+        members=list(member_lines(survivor)) if survivor else [],
+        removals=sorted(member.hex_id for member in diagnosis.removals),
+        last_wal_index=last[1] if last else 0,
+        finished_recoveries=[*_final_snapshots(run, survivor.name), *_restore_record(survivor)] if survivor else [],
+        site_files=_site_files(sites),
+        snapshot=restore.snapshot if restore else "",
+    )
+
+
+def _roles_of(name: str, run: Run) -> list[str]:
+    diagnosis, restore = run.current_diagnosis, restore_of(run)
+    hosts: dict[str, Iterable[str]] = {
+        SURVIVOR: () if restore else (diagnosis.survivor,),
+        RESTORED: restore.hosts if restore else (),
+        MEMBER: diagnosis.members,
+        STALE: diagnosis.stale_members,
+        FENCED: diagnosis.others,
+        REJOINS: diagnosis.joiners,
+        "stays out": diagnosis.missing,
+        "client only": run.client_hosts,
+        "unreachable": run.all_hosts.keys() - run.all_reached.keys(),
+    }
+    return [role for role, names in hosts.items() if name in names]
+
+
+def _stable_loss(loss: str) -> list[str]:
+    """Return the possible data loss without what moves while nothing is lost: a time from a log, a live revision."""
+    lines = (line for line in loss.splitlines() if "lost its leader" not in line)
+    return [re.sub(r", which is at revision \d+", "", line) for line in lines]
+
+
+def _cluster_id(facts: HostFacts) -> str:
+    number = facts.api.members.cluster_id if facts.api.members else facts.data.cluster_id if facts.data else None
+    return f"{number:x}" if number else ""
+
+
+def _final_snapshots(run: Run, host: str) -> list[str]:
+    """Return the names of the snapshots that recoveries have saved as their last backup. They outlast the markers."""
+    directory = shlex.quote(str(run.inventory.backup.directory))
+    return (
+        run.remotes[host]
+        .run(f"cd {directory} 2>/dev/null && ls -d etcd-snapshot-after-* 2>/dev/null; true")
+        .stdout.split()
+    )
+
+
+def _restore_record(facts: HostFacts) -> list[str]:
+    """Return what shows that a restore has finished on a host. A restore saves no final snapshot."""
+    return [f"record of restore {facts.restored_by.recovery}"] if facts.restored_by else []
+
+
+def _site_files(sites: SiteCollection | None) -> dict[str, str]:
+    """Return the hash of each Python file in the sites' runbook/, and of their conftest.py."""
+    return {
+        f"{site.label}/{file.relative_to(site.root)}": hashlib.sha256(file.read_bytes()).hexdigest()
+        for site in (sites.sites if sites else ())
+        for file in sorted([*site.root.glob("conftest.py"), *site.root.glob("runbook/**/*.py")])
+        if file.is_file() and not any(part.startswith(".") for part in file.relative_to(site.root).parts)
+    }
+
+
+def placeholders_of(run: Run) -> tuple[tuple[str, str], ...]:
+    """Return the names and paths that depend on the run or its control node, each with what a plan has in its place."""
+    inventory = run.inventory
+    paths = {f"{run.folder}/": "", str(run.folder.parent): REPORTS}
+    paths |= {f"{root}/": f"<site steps>/{root.name}/" for root in inventory.steps}
+    if inventory.ansible_inventory:
+        file = inventory.ansible_inventory
+        paths |= dict.fromkeys((str(file), str(file.resolve())), "<Ansible inventory>")
+    return (*sorted(paths.items(), key=lambda pair: -len(pair[0])), *_new_identity(run), (run.recovery, RECOVERY))
+
+
+def _new_identity(run: Run) -> list[tuple[str, str]]:
+    """Return the placeholders for the random token of a restore, and for the IDs that follow from it."""
+    restore = restore_of(run)
+    if restore is None or not restore.token:
+        return []
+    members = ((f"{number:x}", f"<member ID of {host}>") for host, number in restore.member_ids.items())
+    return [(restore.token, "<token>"), (f"{restore.cluster_id:x}", "<cluster ID>"), *members]
+
+
+def simulated_changes(records: Iterable[Record], placeholders: Sequence[tuple[str, str]]) -> list[PlannedChange]:
+    """Return the changes in the journal of a simulation."""
+    steps: dict[str, PlannedStep] = {}
+    changes = []
+    for record in records:
+        if isinstance(record, Planned):
+            steps = {step.step: step for step in record.steps}
+        elif isinstance(record, ChangeEnded):
+            step, lines = steps[record.step], stable_text(record.shown, placeholders).split("\n")
+            changes.append(PlannedChange(str(step.number), step.title, record.step, record.host, lines))
+    return changes

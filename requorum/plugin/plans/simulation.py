@@ -1,0 +1,95 @@
+"""Simulate a recovery before it starts: a child process runs the steps as `--plan` does, on the parent's survey.
+
+The child has its own temporary journal, so the run's journal contains nothing simulated.
+"""
+
+from __future__ import annotations
+
+import copy
+import os
+import pickle
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.journal import Journal
+from requorum.audit.records import Noted, Planned, Record, StepEnded
+from requorum.engine.run import Run
+from requorum.plugin import passwords
+from requorum.plugin.output.terminal import display_name
+from requorum.plugin.output.uncaptured import uncaptured
+
+_VARIABLE = "_REQUORUM_SIMULATION"
+"""In the child, the path of its journal. The run comes on standard input, because its survey contains secrets."""
+_CHILD = "import sys; sys.path[:] = {path!r}; import pytest; sys.exit(pytest.main({arguments!r}))"
+
+
+class SimulationError(Exception):
+    """The simulation did not reach its end. The message says where it stopped."""
+
+
+def simulate(config: pytest.Config, run: Run) -> list[Record]:
+    """Return the journal of a simulation of this run. Raises SimulationError."""
+    simulated = copy.copy(run)
+    simulated.mode = "plan"
+    code = _CHILD.format(path=sys.path, arguments=[str(one) for one in config.invocation_params.args])
+    try:
+        with tempfile.TemporaryDirectory(prefix="requorum-") as directory:
+            journal = Journal(Path(directory) / "journal.jsonl")
+            journal.path.touch()
+            child = passwords.start_child(
+                [sys.executable, "-c", code],
+                {_VARIABLE: str(journal.path)},
+                cwd=config.invocation_params.dir,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+            )
+            with child:
+                try:
+                    output, _ = child.communicate(pickle.dumps(simulated))
+                finally:
+                    child.kill()
+            records = [entry.record for entry in journal.entries()]
+    except OSError as error:
+        raise SimulationError(f"It could not be run: {error}.") from None
+    if child.returncode != pytest.ExitCode.OK:
+        last_lines = output.decode(errors="replace").strip().splitlines()[-5:]
+        raise SimulationError("\n".join(_failures(records) or [f"It exited with {child.returncode}.", *last_lines]))
+    return records
+
+
+def _failures(records: list[Record]) -> list[str]:
+    steps = {step.step: step for record in records if isinstance(record, Planned) for step in record.steps}
+    failed = (record for record in records if isinstance(record, StepEnded) and record.outcome == "failed")
+    return [
+        *(record.text for record in records if isinstance(record, Noted) and not record.step),
+        *(
+            f"Step {steps[end.step].number} ({steps[end.step].title}) on {display_name(end.host)}: "
+            + end.reason.removeprefix("nothing changed: ")
+            for end in failed
+        ),
+    ]
+
+
+def is_child() -> bool:
+    """Return whether this process is a simulation."""
+    return _VARIABLE in os.environ
+
+
+def override_options(config: pytest.Config) -> None:
+    """Turn the child's copy of the command line into a plan in one process, which writes none of the parent's files."""
+    vars(config.option).update(plan=True, plan_file=None, numprocesses=0, dist="no", tx=[], distload=False)
+    vars(config.option).update(xmlpath=None, log_file=None, basetemp=None, allure_report_dir=None)
+
+
+def receive(config: pytest.Config) -> Run:
+    """Return the run that the child is to simulate."""
+    with uncaptured(config):
+        # Safe to unpickle: our own parent process has just sent it through a private pipe.
+        run: Run = pickle.loads(sys.stdin.buffer.read())
+    run.journal = Journal(Path(os.environ.pop(_VARIABLE)))
+    return run

@@ -1,0 +1,1 @@
+"""Which step runs when, on which host and in which process."""

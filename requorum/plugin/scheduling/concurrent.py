@@ -1,0 +1,114 @@
+"""Run a parallel step on all its hosts at once, in threads of one process. xdist's workers take seconds to start.
+
+pytest sets up one item at a time. So the call of the step's first item runs the function for every host, and waits for
+all of them. Each further item then goes through pytest as usual, and its call only returns or raises its host's result.
+
+That skips nothing only if pytest has no say in whether those items run, and no fixture to set up or tear down for them.
+Site steps, other fixtures, marks and another plugin's `pytest_runtest_setup` therefore make a step run host by host.
+"""
+
+from __future__ import annotations
+
+import inspect
+import threading
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
+
+import pytest
+
+from requorum.engine.host import Host
+from requorum.engine.run import Run
+from requorum.plugin.scheduling.ordering import PlaceOf
+from requorum.plugin.site.nodes import site_of
+from requorum.remote.step_local import own_step
+
+_OF_A_HOST = frozenset({"host", "etcd", "client", "former"})
+"""The fixtures that are made from the run and a host's name."""
+_OF_THE_RUN = frozenset(
+    {"cluster", "v2", "authority", "masters", "control_plane", "flannel", "ansible", "former_clients"}
+)
+"""The fixtures that are made from the run alone."""
+_KNOWN_PLUGINS = ("_pytest", "requorum", "xdist", "allure_pytest")
+"""The packages whose setup hooks do nothing for an item without marks."""
+
+Call = Callable[[pytest.Function, Callable[[], object]], object]
+"""Runs a step's function as an item's step, between its two journal records."""
+
+
+class ConcurrentHosts:
+    """Calls the items of a parallel step together, and keeps each result until pytest calls that item."""
+
+    def __init__(self, run: Run, place_of: PlaceOf) -> None:
+        self._run, self._place_of = run, place_of
+        self._results: dict[pytest.Function, Future[object]] = {}
+
+    def has_result(self, item: pytest.Function) -> bool:
+        """Return whether an item has already run, together with an earlier one."""
+        return item in self._results
+
+    def result(self, item: pytest.Function) -> None:
+        """Raise what the item's step raised, if anything."""
+        self._results.pop(item).result(timeout=0)
+
+    def group_from(self, first: pytest.Function) -> list[pytest.Function]:
+        """Return this item and the later ones that may run with it; empty if it has to run alone."""
+        place, items = self._place_of(first), first.session.items
+        if not place.parallel or not self._is_enabled(first.config):
+            return []
+        same = [item for item in items[items.index(first) :] if self._place_of(item).batch == place.batch]
+        group = [item for item in same if isinstance(item, pytest.Function) and _is_plain(item, first)]
+        return group if len(group) == len(same) > 1 else []
+
+    def _is_enabled(self, config: pytest.Config) -> bool:
+        """A plan's steps share one model, and those of `--preconditions` one assumed outage. `-n 0` asks for no concurrency."""
+        setups = config.hook.pytest_runtest_setup.get_hookimpls()
+        return (
+            self._run.mode in ("recovery", "abort", "checks")
+            and not hasattr(config, "workerinput")
+            and getattr(config.option, "numprocesses", None) is None
+            and all(hook.function.__module__.partition(".")[0] in _KNOWN_PLUGINS for hook in setups)
+        )
+
+    def run(self, group: Sequence[pytest.Function], call: Call) -> None:
+        """Run every item of the group, whose first is set up, and wait for all. An interruption leaves the threads running."""
+        bodies = {item: self._bind(group[0], self._place_of(item).host) for item in group}
+        results: dict[pytest.Function, Future[object]] = {item: Future() for item in group}
+
+        def run_one(item: pytest.Function) -> None:
+            try:
+                with own_step():
+                    results[item].set_result(call(item, bodies[item]))
+            except BaseException as error:  # noqa: BLE001 (raised again by `result`)
+                results[item].set_exception(error)
+
+        # Daemon threads, so that Ctrl-C does not wait for a long change.
+        threads = [threading.Thread(target=run_one, args=(item,), name=item.name, daemon=True) for item in group]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        self._results |= results
+
+    def _bind(self, first: pytest.Function, host: str) -> Callable[[], object]:
+        """Return the step's function with fixtures for a host. They have the types that the first item got."""
+
+        def fixture(name: str) -> object:
+            if name == "target":
+                return host
+            make: Callable[..., object] = type(first.funcargs[name])
+            return make(self._run, host) if name in _OF_A_HOST else make(self._run)
+
+        return partial(first.obj, **{name: fixture(name) for name in inspect.signature(first.obj).parameters})
+
+
+def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:
+    """Return whether an item is the first one's shipped step, without marks and with Requorum's own fixtures only."""
+    return (
+        item.obj is first.obj
+        and site_of(item) is None
+        and not any(item.iter_markers())
+        and set(item.fixturenames) <= {"request", "target", *_OF_A_HOST, *_OF_THE_RUN}
+        and "request" not in inspect.signature(item.obj).parameters
+        and ("host" not in first.funcargs or isinstance(first.funcargs["host"], Host))
+    )

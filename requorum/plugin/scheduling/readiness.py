@@ -1,0 +1,84 @@
+"""`--preconditions` on a healthy cluster: run each step once for every assumed outage in which its host takes part."""
+
+from __future__ import annotations
+
+import inspect
+from contextlib import suppress
+
+import pytest
+
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict
+from requorum.engine.readiness import DeferredError, assumed_outages, describe_outage
+from requorum.engine.roles import Role
+from requorum.engine.run import Run
+from requorum.plugin.steps.step import ATTRIBUTE, Step, StepSkippedError, current_step, note
+
+NO_PRECONDITIONS = "the step has no preconditions"
+
+_SITUATIONS: dict[str, str] = {
+    Role.STALE_MEMBERS: "needs a removed member",
+    Role.ANY_UNREACHABLE: "needs an unreachable host",
+    Role.NEEDS_CERTIFICATES: "needs a host without certificates",
+    Role.HAS_CERTIFICATE_REQUESTS: "needs a host without certificates",
+}
+"""The roles that only some outages give to a host, and why their steps are deferred."""
+
+
+def hosts(run: Run, step: Step) -> list[str]:
+    """Return the hosts on which a step could run in a recovery."""
+    if _needs_no_outage(step):
+        return list(run.hosts(step.on))
+    names = list(dict.fromkeys(name for _, names in _outages(run, step) for name in names))
+    if names or step.on not in _SITUATIONS or not step.when:
+        return names
+    return list(run.hosts(Role.CONTROL_NODE if step.on == Role.ANY_UNREACHABLE else Role.MEMBERS))
+
+
+def _needs_no_outage(step: Step) -> bool:
+    return Verdict.HEALTHY in step.when and step.on == Role.CONTROL_NODE
+
+
+def _outages(run: Run, step: Step) -> list[tuple[Diagnosis, tuple[str, ...]]]:
+    """Return the outages in which a step runs, each with its hosts. Lost quorum asks the most, so it is preferred."""
+    found = []
+    for outage in assumed_outages(run.inventory, run.current_diagnosis, run.reached):
+        verdicts = {Verdict.LOST} if outage.verdict is Verdict.LOST else set(Verdict) - {Verdict.LOST, Verdict.RESTORE}
+        with run.assuming(outage):
+            if step.when & verdicts and (names := run.hosts(step.on)):
+                found.append((outage, names))
+    return [(outage, names) for outage, names in found if outage.verdict is found[0][0].verdict]
+
+
+class ReadinessRunner:
+    """The plugin that calls the steps in place of pytest."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+
+    def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> bool | None:
+        """Evaluate a step's preconditions in each outage. A step that evaluated none ends as deferred, not as passed."""
+        step: Step = getattr(pyfuncitem.obj, ATTRIBUTE)
+        if not self._run.checks_readiness:
+            return None
+        context, parameters = current_step(), inspect.signature(pyfuncitem.obj).parameters
+        arguments = {name: value for name, value in pyfuncitem.funcargs.items() if name in parameters}
+
+        def evaluate() -> None:
+            try:
+                with suppress(StepSkippedError):
+                    pyfuncitem.obj(**arguments)
+            except DeferredError as error:  # raised between the phases, so the rest of the step is unknown
+                context.deferred = str(error)
+
+        if _needs_no_outage(step):
+            evaluate()
+        elif outages := [outage for outage, names in _outages(self._run, step) if context.host in names]:
+            for outage in outages:
+                note(describe_outage(outage), topic="assumption")
+                with self._run.assuming(outage):
+                    evaluate()
+        else:
+            context.deferred = _SITUATIONS[step.on]
+        if not context.text and not context.deferred:
+            context.deferred = NO_PRECONDITIONS
+        return True

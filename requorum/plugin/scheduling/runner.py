@@ -1,0 +1,385 @@
+"""The plugin that every process of a run has: it assigns steps to hosts and records how each step goes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict
+
+import pytest
+
+from requorum.audit.journal import JournalError
+from requorum.audit.records import (
+    ChangeIntended,
+    Mode,
+    Noted,
+    Phase,
+    PhaseEnded,
+    Planned,
+    PlannedStep,
+    StepBegan,
+    StepEnded,
+    StepOutcome,
+)
+from requorum.audit.text import visible
+from requorum.changes.executor import OrphanedError
+from requorum.engine.roles import CONTROL_NODE, Role
+from requorum.engine.run import Run
+from requorum.plugin import options
+from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
+from requorum.plugin.output.layout import flatten, unique
+from requorum.plugin.scheduling import barriers, guards, selection
+from requorum.plugin.scheduling.barriers import interrupted_by
+from requorum.plugin.scheduling.concurrent import ConcurrentHosts
+from requorum.plugin.scheduling.ordering import Place
+from requorum.plugin.site import collection
+from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
+from requorum.plugin.site.errors import describe_error, locate_error
+from requorum.plugin.site.nodes import PREFIX, is_plain_test, site_of, site_step_id
+from requorum.plugin.steps.assertions import describe_mismatch
+from requorum.plugin.steps.failure import Effect, Failure, StepFailedError, failure_block
+from requorum.plugin.steps.step import (
+    ATTRIBUTE,
+    FIX_AND_RERUN,
+    Step,
+    StepContext,
+    StepSkippedError,
+    fail_outside_phases,
+    journal_failure,
+    set_current_step,
+)
+from requorum.problems import Problem
+from requorum.remote import CONTROL_NODE_LABEL, RemoteError
+
+_FAILURE = "requorum_failure"
+"""The attribute of a report that carries its `Failure` as plain data, which xdist can send to the controller."""
+
+
+def step_of(item: pytest.Item) -> Step:
+    """Return an item's step definition. Raises UsageError for a test that is not a step."""
+    definition = getattr(_as_function(item).obj, ATTRIBUTE, None)
+    if not isinstance(definition, Step):
+        raise options.usage_error(f"{item.nodeid} is not marked with @step.", _ALL_ARE_STEPS)
+    return definition
+
+
+def host_of(item: pytest.Item) -> str:
+    """Return an item's host, from its step id."""
+    return step_id(item.nodeid).partition("[")[2].rstrip("]")
+
+
+def step_id(nodeid: str) -> str:
+    """Return the step id in a node id, such as ``test_fence[etcd-1]``. That of a site step includes its file."""
+    return site_step_id(nodeid) if nodeid.startswith(PREFIX) else nodeid.rpartition("::")[2]
+
+
+def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
+    """Return the failure attached to a report and what the run had changed by then, or None if it has none."""
+    attached = getattr(report, _FAILURE, None)
+    if attached is None:
+        return None
+    fields, run_changes = attached
+    return Failure(**fields | {"problems": tuple(Problem(**one) for one in fields["problems"])}), run_changes
+
+
+class StepRunner:
+    """Parametrizes the steps by role and runs each between its two journal records."""
+
+    def __init__(self, config: pytest.Config, run: Run) -> None:
+        self._config = config
+        self._collected: list[pytest.Function] = []
+        self._is_refused = False
+        self._concurrent = ConcurrentHosts(run, self.place_of)
+        self.run = run
+        self.sites: SiteCollection | None = None
+        self.mode: Mode = run.mode
+
+    @property
+    def _records_plan(self) -> bool:
+        """Whether this process records the plan. xdist's controller does not collect, so its first worker does."""
+        workerinput = getattr(self._config, "workerinput", None)
+        return workerinput is None or workerinput["workerid"] == "gw0"
+
+    # Which steps run on which hosts
+
+    def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
+        """Give each step the hosts of its role, if the verdict calls for the step."""
+        if site_of(metafunc.definition):
+            collection.parametrize(metafunc, self.run)
+            return
+        step = getattr(metafunc.function, ATTRIBUTE, None)
+        if not isinstance(step, Step):
+            return
+        hosts = selection.targets(self.run, step)
+        if "target" not in metafunc.fixturenames:
+            metafunc.fixturenames.append("target")
+        metafunc.parametrize("target", hosts or (NOWHERE,), indirect=True)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> None:
+        """Deselect the steps that have no hosts, and check that the `host` fixture is Requorum's."""
+        collected = list(items)
+        hostless = [item for item in items if host_of(item) == NOWHERE]
+        # This comes first because pytest goes on to order the items even after a refusal.
+        items[:] = [item for item in items if item not in hostless]
+        if hostless:
+            config.hook.pytest_deselected(items=hostless)
+        with self._journaling_refusals():
+            if self.sites:
+                self.sites.require_usable(collected)
+            self._collected = [_as_function(item) for item in collected if step_of(item)]
+            guards.require_own_host(self._collected, options.PROJECT / "conftest.py")
+
+    @pytest.hookimpl(specname="pytest_collection_finish", tryfirst=True)
+    def pytest_write_plan(self, session: pytest.Session) -> None:
+        """Record the plan before any process can start a step.
+
+        The items are in order, because the barriers' hook runs before this one. xdist releases its workers when the last
+        one has sent its node ids, which xdist's own hook does after this one.
+        """
+        if self._records_plan:
+            self.run.journal.add(Planned(tuple(_planned_steps(session.items, self.mode))))
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        """Refuse an incomplete runbook, after every other plugin has had its turn."""
+        if self.run.changes and not self._is_refused and not self._config.option.collectonly:  # a listing does no harm
+            hostless = [item for item in self._collected if host_of(item) == NOWHERE]
+            with self._journaling_refusals():
+                left_out = self.sites.left_out(self._collected) if self.sites else ()
+                guards.require_all_steps(options.RUNBOOK, self._collected, [*session.items, *hostless], left_out)
+
+    @contextmanager
+    def _journaling_refusals(self) -> Iterator[None]:
+        """Add a usage error to the journal, because pytest does not print what a worker raises while collecting."""
+        try:
+            yield
+        except pytest.UsageError as error:
+            self._is_refused = True
+            if self._records_plan:
+                self.run.journal.add(Noted("", CONTROL_NODE, flatten(str(error))))
+            raise
+
+    def place_of(self, item: pytest.Item) -> Place:
+        """Return an item's position in the run."""
+        step, host = step_of(item), host_of(item)
+        order = (CONTROL_NODE, *self.run.inventory.all_names)
+        later = step.on == Role.JOINERS and host not in self.run.added
+        later |= step.survivor_first and host != self.run.current_diagnosis.survivor
+        return Place(step.number, host, order.index(host), step.parallel, step.blocks, later, item.stash.get(ORDER, 0))
+
+    # How a step goes
+
+    def not_run(self, nodeid: str, why: str) -> None:
+        """Record a step that did not start because the run was stopped."""
+        self._record_end(nodeid, "blocked", f"not started: {why}")
+
+    def interrupt(self) -> None:
+        """Handle Ctrl-C. A worker has nothing to do, because its controller reports the interruption."""
+
+    def _record_interruption(self, nodeid: str, why: str) -> None:
+        """Record that a step was interrupted, and what it had changed by then."""
+        if end_of(self.run.journal, step_id(nodeid)):  # the signal arrived after the step's own result
+            return
+        changes = describe_step_changes(self.run.journal, step_id(nodeid))
+        self._record_end(nodeid, "interrupted", f"{changes}\nCause: {why.rstrip('.')}.")
+
+    def _record_end(self, nodeid: str, how: StepOutcome, reason: str) -> None:
+        step = step_id(nodeid)
+        self.run.journal.add(StepEnded(step, step.partition("[")[2].rstrip("]"), how, reason))
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
+        """Run a step. The first item of a parallel step may run it on all its hosts."""
+        if not self._concurrent.has_result(pyfuncitem) and (group := self._concurrent.group_from(pyfuncitem)):
+            self._run_together(group)
+        if not self._concurrent.has_result(pyfuncitem):
+            context = self._context_of(pyfuncitem)
+            with self.run.running(context.id, context.host), self._recording(pyfuncitem, context):
+                yield
+            return True
+        return (yield)
+
+    @pytest.hookimpl(specname="pytest_pyfunc_call", tryfirst=True)
+    def pytest_return_result(self, pyfuncitem: pytest.Function) -> bool | None:
+        """Keep pytest from calling a step that has already run, and give it the result instead."""
+        if not self._concurrent.has_result(pyfuncitem):
+            return None
+        self._concurrent.result(pyfuncitem)
+        return True
+
+    def _context_of(self, item: pytest.Function) -> StepContext:
+        context = StepContext(self.run, step_id(item.nodeid), host_of(item), step_of(item).destructive)
+        context.is_site = site_of(item) is not None
+        context.is_read_only = context.is_site and (self.mode == "checks" or is_plain_test(item))
+        return context
+
+    def _run_together(self, group: list[pytest.Function]) -> None:
+        """Run the items in threads. A signal reaches only this thread, which then ends their steps for them."""
+        contexts = {item: self._context_of(item) for item in group}
+
+        def call(item: pytest.Function, body: Callable[[], object]) -> None:
+            context = contexts[item]
+            with self.run.running(context.id, context.host), self._recording(item, context):
+                body()
+
+        leader = self._config.pluginmanager.get_plugin(barriers.NAME)
+        if isinstance(leader, barriers.Barriers):
+            leader.began_early(item.nodeid for item in group)
+        try:
+            self._concurrent.run(group, call)
+        except KeyboardInterrupt as error:
+            phases = {item: context.phase for item, context in contexts.items()}
+            self.run.journal.refuse_other_threads()
+            with suppress(JournalError):  # the end of the run reports it
+                for item, context in contexts.items():
+                    self._end_abandoned(item, context, phases[item], error)
+            raise
+
+    def _end_abandoned(
+        self, item: pytest.Item, context: StepContext, phase: Phase | None, error: BaseException
+    ) -> None:
+        journal = self.run.journal
+        if has_begun(journal, context.id) and end_of(journal, context.id) is None:
+            if phase is not None:
+                journal.add(PhaseEnded(context.id, context.host, phase, context.text, "interrupted", "", "", ""))
+            self._record_interruption(item.nodeid, _describe_interruption(context, error))
+
+    @contextmanager
+    def _recording(self, pyfuncitem: pytest.Function, context: StepContext) -> Iterator[None]:
+        """Record the start and the end of the step that runs in the block, however it ends."""
+        nodeid = pyfuncitem.nodeid
+        set_current_step(context)
+        try:
+            self.run.journal.add(StepBegan(context.id, context.host))
+            try:
+                yield
+            except StepSkippedError:
+                pass
+            except BaseException as error:
+                if context.is_site and context.is_failure(error):
+                    fail_outside_phases(_title_of(pyfuncitem), error)
+                raise
+            self._record_end(nodeid, "deferred" if context.deferred else "passed", context.deferred)
+        except pytest.skip.Exception as skipped:
+            self._record_end(nodeid, "skipped", _skip_reason(skipped))
+            raise
+        except StepFailedError as error:
+            failure = error.failure
+            with suppress(JournalError):  # the failure still reaches the terminal
+                reason = f"{failure.effect}: expected {failure.expected}; found {failure.found}"
+                self._record_end(nodeid, "failed", reason)
+            raise
+        except JournalError as error:
+            raise StepFailedError(journal_failure(error, context)) from None
+        except OrphanedError as error:
+            self._record_interruption(nodeid, str(error))
+            raise
+        except Exception as error:
+            self._record_end(nodeid, "failed", f"{type(error).__name__}: {error}")
+            raise
+        except BaseException as error:  # Ctrl-C, SIGTERM or pytest.exit: none of them may count as a pass
+            self._record_interruption(nodeid, _describe_interruption(context, error))
+            raise
+        finally:
+            set_current_step(None)
+
+    def pytest_assertrepr_compare(self, op: str, left: object, right: object) -> list[str] | None:
+        """Explain a failed ``==`` in plain words and in full: the operator has nothing else to go by."""
+        if op != "==":
+            return None
+        return describe_mismatch(left, right)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(
+        self, item: pytest.Item, call: pytest.CallInfo[None]
+    ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        """Replace the traceback with a failure block. Only a bug in Requorum keeps its traceback."""
+        report = yield
+        error = call.excinfo.value if call.excinfo else None
+        if call.when == "setup" and isinstance(error, pytest.skip.Exception) and self._may_be_left_out(item):
+            self._record_end(item.nodeid, "skipped", _skip_reason(error))
+        if site_of(item) and error and not isinstance(error, pytest.skip.Exception):
+            report.outcome = "failed"  # as in the journal, even with an xfail mark
+            vars(report).pop("wasxfail", None)
+            if call.when != "call":
+                error = StepFailedError(self._fixture_failure(item, call.when, error))
+        if not isinstance(error, (StepFailedError, RemoteError, pytest.UsageError)):
+            if call.excinfo and report.failed:  # without arguments and locals, which may be the content of a file
+                report.longrepr = call.excinfo.getrepr(style="short")
+            return report
+        changed = describe_run_changes(self.run.journal)
+        if isinstance(error, StepFailedError):
+            block = error.failure.block(changed)
+            setattr(report, _FAILURE, (asdict(error.failure), changed))
+        elif isinstance(error, RemoteError):
+            heading = f"The step failed on {error.host}."
+            block = failure_block(
+                heading, expected=error.expected, found=error.found, changed=changed, next=error.advice
+            )
+        else:
+            block = failure_block(flatten(str(error)), changed=changed)
+        report.longrepr = visible(block)
+        return report
+
+    def _fixture_failure(self, item: pytest.Item, when: str, error: BaseException) -> Failure:
+        """Record that a fixture of a site step failed, and return the failure."""
+        step, host = step_id(item.nodeid), host_of(item)
+        found = unique([describe_error(error), locate_error(error, self.run.inventory.steps)])
+        expected = f"the {when} of its fixtures succeeds"
+        effect: Effect = "nothing changed"
+        with suppress(JournalError):  # the failure still reaches the terminal
+            records = (entry.record for entry in self.run.journal.entries())
+            if any(isinstance(record, ChangeIntended) and record.step == step for record in records):
+                effect = "changed, but not as required"
+            self._record_end(item.nodeid, "failed", "\n".join([f"{effect}: expected {expected}; found:", *found]))
+        phase: Phase = "precondition" if when == "setup" else "postcondition"
+        shown_host = CONTROL_NODE_LABEL if host == CONTROL_NODE else host
+        return Failure(phase, effect, shown_host, expected, found, (FIX_AND_RERUN,))
+
+    def _may_be_left_out(self, item: pytest.Item) -> bool:
+        """Return whether a mark, a fixture or a plugin may skip the item. A recovery must start each of its own steps."""
+        return not self.run.changes or site_of(item) is not None
+
+    def pytest_unconfigure(self) -> None:
+        """Close the connections and release the lock."""
+        self.run.close()
+
+
+_ALL_ARE_STEPS = "Every test in runbook/ and checks/ must be a step."
+
+
+def _title_of(item: pytest.Item) -> str:
+    parameters = item.stash.get(PARAMETERS, "")
+    return step_of(item).title + (f" ({parameters})" if parameters else "")
+
+
+def _describe_interruption(context: StepContext, error: BaseException) -> str:
+    return interrupted_by(error) + (f' during "{context.text}"' if context.text else "")
+
+
+def _skip_reason(skipped: BaseException) -> str:
+    return str(skipped) or "no reason was given"
+
+
+def _as_function(item: pytest.Item) -> pytest.Function:
+    if not isinstance(item, pytest.Function):
+        raise options.usage_error(f"{item.nodeid} is not a function.", _ALL_ARE_STEPS)
+    return item
+
+
+def _planned_steps(items: Iterable[pytest.Item], mode: Mode) -> Iterator[PlannedStep]:
+    """Yield the items as the journal records them. A stage is named after its file.
+
+    A platform's file has steps from several stages, so each of them joins the stage of the step before it. So does a
+    site step. Site checks are a stage of their own.
+    """
+    stage = ""
+    for item in items:
+        step, stem = step_of(item), item.path.stem
+        if site_of(item):
+            stage = stage if stage and mode != "checks" else "site"
+        elif not (stage and stem.startswith("test_platform_")):
+            stage = stem.removeprefix("test_").replace("_", " ")
+        section = (_as_function(item).obj.__doc__ or "").strip()
+        yield PlannedStep(step_id(item.nodeid), step.number, _title_of(item), host_of(item), stage, section)

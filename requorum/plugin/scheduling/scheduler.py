@@ -1,0 +1,184 @@
+"""The scheduler for pytest-xdist: one lane per worker, each host always in the same lane, one group at a time.
+
+An xdist worker does not start the last item it was sent until it gets another item or a shutdown. This look-ahead serves
+as the barrier: each worker waits with its next item queued, and sending the one after releases it. xdist's own
+schedulers cannot be used, because they reorder steps and rerun an item whose worker died.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Protocol
+
+from requorum.plugin.scheduling.ordering import Placed
+from requorum.plugin.scheduling.permits import Permits
+
+if TYPE_CHECKING:
+    from xdist.workermanage import WorkerController
+
+
+class Progress(Protocol):
+    """What the scheduler needs from the barriers. The barriers decide what may start; the scheduler carries it out."""
+
+    def set_plan(self, plan: Sequence[Placed]) -> None:
+        """Set the run's items, in order."""
+
+    def advance(self) -> tuple[int, ...]:
+        """Start the next group and return its indices; none if no group may start."""
+
+    def block(self, reason: str) -> None:
+        """Let no further group start."""
+
+    def began(self, index: int) -> None:
+        """Note that an item was released."""
+
+    def withdrew(self, index: int) -> None:
+        """Note that a released item never started."""
+
+    def interrupted(self, index: int, why: str) -> None:
+        """Report an item that started and will not finish."""
+
+
+@dataclass(slots=True)
+class Lane:
+    """One worker's items as indices of the plan: not yet sent, sent and waiting, and running."""
+
+    todo: deque[int] = field(default_factory=deque)
+    queued: int | None = None
+    running: int | None = None
+
+
+class Lanes:
+    """An implementation of xdist's `Scheduling` protocol. `workers` is the number of workers that were started."""
+
+    def __init__(self, progress: Progress, permits: Permits, workers: int) -> None:
+        self._progress, self._permits, self._workers = progress, permits, workers
+        self._lanes: dict[WorkerController, Lane] = {}
+        self._collections: dict[WorkerController, list[str]] = {}
+        self._group: set[int] = set()
+        self._finished = False
+
+    @property
+    def nodes(self) -> list[WorkerController]:
+        """The workers that are alive."""
+        return list(self._lanes)
+
+    @property
+    def collection_is_completed(self) -> bool:
+        """Whether every worker has reported its collection."""
+        return len(self._collections) >= self._workers
+
+    @property
+    def tests_finished(self) -> bool:
+        """Whether nothing is running and nothing more may start. xdist then shuts the workers down."""
+        return self._finished
+
+    @property
+    def has_pending(self) -> bool:
+        """Whether any worker has an item."""
+        return any(lane.queued is not None or lane.running is not None for lane in self._lanes.values())
+
+    def add_node(self, node: WorkerController) -> None:
+        """Add a worker that has started."""
+        self._lanes[node] = Lane()
+
+    def add_node_collection(self, node: WorkerController, collection: Sequence[str]) -> None:
+        """Store the node ids that a worker collected, in order."""
+        self._collections[node] = list(collection)
+
+    def schedule(self) -> None:
+        """Assign hosts to lanes, queue each worker's first item, and start the first group."""
+        plan = self._agreed_plan()
+        self._progress.set_plan(plan)
+        ranks = sorted({placed.place.rank for placed in plan})
+        lanes = list(self._lanes.values())
+        for index, placed in enumerate(plan):
+            lanes[ranks.index(placed.place.rank) % len(lanes)].todo.append(index)
+        for node, lane in self._lanes.items():
+            self._queue_next(node, lane)
+        self._advance()
+
+    def _agreed_plan(self) -> tuple[Placed, ...]:
+        plans = {node.gateway.id: self._permits.read_plan(node.gateway.id) for node in self._collections}
+        first, *others = plans
+        for other in others:
+            if plans[other] != plans[first]:
+                self._progress.block(f"worker {other} collected different steps from worker {first}")
+        return plans[first]
+
+    def _advance(self) -> None:
+        """Start the next group by releasing its item in each lane."""
+        self._group = set(self._progress.advance())
+        self._finished = not self._group
+        for node, lane in list(self._lanes.items()):
+            self._release(node, lane)
+
+    def _release(self, node: WorkerController, lane: Lane) -> None:
+        """Let the worker start its queued item if that item is in the current group."""
+        if lane.queued is None or lane.queued not in self._group:
+            return
+        if node.shutting_down:  # the shutdown releases the item, but it has no permit
+            return self._abandon(lane)
+        lane.running, lane.queued = lane.queued, None
+        self._progress.began(lane.running)
+        self._permits.grant(lane.running)
+        self._queue_next(node, lane)
+
+    def _queue_next(self, node: WorkerController, lane: Lane) -> None:
+        """Send the worker its next item, or a shutdown at the end of its lane. Either releases the previous item."""
+        if not lane.todo:
+            return node.shutdown()
+        lane.queued = lane.todo.popleft()
+        try:
+            node.send_runtest_some([lane.queued])
+        except OSError:
+            return  # the worker died; xdist is about to call remove_node, which ends the lane
+
+    def _abandon(self, lane: Lane) -> None:
+        """Drop the remaining items of a lane."""
+        lost = {*lane.todo, *(() if lane.queued is None else (lane.queued,))}
+        lane.todo.clear()
+        lane.queued = None
+        self._group -= lost
+
+    def mark_test_complete(self, node: WorkerController, item_index: int, duration: float = 0) -> None:
+        """Handle a finished item: the lane's next item or the next group may start."""
+        lane = self._lanes[node]
+        if item_index != lane.running:  # released by a shutdown without a permit, so it did nothing
+            return
+        lane.running = None
+        self._group.discard(item_index)
+        self._release(node, lane)
+        if not self._group:
+            self._advance()
+
+    def remove_node(self, node: WorkerController) -> str | None:
+        """Remove a worker that exited or died. Its running item is reported here, so none is returned to xdist.
+
+        Raises KeyError if the worker never started, as xdist expects.
+        """
+        lane, was_active = self._lanes.pop(node), bool(self._group)
+        running, lane.running = lane.running, None
+        if running is not None:
+            self._group.discard(running)
+            if self._permits.take(running):
+                self._progress.withdrew(running)
+            else:
+                self._progress.interrupted(running, f"its worker {node.gateway.id} died")
+        self._abandon(lane)
+        if was_active and not self._group:
+            self._advance()
+        if not self._lanes and not self._finished:
+            self._progress.block("every worker exited before the steps were finished")
+            self._finished = True  # otherwise xdist would wait for them and report an internal error
+        return None
+
+    def mark_test_pending(self, item: str) -> None:
+        """Refuse to rerun an item: the effect of an interrupted step is unknown."""
+        raise RuntimeError(f"{item} cannot be rerun: a step starts at most once per run")
+
+    def remove_pending_tests_from_node(self, node: WorkerController, indices: Sequence[int]) -> None:
+        """Refuse to move items to another lane."""
+        raise RuntimeError(f"items {list(indices)} cannot leave worker {node.gateway.id}: steps never change lanes")

@@ -1,0 +1,1 @@
+"""The step API: phases, assertions, waits and the failure block."""

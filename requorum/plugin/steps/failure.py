@@ -1,0 +1,89 @@
+"""A failed phase as a value, and its failure block: expected, found, changed, next."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Literal
+
+from requorum import bundle
+from requorum.audit.records import Phase
+from requorum.plugin.output.layout import unique, wrap
+from requorum.problems import Problem
+
+Effect = Literal["nothing changed", "state unknown", "changed, but not as required", "rolled back"]
+"""What a failed step did to the hosts."""
+
+TROUBLESHOOTING = bundle.shown("docs/troubleshooting.md")
+
+_EFFECTS: dict[Effect, str] = {
+    "nothing changed": "This step changed nothing.",
+    "state unknown": "The state is UNKNOWN: this step's changes may or may not have been applied.",
+    "changed, but not as required": "This step applied its changes, but the result is not as required.",
+    "rolled back": "This step's changes were rolled back.",
+}
+
+
+@dataclass(frozen=True)
+class Failure:
+    """Why a phase of a step failed."""
+
+    phase: Phase
+    effect: Effect
+    host: str
+    expected: str
+    details: tuple[str, ...] = ()
+    """What was found, apart from `problems`."""
+    next_steps: tuple[str, ...] = ()
+    """What to do, in order, including the remedies of `problems`."""
+    problems: tuple[Problem, ...] = ()
+
+    @property
+    def codes(self) -> tuple[str, ...]:
+        """The distinct codes of the problems."""
+        return unique(problem.code for problem in self.problems)
+
+    @property
+    def found(self) -> str:
+        """Everything that was found, as the journal records it."""
+        return "\n".join(unique([*(problem.headline for problem in self.problems), *self.details]))
+
+    @property
+    def advice(self) -> str:
+        """Everything to do, as the journal records it."""
+        return "\n".join(unique(self.next_steps))
+
+    def block(self, run_changes: str, is_shown: Callable[[str], bool] = lambda message: False) -> str:
+        """Return the failure block.
+
+        Args:
+            run_changes: a sentence on what the whole run has changed so far.
+            is_shown: whether a message is already on the terminal. The block then refers to it instead of repeating it.
+        """
+        found = [f"[{p.code}] {'See above.' if is_shown(p.headline) else p.headline}" for p in self.problems]
+        advice = [message for message in unique(self.next_steps) if not is_shown(message)]
+        if len(advice) < len(unique(self.next_steps)):
+            advice.insert(0, "Follow the advice above.")
+        if self.codes:
+            advice.append(f"Look up {', '.join(self.codes)} in {TROUBLESHOOTING}.")
+        return failure_block(
+            f"The {self.phase} failed on {self.host}.",
+            expected=self.expected,
+            found="\n".join(unique([*found, *self.details])),
+            changed=f"{_EFFECTS[self.effect]} {run_changes}",
+            next="\n".join(advice),
+        )
+
+
+class StepFailedError(Exception):
+    """A phase of a step failed."""
+
+    def __init__(self, failure: Failure) -> None:
+        super().__init__(failure.expected)
+        self.failure = failure
+
+
+def failure_block(heading: str, **fields: str) -> str:
+    """Return a heading followed by the fields that are not empty, each under its label."""
+    lines = [wrap(text.strip(), f"  {label + ':':10}") for label, text in fields.items() if text.strip()]
+    return "\n".join([wrap(heading), *lines])

@@ -1,0 +1,476 @@
+"""A step and its phases: preconditions, at most one action, and postconditions, in that order."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path, PurePosixPath
+from types import TracebackType
+from typing import NoReturn, TypeVar, cast
+
+import pytest
+
+from requorum.audit.journal import JOURNAL_REMEDY, JournalError
+from requorum.audit.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
+from requorum.changes.backup import sha256_of
+from requorum.changes.executor import ChangeStoppedError, Executor, OrphanedError
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.readiness import NEEDS_LOST_QUORUM, DeferredError
+from requorum.engine.roles import CONTROL_NODE
+from requorum.engine.run import Run
+from requorum.facts.host import MissingFactError
+from requorum.plugin.output.layout import sentence, unique
+from requorum.plugin.site.actions import SiteAction
+from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
+from requorum.plugin.steps import full_disks
+from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_message
+from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
+from requorum.problems import Problem
+from requorum.remote import CONTROL_NODE_LABEL, RemoteError
+from requorum.remote.step_local import StepLocal
+from requorum.remote.testinfra import commands_go_to
+
+Function = TypeVar("Function", bound=Callable[..., None])
+Rollback = Callable[[Executor], str]
+"""Undoes a failed step with the given executor, and returns a description of what it did."""
+
+ATTRIBUTE = "__requorum_step__"
+"""The attribute of a test function that holds its `Step`."""
+DECLARATION = "__requorum_declaration__"
+"""The attribute of a test function that holds its `Declaration`."""
+
+FIX_AND_RERUN = "Fix what was found, then run the same command again."
+INSPECT_HOST = (
+    "Check the state of etcd, its service log and the free disk space on the host. Then run the same command again."
+)
+
+_ErrorType = type[BaseException] | None
+_EXPECTED_ERRORS = (AssertionError, RemoteError, ChangeStoppedError, JournalError, MissingFactError)
+"""Errors that get a failure block. Anything else is an interruption or a bug, and propagates unchanged."""
+
+
+@dataclass(frozen=True)
+class Step:
+    """A complete step. The `step` decorator documents the fields."""
+
+    number: float
+    title: str
+    on: str
+    when: frozenset[Verdict]
+    parallel: bool
+    destructive: bool
+    blocks: bool
+    survivor_first: bool = False
+
+
+@dataclass(frozen=True)
+class Declaration:
+    """The arguments of the `step` decorator as a site gave them. `site.placement` checks and completes them."""
+
+    number: float | None = None
+    title: str | None = None
+    before: str | None = None
+    after: str | None = None
+    on: str | None = None
+    when: Collection[Verdict] | None = None
+    parallel: bool = False
+    blocks: bool = True
+    survivor_first: bool = False
+
+
+def step(
+    number: float | str | None = None,
+    title: str | None = None,
+    *,
+    before: str | None = None,
+    after: str | None = None,
+    on: str | None = None,
+    when: Collection[Verdict] | None = None,
+    parallel: bool = False,
+    destructive: bool = False,
+    blocks: bool = True,
+    survivor_first: bool = False,
+) -> Callable[[Function], Function]:
+    """Make a test function a step of the runbook.
+
+    A shipped step gives `number`, `title`, `on` and `when`. For a site step, docs/site-steps.md has the defaults.
+
+    Args:
+        number: its position. A step finishes on all its hosts before the next one starts.
+        title: what the terminal and the report call it. Without a number, it may be the first argument.
+        before: instead of a number, the name of the shipped step that a site step precedes.
+        after: instead of a number, the name of the shipped step that a site step follows.
+        on: the role whose hosts it runs on.
+        when: the verdicts under which it runs. A step with none runs only with `--abort`.
+        parallel: run on all its hosts at once. A site step does so only with ``-n``.
+        destructive: its action cannot be undone.
+        blocks: a failure blocks the later steps. If false, the run continues and ends as failed.
+        survivor_first: finish on the survivor before starting on the other hosts.
+
+    Example:
+        @step("Notify the team", before="force_new_cluster")
+    """
+    if callable(number):
+        raise TypeError('@step needs arguments, as in @step("Title", before="force_new_cluster")')
+    if isinstance(number, str) and title is None:
+        position, title = None, number
+    else:
+        position = cast("float | None", number)
+
+    def decorate(function: Function) -> Function:
+        declared = Declaration(position, title, before, after, on, when, parallel, blocks, survivor_first)
+        setattr(function, DECLARATION, declared)
+        if position is not None and title is not None and on is not None and isinstance(when, Collection):
+            definition = Step(position, title, on, frozenset(when), parallel, destructive, blocks, survivor_first)
+            setattr(function, ATTRIBUTE, definition)
+        return function
+
+    return decorate
+
+
+class StepSkippedError(Exception):
+    """The rest of the step does not run in this mode. This is not a failure."""
+
+
+@dataclass
+class StepContext:
+    """The state of a running step."""
+
+    run: Run
+    id: str
+    host: str
+    destructive: bool = False
+    text: str = ""
+    """The description of the latest phase."""
+    phase: Phase | None = None
+    """The phase in progress, if any."""
+    action_began: bool = False
+    postcondition_began: bool = False
+    deferred: str = ""
+    """Why a precondition was deferred, if one was."""
+    rollback: Rollback | None = None
+    is_site: bool = False
+    """The step is site code."""
+    is_read_only: bool = False
+    """The step is a site's check or plain test, in which an action is a mistake."""
+
+    def is_failure(self, error: BaseException | None) -> bool:
+        """Return whether an error gets a failure block. In site code, a bug does too."""
+        if self.is_site and isinstance(error, SITE_ERRORS):
+            return not isinstance(error, (StepFailedError, StepSkippedError, OrphanedError, pytest.exit.Exception))
+        return isinstance(error, _EXPECTED_ERRORS)
+
+
+_current: StepLocal[StepContext | None] = StepLocal(None)
+
+
+def set_current_step(context: StepContext | None) -> None:
+    """Start a step, or end it with None."""
+    _current.set(context)
+
+
+def current_step() -> StepContext:
+    """Return the step that the caller is part of. Raises RuntimeError outside a step."""
+    if (context := _current.get()) is None:
+        raise RuntimeError("the step API was used outside a step")
+    return context
+
+
+def note(text: str, topic: NoteTopic = "") -> None:
+    """Add a note to the journal, and so to the terminal and the report.
+
+    Args:
+        text: the message.
+        topic: "manual-task" lists the note at the end of the run as work left to the operator. "writable" marks the
+            moment at which the cluster accepts writes again; it is ignored if the cluster had quorum before this run.
+    """
+    context = current_step()
+    run = context.run
+    if topic == "writable" and any(f.api.is_healthy for f in run.reached.values()) and not _replaces_cluster(run):
+        text, topic = "The cluster accepts writes, as it did before this run.", ""
+    context.run.journal.add(Noted(context.id, context.host, text, topic))
+
+
+def _replaces_cluster(run: Run) -> bool:
+    """Return whether the run stops the cluster that was serving, so that its quorum before the run does not count."""
+    found = run.diagnosis
+    if found is None:
+        return False
+    is_given_up = found.verdict is Verdict.LOST and bool(found.other_cluster or found.rejoined)
+    return is_given_up or (found.verdict is Verdict.RESTORE and found.survivor in found.others)
+
+
+def skip(reason: str) -> NoReturn:
+    """End the step as skipped, because it cannot be evaluated or does not apply. Later steps still run."""
+    raise pytest.skip.Exception(reason)
+
+
+def needs_lost_quorum() -> None:
+    """Defer the current precondition if the cluster is healthy. Call this first in one that only an outage can meet."""
+    current_step().run.defer_if_assumed()
+
+
+def record_backup(place: PurePosixPath, copy: Path | None, holds: str) -> None:
+    """Record a verified backup in the journal.
+
+    Args:
+        place: its path on the host.
+        copy: its copy in the run's directory on the control node, or None if it was not fetched.
+        holds: a description of what it was verified to contain.
+    """
+    context = current_step()
+    digest = relative = ""
+    if copy is not None:
+        with copy.open("rb") as file:
+            digest = sha256_of(file)
+        relative = str(copy.relative_to(context.run.folder))
+    context.run.journal.add(BackupVerified(context.id, context.host, str(place), relative, digest, holds))
+
+
+def journal_failure(error: JournalError, context: StepContext) -> Failure:
+    """Return the failure for an unwritable journal. It stops a step at any point: no change is made unrecorded."""
+    effect: Effect = "state unknown" if context.action_began else "nothing changed"
+    phase = context.phase or "precondition"
+    failure = Failure(phase, effect, CONTROL_NODE_LABEL, "the journal is writable", (str(error),), (JOURNAL_REMEDY,))
+    return _with_full_disks(failure, context.run)
+
+
+def _with_full_disks(failure: Failure, run: Run) -> Failure:
+    """Add any full disks to a failure. Freeing space becomes the first thing to do."""
+    full = full_disks.find(run, failure.host, failure.found)
+    details, next_steps = unique([*failure.details, full.found]), unique([full.advice, *failure.next_steps])
+    return replace(failure, details=details, next_steps=next_steps)
+
+
+def _remedies(problems: Collection[Problem]) -> tuple[str, ...]:
+    """Return the distinct remedies. If the problems are on several hosts, each remedy lists the hosts it is for."""
+    if len({problem.host for problem in problems}) == 1 or len({problem.remedy for problem in problems}) == 1:
+        return unique(problem.remedy for problem in problems)
+    remedies = []
+    for remedy in unique(problem.remedy for problem in problems):
+        hosts = unique(problem.host for problem in problems if problem.remedy == remedy)
+        is_clear = all(host in remedy.partition("\n")[0] for host in hosts)
+        remedies.append(remedy if is_clear else f"For {', '.join(hosts)}:\n{remedy}")
+    return tuple(remedies)
+
+
+class _Phase:
+    """The part that the three phases share. Each is a context manager."""
+
+    phase: Phase
+    default_advice = INSPECT_HOST
+
+    def __init__(self, text: str, otherwise: str) -> None:
+        self.text, self.otherwise = text, otherwise
+
+    def _begin(self) -> StepContext:
+        context = current_step()
+        if context.phase is not None:
+            raise RuntimeError(f"phases cannot be nested: {self.phase} inside {context.phase}")
+        context.text, context.phase = self.text, self.phase
+        context.run.journal.add(PhaseBegan(context.id, context.host, self.phase, self.text))
+        return context
+
+    def _end(self, outcome: StepOutcome, failure: Failure | None = None, found: str = "") -> None:
+        context = current_step()
+        context.phase = None
+        record = PhaseEnded(context.id, context.host, self.phase, self.text, outcome, "", found, "")
+        if failure is not None:
+            record = replace(
+                record, expected=failure.expected, found=failure.found, advice=failure.advice, codes=failure.codes
+            )
+        context.run.journal.add(record)
+
+    def _finish(self, error: BaseException | None, effect: Effect) -> None:
+        """End the phase. Raises StepFailedError if `error` is an expected one."""
+        if isinstance(error, pytest.skip.Exception):
+            self._end("skipped")
+            return
+        if error is None or not current_step().is_failure(error):
+            self._end("passed" if error is None else "interrupted")
+            return
+        run, failure = current_step().run, self._failure(error, effect)
+        if run.mode != "plan" and not isinstance(error, JournalError):
+            failure = _with_full_disks(failure, run)
+        failure = self._roll_back(failure)
+        with suppress(JournalError):  # the failure still reaches the terminal
+            self._end("failed", failure)
+        raise StepFailedError(failure) from None
+
+    def _roll_back(self, failure: Failure) -> Failure:
+        """Run the rollback of the step's action, if it has one, and add the result to the failure."""
+        context = current_step()
+        rollback, context.rollback = context.rollback, None
+        if rollback is None or context.run.mode != "recovery":
+            return failure
+        executor = context.run.executor(context.id)
+        effect: Effect = "rolled back"
+        topic: NoteTopic = "rolled-back"
+        try:
+            with commands_go_to(executor.run_command):
+                result = f"Rolled back: {sentence(rollback(executor))}"
+        except BaseException as error:
+            if not context.is_failure(error):
+                raise
+            cause = self._failure(error, "state unknown")
+            result = f"THE ROLLBACK DID NOT FINISH.\nExpected: {sentence(cause.expected)}\nFound: {cause.found}"
+            effect, topic = cause.effect, "rollback-failed"
+            problems = (*failure.problems, *cause.problems)
+            failure = replace(failure, problems=problems, next_steps=(*_remedies(cause.problems), *failure.next_steps))
+            if cause.problems:
+                result = "\n".join(["THE ROLLBACK DID NOT FINISH.", f"It was stopped by: {', '.join(cause.codes)}."])
+        finally:
+            executor.close()
+        context.run.journal.add(Noted(context.id, context.host, result, topic))
+        return replace(failure, effect=effect, details=(*failure.details, result))
+
+    def _failure(self, error: BaseException, effect: Effect) -> Failure:
+        """Turn an expected error into a failure."""
+        context = current_step()
+        host = context.host if context.host != CONTROL_NODE else CONTROL_NODE_LABEL
+        advice = (self.otherwise or (FIX_AND_RERUN if context.is_site else self.default_advice),)
+        if isinstance(error, RemoteError):
+            return Failure(self.phase, effect, error.host, error.expected, (error.found,), (error.advice,))
+        if isinstance(error, ChangeStoppedError):
+            change = "".join(f"\n  {line}" for line in error.change.describe().splitlines())
+            return Failure(self.phase, effect, error.change.host, f"{self.text}:{change}", (error.found,), advice)
+        if isinstance(error, JournalError):
+            return journal_failure(error, context)
+        if isinstance(error, ProblemsFoundError):
+            waited = (f"Waited {error.waited:.0f} s.",) if error.waited else ()
+            next_steps = unique([*_remedies(error.problems), self.otherwise]) or advice
+            return Failure(self.phase, effect, host, self.text, waited, next_steps, error.problems)
+        if context.is_site:
+            found = unique([describe_error(error), locate_error(error, context.run.inventory.steps)])
+            return Failure(self.phase, effect, host, self.text, found, advice)
+        return Failure(self.phase, effect, host, self.text, (assertion_message(error),), advice)
+
+
+def fail_outside_phases(title: str, error: BaseException) -> None:
+    """Raise StepFailedError for an error that a site step raised outside its phases, as if a phase had failed."""
+    context, phase = current_step(), _Phase(title, "")
+    phase.phase = "postcondition" if context.action_began else "precondition"
+    phase._finish(error, "changed, but not as required" if context.action_began else "nothing changed")
+
+
+class precondition(_Phase):  # noqa: N801 (used like a function)
+    """Something that must be true before the step changes anything.
+
+    Args:
+        text: the condition, shown as "expected" if it fails.
+        after: the number of the step that makes it true. Modes that change nothing defer it instead of failing.
+        otherwise: what to do if it fails, in addition to the remedies of any problems.
+    """
+
+    phase: Phase = "precondition"
+    default_advice = FIX_AND_RERUN
+
+    def __init__(self, text: str, *, after: float | None = None, otherwise: str = "") -> None:
+        super().__init__(text, otherwise)
+        self.after = after
+
+    def __enter__(self) -> None:
+        if current_step().action_began or current_step().postcondition_began:
+            raise RuntimeError("a precondition must come before the action and the postconditions")
+        self._begin()
+
+    def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> bool:
+        context = current_step()
+        if reason := self._reason_to_defer(error, context):
+            context.deferred = f"{self.text}: {reason}"
+            self._end("deferred", found=context.deferred)
+            return True
+        self._finish(error, "nothing changed")
+        return False
+
+    def _reason_to_defer(self, error: BaseException | None, context: StepContext) -> str:
+        # A variable is unset if an earlier precondition was deferred before it could assign it.
+        is_unset = isinstance(error, UnboundLocalError) and bool(context.deferred) and context.run.checks_readiness
+        cannot_be_evaluated = is_unset or isinstance(error, DeferredError)
+        is_unmet = isinstance(error, _EXPECTED_ERRORS) and not context.run.changes
+        if self.after is not None and (is_unmet or cannot_be_evaluated):
+            return f"step {self.after} establishes it"
+        if not cannot_be_evaluated:
+            return ""
+        return NEEDS_LOST_QUORUM if is_unset else str(error)
+
+
+class action(_Phase):  # noqa: N801 (used like a function)
+    """The only phase that changes anything. It yields the executor, which is valid only inside the block.
+
+    Args:
+        text: what it does.
+        otherwise: what to do if it fails, in addition to the remedies of any problems.
+        rollback: runs if the action or a postcondition of this step fails.
+    """
+
+    phase: Phase = "action"
+
+    def __init__(self, text: str, *, otherwise: str = "", rollback: Rollback | None = None) -> None:
+        super().__init__(text, otherwise)
+        self.rollback = rollback
+        self._body = ExitStack()
+        self._site: SiteAction | None = None
+
+    def __enter__(self) -> Executor:
+        context = current_step()
+        if context.action_began or context.postcondition_began:
+            raise RuntimeError("a step has one action, and it must come before the postconditions")
+        if context.is_read_only:
+            raise SiteError("A check or a plain test must change nothing. An action needs @step, in runbook/.")
+        if context.run.mode in ("preconditions", "checks"):
+            raise StepSkippedError(self.text)
+        self._begin()
+        if context.is_site:
+            self._begin_site_action(context)
+        if context.destructive:  # announced only now, because the preconditions may still wait and then fail
+            ends = "ends" if context.run.mode == "recovery" else "would end"
+            note(f"Point of no return: the old cluster {ends} here.")
+        context.action_began, context.rollback = True, self.rollback
+        self._executor = context.run.executor(context.id)
+        self._body.enter_context(commands_go_to(self._executor.run_command))
+        return self._executor
+
+    def _begin_site_action(self, context: StepContext) -> None:
+        """Journal the body as one change. A plan lists it and ends the step, so that the body never runs."""
+        self._site = SiteAction(context.run, context.id, context.host, self.text)
+        if not context.run.changes:
+            self._site.end("planned")
+            self._end("passed")
+            raise StepSkippedError(self.text)
+        self._site.begin()
+
+    def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> None:
+        self._body.close()
+        self._executor.close()
+        if self._site and (error is None or isinstance(error, pytest.skip.Exception)):
+            self._site.end("done")
+        elif self._site and error and current_step().is_failure(error):  # after an interruption, it stays unknown
+            with suppress(JournalError):  # the failure still reaches the terminal
+                self._site.end("failed", describe_error(error))
+        self._finish(error, "state unknown" if self._executor.began or self._site else "nothing changed")
+
+
+class postcondition(_Phase):  # noqa: N801 (used like a function)
+    """Something that must be true after the action. `--plan` and `--preconditions` skip it.
+
+    Args:
+        text: the condition, shown as "expected" if it fails.
+        otherwise: what to do if it fails, in addition to the remedies of any problems.
+    """
+
+    phase: Phase = "postcondition"
+
+    def __init__(self, text: str, *, otherwise: str = "") -> None:
+        super().__init__(text, otherwise)
+
+    def __enter__(self) -> None:
+        context = current_step()
+        if context.run.mode in ("plan", "preconditions"):
+            raise StepSkippedError(self.text)
+        self._begin()
+        context.postcondition_began = True
+
+    def __exit__(self, kind: _ErrorType, error: BaseException | None, trace: TracebackType | None) -> None:
+        self._finish(error, "changed, but not as required" if current_step().action_began else "nothing changed")

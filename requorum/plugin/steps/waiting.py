@@ -1,0 +1,73 @@
+"""Poll for a condition until a deadline. Steps never sleep for a fixed time.
+
+A host that is briefly unreachable is polled again. Modes that change nothing read once and do not wait.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from requorum.audit.records import WaitBegan
+from requorum.plugin.steps.assertions import ProblemsFoundError, describe_mismatch
+from requorum.plugin.steps.step import current_step
+from requorum.problems import Problem
+from requorum.remote import RemoteError
+
+Value = TypeVar("Value")
+
+FIRST_INTERVAL, MAX_INTERVAL = 0.1, 0.5
+"""Seconds between polls. The interval grows because each poll adds load to a host that may be struggling."""
+
+
+def wait_until(condition: Callable[[], object], timeout: float = 30) -> None:
+    """Wait until `condition()` is true. Fail the current phase after `timeout` seconds.
+
+    Example:
+        with postcondition("etcd is healthy"):
+            wait_until(etcd.is_healthy, timeout=60)
+    """
+    wait_for(lambda: bool(condition()), True, timeout)
+
+
+def wait_for(read: Callable[[], object], expected: object, timeout: float = 30) -> None:
+    """Wait until `read()` equals `expected`. Fail the current phase after `timeout` seconds, showing the last value.
+
+    If that value is a list of problems, the failure looks like one from `require`.
+
+    Example:
+        wait_for(etcd.voter_names, ["etcd-0"], timeout=60)
+    """
+    last, waited = poll(read, expected, timeout)
+    if last == expected:
+        return
+    if isinstance(last, (list, tuple)) and last and all(isinstance(item, Problem) for item in last):
+        raise ProblemsFoundError(last, waited)
+    raise AssertionError("\n".join(describe_mismatch(last, expected, waited)))
+
+
+def becomes_true(condition: Callable[[], object], timeout: float = 30) -> bool:
+    """Return whether `condition()` becomes true within `timeout` seconds. Unlike `wait_until`, this never fails."""
+    return poll(lambda: bool(condition()), True, timeout)[0] is True
+
+
+def poll(read: Callable[[], Value], expected: object, timeout: float) -> tuple[Value | RemoteError, float]:
+    """Read until the value is the expected one or time is up. Return the last result and the timeout that applied."""
+    context = current_step()
+    timeout = timeout if context.run.changes else 0
+    interval, deadline = FIRST_INTERVAL, time.monotonic() + timeout
+    announced = False
+    while True:
+        last: Value | RemoteError
+        try:
+            last = read()
+        except RemoteError as error:
+            last = error
+        if last == expected or time.monotonic() > deadline:
+            return last, timeout
+        if not announced:
+            context.run.journal.add(WaitBegan(context.id, context.host, context.text, timeout))
+            announced = True
+        time.sleep(interval)
+        interval = min(MAX_INTERVAL, interval * 1.2)

@@ -1,0 +1,219 @@
+"""Quotas, alarms and disk space are checked before the survivor is forced."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from requorum import operations
+from requorum.changes import DisarmNoSpace
+from requorum.diagnosis.preflight.capacity import SEGMENT, check_capacity, check_quota
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.etcd.config.env_file import PATH
+from requorum.etcd.storage.backend import Alarm
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.host import HostFacts
+from tests.unit.builders import (
+    conf,
+    data,
+    emptied,
+    facts,
+    healthy,
+    healthy_api,
+    inventory,
+    leaderless,
+    machine,
+    members,
+    process,
+    recovery_marker,
+    stopped,
+    survey,
+)
+
+GIB = 1 << 30
+
+
+def raised(kind: str = "NOSPACE") -> DataDir:
+    """Return data with an alarm. For NOSPACE, the database has the size of the default quota."""
+    found = data(0)
+    assert found.db is not None
+    return replace(found, db=replace(found.db, alarms=(Alarm(1, kind),), size=2 * GIB if kind == "NOSPACE" else 20480))
+
+
+def with_quota(host: HostFacts, quota: str) -> HostFacts:
+    return replace(host, conf=conf(0, ETCD_QUOTA_BACKEND_BYTES=quota))
+
+
+FULL = leaderless(0, raised())
+
+
+@pytest.mark.parametrize("quota", ["", "0", "2147483648", str(2 * GIB + 1000)])
+def test_reached_quota_is_reported_before_forcing(quota: str) -> None:
+    [problem] = check_quota(with_quota(FULL, quota), FULL)
+    assert "The database has 2147483648 bytes" in problem.summary
+    assert "-e '$a ETCD_QUOTA_BACKEND_BYTES=8589934592' -e" in problem.remedy
+
+
+@pytest.mark.parametrize("quota", ["8589934592", "-1"])
+def test_recovery_clears_the_alarm_once_the_quota_is_raised(quota: str) -> None:
+    host = with_quota(FULL, quota)
+    assert check_quota(host, host) == []
+    assert operations.etcd.disarm_nospace(host) == [DisarmNoSpace(host.name)]
+
+
+def test_quota_flag_overrides_the_variable() -> None:
+    host = with_quota(FULL, str(8 * GIB))
+    flagged = replace(host, unit=replace(host.unit, exec_start="/usr/bin/etcd --quota-backend-bytes=2147483648"))
+    [problem] = check_quota(flagged, flagged)
+    assert "--quota-backend-bytes=8589934592 on etcd's command line" in problem.remedy
+
+
+def test_joiner_with_a_small_quota_would_raise_the_alarm_again() -> None:
+    [problem] = check_quota(emptied(1), with_quota(FULL, "8589934592"))
+    assert "of etcd-0.example.com has 2147483648 bytes, and the quota on this host is 2147483648" in problem.summary
+
+
+def test_no_alarm_means_no_problem() -> None:
+    for host in (leaderless(0), healthy(0), facts(0)):
+        assert check_quota(host, host) == check_quota(emptied(1), host) == []
+        assert operations.etcd.disarm_nospace(host) == []
+
+
+def of_size(size: int, host: HostFacts, quota: str = "") -> HostFacts:
+    """Return the host with this database size and quota, and no alarm."""
+    host = with_quota(host, quota)
+    if host.api.status is not None:
+        return replace(host, api=replace(host.api, status=replace(host.api.status, db_bytes=size)))
+    assert host.data is not None
+    assert host.data.db is not None
+    return replace(host, data=replace(host.data, db=replace(host.data.db, size=size)))
+
+
+@pytest.mark.parametrize("survivor", [healthy(0), leaderless(0)])
+@pytest.mark.parametrize(
+    ("size", "of_survivor", "of_joiner", "refused"),
+    [
+        (3 * GIB, str(8 * GIB), "", True),
+        (3 * GIB, "-1", "", True),
+        (3 * GIB, str(8 * GIB), str(8 * GIB), False),
+        (3 * GIB, str(8 * GIB), "-1", False),
+        (2 * GIB - 4096, str(8 * GIB), "", True),
+        (2 * GIB - 4096, "", "", False),
+        (GIB, str(8 * GIB), "", False),
+    ],
+)
+def test_joiner_whose_quota_would_stop_all_writes(
+    survivor: HostFacts, size: int, of_survivor: str, of_joiner: str, refused: bool
+) -> None:
+    """It would raise NOSPACE for the whole cluster at its first write, although no alarm exists yet."""
+    found = check_quota(with_quota(emptied(1), of_joiner), of_size(size, survivor, of_survivor))
+    assert [
+        f"has {size} bytes, and the quota on this host is 2147483648. With that" in problem.summary for problem in found
+    ] == ([True] * refused)
+    assert all("-e '$a ETCD_QUOTA_BACKEND_BYTES=8589934592' -e" in problem.remedy for problem in found)
+
+
+def test_survivor_above_its_quota_is_refused_only_if_it_will_restart() -> None:
+    """A serving member may run with another quota than its file has. One just below its quota can keep it."""
+    assert check_quota(*[of_size(3 * GIB, healthy(0))] * 2) == []
+    assert check_quota(*[of_size(2 * GIB - 4096, leaderless(0))] * 2) == []
+    [problem] = check_quota(*[of_size(2 * GIB, leaderless(0))] * 2)
+    assert "The database has 2147483648 bytes" in problem.summary
+
+
+FLAG = "--quota-backend-bytes="
+
+
+@pytest.mark.parametrize(
+    ("line", "given", "in_conf", "refused"),
+    [
+        (f'/bin/bash -c /usr/bin/etcd --name="${{ETCD_NAME}}" {FLAG}"{8 * GIB}"', "", "", False),
+        ("/usr/bin/etcd $DAEMON_ARGS", f"{FLAG}{8 * GIB}", "", False),
+        ("/usr/bin/etcd $DAEMON_ARGS", f"{FLAG}{GIB}", "", True),
+        (f"/usr/bin/etcd {FLAG}${{ETCD_QUOTA_BACKEND_BYTES}}", f"{FLAG}{GIB}", str(8 * GIB), False),
+    ],
+)
+def test_quota_flag_is_recognized_in_any_spelling(line: str, given: str, in_conf: str, refused: bool) -> None:
+    """Otherwise the remedy asks for a flag that is already there, and the recovery is refused forever."""
+    survivor = with_quota(of_size(3 * GIB, leaderless(0)), in_conf)
+    argv = tuple(filter(None, ("/usr/bin/etcd", given)))
+    survivor = replace(
+        survivor, unit=replace(survivor.unit, exec_start=line), processes=(replace(process(), argv=argv),)
+    )
+    assert bool(check_quota(survivor, survivor)) == refused
+
+
+@pytest.mark.parametrize(("quota", "refused"), [(8 * GIB, False), (GIB, True)])
+def test_quota_flag_in_a_variable_that_exec_start_expands(quota: int, refused: bool) -> None:
+    """etcd is stopped. From 3.4 on, it would not start with ETCD_QUOTA_BACKEND_BYTES set next to the flag."""
+    survivor = of_size(3 * GIB, stopped(0))
+    line = replace(survivor.unit, exec_start="/usr/bin/etcd $DAEMON_ARGS")
+    survivor = replace(survivor, unit=line, conf=conf(0, DAEMON_ARGS=f'"{FLAG}{quota}"'))
+    found = check_quota(survivor, survivor)
+    assert ["on etcd's command line" in problem.remedy for problem in found] == [True] * refused
+
+
+def test_joiner_needs_space_for_the_survivors_data() -> None:
+    survivor = of_size(3 * GIB, leaderless(0))
+    need = 3 * GIB + 2 * SEGMENT
+    for free, refused in ((need, False), (need - 1, True)):
+        found = check_capacity(replace(emptied(1), machine=machine(1, data_free=free)), survivor)
+        assert [
+            f"has {free} bytes free. It needs {need} for the data of {survivor.name}" in problem.summary
+            for problem in found
+        ] == [True] * refused
+
+
+@pytest.mark.parametrize(
+    ("at", "remedy"),
+    [
+        ("/var/lib/etcd/member", "mount it at /var/lib/etcd with its contents in a directory `member`"),
+        ("/var/lib/etcd/member/wal", "&& mv -T /var/lib/etcd/member/wal.copy /var/lib/etcd/member/wal\n"),
+        ("/log", f"ETCD_WAL_DIR in {PATH} to /log/wal. Make etcd's user the owner of /log"),
+        ("/var/lib/etcd/snapshots", "\n  umount /var/lib/etcd/snapshots"),
+    ],
+)
+def test_file_system_mounted_inside_a_joiners_data(at: str, remedy: str) -> None:
+    """It cannot be moved, and would hide the new WAL after a boot. etcd cannot create a WAL in a mount point."""
+    settings = conf(1, ETCD_WAL_DIR="/log") if at == "/log" else conf(1)
+    [problem] = check_capacity(
+        replace(emptied(1), conf=settings, machine=machine(1, mounted_within=(at,))), leaderless(0)
+    )
+    assert f" is mounted at {at}, " in problem.summary
+    assert remedy in problem.remedy
+
+
+@pytest.mark.parametrize("kind", ["NOSPACE", "CORRUPT"])
+def test_alarm_is_read_from_the_database_if_the_status_has_none(kind: str) -> None:
+    """etcd 3.2 and 3.3 list no alarms in their status, which a survivor that kept running still returns."""
+    host = leaderless(0, raised(kind))
+    quiet = replace(host, api=replace(healthy_api(0, members(0)), members=None, linear=False))
+    assert host.data is not None
+    assert host.data.db is not None
+    quiet = of_size(host.data.db.size, quiet)
+    assert [kind in problem.summary for problem in check_quota(quiet, quiet)] == [True]
+    assert operations.etcd.disarm_nospace(quiet) == ([DisarmNoSpace(host.name)] if kind == "NOSPACE" else [])
+
+
+def test_corrupt_alarm_refuses_the_survivor() -> None:
+    corrupt = leaderless(0, raised("CORRUPT"))
+    [problem] = check_quota(corrupt, corrupt)
+    assert problem.code == "survivor-corrupt"
+    assert check_quota(emptied(1), corrupt) == []
+
+
+@pytest.mark.parametrize(
+    ("forced", "remembered", "verdict"),
+    [(True, True, Verdict.UNFINISHED), (False, True, Verdict.UNFINISHED), (False, False, Verdict.RESTARTABLE)],
+)
+def test_run_interrupted_after_forcing_resumes_despite_nospace(
+    forced: bool, remembered: bool, verdict: Verdict
+) -> None:
+    """The resumed run clears the alarm, whether or not etcd is still forced. Other clusters need it cleared by hand."""
+    api = healthy_api(0, members(0))
+    assert api.status is not None
+    full = replace(api, status=replace(api.status, errors=("memberID:1 alarm:NOSPACE ",)))
+    host = facts(0, api=full, processes=(process(forced=forced),), marker=recovery_marker())
+    found = diagnose(inventory(1), survey(replace(host, forced_by=recovery_marker() if remembered else None)))
+    assert (found.verdict, found.may_continue) == (verdict, remembered)

@@ -1,0 +1,196 @@
+"""A member that cannot be forced has more data than the survivor."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.etcd.storage.uncommitted import Tail
+from requorum.etcd.storage.wal.conf_change import ConfChange
+from requorum.facts.api import Member
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.inventory import Inventory
+from tests.unit.builders import FIVE, data, emptied, inventory, leaderless, members, name, node, survey, unreachable
+from tests.unit.diagnosis.messages import advice, proof
+
+LAGGING: dict[str, Any] = {"last": (2, 50), "commit": 50, "consistent": 50, "revision": 20}
+
+
+def with_data(n: int, listed: tuple[Member, ...] = members(*FIVE), **more: Any) -> HostFacts:
+    return leaderless(n, data(n, listed, **more))
+
+
+def with_unreadable_tail(n: int) -> HostFacts:
+    """Return a member with commit index 90 and an entry of an unknown kind above it."""
+    found = data(n, members(*FIVE), last=(2, 99), commit=90, consistent=90, revision=60)
+    return leaderless(n, replace(found, tail=Tail(91, 99, unread="log entry 95: x")))
+
+
+def with_learner() -> tuple[Inventory, list[HostFacts | UnreachableHost]]:
+    """Return a cluster with one of two voters left, and a learner that is ahead of it."""
+    listed = members(0, 1, 2, learners=[2])
+    return inventory(3, lost=[1]), [
+        with_data(0, listed, **LAGGING),
+        unreachable(1),
+        with_data(2, listed, last=(2, 99), revision=60),
+    ]
+
+
+def with_lagging_member(other: HostFacts) -> tuple[Inventory, list[HostFacts | UnreachableHost]]:
+    lagging = with_data(0, **LAGGING)
+    return inventory(5, lost=[2, 3, 4]), [lagging, other, unreachable(2), unreachable(3), unreachable(4)]
+
+
+def removed() -> HostFacts:
+    return leaderless(1, data(1, members(0, 2, 3, 4), last=(2, 99), revision=60, removed=(node(1),)))
+
+
+@pytest.mark.parametrize(
+    ("declared", "hosts", "more", "refusal"),
+    [
+        (
+            *with_lagging_member(with_data(1, last=(2, 99), revision=60, stale=True)),
+            1,
+            "Its WAL contains stale entries",
+        ),
+        (
+            *with_lagging_member(with_unreadable_tail(1)),
+            1,
+            "Its uncommitted WAL entries cannot be read (log entry 95: x)",
+        ),
+        (*with_lagging_member(removed()), 1, "It was removed"),
+        (*with_learner(), 2, "It is a learner"),
+    ],
+    ids=["stale", "unread tail", "removed", "learner"],
+)
+def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
+    declared: Inventory, hosts: list[HostFacts | UnreachableHost], more: int, refusal: str
+) -> None:
+    found = diagnose(declared, survey(*hosts))
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
+    shortfall = f"{name(0)} lacks 40 revisions and 49 WAL entries that {name(more)} has."
+    assert f"{name(0)} is the best member that can be forced, but {name(more)} has more data.\n{shortfall}" in proof(
+        found
+    )
+    assert f"{name(more)} cannot be the survivor. {refusal}" in proof(found)
+    assert f"set `survivor: {name(0)}` and `accept_loss: true` under `etcd:`" in advice(found)
+    assert f"To keep the data of {name(more)} (revision 60)" in advice(found)
+    assert re.search(r"--restore \S+:COPY", advice(found))
+    named = replace(declared, etcd=replace(declared.etcd, survivor=name(0)))
+    again = diagnose(named, survey(*hosts))
+    assert (again.verdict, again.may_continue) == (Verdict.UNPROVEN, False)
+    assert f"The inventory selects {name(0)}, but {name(more)} has more data" in proof(again)
+    assert "set `survivor: auto`" not in advice(again), "that would choose the same member"
+    accepted = diagnose(replace(named, etcd=replace(named.etcd, accept_loss=True)), survey(*hosts))
+    assert (accepted.verdict, accepted.survivor, accepted.acts) == (Verdict.LOST, name(0), True)
+    assert accepted.loss.startswith(
+        f"{shortfall}\nThey are lost, as `accept_loss: true` allows.\nEvery acknowledged write"
+    )
+    assert "No candidate has more data" not in proof(accepted)
+
+
+@pytest.mark.parametrize("named", [None, 0])
+def test_unreadable_tail_need_not_cost_the_entries_below_it(named: int | None) -> None:
+    declared, hosts = with_lagging_member(with_unreadable_tail(1))
+    declared = replace(declared, etcd=replace(declared.etcd, survivor=named if named is None else name(named)))
+    auto = "" if named is None else " and `survivor: auto`"
+    first = diagnose(declared, survey(*hosts)).advice[0]
+    assert first.startswith(f"To make {name(1)} the survivor, set `keep_tail: false`{auto} under `etcd:`")
+    edited = replace(declared, etcd=replace(declared.etcd, survivor=None, keep_tail=False))
+    found = diagnose(edited, survey(*hosts))
+    assert (found.verdict, found.survivor, found.acts) == (Verdict.LOST, name(1), True)
+    assert found.loss.startswith(f"The uncommitted WAL entries of {name(1)} are lost, because of `keep_tail: false`")
+
+
+def test_keep_tail_is_not_offered_if_it_would_not_change_the_survivor() -> None:
+    """Without its tail that member ends at entry 90, and the other has committed entry 95."""
+    declared, (_, other, *rest) = with_lagging_member(with_unreadable_tail(1))
+    found = diagnose(declared, survey(with_data(0, last=(2, 95), commit=95, consistent=95), other, *rest))
+    assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
+    assert "set `keep_tail: false`" not in advice(found)
+
+
+def test_advice_does_not_promise_no_loss_if_an_ineligible_member_has_more() -> None:
+    """The named survivor is behind the best eligible member, which is itself behind an ineligible one."""
+    six = members(*FIVE, 5)
+    low: dict[str, Any] = {"last": (2, 90), "commit": 90, "consistent": 90}
+    hosts = [with_data(0, six), with_data(1, six, **low), with_data(2, six, last=(2, 120), stale=True)]
+    found = diagnose(inventory(6, survivor=1), survey(*hosts, *(emptied(n) for n in (3, 4, 5))))
+    assert f"{name(2)} has more data" in proof(found)
+    assert f"To use {name(0)}, set `survivor: auto` in the inventory. It has the most data of the members" in advice(
+        found
+    )
+
+
+def test_advice_to_accept_the_loss_also_removes_the_lost_declaration() -> None:
+    """The inventory rejects a survivor that is declared lost."""
+    declared, hosts = with_lagging_member(with_data(1, last=(2, 99), stale=True))
+    lost = inventory(5, lost=[0, 2, 3, 4])
+    assert f"Also remove `lost: true` from {name(0)}" in advice(diagnose(lost, survey(*hosts)))
+    assert "remove `lost: true`" not in advice(diagnose(declared, survey(*hosts)))
+
+
+def test_shortfall_mentions_an_older_term() -> None:
+    found = diagnose(
+        inventory(5, survivor=1),
+        survey(with_data(0, last=(3, 100)), with_data(1, last=(2, 200)), *(emptied(n) for n in (2, 3, 4))),
+    )
+    assert "lacks 0 revisions and 0 WAL entries" in proof(found)
+    assert "Its WAL ends in term 2, the other in term 3" in proof(found)
+
+
+def removing(ends: list[tuple[int, int]]) -> tuple[HostFacts | UnreachableHost, ...]:
+    """Return hosts that lost power right after entry 101 removed member 0. No disk has that entry as committed."""
+    gone = ConfChange(101, "remove", node(0), "", (), 2)
+    logs = (
+        with_data(n, members(*FIVE), last=end, commit=100, changes=(gone,) * (end[1] > 100))
+        for n, end in enumerate(ends)
+    )
+    return (*logs, unreachable(2), unreachable(3), unreachable(4))
+
+
+@pytest.mark.parametrize(
+    ("ends", "survivor"),
+    [
+        ([(2, 110), (2, 110)], 1),
+        ([(2, 110), (2, 109)], 1),
+        ([(3, 110), (2, 105)], 1),
+        ([(2, 110), (2, 99)], 0),
+    ],
+)
+def test_wal_is_ranked_by_what_a_forced_start_can_keep(ends: list[tuple[int, int]], survivor: int) -> None:
+    found = diagnose(inventory(5, lost=[2, 3, 4]), survey(*removing(ends)))
+    assert (found.verdict, found.survivor) == (Verdict.LOST, name(survivor))
+    unkeepable = f"The WAL of {name(0)} continues to entry 110 of term {ends[0][0]}, but entry 101 removes {name(0)}"
+    assert (unkeepable in found.loss) == (survivor == 1 and ends[0] > ends[1])
+    assert (f"The survivor is {name(survivor)}. No candidate has more data." in found.proof) != (
+        unkeepable in found.loss
+    )
+
+
+def test_named_survivor_with_a_truncated_tail_is_refused_until_the_loss_is_accepted() -> None:
+    declared = inventory(5, lost=[2, 3, 4], survivor=0)
+    found = diagnose(declared, survey(*removing([(2, 110), (2, 109)])))
+    assert f"{name(0)} lacks 0 revisions and 9 WAL entries that {name(1)} has" in proof(found)
+    accepted = diagnose(
+        replace(declared, etcd=replace(declared.etcd, accept_loss=True)), survey(*removing([(2, 110), (2, 109)]))
+    )
+    assert accepted.survivor == name(0)
+    assert f"The last 10 WAL entries of {name(0)} are lost. The first of them removes it" in accepted.loss
+
+
+def test_loss_mentions_a_longer_wal_when_tails_are_discarded() -> None:
+    declared = inventory(5, lost=[2, 3, 4])
+    declared = replace(declared, etcd=replace(declared.etcd, keep_tail=False))
+    settled, longer = with_data(0, last=(2, 101), commit=101), with_data(1, last=(2, 110), commit=100)
+    found = diagnose(declared, survey(settled, longer, unreachable(2), unreachable(3), unreachable(4)))
+    assert found.survivor == name(0)
+    unkeepable = (
+        f"The WAL of {name(1)} continues to entry 110 of term 2, but `keep_tail: false` discards its entries above 100"
+    )
+    assert unkeepable in found.loss
+    assert f"The survivor is {name(0)}. No candidate can keep more data." in found.proof

@@ -1,0 +1,51 @@
+"""A copy that `snapshot status` cannot read is accepted only if nothing says that it is damaged."""
+
+from __future__ import annotations
+
+from pathlib import Path, PurePosixPath
+from types import SimpleNamespace
+
+import pytest
+
+from requorum.engine.backups.member_copies import verified_revision
+from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.etcd.storage.backend import read_image
+from tests.unit.facts.samples import Sample
+from tests.unit.local_shell import LocalShell
+
+CHECK = "Error: snapshot file integrity check failed. 2 errors found.\npage 4: unreachable unfreed\n"
+
+
+def verify(directory: Path, content: bytes, failure: str) -> tuple[int, str]:
+    database = directory / "copy/member/snap/db"
+    database.parent.mkdir(parents=True)
+    database.write_bytes(content)
+
+    def fails(_: str) -> int:
+        raise UnexpectedOutputError("etcd-0", expected="an answer", found=failure, advice="")
+
+    cluster = SimpleNamespace(run=SimpleNamespace(remotes={"etcd-0": LocalShell()}))
+    return verified_revision(cluster, SimpleNamespace(name="etcd-0", snapshot_revision=fails), PurePosixPath(database))
+
+
+@pytest.mark.parametrize("failure", ["panic: nil pointer dereference", f"{CHECK}page 5: unreachable unfreed"])
+def test_a_readable_copy_is_accepted_with_a_note(tmp_path: Path, failure: str) -> None:
+    content = Sample("3.4.23").snapshot()
+    revision, note = verify(tmp_path, content, failure)
+    assert revision == read_image(content).revision > 1
+    assert failure.partition("\n")[0] in note
+
+
+@pytest.mark.parametrize(
+    ("size", "failure"),
+    [
+        (None, f"{CHECK}page 5: multiple references"),
+        (None, "panic: freepages: failed to get all reachable pages"),
+        (9000, "panic"),
+        (0, "invalid database"),
+    ],
+)
+def test_a_damaged_copy_is_refused(tmp_path: Path, size: int | None, failure: str) -> None:
+    with pytest.raises(UnexpectedOutputError) as refused:
+        verify(tmp_path, Sample("3.4.23").snapshot()[:size], failure)
+    assert f"mv -T {tmp_path}/copy {tmp_path}/copy.rejected" in refused.value.advice

@@ -1,0 +1,167 @@
+"""A learner is verified before it is promoted, and a joined member is compared with the survivor."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from requorum.diagnosis.verdict.diagnose import Verdict
+from requorum.engine.fixtures.cluster import Cluster
+from requorum.engine.joins.join import Learner
+from requorum.engine.run import Run
+from requorum.engine.survey.surveyor import UnexpectedOutputError
+from requorum.facts.api import LIST_COMMAND, STATUS_COMMAND, Api, Status
+from tests.unit.builders import conf, facts, member, name, node
+from tests.unit.local_shell import Said
+
+
+class Etcd:
+    """A fake member on its own host. It returns nothing for revisions below `compacted`."""
+
+    def __init__(self, n: int, *, votes: bool = False, revision: int = 7, keys: int = 3, **other: object) -> None:
+        self.n, self.votes, self.revision, self.keys = n, votes, revision, keys
+        self.id, self.errors = other.get("id", node(n)), other.get("errors", [])
+        self.asked: list[str] = []
+        self.hashes = iter((1, 1))
+        self.compacted, self.compactions = 0, iter(list[int]())
+
+    def run(self, script: str, *, seconds: float) -> Said:
+        self.asked.append(script)
+        return Said(0, self.respond(script), "")
+
+    def respond(self, script: str) -> str:
+        if script == LIST_COMMAND:
+            listed = [
+                {"ID": node(0), "peerURLs": [peer_of(0)]},
+                {"ID": node(1), "peerURLs": [peer_of(1)], "isLearner": not self.votes},
+            ]
+            return json.dumps({"header": {"cluster_id": 1}, "members": listed})
+        if script == STATUS_COMMAND:
+            header = {"cluster_id": 1, "member_id": self.id, "revision": self.revision}
+            return json.dumps([{"Status": {"header": header, "version": "3.4.23", "errors": self.errors}}])
+        if "hashkv" in script:
+            hashed = {"hash": next(self.hashes), "compact_revision": next(self.compactions, -1)}
+            return json.dumps([{"HashKV": {"header": {"cluster_id": 1}, **hashed}}])
+        if "--limit=1" not in script:
+            return name(self.n)
+        if int(script.partition("--rev=")[2].split()[0]) < self.compacted:
+            return ""
+        return json.dumps({"count": self.keys} if self.keys else {})
+
+
+def peer_of(n: int) -> str:
+    return member(n).peer_urls[0]
+
+
+def cluster(survivor: Etcd, joiner: Etcd, mode: str = "recovery") -> Cluster:
+    """Return a cluster whose joiner advertises a client URL that other hosts cannot use."""
+    local = conf(1, ETCD_ADVERTISE_CLIENT_URLS="http://localhost:2379")
+    survey = {name(0): facts(0), name(1): facts(1, conf=local)}
+    run = SimpleNamespace(
+        remotes={name(0): survivor, name(1): joiner}, survey=survey, reached=survey, mode=mode, marker=None, recovery="r1",
+        current_diagnosis=SimpleNamespace(survivor=name(0)), backup_folder=None,
+        inventory=SimpleNamespace(backup=SimpleNamespace(fetch=False, directory="/backup")),
+    )  # fmt: skip
+    return Cluster(cast("Run", run))
+
+
+def lacks(joiner: Etcd, *, votes: bool = False, mode: str = "recovery") -> str:
+    fixture = cluster(Etcd(0, votes=votes), joiner, mode)
+    problems = Learner(fixture, fixture.member(name(1))).check_ready()
+    assert {(problem.code, problem.host) for problem in problems} <= {("learner-not-ready", name(1))}
+    return "".join(problem.summary for problem in problems)
+
+
+def test_a_learner_is_queried_on_its_own_host() -> None:
+    """Its client URL may be firewalled, or point to localhost."""
+    joiner = Etcd(1)
+    assert lacks(joiner) == ""
+    assert len(joiner.asked) == 2
+
+
+@pytest.mark.parametrize(
+    ("joiner", "summary"),
+    [
+        (Etcd(1, revision=6), "The learner is at revision 6. The survivor is at 7."),
+        (Etcd(1, id=node(2)), f"Member {node(2):x} responds on this host, instead of the learner {node(1):x}."),
+        (Etcd(1, errors=["memberID:1 alarm:NOSPACE"]), "The learner has an alarm: memberID:1 alarm:NOSPACE."),
+        (Etcd(1, keys=2), "The learner has 2 keys at revision 7. The survivor has 3."),
+        (Etcd(1, keys=0), "The learner has 0 keys at revision 7. The survivor has 3."),
+    ],
+)
+def test_a_learner_that_is_not_ready_is_reported(joiner: Etcd, summary: str) -> None:
+    assert lacks(joiner) == summary
+
+
+def test_a_new_revision_is_used_after_a_compaction() -> None:
+    """Regression: the compacted revision was requested until the timeout, and the learner was removed."""
+    survivor, joiner = Etcd(0), Etcd(1)
+    fixture = cluster(survivor, joiner)
+    learner = Learner(fixture, fixture.member(name(1)))
+    survivor.compacted = joiner.compacted = 8
+    with pytest.raises(UnexpectedOutputError):
+        learner.check_ready()
+    survivor.revision = joiner.revision = 9
+    assert learner.check_ready() == []
+
+
+def test_nothing_is_checked_for_a_voter_or_in_a_plan() -> None:
+    assert lacks(Etcd(1, revision=1), votes=True) == ""
+    assert lacks(Etcd(1, revision=1), mode="plan") == ""
+
+
+def test_a_compaction_between_two_hashes_is_only_a_transient_difference() -> None:
+    """Kubernetes compacts every five minutes, which changes the hash of a revision."""
+    survivor, joiner = Etcd(0), Etcd(1)
+    survivor.hashes, joiner.hashes = iter((1, 2)), iter((2, 2))
+    fixture = cluster(survivor, joiner)
+    both = [name(0), name(1)]
+    assert fixture.differing(both) == [f"{name(1)} has hash 2 of cluster 1 at revision 7"]
+    assert fixture.differing(both) == []
+
+
+def test_hashes_of_different_compactions_are_read_again() -> None:
+    survivor, joiner = Etcd(0), Etcd(1)
+    survivor.hashes, joiner.hashes = iter((1, 2)), iter((2, 2))
+    survivor.compactions, joiner.compactions = iter((3, 5)), iter((5, 5))
+    assert cluster(survivor, joiner).differing([name(0), name(1)]) == []
+
+
+def test_a_hash_that_a_compaction_interrupts_is_read_again() -> None:
+    survivor, joiner = Etcd(0), Etcd(1)
+    refusals, run = [Said(1, "", "Error: etcdserver: mvcc: required revision has been compacted")], joiner.run
+    joiner.run = lambda script, seconds: (
+        refusals.pop() if refusals and "hashkv" in script else run(script, seconds=seconds)
+    )
+    assert cluster(survivor, joiner).differing([name(0), name(1)]) == []
+    assert refusals == []
+
+
+def test_a_joined_member_gets_as_long_for_its_hash_as_the_survivor() -> None:
+    """Regression: the joiner had no database in the survey, so it got 60 s to hash 8 GB."""
+    survivor, joiner = Etcd(0), Etcd(1)
+    fixture = cluster(survivor, joiner)
+    status = Status(1, node(0), "3.4.23", node(0), 7, 2, 9, db_bytes=8_000_000_000, is_learner=False)
+    fixture.run.survey[name(0)] = facts(0, api=Api(None, status, linear=False, error=""))
+    assert fixture.differing([name(0), name(1)]) == []
+    assert ["PATIENCE=2060s" in one.asked[-1] for one in (survivor, joiner)] == [True, True]
+
+
+def test_the_survivor_alone_is_not_hashed() -> None:
+    survivor = Etcd(0)
+    assert (cluster(survivor, Etcd(1)).differing([name(0)]), survivor.asked) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("verdict", "added", "last"), [(Verdict.LOST, (), [2]), (Verdict.UNFINISHED, (2,), [1]), (Verdict.RESTORE, (), [])]
+)
+def test_only_the_last_joiner_is_left_to_the_final_comparison(
+    verdict: Verdict, added: tuple[int, ...], last: list[int]
+) -> None:
+    fixture = cluster(Etcd(0), Etcd(1))
+    vars(fixture.run).update(hosts=lambda _: (name(1), name(2)), added=set(map(name, added)))
+    vars(fixture.diagnosis).update(verdict=verdict)
+    assert [n for n in (1, 2) if fixture.is_compared_next(name(n))] == last

@@ -1,0 +1,58 @@
+"""When the survey reads the disks of healthy members. The hosts are fakes that only list their WAL."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from requorum.engine.survey.histories import read_histories
+from requorum.etcd.storage.backend import Db
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.host import HostFacts
+from tests.unit.builders import data, emptied, healthy, members, name, stopped
+from tests.unit.diagnosis.hazards.test_kubeadm_nodes import kubeadm
+
+FIRST, LATER = f"{0:016x}-{0:016x}.wal", f"{7:016x}-{900:016x}.wal"
+
+
+def read_hosts(segment: str, *hosts: HostFacts) -> list[str]:
+    """Return the hosts whose data is read although they are healthy."""
+
+    def run(command: str, seconds: float) -> SimpleNamespace:
+        assert command.startswith("ls "), command
+        return SimpleNamespace(stdout=f"{segment}\n0.tmp\n")
+
+    def read(facts: HostFacts) -> DataDir:
+        return data(int(facts.conf.name[1:]), samples={1: (1, 1)})
+
+    remotes: Any = {facts.name: SimpleNamespace(run=run) for facts in hosts}
+    found = read_histories(remotes, {facts.name: facts for facts in hosts}, read)
+    return [facts.name for facts in found.values() if facts.live_data is not None]
+
+
+def test_nothing_is_read_without_a_doubt() -> None:
+    assert read_hosts(FIRST, healthy(0), healthy(1), emptied(2)) == []
+
+
+@pytest.mark.parametrize("third", [stopped(2, data(2, samples={1: (1, 1)})), healthy(2, members(2))])
+def test_only_a_short_wal_is_read(third: HostFacts) -> None:
+    assert read_hosts(FIRST, healthy(0), healthy(1), third)[:2] == [name(0), name(1)]
+    assert read_hosts(LATER, healthy(0), healthy(1), third) == []
+
+
+def test_a_kubeadm_member_is_read_without_its_changing_database(monkeypatch: pytest.MonkeyPatch) -> None:
+    def read_wal(remote: object, wal: str, snap: str, db: Db, version: str) -> DataDir:
+        return replace(data(0, samples={1: (1, 1)}), db=db)
+
+    monkeypatch.setattr("requorum.engine.survey.histories.read_data", read_wal)
+    hosts = [kubeadm(facts) for facts in (healthy(0), emptied(1), healthy(2))]
+    remotes: Any = {f.name: SimpleNamespace(run=lambda *_, **__: SimpleNamespace(stdout=FIRST)) for f in hosts}
+    found = read_histories(remotes, {f.name: f for f in hosts}, lambda _: pytest.fail("its database was read"))[name(0)]
+    assert found.live_data is not None
+    assert found.api.status is not None
+    assert found.live_data.revision == found.api.status.revision
+    assert [member.id for member in found.live_data.members] == [member.id for member in found.members]
+    assert read_hosts(FIRST, *(kubeadm(healthy(n)) for n in range(3))) == []

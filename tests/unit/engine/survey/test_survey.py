@@ -1,0 +1,283 @@
+"""What the survey reads and when, tested with fake hosts."""
+
+from __future__ import annotations
+
+import hashlib
+import threading
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path, PurePosixPath
+from types import SimpleNamespace
+
+import pytest
+
+from requorum.changes import WriteFile
+from requorum.diagnosis.verdict.diagnose import Verdict, diagnose
+from requorum.engine.fixtures.cluster import EtcdMember
+from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError, foreign_urls
+from requorum.etcd.config import env_file
+from requorum.etcd.config.env_file import PATH as CONF
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.facts.host import FactName, HostFacts, UnreachableHost
+from requorum.remote import ConnectionLostError, DeadlineError, Output, RemoteError
+from requorum.remote.result import as_text
+from tests.unit.builders import (
+    conf,
+    data,
+    emptied,
+    facts,
+    healthy,
+    inventory,
+    leaderless,
+    machine,
+    name,
+    peer,
+    process,
+    survey,
+    unreachable,
+)
+from tests.unit.etcd.units import RHEL, VENDOR, unit
+from tests.unit.facts.fake_systemd_host import printed_files
+from tests.unit.local_shell import LocalShell
+from tests.unit.pods import pod_unit
+
+
+def at(revision: int, host: HostFacts) -> HostFacts:
+    assert host.api.status is not None
+    return replace(host, api=replace(host.api, status=replace(host.api.status, revision=revision)))
+
+
+@dataclass(frozen=True)
+class Scripted(Surveyor):
+    """A surveyor that returns the given facts."""
+
+    first: dict[str, HostFacts | UnreachableHost] = field(default_factory=dict)
+    later: dict[str, HostFacts] = field(default_factory=dict)
+    on_disk: DataDir | None = None
+    logged: float | None = None
+
+    def one_or_unreachable(
+        self, name: str, known: HostFacts | UnreachableHost | None = None
+    ) -> HostFacts | UnreachableHost:
+        return self.first[name]
+
+    def again(self, facts: HostFacts, *names: str) -> HostFacts:
+        if facts.name not in self.later:
+            raise RemoteError(facts.name, expected="an answer", found="none", advice="")
+        return self.later[facts.name]
+
+    def data(self, facts: HostFacts) -> DataDir:
+        assert self.on_disk is not None
+        return self.on_disk
+
+    def leader_lost(self, facts: HostFacts) -> float | None:
+        return self.logged
+
+    def _with_listening_peers(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        foreign_urls(list(reached.values()))
+        return {}
+
+    def _with_histories(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        return {}
+
+
+@pytest.mark.parametrize(
+    ("last", "expected"), [((2, 100), 1764062000.0), ((3, 101), None)], ids=["same WAL", "had a leader since"]
+)
+def test_time_of_leader_loss_outlives_the_container_that_logged_it(
+    last: tuple[int, int], expected: float | None
+) -> None:
+    """The liveness probe may kill a pod while the operator reads the prompt. That must not invalidate the confirmation."""
+    first = survey(leaderless(0))
+    before = Scripted(dict.fromkeys(first), "/backup", first=first, on_disk=data(0), logged=1764062000.0)  # type: ignore[arg-type]
+    before.all()
+    [found] = replace(before, on_disk=data(0, last=last), logged=None).all().values()
+    assert isinstance(found, HostFacts)
+    assert found.data == replace(data(0, last=last), leader_lost=expected)
+
+
+@pytest.mark.parametrize(("later", "verdict"), [({}, Verdict.UNPROVEN), (None, Verdict.DEGRADED)])
+def test_unhealthy_running_member_is_not_ahead_because_it_was_read_later(
+    later: dict[str, HostFacts] | None, verdict: Verdict
+) -> None:
+    """Its peers can reach it although clients cannot, and its data is read after the others were queried."""
+    deaf = facts(0, processes=(process(),))
+    first = survey(deaf, at(50, healthy(1)), at(50, healthy(2)))
+    then = {name(n): at(60, healthy(n)) for n in (1, 2)} if later is None else later
+    surveyor = Scripted(dict.fromkeys(first), "/backup", first=first, later=then, on_disk=data(0, revision=55))  # type: ignore[arg-type]
+    assert diagnose(inventory(), surveyor.all()).verdict is verdict
+
+
+@pytest.mark.parametrize("suffix", ['"', " # gone"])
+def test_malformed_initial_cluster_is_reported_if_a_host_is_unreachable(suffix: str) -> None:
+    """etcd ignores the setting once it has data, but the survey needs it to probe the unreachable member."""
+    wrong = facts(0, conf=conf(0, ETCD_INITIAL_CLUSTER=f"m0={peer(0)},m1={peer(1)}{suffix}"))
+    first = survey(replace(wrong, machine=machine(0, has_wal=False)), unreachable(1))
+    surveyor = Scripted(dict.fromkeys(first), "/backup", first=first)  # type: ignore[arg-type]
+    with pytest.raises(UnexpectedOutputError, match="NAME=URL") as raised:
+        surveyor.all()
+    assert raised.value.found == f"{peer(1)}{suffix}".replace("gone", "[redacted]")
+    assert (raised.value.host, "ETCD_INITIAL_CLUSTER" in raised.value.expected) == (name(0), True)
+
+
+class TimingOut:
+    """A remote on which every command times out."""
+
+    def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
+        return {fact: Output(124, "", "") for fact in commands}
+
+
+@dataclass
+class Reprovisioned:
+    """A host that has etcd's unit, but not its configuration file. `more` is added to the output of discovery."""
+
+    more: str = ""
+
+    def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
+        files = printed_files({VENDOR: unit(f"EnvironmentFile=-{CONF}", RHEL)}) + f"missing={CONF}\n"
+        found = f"runtime=service etcd.service\n{self.more}unit=etcd.service\nfragment={VENDOR}\n{files}end=yes\n"
+        return dict.fromkeys(commands, Output(0, found, ""))
+
+
+def test_reprovisioned_host_counts_as_unreachable_if_declared_lost() -> None:
+    """It responds over SSH, but knows nothing about the cluster, and must not block the run."""
+    remotes, lost = {name(2): Reprovisioned()}, frozenset({name(2)})
+    found = Surveyor(remotes, "/backup", lost=lost).all()[name(2)]  # type: ignore[arg-type]
+    assert isinstance(found, UnreachableHost)
+    assert not found.alive
+    assert f"{CONF}, which does not exist" in found.reason
+    with pytest.raises(UnexpectedOutputError, match=r"(?s)reprovisioned, .*Or set `lost: true`"):
+        Surveyor(remotes, "/backup").all()  # type: ignore[arg-type]
+    data_there = {name(2): Reprovisioned("data=/var/lib/etcd/member\n")}
+    with pytest.raises(UnexpectedOutputError, match="etcd data in /var/lib/etcd/member"):
+        Surveyor(data_there, "/backup", lost=lost).all()  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("fact", ["process", "mark", "lock", "machine"])
+def test_timeout_is_not_parsed_as_a_fact(fact: FactName) -> None:
+    """Empty output would mean that no etcd is running, no recovery is under way, and the lock is free."""
+    with pytest.raises(UnexpectedOutputError, match="no complete output in time"):
+        Surveyor({name(0): TimingOut()}, "/backup").again(facts(0), fact)  # type: ignore[dict-item]
+
+
+@dataclass
+class CutShort:
+    """A remote whose first `times` commands time out just before their output is complete."""
+
+    times: int
+
+    def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
+        self.times -= 1
+        return dict.fromkeys(commands, Output(124, "partial", "") if self.times >= 0 else Output(0, "whole", ""))
+
+
+def test_machine_facts_that_time_out_are_read_again_and_never_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Their last lines say whether a recovery has saved a WAL segment, and would parse as "no" if they were missing."""
+    monkeypatch.setattr("requorum.facts.machine.parse", lambda text, known: machine(0, hostname=text))
+    assert Surveyor({name(0): CutShort(1)}, "/backup").again(facts(0), "machine").machine.hostname == "whole"
+    with pytest.raises(UnexpectedOutputError, match="no complete output in time"):
+        Surveyor({name(0): CutShort(2)}, "/backup").again(facts(0), "machine")
+
+
+@dataclass
+class WithConfig(TimingOut):
+    """A remote that has this etcd.conf."""
+
+    text: bytes
+
+    def run(self, command: str, **_: object) -> Output:
+        return Output(0, as_text(self.text), "", stdout_bytes=self.text)
+
+    def batch(self, commands: dict[FactName, str], **_: object) -> dict[FactName, Output]:
+        return dict.fromkeys(commands, Output(0, printed_files({CONF: self.text}), ""))
+
+
+def test_pod_config_is_read_as_a_shell_reads_it() -> None:
+    """Otherwise the data would be looked for in the wrong directory, and the member would count as empty."""
+    surveyor = Surveyor({name(0): WithConfig(b"ETCD_DATA_DIR=/var/lib/etcd/   # ssd\n")}, "/backup")  # type: ignore[dict-item]
+    assert surveyor.again(facts(0), "conf").conf.data_dir.endswith("# ssd"), "systemd has no trailing comments"
+    assert surveyor.again(facts(0, unit=pod_unit()), "conf").conf.data_dir == "/var/lib/etcd"
+
+
+def test_latin_1_comment_does_not_prevent_editing_the_config(tmp_path: Path) -> None:
+    """If the bytes were not preserved, the file would always seem to have been edited concurrently."""
+    text, path = "# der Schlüssel\nETCD_NAME=m0\n".encode("latin-1"), tmp_path / "etcd.conf"
+    path.write_bytes(text)
+    remote = WithConfig(text)
+    read = Surveyor({name(0): remote}, "/backup").again(facts(0), "conf").conf  # type: ignore[dict-item]
+    run = SimpleNamespace(remotes={name(0): LocalShell()}, survey={name(0): facts(0)})
+    assert read == EtcdMember(run, name(0)).conf_in(PurePosixPath(tmp_path))  # type: ignore[arg-type]
+    assert read.sha256 == hashlib.sha256(text).hexdigest()
+    change = WriteFile(name(0), str(path), read.edited({"name": "m1"}), before=read.text)
+    assert " # [redacted]\n-ETCD_NAME=m0\n" in change.describe()
+    assert change.do(LocalShell())
+    assert path.read_bytes() == text.replace(b"m0", b"m1")
+
+
+def test_malformed_initial_cluster_is_refused_with_its_line() -> None:
+    """A member that cannot be probed may still be running."""
+    read = env_file.parse("# ours\nETCD_INITIAL_CLUSTER=a=https://10.0.0.1:2380 b=https://10.0.0.2:2380\n")
+    with pytest.raises(UnexpectedOutputError, match=r"NAME=URL pairs in ETCD_INITIAL_CLUSTER in .*etcd\.conf, line 2"):
+        foreign_urls([facts(0, conf=read)])
+
+
+@dataclass
+class Slow:
+    """A remote with an unreadable database, on which fetching the WAL fails or returns nothing."""
+
+    error: RemoteError | None
+    fetches: int = 0
+    name = "slow"
+
+    def run(self, script: str, **_: object) -> Output:
+        return Output(1, "", "Input/output error")
+
+    def fetch(self, script: str, to: Path, **_: object) -> str:
+        self.fetches += 1
+        if self.error is not None:
+            raise self.error
+        to.write_bytes(b"")
+        return ""
+
+
+@pytest.mark.parametrize("kind", [DeadlineError, ConnectionLostError, RemoteError])
+def test_failed_transfer_is_unread_and_bad_content_is_damaged(kind: type[RemoteError]) -> None:
+    """A failed transfer is not retried, because that would take just as long again."""
+    error = kind(name(0), expected="the WAL within 60 s", found="a timeout", advice="is it overloaded?")
+    late, damaged = Slow(error), Slow(None)
+    found = Surveyor({name(0): late}, "/backup").data(facts(0))  # type: ignore[dict-item]
+    assert (found.unread, late.fetches) == (True, 1)
+    assert "within 60 s" in found.error
+    found = Surveyor({name(0): damaged}, "/backup").data(facts(0))  # type: ignore[dict-item]
+    assert (found.unread, damaged.fetches) == (False, 2)
+    assert "Input/output error" in found.error
+
+
+@pytest.mark.parametrize(("other", "fetches"), [(healthy(0), 0), (leaderless(0), 1)], ids=["quorum", "none"])
+def test_old_copy_is_fetched_only_without_quorum(other: HostFacts, fetches: int) -> None:
+    """With quorum its content is irrelevant, and its WAL may be large."""
+    remote = Slow(ConnectionLostError(name(1), expected="the WAL", found="a lost connection", advice=""))
+    copy = machine(1, has_wal=False, nearby_data=("/var/lib/etcd/member.bak",))
+    first = survey(other, replace(emptied(1), machine=copy))
+    Scripted({name(0): TimingOut(), name(1): remote}, "/backup", first=first, on_disk=data(0)).all()  # type: ignore[dict-item]
+    assert remote.fetches == fetches
+
+
+def test_data_is_read_while_a_dead_host_is_still_timing_out() -> None:
+    is_reading = threading.Event()
+
+    class WithDeadHost(Scripted):
+        def one_or_unreachable(
+            self, name: str, known: HostFacts | UnreachableHost | None = None
+        ) -> HostFacts | UnreachableHost:
+            assert isinstance(self.first[name], HostFacts) or is_reading.wait(10)
+            return self.first[name]
+
+        def data(self, facts: HostFacts) -> DataDir:
+            assert self.pending()[facts.name].what == "data"
+            is_reading.set()
+            return super().data(facts)
+
+    first = survey(replace(leaderless(0), data=None), unreachable(1))
+    found = WithDeadHost(dict.fromkeys(first), "/backup", first=first, on_disk=data(0)).all()  # type: ignore[arg-type]
+    assert (found[name(0)].data, found[name(1)]) == (data(0), unreachable(1))  # type: ignore[union-attr]

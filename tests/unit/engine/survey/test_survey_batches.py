@@ -1,0 +1,206 @@
+"""How many round trips a survey makes: discovery and one batch per host, plus the data of any unhealthy member.
+
+Batches return output recorded on real hosts. Other commands run in a local bash, on a recorded data directory.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from requorum.engine.survey.surveyor import Surveyor, UnexpectedOutputError
+from requorum.etcd.storage import raft_snapshot
+from requorum.etcd.storage.wal.log import read_entries
+from requorum.facts import leader_loss
+from requorum.facts.host import STATIC_FACTS, FactName, HostFacts, commands
+from requorum.platforms.flannel.platform import FlannelPlatform
+from requorum.platforms.openshift.platform import OpenShiftPlatform
+from requorum.remote import Output
+from tests.unit.builders import name
+from tests.unit.etcd.units import CONF, VENDOR, unit
+from tests.unit.etcd.wal_writer import Writer
+from tests.unit.facts.fake_systemd_host import printed_files
+from tests.unit.facts.samples import RECORDED, Sample
+from tests.unit.local_shell import LocalShell, Said
+
+EVERY = {"conf", *commands("/backup")}
+DISCOVERY = {"discovery"}
+SAMPLE = Sample("3.4.23")
+
+
+def printed(state: str) -> dict[str, dict[str, int | str]]:
+    said: dict[str, dict[str, int | str]] = json.loads((RECORDED / "hosts" / f"{state}.json").read_text())
+    return said
+
+
+@dataclass
+class Counted(LocalShell):
+    """A host that replays recorded output, and records each call: a batch's fact names, or what else was read.
+
+    `meanwhile` has the calls that run in parallel with those, in no fixed order.
+    """
+
+    said: Mapping[str, Mapping[str, int | str]] = field(default_factory=dict)
+    data: Path = Path("/nowhere")
+    calls: list[object] = field(default_factory=list)
+    meanwhile: list[str] = field(default_factory=list)
+    probes: int = 0
+    """How often it was asked to connect to other members, which it does not do."""
+
+    def batch(self, commands: Mapping[FactName, str], **_: object) -> dict[FactName, Output]:
+        self.calls.append(set(commands))
+        return {fact: self._output(fact) for fact in commands}
+
+    def _output(self, fact: str) -> Output:
+        """Return the recorded output with the local data path; empty if the fact was not recorded."""
+        if fact in ("discovery", "conf"):
+            conf = str(printed("healthy")["conf"]["stdout"]).replace("/var/lib/etcd", str(self.data))
+            files = printed_files({CONF: conf, VENDOR: unit(f"EnvironmentFile=-{CONF}", "ExecStart=/usr/bin/etcd")})
+            return Output(
+                0, f"runtime=service etcd.service\nunit=etcd.service\nfragment={VENDOR}\n{files}end=yes\n", ""
+            )
+        said = self.said.get(fact, {"exit": 0, "stdout": "", "stderr": ""})
+        text = str(said["stdout"]).replace("/var/lib/etcd", str(self.data))
+        return Output(int(said["exit"]), text, str(said["stderr"]), stdout_bytes=text.encode())
+
+    def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
+        assert not change, script
+        if script == leader_loss.COMMAND:
+            self.meanwhile.append("leader loss")
+            return super().run(script, seconds=seconds)
+        if "/dev/tcp/" in script:  # the recorded WAL lists members that are on none of these hosts
+            self.probes += 1
+            return Said(0, "", "")
+        known = {raft_snapshot.command(f"{self.data}/member/snap"): "snapshots"}
+        self.calls.append(known.get(script, "database" if f"{self.data}/member/snap/db" in script else script))
+        return super().run(script, seconds=seconds)
+
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
+        self.calls.append("log")
+        return super().fetch(script, to, seconds=seconds)
+
+
+def surveyed(hosts: Mapping[str, Counted]) -> dict[str, HostFacts]:
+    found = Surveyor(hosts, "/backup").all()  # type: ignore[arg-type]
+    return {host: facts for host, facts in found.items() if isinstance(facts, HostFacts)}
+
+
+def healthy() -> Counted:
+    return Counted(said=printed("healthy"))
+
+
+def deaf(folder: Path, log: list[tuple[str, bytes]]) -> Counted:
+    """Return a running but unhealthy member with this WAL and the sample database."""
+    (folder / "member/snap").mkdir(parents=True)
+    (folder / "member/wal").mkdir()
+    (folder / "member/snap/db").write_bytes(SAMPLE.db("m0"))
+    for segment, content in log:
+        (folder / "member/wal" / segment).write_bytes(content)
+    return Counted(said=printed("healthy") | printed("deaf"), data=folder)
+
+
+def test_one_batch_reads_a_host() -> None:
+    """Each fact is read once, in one round trip after that of discovery."""
+    remote = healthy()
+    facts = Surveyor({name(0): remote}, "/backup").one(name(0))  # type: ignore[dict-item]
+    assert facts.api.is_healthy
+    assert remote.calls == [DISCOVERY, EVERY]
+
+
+def test_healthy_cluster_takes_one_batch_per_host() -> None:
+    hosts = {name(n): healthy() for n in range(3)}
+    assert all(facts.api.is_healthy for facts in surveyed(hosts).values())
+    assert [remote.calls for remote in hosts.values()] == [[DISCOVERY, EVERY]] * 3
+    assert not any(remote.probes for remote in hosts.values())
+
+
+def test_second_survey_reads_only_what_can_change() -> None:
+    hosts = {name(n): healthy() for n in range(3)}
+    known = surveyed(hosts)
+    Surveyor(hosts, "/backup").all(known)  # type: ignore[arg-type]
+    assert [remote.calls[2:] for remote in hosts.values()] == [[EVERY - STATIC_FACTS]] * 3
+
+
+def test_master_needs_no_extra_batch() -> None:
+    remote = healthy()
+    surveyor = Surveyor({name(0): remote}, "/backup", [OpenShiftPlatform(frozenset({name(0)})), FlannelPlatform()])  # type: ignore[dict-item]
+    with pytest.raises(UnexpectedOutputError, match="a master's configuration"):  # the recording has none
+        surveyor.one(name(0))
+    assert remote.calls == [DISCOVERY, EVERY | {"master", "flannel"}]
+
+
+def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
+    """Database, WAL and time of leader loss are read once each. The others are queried once more.
+
+    Its WAL begins with the bootstrap, so their data is read too: they may be another cluster.
+    """
+    hosts = {name(n): deaf(tmp_path / str(n), SAMPLE.segments(f"m{n}")) for n in range(3)}
+    hosts[name(1)].said = hosts[name(2)].said = printed("healthy")
+    data = surveyed(hosts)[name(0)].data
+    assert data is not None
+    assert (data.error, data.log and data.log.last_index) == ("", 185)
+    assert hosts[name(0)].calls == [DISCOVERY, EVERY, "database", "log"]
+    assert hosts[name(0)].meanwhile == ["leader loss"]
+    assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}, "database", "log"]] * 2
+
+
+@pytest.mark.parametrize("folder", ["member.bak", "x's/member"])
+def test_nearby_data_is_read_if_the_data_directory_is_empty(tmp_path: Path, folder: str) -> None:
+    """The directory may have any name. Unreadable data is reported as such."""
+    kept = tmp_path / folder
+    deaf(tmp_path / "made", SAMPLE.segments("m0"))
+    kept.parent.mkdir(exist_ok=True)
+    (tmp_path / "made/member").rename(kept)
+    (tmp_path / "gone/wal").mkdir(parents=True)
+    said = printed("emptied")
+    said["machine"]["stdout"] = f"{said['machine']['stdout']}near_by={kept}//{tmp_path}/gone//\n"
+    hosts = {name(0): Counted(said=said, data=tmp_path), name(1): deaf(tmp_path / "own", SAMPLE.segments("m1"))}
+    facts = surveyed(hosts)[name(0)]
+    assert facts.machine.nearby_data == (str(kept), f"{tmp_path}/gone")
+    copy, gone = facts.nearby_data
+    assert (copy.data.error, copy.data.last, copy.shared) == ("", (2, 185), {name(1)})
+    assert gone.data.error
+    assert not gone.shared
+
+
+def test_older_wal_segments_are_read_only_if_the_newest_have_no_entry(tmp_path: Path) -> None:
+    """Two segments are read first, then twice as many. While some are unread, the Raft snapshots are read too."""
+    log, entries = read_entries(SAMPLE.segments("m0"), 0)
+    oldest = Writer()
+    for entry in entries:
+        oldest.entry(entry.index, entry.term, entry.data, entry.type)
+    oldest.state(log.term, log.commit)
+    begun = Writer(oldest.crc)
+    newest = Writer(begun.crc)
+    names = (f"{n:016x}-{log.last_index + 1 if n else 0:016x}.wal" for n in range(3))
+    remote = deaf(
+        tmp_path, [(segment, one.content) for segment, one in zip(names, (oldest, begun, newest), strict=True)]
+    )
+    data = surveyed({name(0): remote})[name(0)].data
+    assert data is not None
+    assert (data.error, data.log and data.log.last_index) == ("", 185)
+    assert remote.calls == [DISCOVERY, EVERY, "database", "log", "snapshots", "log"]
+
+
+def test_data_that_looks_damaged_is_read_once_more(tmp_path: Path) -> None:
+    """A file may have been read in the middle of a write."""
+    remote = deaf(tmp_path, [])
+    data = surveyed({name(0): remote})[name(0)].data
+    assert data is not None
+    assert data.error
+    assert remote.calls == [DISCOVERY, EVERY, *["database", "log"] * 2]
+
+
+def test_facts_are_read_again_if_the_settings_have_changed_meanwhile() -> None:
+    """The first batch inspected the directory that the old settings named."""
+    remote = healthy()
+    surveyor = Surveyor({name(0): remote}, "/backup")  # type: ignore[dict-item]
+    facts = surveyor.one(name(0))
+    assert remote.variables["etcd_data_dir"] == "/nowhere"
+    remote.data = Path("/elsewhere")
+    assert surveyor.again(facts, "conf", "machine").conf.data_dir == remote.variables["etcd_data_dir"] == "/elsewhere"
+    assert remote.calls[2:] == [{"conf", "machine"}] * 2

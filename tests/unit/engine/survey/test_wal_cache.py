@@ -1,0 +1,178 @@
+"""A WAL is transferred and parsed once, and a cached read always equals a fresh one."""
+
+from __future__ import annotations
+
+import os
+import random
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.engine.survey import wal_cache
+from requorum.engine.survey.member_data import read_data
+from requorum.etcd.storage.backend import Db, read_image
+from requorum.etcd.storage.data_dir import DataDir, inspect_data
+from requorum.etcd.storage.wal.replay import Replay
+from requorum.facts.wal_files import FIRST as STEP
+from requorum.facts.wal_files import NO_STAMP, SETTLED_SECONDS
+from tests.unit.etcd.request_writer import put
+from tests.unit.etcd.wal_writer import FIRST, Writer
+from tests.unit.facts.samples import Sample
+from tests.unit.local_shell import LocalShell, stand_in
+
+SIZE = 1 << 20
+DB = replace(read_image(Sample("3.4.23").db("m0")), consistent_index=2)
+
+
+class Member(LocalShell):
+    """A host with a WAL of two segments. It counts the bytes of the last transfer."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__()
+        self.wal, self.transferred, self.last = directory / "wal", 0, 0
+        self.wal.mkdir()
+        self.writer, self.segment = Writer(), FIRST
+        self.append(100)
+        self.cut()
+        self.append(100)
+
+    def append(self, count: int) -> None:
+        for self.last in range(self.last + 1, self.last + count + 1):  # noqa: B020
+            self.writer.entry(self.last, 2, put(b"%d" % self.last, b"v" * 2000))
+        self.writer.state(2, self.last - 1)
+        self.save()
+
+    def cut(self) -> None:
+        os.truncate(self.wal / self.segment, len(self.writer.content))
+        self.writer = Writer(self.writer.crc)
+        self.segment = f"{len(list(self.wal.iterdir())):016x}-{self.last + 1:016x}.wal"
+        self.writer.state(2, self.last - 1)
+        self.save()
+
+    def save(self, torn: bytes = b"") -> None:
+        (self.wal / self.segment).write_bytes((self.writer.content + torn).ljust(SIZE, b"\0"))
+
+    def fetch(self, script: str, to: Path, *, seconds: float, size: int = 0) -> str:
+        super().fetch(f"PATH={self.stands_in}:$PATH\n{script}" if self.stands_in else script, to, seconds=seconds)
+        self.expected = size
+        self.transferred = to.stat().st_size
+        return ""
+
+    def read(self, db: Db = DB) -> DataDir:
+        return read_data(self, str(self.wal), str(self.wal.parent), db)  # type: ignore[arg-type]
+
+    def assert_as_if_fresh(self, db: Db = DB) -> DataDir:
+        cached = self.read(db)
+        wal_cache._copies, kept = {}, wal_cache._copies
+        transferred, fresh = self.transferred, self.read(db)
+        wal_cache._copies, self.transferred = kept, transferred
+        assert cached == fresh
+        return cached
+
+
+@pytest.fixture
+def member(tmp_path: Path) -> Member:
+    return Member(tmp_path)
+
+
+@pytest.fixture
+def parsed(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """The indexes of the entries that have been parsed."""
+    found: list[int] = []
+    entry = Replay.entry
+
+    def record(self: Replay, index: int, term: int, kind: int, data: bytes, location: int) -> None:
+        found.append(index)
+        entry(self, index, term, kind, data, location)
+
+    monkeypatch.setattr(Replay, "entry", record)
+    return found
+
+
+@pytest.mark.parametrize("has_openssl", [True, False])
+def test_only_new_records_are_sent_and_parsed(member: Member, parsed: list[int], has_openssl: bool) -> None:
+    member.stands_in = None if has_openssl else stand_in(member.wal.parent / "bin", "openssl", "exit 127")
+    first = member.read()
+    assert (first.error, member.transferred > 400_000) == ("", True)
+    assert (member.read(), member.transferred < 400) == (first, True)
+    member.append(3)
+    second = member.read()
+    assert member.transferred < STEP + 400
+    assert parsed == list(range(1, 204))
+    assert second == inspect_data([(path.name, path.read_bytes()) for path in member.wal.iterdir()], DB)
+    assert first.last == (2, 200)
+
+
+def test_a_bulk_transfer_is_announced_only_for_the_first_read(member: Member) -> None:
+    large = replace(DB, size=2 << 30)
+    member.read(large)
+    assert member.expected == 2 * wal_cache.SEGMENT_BYTES
+    member.read(large)
+    assert member.expected == 0
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_damage_in_place_is_seen_whatever_the_mtime(member: Member, position: int) -> None:
+    path = sorted(member.wal.iterdir())[position]
+    before = path.stat()
+    deadline = time.monotonic() + SETTLED_SECONDS + 20
+    while True:  # until the host vouches for the files by their times alone
+        assert member.read().error == ""
+        if all(one.header.stamp != NO_STAMP for one in list(wal_cache._copies.values())[-1].files.values()):
+            break
+        assert time.monotonic() < deadline
+        time.sleep(0.2)
+    member.stands_in = stand_in(member.wal.parent / "bin", "cmp", "exit 2")
+    assert member.read().error == "", "an unchanged segment is not read on the host"
+    member.stands_in = None
+    with path.open("r+b") as file:
+        file.seek(50_000)
+        file.write(b"damage")
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert "it is damaged" in member.assert_as_if_fresh().error
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_any_sequence_of_changes_reads_as_if_fresh(member: Member, seed: int) -> None:
+    chance = random.Random(seed)
+    steps = ["append", "cut", "tear", "roll back", "apply", "snapshot", "stray"] * 2
+    chance.shuffle(steps)
+    db = DB
+    for step in steps:
+        if step == "append":
+            member.append(chance.randrange(1, 40))
+        elif step == "cut":
+            member.cut()
+        elif step == "tear":
+            member.save(torn=(2000).to_bytes(8, "little") + b"\x08\x02\x10")
+        elif step == "stray":
+            member.save(torn=bytes(200_000) + b"x")
+        elif step == "apply":
+            db = replace(DB, consistent_index=chance.randrange(member.last))
+        elif step == "snapshot":  # confirmed only by the next hard state
+            member.writer.snapshot(member.last, 2)
+            member.save()
+        else:
+            before = member.writer.content, member.writer.crc, member.last
+            member.append(5)
+            member.read(db)
+            member.writer.content, member.writer.crc, member.last = before
+            member.save()
+        assert member.assert_as_if_fresh(db).last == (2, member.last), step
+
+
+@pytest.mark.skipif(not Path("/proc/self/fd").is_dir(), reason="needs /proc")
+@pytest.mark.parametrize("is_intact", [True, False])
+def test_a_worker_continues_from_the_copies_of_its_parent(
+    member: Member, parsed: list[int], monkeypatch: pytest.MonkeyPatch, is_intact: bool
+) -> None:
+    first, state = member.read(), wal_cache.export()
+    if not is_intact:
+        os.pwrite(list(wal_cache._copies.values())[-1].files[FIRST].file.fileno(), b"other", 5000)
+    monkeypatch.setattr(wal_cache, "_copies", {})
+    monkeypatch.setattr(wal_cache, "_inherited", {})
+    wal_cache.inherit(state)
+    assert member.read() == first
+    assert (member.transferred < 400, len(parsed)) == (is_intact, 200 if is_intact else 400)

@@ -1,0 +1,74 @@
+"""The members table, and what a slow survey says it is waiting for."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.diagnosis.verdict.diagnose import Diagnosis, Verdict, diagnose
+from requorum.engine.run import Run
+from requorum.engine.survey.surveyor import PendingRead
+from requorum.facts.host import HostFacts, UnreachableHost
+from requorum.plugin.output.survey import describe_wait, members_table
+from requorum.remote.lock import HostLock
+from tests.unit.builders import (
+    data,
+    emptied,
+    healthy,
+    inventory,
+    leaderless,
+    members,
+    name,
+    stopped,
+    survey,
+    unreachable,
+)
+
+
+def surveyed(directory: Path, *hosts: HostFacts | UnreachableHost) -> Run:
+    run = Run("recovery", inventory(), directory, "r1", "ada@desk", 1, (), survey(*hosts))
+    run.diagnosis = diagnose(run.inventory, run.survey)
+    return run
+
+
+def rows(run: Run) -> list[list[str]]:
+    lines = members_table(run).splitlines()
+    assert max(map(len, lines)) <= 80
+    return [re.split(r"  +", line) for line in lines]
+
+
+def test_the_table_of_a_cluster_that_lost_quorum(tmp_path: Path) -> None:
+    assert rows(surveyed(tmp_path, leaderless(0, data(0, last=(2, 345))), emptied(1), unreachable(2))) == [
+        ["host", "reachable", "etcd state", "data", "last index"],
+        [name(0), "yes", "unhealthy", "present", "345"],
+        [name(1), "yes", "failed", "none", "-"],
+        [name(2), "no", "-", "-", "-"],
+    ]
+
+
+def test_the_table_after_a_forced_start(tmp_path: Path) -> None:
+    survivor = healthy(0, members(0))
+    assert survivor.api.status is not None
+    _, *found = rows(surveyed(tmp_path, survivor, stopped(1, fenced=True), replace(unreachable(2), alive=True)))
+    assert found[0][1:] == ["yes", "healthy", "present", str(survivor.api.status.raft_index)]
+    assert found[1][1:4] == ["yes", "fenced", "stale"]
+    assert found[2][1] == "SSH error"
+
+
+def test_only_slow_hosts_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    pending = {name(0): PendingRead(what="facts", since=111.9), name(1): PendingRead(what="data", since=105.0)}
+    monkeypatch.setattr(Run, "pending_hosts", lambda run: pending)
+    assert describe_wait(surveyed(tmp_path, healthy(0), healthy(1), healthy(2)), 100.0, 112.0) == [
+        f"for {name(1)} to send its WAL and database (7 s so far)"
+    ]
+
+
+def test_an_election_and_another_run_are_named(tmp_path: Path) -> None:
+    lock = HostLock("aaa 7 9 2026-11-05T03:00:00Z r0 bob@desk", alive=True, busy=False)
+    run = surveyed(tmp_path, replace(healthy(0), lock=lock), healthy(1), healthy(2))
+    assert describe_wait(run, 100.0, 103.0) == [f"for another run to unlock {name(0)} (3 s so far)"]
+    run.diagnosis = Diagnosis(Verdict.RESTARTABLE, (), settling=True)
+    assert describe_wait(run, 100.0, 103.0) == ["for the members to elect a leader (3 s so far)"]

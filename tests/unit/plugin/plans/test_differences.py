@@ -1,0 +1,83 @@
+"""Which states of a cluster an approved plan covers, at the start of its recovery and when that is resumed."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from requorum.audit.plan_file import Basis, PlannedChange
+from requorum.diagnosis.verdict.data_loss import JOIN_ROLLBACK_LOSS
+from requorum.plugin.plans.differences import at_start, in_changes, on_resume
+
+ROLES = {"a": ["survivor", "member"], "b": ["member"], "c": ["fenced", "rejoins"], "d": ["stays out", "unreachable"]}
+PLANNED = Basis("degraded", "a", ["None."], ROLES, "c1", ["1 a", "2 b", "3 c"], ["3"], 0, ["after-1"], {"s.py": "1"})
+
+
+@pytest.mark.parametrize(
+    ("now", "found"),
+    [
+        ({"cluster_id": "c2"}, "The cluster ID"),
+        ({"members": ["1 a", "2 b", "4 c"]}, "now:     4 c"),
+        ({"last_wal_index": 7}, "The last WAL entry of a"),
+        ({"finished_recoveries": ["after-1", "after-2"]}, "A recovery has finished since"),
+        ({"site_files": {}}, "s.py was removed"),
+    ],
+)
+def test_a_cluster_that_only_looks_the_same(now: dict[str, Any], found: str) -> None:
+    assert found in "\n".join(at_start(PLANNED, replace(PLANNED, **now)))
+
+
+def test_deleting_old_backups_is_no_difference() -> None:
+    assert at_start(PLANNED, replace(PLANNED, finished_recoveries=[])) == []
+
+
+@pytest.mark.parametrize(
+    "now",
+    [
+        {"verdict": "unfinished", "removals": [], "roles": ROLES | {"c": ["stale data", "fenced", "rejoins"]}},
+        {"removals": ["4"], "members": ["1 a", "2 b", "4 c learner"]},
+        {"roles": ROLES | {"c": ["stays out", "unreachable"]}},
+        {"verdict": "lost", "data_loss": JOIN_ROLLBACK_LOSS.splitlines()},
+        {"survivor": "b", "removals": [], "roles": ROLES | {"c": ["member"]}, "finished_recoveries": ["after-2"]},
+    ],
+    ids=["removed", "half joined", "less to do", "join rollback", "only markers are left"],
+)
+def test_a_recovery_resumes_its_own_work(now: dict[str, Any]) -> None:
+    assert on_resume(PLANNED, replace(PLANNED, **now)) == []
+
+
+@pytest.mark.parametrize(
+    ("now", "found"),
+    [
+        ({"verdict": "lost"}, "does not force a new cluster"),
+        ({"verdict": "lost", "data_loss": ["The uncommitted WAL entries of a are lost."]}, "entries of a are lost"),
+        ({"survivor": "b"}, "The survivor"),
+        ({"removals": ["2"]}, "Member 2 would be removed"),
+        ({"roles": ROLES | {"b": ["fenced"]}}, "The role of b"),
+        ({"roles": ROLES | {"d": ["rejoins"]}}, "The role of d"),
+        ({"site_files": {"s.py": "2"}}, "s.py was edited"),
+    ],
+)
+def test_a_resumed_recovery_may_not_do_more(now: dict[str, Any], found: str) -> None:
+    assert found in "\n".join(on_resume(PLANNED, replace(PLANNED, **now)))
+
+
+def change(step: str, text: str) -> PlannedChange:
+    return PlannedChange("11", "Fence", f"{step}[a]", "a", [text])
+
+
+def test_only_the_step_before_the_marker_may_have_less_to_do() -> None:
+    early, late = ([change(step, "park"), change(step, "stop")] for step in ("test_fence_stale_member", "test_fence"))
+    assert in_changes(early, early[1:]) == []
+    assert in_changes(early[1:], early) == ["Step 11 (Fence) on a:", "  now:     park"]
+    assert in_changes(late, late[1:]) == ["Step 11 (Fence) on a:", "  planned: park"]
+    assert in_changes([*early, *late], [*late, *early]) == ["The steps or their hosts are in another order."]
+
+
+def test_a_wal_that_the_survivor_has_committed_since_is_no_difference() -> None:
+    commit = [change("test_commit_wal", "try on a copy"), change("test_commit_wal", "append")]
+    assert in_changes(commit, []) == []
+    assert in_changes(commit, commit[1:]) != []
+    assert in_changes([], commit) != []

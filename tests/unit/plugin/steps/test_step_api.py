@@ -1,0 +1,97 @@
+"""`require` and the wait functions inside a step."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.records import WaitBegan
+from requorum.engine.run import Run
+from requorum.plugin import becomes_true, precondition, require, wait_for, wait_until
+from requorum.plugin.steps import full_disks
+from requorum.plugin.steps.failure import StepFailedError
+from requorum.plugin.steps.step import StepContext, set_current_step
+from requorum.problems import Problem
+from requorum.remote import RemoteError
+from tests.unit.builders import inventory
+
+NO_SPACE = Problem("no-space", "a", "/backup is full.", "Free space in /backup.")
+
+
+@pytest.fixture(autouse=True)
+def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Run]:
+    """A run whose current step is on host a. No host is contacted."""
+    monkeypatch.setattr(full_disks, "find", lambda *args: full_disks.FullDisks())
+    run = Run("recovery", inventory(), tmp_path, "r1", "ada@desk", os.getpid(), ())
+    set_current_step(StepContext(run, "test_x[a]", "a"))
+    yield run
+    set_current_step(None)
+
+
+def test_require_passes_without_problems() -> None:
+    with precondition("there is room"):
+        require([])
+
+
+def test_the_failure_block_of_require() -> None:
+    with pytest.raises(StepFailedError) as failed, precondition("there is room"):
+        require([NO_SPACE, NO_SPACE])
+    assert failed.value.failure.block("So has the run.").splitlines() == [
+        "The precondition failed on a.",
+        "  expected: there is room",
+        "  found:    [no-space] a: /backup is full.",
+        "  changed:  This step changed nothing. So has the run.",
+        "  next:     Free space in /backup.",
+        "            Look up no-space in docs/troubleshooting.md.",
+    ]
+
+
+def test_different_remedies_say_which_hosts_they_are_for() -> None:
+    other = Problem("no-tool", "etcd-2", "etcdctl is missing.", "Install etcdctl.")
+    with pytest.raises(StepFailedError) as failed, precondition("the hosts are ready"):
+        require([replace(NO_SPACE, host="etcd-0"), replace(NO_SPACE, host="etcd-1"), other])
+    assert failed.value.failure.codes == ("no-space", "no-tool")
+    assert failed.value.failure.advice == "For etcd-0, etcd-1:\nFree space in /backup.\nFor etcd-2:\nInstall etcdctl."
+
+
+def test_waiting_survives_an_unreachable_host_and_is_announced_once(run: Run) -> None:
+    results: list[object] = [RemoteError("a", expected="a reply", found="no route", advice=""), [], ["truthy"]]
+
+    def condition() -> object:
+        result = results.pop(0)
+        if isinstance(result, RemoteError):
+            raise result
+        return result
+
+    wait_until(condition, timeout=20)
+    assert results == []
+    assert [entry.record.seconds for entry in run.journal.entries() if isinstance(entry.record, WaitBegan)] == [20]
+
+
+def test_a_host_that_stays_unreachable_is_not_a_true_condition() -> None:
+    def condition() -> bool:
+        raise RemoteError("a", expected="a reply", found="no route", advice="")
+
+    assert not becomes_true(condition, timeout=0)
+    with pytest.raises(AssertionError, match="no route"):
+        wait_until(condition, timeout=0)
+
+
+def test_wait_for_shows_the_last_value() -> None:
+    with pytest.raises(AssertionError, match="a, b; expected a"):
+        wait_for(lambda: ["a", "b"], ["a"], timeout=0)
+
+
+def test_wait_for_reports_problems_like_require() -> None:
+    with pytest.raises(StepFailedError) as failed, precondition("there is room"):
+        wait_for(lambda: [NO_SPACE], [], timeout=0)
+    assert failed.value.failure.problems == (NO_SPACE,)
+
+
+def test_a_mode_that_changes_nothing_reads_once(run: Run) -> None:
+    run.mode = "checks"
+    assert not becomes_true(iter([False, True]).__next__, timeout=60)
