@@ -145,7 +145,7 @@ def _parser() -> argparse.ArgumentParser:
     text = (
         "Recover a lab from quorum loss, in turns with the bare commands and with pytest runbook/, and compare the whole "
         "time, the time without writes and the peak memory with their targets. Each recovery is verified. "
-        f"The data of each size is written once and saved in {state.base() / 'filled'}. See docs/performance.md."
+        f"The data of each size is written once and saved in {state.base() / 'filled'}. See docs/design/performance.md."
     )
     parser = command.parser("python bench/recovery.py", text)
     parser.add_argument(

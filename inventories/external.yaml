@@ -36,7 +36,7 @@ etcd:
     #   etcd-2.example.com: {address: 192.0.2.13, lost: true}
     #
     # Missing certificates are issued if the CA is available. Unusable ones are replaced only if you allow it, and the
-    # old files are saved (docs/certificates.md).
+    # old files are saved (docs/guides/certificates.md).
     #
     #   etcd-2.example.com: {address: 192.0.2.13, certificates: make}
 
@@ -54,7 +54,7 @@ etcd:
 #
 #   ansible_inventory: /etc/ansible/hosts
 
-# Directories with your own steps in DIR/runbook/ and checks in DIR/checks/, relative to this file (docs/site-steps.md).
+# Directories with your own steps in DIR/runbook/ and checks in DIR/checks/, relative to this file (docs/guides/extend.md).
 #
 #   steps: [site]
 

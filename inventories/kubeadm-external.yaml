@@ -1,4 +1,4 @@
-# A Kubernetes control plane built by kubeadm, with etcd on hosts of its own (docs/kubeadm.md).
+# A Kubernetes control plane built by kubeadm, with etcd on hosts of its own (docs/guides/kubernetes.md).
 #
 # external.yaml explains the other fields.
 cluster: prod

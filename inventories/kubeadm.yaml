@@ -1,4 +1,4 @@
-# A Kubernetes control plane built by kubeadm, with etcd as a static pod on each node (docs/kubeadm.md).
+# A Kubernetes control plane built by kubeadm, with etcd as a static pod on each node (docs/guides/kubernetes.md).
 #
 # List the control-plane nodes and nothing else. Requorum finds the manifests, the certificates and the API servers, and
 # takes etcdctl from etcd's image. external.yaml explains the other fields.

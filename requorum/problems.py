@@ -14,7 +14,7 @@ class Problem:
     """
 
     code: str
-    """A stable identifier in lower case with hyphens. Each one has an entry in docs/troubleshooting.md."""
+    """A stable identifier in lower case with hyphens. Each one has an entry in docs/reference/problems.md."""
     host: str
     """The host's name in the inventory; empty if the problem concerns the whole cluster."""
     summary: str

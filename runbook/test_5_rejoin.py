@@ -61,7 +61,7 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     survivor, learner = cluster.survivor, Learner(cluster, host.etcd)
     members = [cluster.member(name).surveyed for name in cluster.diagnosis.members]
     otherwise = (
-        "Correct the fault on the host (see docs/incident-guide.md), then rerun.\n"
+        "Correct the fault on the host (see docs/guides/outage.md), then rerun.\n"
         "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
     )
     # On a healthy cluster the members already connect with these certificates, so no earlier step would fix a fault.

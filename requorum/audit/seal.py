@@ -1,4 +1,4 @@
-"""seal.json: the hash of every file of a run, and the head and length of its journal (docs/verify.md)."""
+"""seal.json: the hash of every file of a run, and the head and length of its journal (docs/reference/formats.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Build summary.json, the machine-readable summary of a run (docs/reference/summary.md)."""
+"""Build summary.json, the machine-readable summary of a run (docs/reference/formats.md)."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Restored:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The fields of summary.json, as docs/reference/summary.md describes them. An empty value means unknown."""
+    """The fields of summary.json, as docs/reference/formats.md describes them. An empty value means unknown."""
 
     outcome: str
     exit: int | None

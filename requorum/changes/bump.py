@@ -3,7 +3,7 @@
 Invariant: the member's own files are only read. The copy counts as staged only after etcd has served it at the new revision.
 
 At its start, etcd raises its revision to that of the last compaction. So it is enough to overwrite the two values in which
-the database records that compaction. See docs/revision-bump.md.
+the database records that compaction. See docs/design/revision-bump.md.
 """
 
 from __future__ import annotations

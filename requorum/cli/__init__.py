@@ -24,7 +24,7 @@ examples:
   requorum recover -i prod.yaml
 
 `requorum COMMAND --help` lists the options of a command.
-In an outage, follow docs/incident-guide.md. Example inventories are in
+In an outage, follow docs/guides/outage.md. Example inventories are in
 inventories/. Both are in {bundle.ROOT}
 """
 _MODE_FLAGS = {"--plan": "plan", "--abort": "abort"}

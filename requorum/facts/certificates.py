@@ -31,7 +31,7 @@ RENAME_CA_SETTINGS = (
 )
 """The command that replaces the deprecated CA settings. They also required client certificates, so it keeps that on."""
 
-RENEWAL = f"{bundle.shown('docs/certificates.md')}, *Renewing expired certificates*"
+RENEWAL = f"{bundle.shown('docs/guides/certificates.md')}, *Renewing expired certificates*"
 """The page and heading that describe how to renew certificates."""
 _RENEW = f"Renew it. The commands are in {RENEWAL}."
 _NAME_CLIENT_CERTIFICATE = "Name a client certificate in the inventory, as `cert` and `key` under etcd.auth."

@@ -133,7 +133,7 @@ NOT_QUERIED = V2()
 
 MANUAL_V2_ADVICE = (
     "If members are missing, recover this cluster manually, ending with `member remove ID` and `member add NAME URL`. "
-    f"{bundle.shown('docs/v2.md')} has the commands, with and without quorum."
+    f"{bundle.shown('docs/guides/v2-data.md')} has the commands, with and without quorum."
 )
 """The advice for an etcd that has only the v2 API."""
 

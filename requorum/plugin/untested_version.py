@@ -28,5 +28,5 @@ def refuse_untested_version(run: Run) -> None:
         raise NotConfirmedError(
             note,
             f"To continue at your own risk, add {OPTION}. Every check and backup still applies.\n"
-            f"To rehearse your own binaries first, see {bundle.shown('docs/testing.md')}.",
+            f"To rehearse your own binaries first, see {bundle.shown('docs/design/testing.md')}.",
         )

@@ -1,4 +1,4 @@
-"""The examples of docs/site-steps.md, and a local HTTP server that receives the notification."""
+"""The examples of docs/guides/extend.md, and a local HTTP server that receives the notification."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-PAGE = Path(__file__).parents[2] / "docs/site-steps.md"
+PAGE = Path(__file__).parents[2] / "docs/guides/extend.md"
 
 
 def write_examples(directory: Path) -> None:

@@ -98,7 +98,7 @@ def test_an_installed_command_ignores_other_projects(venv: Path, here: Path, lin
 
 def test_advice_fits_the_installed_command(venv: Path, here: Path) -> None:
     result = call(venv, here, "requorum check -i prod.yaml --reports out")
-    page = installs.site_packages(venv) / "requorum/_bundle/docs/troubleshooting.md"
+    page = installs.site_packages(venv) / "requorum/_bundle/docs/reference/problems.md"
     result.assert_output(FAILED, "`requorum plan -i prod.yaml --reports out`", str(page))
     [report] = here.glob("out/prod/*/report.html")
     assert "<code>requorum check -i prod.yaml --reports out</code>" in report.read_text()

@@ -35,7 +35,7 @@ def interface() -> dict[str, Any]:
         "inventory keys": _inventory_keys(),
         # tests/unit/docs/test_links.py holds this page equal to the codes in the source.
         "problem codes": re.findall(
-            r"^### ([a-z0-9-]+)$", (PROJECT / "docs/troubleshooting.md").read_text("utf-8"), re.M
+            r"^### ([a-z0-9-]+)$", (PROJECT / "docs/reference/problems.md").read_text("utf-8"), re.M
         ),
         "summary.json": _summary_fields(),
         "api": _api_names(),

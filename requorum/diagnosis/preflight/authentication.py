@@ -119,7 +119,7 @@ def _no_credentials(facts: HostFacts, evidence: str) -> Problem:
     remedy = [
         "Export root's password as ETCD_ROOT_PASSWORD, and add this line below `etcd:` in the inventory:",
         _PASSWORD_LINE,
-        f"To use a file or a client certificate instead, see {bundle.shown('docs/authentication.md')}.",
+        f"To use a file or a client certificate instead, see {bundle.shown('docs/reference/access.md')}.",
     ]
     if _ignores_password(facts):
         remedy = ["Add this line below `etcd:` in the inventory, for a certificate of root:", _CERTIFICATE_LINE]

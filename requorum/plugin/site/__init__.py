@@ -1,1 +1,1 @@
-"""Site steps and checks: the directories that an inventory lists under `steps`. See docs/site-steps.md."""
+"""Site steps and checks: the directories that an inventory lists under `steps`. See docs/guides/extend.md."""

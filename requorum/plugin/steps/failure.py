@@ -14,7 +14,7 @@ from requorum.problems import Problem
 Effect = Literal["nothing changed", "state unknown", "changed, but not as required", "rolled back"]
 """What a failed step did to the hosts."""
 
-TROUBLESHOOTING = bundle.shown("docs/troubleshooting.md")
+TROUBLESHOOTING = bundle.shown("docs/reference/problems.md")
 
 _EFFECTS: dict[Effect, str] = {
     "nothing changed": "This step changed nothing.",

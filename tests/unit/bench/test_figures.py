@@ -116,7 +116,7 @@ def result(text: str, seconds: float, etcd: str = "3.4.23") -> dict[str, Any]:
 
 
 def test_publishing_replaces_only_the_results_and_shows_a_missed_target() -> None:
-    page = (PROJECT / "docs/performance.md").read_text(encoding="utf-8")
+    page = (PROJECT / "docs/design/performance.md").read_text(encoding="utf-8")
     setups = publish.merge([result("2GB", 20), result("200", 11), result("200", 13, etcd="3.2.21")])
     text = publish.with_results(page, setups, "plot.svg")
     assert "| whole recovery | 11.0 / 10.0 s = **1.10** | 20.0 / 10.0 s = **2.00**, misses 1.50 × |\n" in text

@@ -1,4 +1,4 @@
-"""The commands of docs/certificates.md that renew what has ended, on a CA as the installer leaves it."""
+"""The commands of docs/guides/certificates.md that renew what has ended, on a CA as the installer leaves it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from requorum.facts.certificates import RENEWAL, has_issued, names_in
 from tests.unit import ca_folder
 from tests.unit.ca_folder import JOINER, NAMES
 
-PAGE = (Path(__file__).parents[3] / "docs/certificates.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[3] / "docs/guides/certificates.md").read_text(encoding="utf-8")
 
 
 def test_the_ca_keeps_its_key_and_signs_its_requests_anew(tmp_path: Path) -> None:

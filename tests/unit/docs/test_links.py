@@ -41,5 +41,5 @@ def test_troubleshooting_lists_exactly_the_problem_codes() -> None:
         for code in ast.walk(node.args[0])
         if isinstance(code, ast.Constant) and isinstance(code.value, str)
     }
-    page = (PROJECT / "docs/troubleshooting.md").read_text(encoding="utf-8")
+    page = (PROJECT / "docs/reference/problems.md").read_text(encoding="utf-8")
     assert set(re.findall(r"^### ([a-z0-9-]+)$", page, re.M)) == used

@@ -18,7 +18,7 @@ def test_only_the_tutorials_lab_asks(tmp_path: Path, monkeypatch: pytest.MonkeyP
     fake.inventory_path.write_text(inventory.text(fake.record))
     monkeypatch.setattr(cli.Lab, "up", lambda *_, **__: fake)
     monkeypatch.setattr("os.geteuid", lambda: 0)
-    tutorial = (Path(__file__).parents[3] / "docs/tutorial.md").read_text()
+    tutorial = (Path(__file__).parents[3] / "docs/start/tutorial.md").read_text()
     [command] = re.findall(r"^python -m lab (up.*)", tutorial, re.MULTILINE)
     for arguments, asks in (("up", False), (command, True)):
         assert cli.main(arguments.split()) == 0

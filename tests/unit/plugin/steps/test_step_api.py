@@ -46,7 +46,7 @@ def test_the_failure_block_of_require() -> None:
         "  found:    [no-space] a: /backup is full.",
         "  changed:  This step changed nothing. So has the run.",
         "  next:     Free space in /backup.",
-        "            Look up no-space in docs/troubleshooting.md.",
+        "            Look up no-space in docs/reference/problems.md.",
     ]
 
 
