@@ -121,8 +121,13 @@ def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> Non
     assert_cluster_complete(lab, writes)
     assert (bumps_on(lab, LOST[0]), left_behind(lab)) == (1, [])
 
-    lab.break_hosts([SURVIVOR, LOST[0]], "destroyed", reboot_survivor=True)
-    assert_recovered(run(lab), "lost", "3 of 3 members")
+    # After a recovery, emptied hosts would rejoin by themselves and end the outage, so they stay off at first.
+    lost = [SURVIVOR, LOST[0]]
+    lab.break_hosts(lost, "dead", reboot_survivor=True)
+    done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "again.yaml"))
+    assert (done.exit, done.summary["verdict"]) == (0, "lost"), done.output
+    lab.boot(*lost, wipe=True)
+    assert_recovered(run(lab), "unfinished", "3 of 3 members")
     assert_cluster_complete(lab, writes)
     assert bumps_on(lab, SURVIVOR) == 2
 
