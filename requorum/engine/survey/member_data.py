@@ -14,9 +14,9 @@ from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir, inspect_data
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import ExpectedState, Prediction, predict
+from requorum.etcd.storage.expected_state import Prediction, predict
 from requorum.etcd.storage.raft_snapshot import ConfState
-from requorum.etcd.storage.replayed import pending_writes, read_leases
+from requorum.etcd.storage.replayed import ExpectedState, pending_writes, read_leases
 from requorum.etcd.storage.wal.log import Entries, Log
 from requorum.facts.database import read_database as read_database
 from requorum.facts.host import HostFacts

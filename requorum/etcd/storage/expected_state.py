@@ -10,7 +10,7 @@ import zlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from requorum.etcd.storage.backend import Db, buckets_of, read_image, revision_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
@@ -22,9 +22,6 @@ from requorum.etcd.storage.protobuf import parse, signed
 from requorum.etcd.storage.requests import Sender, read_request, read_sender
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
-
-if TYPE_CHECKING:
-    from requorum.etcd.storage.replayed import PendingWrites
 
 ALARMS = {"NOSPACE": NOSPACE, "CORRUPT": 2}
 SHOWN = 5
@@ -73,15 +70,6 @@ class Prediction:
             problems.append(f"the revision is {revision}, {self.revision} was predicted")
         more = len(problems) - SHOWN
         return problems[:SHOWN] + ([f"and {more} more"] if more > 0 else [])
-
-
-@dataclass(frozen=True)
-class ExpectedState:
-    """The expected result of committing a WAL."""
-
-    sha256: str
-    """The checksum of the records in the newest segment."""
-    prediction: PendingWrites | Prediction
 
 
 def predict(image: Image, entries: Iterable[Entry], commit: int, version: str = "") -> Prediction:

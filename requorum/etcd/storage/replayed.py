@@ -17,7 +17,7 @@ from requorum.etcd.storage.backend import Db, buckets_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket
 from requorum.etcd.storage.bolt_reader import Range, Reader
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import WITH_LEASES, apply_entries, empty_keyspace, key_in
+from requorum.etcd.storage.expected_state import WITH_LEASES, Prediction, apply_entries, empty_keyspace, key_in
 from requorum.etcd.storage.mvcc import VALUE, Key, compared_ranges
 from requorum.etcd.storage.requests import (
     V2,
@@ -115,6 +115,15 @@ class PendingWrites:
         for name in attached.keys() - before.keys() - changed.keys():  # only the lease of such a key can matter
             before[name] = Key(0, 0, 0, attached[name])
         return revision, changed
+
+
+@dataclass(frozen=True)
+class ExpectedState:
+    """The expected result of committing a WAL."""
+
+    sha256: str
+    """The checksum of the records in the newest segment."""
+    prediction: PendingWrites | Prediction
 
 
 def read_leases() -> Generator[list[Range], list[bytes], frozenset[int]]:
