@@ -5,11 +5,9 @@ See docs/reference/step-api.md.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
-from typing import Literal
+from collections.abc import Collection
 
 from requorum import operations
-from requorum.audit.records import NoteTopic
 from requorum.changes import Change
 from requorum.diagnosis.endpoints import host_addresses
 from requorum.diagnosis.hazards.deleted_data import check_data_directory
@@ -99,6 +97,7 @@ from requorum.plugin import (
     ACTS,
     ALWAYS,
     ANSWERS,
+    FROM_SURVIVOR,
     LOST,
     QUORUM,
     RESTORE,
@@ -114,7 +113,18 @@ from requorum.plugin import (
     wait_for,
     wait_until,
 )
-from requorum.plugin.steps.step import needs_lost_quorum, skip
+from requorum.plugin.steps.backups import (
+    COPY_ADVICE,
+    check_copy_intact,
+    copy_data,
+    read_revision,
+    record_snapshot,
+    remove_partial_copies,
+    save_snapshot,
+)
+from requorum.plugin.steps.failed_join import roll_back_join
+from requorum.plugin.steps.step import needs_lost_quorum, note_each, skip
+from requorum.plugin.steps.waiting import wait_until_writable
 from requorum.problems import Problem
 from requorum.runtimes.static_pod import probe as liveness_probe
 
@@ -124,6 +134,8 @@ __all__ = [
     "ALWAYS",
     "ANSWERS",
     "CERTIFICATE_DAYS",
+    "COPY_ADVICE",
+    "FROM_SURVIVOR",
     "LOST",
     "NOSPACE",
     "QUORUM",
@@ -158,6 +170,7 @@ __all__ = [
     "check_capacity",
     "check_compatible",
     "check_copy_complete",
+    "check_copy_intact",
     "check_data_directory",
     "check_fetch_space",
     "check_fetched",
@@ -190,6 +203,7 @@ __all__ = [
     "compare_with_backup",
     "compare_with_snapshot",
     "consistent_index_notes",
+    "copy_data",
     "describe_left_out",
     "discard_advice",
     "distribute_snapshot",
@@ -217,12 +231,14 @@ __all__ = [
     "precondition",
     "probe_needs_all_members",
     "reachability",
+    "read_revision",
     "record_backup",
     "record_snapshot",
     "remove_partial_copies",
     "require",
     "require_no_other_voters",
     "returned_stale_members",
+    "roll_back_join",
     "save_snapshot",
     "seconds_to_load",
     "showing_catch_up",
@@ -238,12 +254,6 @@ __all__ = [
     "wait_until",
     "wait_until_writable",
 ]
-
-
-def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
-    """Add a note for each line or problem. Empty lines are skipped."""
-    for line in filter(None, lines):
-        note(str(line), topic)
 
 
 def check_verdict(diagnosis: Diagnosis, expected: Verdict, survivor: str = "") -> list[Problem]:
@@ -279,31 +289,3 @@ def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:
         )
         for address in etcd.unreachable_peer_urls(peer)
     ]
-
-
-# Parts of steps that several stages share
-
-
-def wait_until_writable(etcd: EtcdMember) -> None:
-    """Wait until a test key can be written, read back and deleted through this member."""
-    wait_for(etcd.write_test_key, etcd.surveyed.machine.hostname, timeout=30)
-
-
-def save_snapshot(executor: Executor, etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"]) -> None:
-    """Have a member save the snapshot from before or after the recovery, and have it fetched before the run ends."""
-    facts, backup = etcd.surveyed, cluster.backup.on_host
-    executor.apply(operations.backup.save_snapshot(facts, backup, when))
-    fetch_later(executor, cluster.run, etcd.name, [operations.backup.snapshot_copy(facts, backup, when)])
-
-
-def record_snapshot(etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"], revision: int) -> None:
-    """Record the verified snapshot from before or after the recovery, and note if a fallback method saved it."""
-    directory = cluster.backup.snapshot(when, etcd.surveyed)
-    record_backup(directory, None, f"revision {revision}")
-    note_each([ClientHost(cluster.run, etcd.name).snapshot_fallback(directory)])
-
-
-def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
-    """Remove the incomplete backups of interrupted runs. A failure is noted and does not stop the run."""
-    if error := executor.attempt(operations.backup.remove_partial_copies(facts)):
-        note(f"Incomplete copies remain in the backup directory: {error}")

@@ -8,13 +8,11 @@ from __future__ import annotations
 from requorum.api import (
     ACTS,
     ALWAYS,
-    ANSWERS,
     Authority,
     Cluster,
     Host,
     Role,
     Verdict,
-    action,
     check_advertised_address,
     check_backup_not_shared,
     check_fetch_space,
@@ -28,16 +26,11 @@ from requorum.api import (
     check_unreachable_stopped,
     consistent_index_notes,
     note_each,
-    operations,
-    postcondition,
     precondition,
     require,
     step,
-    stop_manually_advice,
     temporary_space_notes,
     unknown_version_notes,
-    wait_for,
-    wait_until,
 )
 
 
@@ -55,18 +48,6 @@ def test_verdict(cluster: Cluster, authority: Authority) -> None:
     if diagnosis.acts:
         note_each(cluster.run.client_notes())
         note_each(authority.missing_ca_notes)
-
-
-@step(11, "Fence the removed member", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
-def test_fence_stale_member(host: Host) -> None:
-    """A removed member that cannot reach the survivor may form the old quorum with other removed members."""
-    with action("fence the host and stop etcd", otherwise=stop_manually_advice()) as executor:
-        executor.apply(operations.fence.fence_host(host.facts))
-    with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
-        wait_until(host.etcd.is_fenced, timeout=30)
-    with postcondition("the fence is on disk, so it outlasts a reboot"):
-        fence = host.file(host.facts.unit.runtime.fence)
-        assert fence.is_file, f"{fence.path} is missing."
 
 
 @step(12, "Check that the host can be changed", on=Role.AFFECTED, when=ACTS, parallel=True)
@@ -130,18 +111,3 @@ def test_can_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         return
     with precondition("the host and the survivor can reach each other's peer port"):
         require(check_reaches_peer(host.etcd, survivor) + check_reaches_peer(survivor, host.etcd))
-
-
-@step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS)
-def test_same_data(cluster: Cluster) -> None:
-    """Quorum does not imply equal data: an emptied member may have rejoined under its old ID (etcd issue 10254)."""
-    with precondition(
-        "all healthy members have the same hash",
-        otherwise="Do not continue manually. Find out which members contain your data, and stop the others.",
-    ):
-        if cluster.diagnosis.other_cluster:  # Its hosts are healthy too, and are known to differ.
-            # An interrupted run may have left the survivor stopped.
-            healthy = [name for name in cluster.diagnosis.members if cluster.member(name).surveyed.api.is_healthy]
-            wait_for(lambda: cluster.differing(healthy), [], timeout=15)
-        else:
-            wait_for(cluster.differing_members, [], timeout=15)

@@ -5,11 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from requorum.api import (
-    ACTS,
+    FROM_SURVIVOR,
     LOST,
     NOSPACE,
-    RESTORE,
-    BumpCheck,
     Cluster,
     Host,
     Role,
@@ -22,7 +20,6 @@ from requorum.api import (
     check_verdict,
     check_wal_unchanged,
     commit_wal_advice,
-    compare_stale_member,
     compare_with_backup,
     do_not_force_advice,
     has_alarm,
@@ -59,11 +56,11 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     with action(
         "stop etcd, so that it saves its commit index, and remove a pod's liveness probe",
         otherwise=f"Check etcd's log and the free disk space on the host:\n{host.etcd.log_command}\ndf -h\n"
-        f"{unexpected_start_advice(host)}",
+        f"{host.etcd.unexpected_start_advice}",
     ) as executor:
         executor.apply(operations.etcd.stop(host.facts))
         executor.apply(liveness_probe.remove_probe(host.facts))
-    with postcondition("etcd is stopped", otherwise=unexpected_start_advice(host)):
+    with postcondition("etcd is stopped", otherwise=host.etcd.unexpected_start_advice):
         wait_for(host.etcd.leftover_processes, [], timeout=30)
         runtime = host.facts.unit.runtime
         if runtime.kind == "static-pod":
@@ -73,24 +70,10 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
             assert not host.service(runtime.unit).is_running, f"{runtime.unit} is active."
 
 
-@step(40.5, "Set initial-cluster in the survivor's manifest", on=Role.KUBEADM_SURVIVOR, when=LOST)
-def test_list_only_survivor_in_manifest(host: Host) -> None:
-    """This is step 32 for kubeadm, where the edit would have restarted a running pod."""
-    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice(host)):
-        assert host.etcd.processes == ()
-    with action("edit initial-cluster and initial-cluster-state") as executor:
-        executor.apply(operations.etcd.clear_leftover_force(host.facts))
-        executor.apply(operations.etcd.list_only_itself(host.etcd.read_facts("conf")))
-    with postcondition("the survivor cannot bootstrap a cluster if it ever starts without its data"):
-        config = host.etcd.conf
-        assert set(config.initial_cluster) == config.single_member_cluster
-        assert config.get("initial-cluster-state") == "existing"
-
-
 @step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
 def test_commit_wal(host: Host, cluster: Cluster) -> None:
     """A forced start discards WAL entries above the saved commit index. That index lags behind acknowledged writes."""
-    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice(host)):
+    with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
         assert host.etcd.processes == ()
     expected, keep_tail = None, cluster.keeps_tail
     with precondition("no leader has extended the survivor's WAL since the survey"):
@@ -107,7 +90,7 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
         )
     with action(
         "commit the WAL, after testing the result on a copy in a sandbox etcd",
-        otherwise=f"{commit_wal_advice()}\n{unexpected_start_advice(host)}",
+        otherwise=f"{commit_wal_advice()}\n{host.etcd.unexpected_start_advice}",
     ) as executor:
         executor.apply(operations.etcd.commit_wal(host.facts, data, cluster.backup, whole=keep_tail, proof=expected))
     with postcondition("the WAL is intact, and every entry that must be kept is committed"):
@@ -123,7 +106,7 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
 @step(42, "Force a new cluster on the survivor", on=Role.SURVIVOR, when=LOST, destructive=True)
 def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
     """With --force-new-cluster etcd keeps its data and drops the other members. This is the point of no return."""
-    with precondition("etcd is stopped on the survivor", after=40, otherwise=unexpected_start_advice(host)):
+    with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
         assert host.etcd.processes == ()
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
@@ -167,7 +150,7 @@ def test_remove_learners(host: Host) -> None:
         assert host.etcd.member_names() == [host.facts.conf.name]
 
 
-@step(44, "Restart without --force-new-cluster", on=Role.SURVIVOR, when=ACTS - RESTORE)
+@step(44, "Restart without --force-new-cluster", on=Role.SURVIVOR, when=FROM_SURVIVOR)
 def test_restart_without_force(host: Host, cluster: Cluster) -> None:
     """If the flag stayed, the next start would drop every member that has joined by then.
 
@@ -200,7 +183,7 @@ def test_restart_without_force(host: Host, cluster: Cluster) -> None:
         note("The cluster accepts writes again.", topic="writable")
 
 
-@step(45, "Compare the survivor with the backup", on=Role.UNVERIFIED_SURVIVOR, when=ACTS - RESTORE)
+@step(45, "Compare the survivor with the backup", on=Role.UNVERIFIED_SURVIVOR, when=FROM_SURVIVOR)
 def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
     """At the backup's revision the survivor must have the same keys as the backup.
 
@@ -218,7 +201,7 @@ def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
             note(skipped)
 
 
-@step(46, "Correct the survivor's peer URLs", on=Role.SURVIVOR, when=ACTS - RESTORE)
+@step(46, "Correct the survivor's peer URLs", on=Role.SURVIVOR, when=FROM_SURVIVOR)
 def test_peer_urls(host: Host, cluster: Cluster) -> None:
     """After a forced start the member list may give the peer URL as http://localhost:2380, or with an old address.
 
@@ -232,58 +215,3 @@ def test_peer_urls(host: Host, cluster: Cluster) -> None:
         assert host.etcd.peer_urls() == set(host.facts.conf.peer_urls)
         if any(one.move for one in cluster.reached):
             assert not operations.membership.update_moved_members(host.etcd.read_facts("api"), cluster.reached)
-
-
-@step(47, "Compare the removed member's data", on=Role.STALE_MEMBERS, when=ACTS - RESTORE, parallel=True)
-def test_compare_stale_member(host: Host, cluster: Cluster) -> None:
-    """Report whether the removed member accepted writes that the survivor lacks. Nothing is merged."""
-    with postcondition("its keys have been compared with the survivor's"):
-        note(compare_stale_member(cluster, host.etcd))
-
-
-@step(47.5, "Bump the revision", on=Role.BUMPED, when=ACTS - RESTORE)
-def test_bump_revision(host: Host, cluster: Cluster) -> None:
-    """A client that has seen a higher revision would miss events. After the bump it gets "compacted", and lists again.
-
-    The bump is made and tried on a copy. The member is stopped first, so that it acknowledges no further write.
-    """
-    facts, bump = host.facts, BumpCheck(cluster)
-    with precondition("the survivor is the only voting member", after=42):
-        assert host.etcd.voter_names() == [facts.conf.name]
-    with action(
-        "stop etcd, replace its data with a copy at a higher revision, and start it", otherwise=bump.advice
-    ) as executor:
-        try:
-            executor.apply(operations.fence.fence_host(host.etcd.read_facts("unit", "mark")))
-            require(bump.check_nothing_lost())
-            executor.apply(operations.bump.stage(facts, cluster.recovery, bump.record))
-            bumped_revision = bump.staged_revision()
-        except Exception:  # The old data is untouched, so the outage need not last until the next run.
-            executor.attempt(operations.bump.cancel(facts, cluster.recovery))
-            raise
-        executor.apply(operations.bump.swap(facts, cluster.recovery))
-        executor.apply(operations.bump.start(facts))
-    with postcondition("the survivor accepts writes", otherwise=host.etcd.log_advice):
-        wait_until_writable(host.etcd)
-    with postcondition("--force-new-cluster is neither configured nor in use"):
-        require(check_not_forced(host.etcd.read_facts("unit", "process")))
-    with postcondition("the survivor has the expected cluster ID, and a revision that is higher by the bump"):
-        status = host.etcd.status
-        assert status.cluster_id == bump.record.cluster_id
-        assert status.revision >= bumped_revision > bump.record.bump
-    with postcondition("no key differs from the data before the bump"):
-        problems, skipped = bump.compare_with_old_data(bumped_revision)
-        require(problems)
-        note(f"The revision is now {status.revision}. The data from before the bump is in {bump.old_data}.")
-        if skipped:
-            note(not_compared_note(skipped))
-
-
-def unexpected_start_advice(host: Host) -> str:
-    """Return what to do if etcd is running on the survivor although it was stopped."""
-    return (
-        "If etcd is running again, something else starts it. Check cron and the output of:\n"
-        f"systemctl list-dependencies --reverse {host.facts.unit.runtime.short}\n"
-        "systemctl list-timers\n"
-        "Disable whatever starts etcd, then rerun. The new run stops etcd."
-    )

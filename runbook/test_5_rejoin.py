@@ -6,31 +6,25 @@ from functools import partial
 
 from requorum.api import (
     ACTS,
-    RESTORE,
+    FROM_SURVIVOR,
     Authority,
     Cluster,
-    EtcdMember,
-    Executor,
     Host,
     Learner,
     Role,
     action,
-    becomes_true,
-    dropped_voter,
-    note,
     operations,
     paths,
     postcondition,
     precondition,
     require,
-    require_no_other_voters,
+    roll_back_join,
     seconds_to_load,
     showing_catch_up,
     step,
     unhealthy_peers,
     wait_for,
     wait_until,
-    wait_until_writable,
 )
 
 
@@ -112,16 +106,7 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
             wait_for(lambda: cluster.differing([survivor.name, host.name]), [], timeout=60)
 
 
-@step(58, "Remove the certificate requests", on=Role.HAS_CERTIFICATE_REQUESTS, when=ACTS)
-def test_remove_certificate_requests(host: Host) -> None:
-    """Remove the requests and the second copy of the keys. Certificates that were replaced are kept."""
-    with action("remove the directory of the requests") as executor:
-        executor.apply(operations.certificates.remove_requests(host.facts))
-    with postcondition("the directory is gone"):
-        assert not host.file(paths.CERTIFICATE_REQUESTS).exists, f"{paths.CERTIFICATE_REQUESTS} still exists."
-
-
-@step(58.5, "Restart the survivor", on=Role.RESTARTED_LAST, when=ACTS - RESTORE)
+@step(58.5, "Restart the survivor", on=Role.RESTARTED_LAST, when=FROM_SURVIVOR)
 def test_restart_survivor(host: Host, cluster: Cluster) -> None:
     """Replace the forced process. It hands over the leadership as it stops, and the other members keep accepting writes."""
     with precondition(
@@ -136,62 +121,3 @@ def test_restart_survivor(host: Host, cluster: Cluster) -> None:
         wait_until(host.etcd.is_healthy, timeout=60)
     with postcondition("etcd is running without --force-new-cluster"):
         assert not host.etcd.is_forced(), "etcd is running with the flag."
-
-
-def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
-    """Undo a failed join so that the cluster accepts writes, keeping the joiner's data. Return what was done."""
-    survivor = cluster.survivor
-    if becomes_true(survivor.is_healthy, timeout=30):
-        removal = operations.membership.remove_joiner(survivor.read_facts("members"), survivor.surveyed, etcd.surveyed)
-        if not executor.attempt(removal) or not executor.attempt(
-            removal
-        ):  # Retry once: the connection may have dropped.
-            return finish_removal(etcd, cluster, executor)
-        # A voter in a crash loop makes the quorum come and go, and etcd then refuses the removal.
-        executor.attempt(operations.fence.fence_host(etcd.surveyed))
-        if becomes_true(survivor.is_healthy, timeout=15):
-            executor.apply(removal)
-            return finish_removal(etcd, cluster, executor)
-    return force_again(etcd, cluster, executor)
-
-
-def finish_removal(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
-    """Verify writes and fence the removed joiner. A member that was a voter before this run stays one."""
-    survivor = cluster.survivor
-    wait_until_writable(survivor)
-    if cluster.is_member(etcd):
-        return f"{etcd.name} stays a member, as it was before this run. {survivor.name} accepts writes."
-    fence_error = executor.attempt(operations.fence.fence_host(etcd.surveyed))
-    return f"{survivor.name} accepts writes. {describe_removal(etcd, fence_error)}"
-
-
-def force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
-    """Force a new cluster once more, because one of two voters is down. A recovery does this at most once.
-
-    Nothing is lost: with two voters, every acknowledged write is in the WAL of both.
-    """
-    survivor, backup = cluster.survivor, cluster.backup.before_join_rollback
-    facts, (dropped, voter) = survivor.surveyed, dropped_voter(cluster)
-    executor.apply(operations.marker.mark_join_rollback(facts, cluster.marker, dropped))
-    fence_error = executor.attempt(operations.fence.fence_host(voter.surveyed))
-    executor.attempt(operations.fence.fence_host(etcd.surveyed))
-    executor.apply(operations.etcd.stop(facts))
-    require_no_other_voters(survivor, survivor.data, dropped)  # Check again, now that the WAL cannot change.
-    executor.apply(operations.backup.back_up_data(facts, backup))
-    data = survivor.data
-    expected = cluster.expected_state(data)
-    executor.apply(operations.etcd.commit_wal(facts, data, backup, whole=cluster.keeps_tail, proof=expected))
-    require(cluster.check_survivor_data())
-    executor.apply(operations.etcd.force_new_cluster(survivor.read_facts("unit", "conf"), seconds_to_load(facts)))
-    wait_for(survivor.voter_names, [facts.conf.name], timeout=60)
-    executor.apply(operations.membership.remove_all_but_itself(survivor.read_facts("api")))
-    executor.apply(operations.etcd.restart_without_force(survivor.read_facts("process"), seconds_to_load(facts)))
-    wait_until_writable(survivor)
-    note("The cluster accepts writes again.", topic="writable")
-    return f"{survivor.name} was forced once more and accepts writes. {describe_removal(voter, fence_error)}"
-
-
-def describe_removal(etcd: EtcdMember, fence_error: str) -> str:
-    """Describe the state of a host whose member was removed."""
-    state = f"It could not be fenced ({fence_error}). A rerun fences it first." if fence_error else "It is fenced."
-    return f"{etcd.name} is no longer a member. {state} Its data is kept."

@@ -4,35 +4,26 @@ from __future__ import annotations
 
 from requorum.api import (
     ACTS,
-    RESTORE,
+    FROM_SURVIVOR,
     Cluster,
     Host,
-    Problem,
     Role,
     V2Store,
     action,
     boot_state_note,
     check_fetched,
     check_starts_at_boot,
-    check_unreachable_stopped,
     finish_fetches,
-    initial_cluster_tasks,
     inventory_cleanup_notes,
-    liveness_probe,
-    note,
     note_each,
     operations,
     paths,
     postcondition,
-    precondition,
     record_snapshot,
     remove_partial_copies,
     require,
-    returned_stale_members,
     save_snapshot,
     step,
-    stop_manually_advice,
-    unhealthy_peers,
     upgrade_notes,
     wait_for,
     wait_until,
@@ -40,28 +31,7 @@ from requorum.api import (
 )
 
 
-@step(59, "Restore the liveness probe", on=Role.FINAL_PODS, when=ACTS)
-def test_restore_probe(host: Host, cluster: Cluster) -> None:
-    """Each edit restarts a pod, so they are made one at a time. Until every host is a member the probe may kill etcd."""
-    if not cluster.ends_complete:
-        note("The liveness probe is not restored until every host is a member.")
-    with precondition(
-        "every other member is healthy, so this one can restart",
-        after=51,
-        otherwise="Read etcd's log on those hosts and start etcd there. Then rerun to restore the probe.",
-    ):
-        if cluster.ends_complete:
-            wait_for(lambda: unhealthy_peers(cluster, host.etcd), [], timeout=60)
-    with action("restore the original manifest if every host is a member") as executor:
-        if cluster.ends_complete:
-            executor.apply(liveness_probe.restore_probe(host.etcd.read_facts("unit", "process")))
-    with postcondition("etcd serves a linearizable read, and has its probe if every host is a member"):
-        wait_until(host.etcd.is_healthy, timeout=60)
-        if cluster.ends_complete:
-            assert not host.file(paths.SAVED_MANIFEST).exists, f"The original is still in {paths.SAVED_MANIFEST}."
-
-
-@step(60, "Set initial-cluster to all members", on=Role.EDITABLE_MEMBERS, when=ACTS - RESTORE, parallel=True)
+@step(60, "Set initial-cluster to all members", on=Role.EDITABLE_MEMBERS, when=FROM_SURVIVOR, parallel=True)
 def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""
     with action("edit initial-cluster") as executor:
@@ -71,14 +41,6 @@ def test_list_all_members(host: Host, cluster: Cluster) -> None:
         assert {url for _, url in host.etcd.conf.initial_cluster} == {
             url for m in listed.members for url in m.peer_urls
         }
-
-
-@step(60.5, "Check initial-cluster in the manifest", on=Role.KUBEADM_MEMBERS, when=ACTS - RESTORE, parallel=True)
-def test_check_manifest_list(host: Host, cluster: Cluster) -> None:
-    """An edit would restart kubeadm's pod, so it is left to the operator. Steps 40.5 and 51 have edited the stopped pods."""
-    with postcondition("any setting that would harm a start without data is reported"):
-        tasks = initial_cluster_tasks(host.etcd.read_facts("conf"), cluster.survivor.members.members)
-        note_each(tasks, topic="manual-task")
 
 
 @step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True)
@@ -103,7 +65,7 @@ def test_verify_member(host: Host, cluster: Cluster) -> None:
             wait_until(host.etcd.is_auth_enabled, timeout=15)
 
 
-@step(62, "Compare the data of all members", on=Role.CONTROL_NODE, when=ACTS - RESTORE)
+@step(62, "Compare the data of all members", on=Role.CONTROL_NODE, when=FROM_SURVIVOR)
 def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
     """Healthy members can still have different data (etcd issue 14009), so compare them at one revision."""
     with postcondition("all members have the same hash"):
@@ -113,7 +75,7 @@ def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
         note_each([v2.comparison_note])
 
 
-@step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=ACTS - RESTORE)
+@step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=FROM_SURVIVOR)
 def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
     """Back up the recovered cluster."""
     with action("save a snapshot and have it fetched") as executor:
@@ -135,7 +97,7 @@ def test_list_manual_tasks(cluster: Cluster) -> None:
         note_each(upgrade_notes(cluster.run.current_diagnosis, cluster.run.reached.values()), topic="manual-task")
 
 
-@step(78, "Finish fetching the backups", on=Role.CONTROL_NODE, when=ACTS - RESTORE)
+@step(78, "Finish fetching the backups", on=Role.CONTROL_NODE, when=FROM_SURVIVOR)
 def test_finish_fetches(cluster: Cluster) -> None:
     """The markers stay until every backup is on the control node, so a rerun fetches what an interrupted run could not."""
     with action(
@@ -168,19 +130,3 @@ def test_remove_marker(host: Host, cluster: Cluster) -> None:
         assert not host.file(paths.RECOVERY_MARKER).exists, f"{paths.RECOVERY_MARKER} still exists."
         if host.facts.unit.runtime.uses_image:
             assert not host.file(paths.TOOLS).exists, f"{paths.TOOLS} still exists."
-
-
-@step(80, "Fence removed members that came back", on=Role.ANY_UNREACHABLE, when=ACTS)
-def test_fence_returned_members(cluster: Cluster) -> None:
-    """Repeat step 11 for hosts that were unreachable then. A run must not end next to an old quorum that it can stop."""
-    with precondition("every removed member that came back can be inspected and locked"):
-        returned = returned_stale_members(cluster)
-    with action("fence each of these hosts and stop etcd") as executor:
-        errors = {etcd.name: executor.attempt(operations.fence.fence_host(etcd.surveyed)) for etcd in returned}
-        require(Problem("fence-failed", name, error, stop_manually_advice()) for name, error in errors.items() if error)
-    with postcondition("on each of them etcd is stopped, its ports are closed, and the fence is active"):
-        wait_for(lambda: [etcd.name for etcd in returned if not etcd.is_fenced()], [], timeout=30)
-        for etcd in returned:
-            note(f"{etcd.name} came back and is now fenced. Rerun to compare its data with the cluster's.")
-    with postcondition("no etcd is listening on an unreachable host that is not a member"):
-        require(check_unreachable_stopped(cluster))

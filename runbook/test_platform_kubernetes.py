@@ -5,7 +5,7 @@ from __future__ import annotations
 from requorum.api import (
     ABORT,
     ACTS,
-    RESTORE,
+    FROM_SURVIVOR,
     ControlPlane,
     Host,
     Role,
@@ -54,7 +54,7 @@ def test_stop_emptied_control_plane(control_plane: ControlPlane) -> None:
         executor.apply_concurrently(control_plane.stop(control_plane.to_stop_after_fence))
 
 
-@step(47.7, "Start the control plane", on=Role.CONTROL_PLANE, when=ACTS - RESTORE, blocks=False)
+@step(47.7, "Start the control plane", on=Role.CONTROL_PLANE, when=FROM_SURVIVOR, blocks=False)
 def test_start_control_plane(control_plane: ControlPlane) -> None:
     """It becomes ready while the other hosts join. A failure does not stop the joins, and step 56.5 tries again."""
     with action("start the control plane on the hosts whose etcd serves", otherwise=INSPECT) as executor:

@@ -6,6 +6,7 @@ from typing import Literal
 
 from requorum.api import (
     ACTS,
+    FROM_SURVIVOR,
     LOST,
     RESTORE,
     Cluster,
@@ -55,7 +56,7 @@ def test_restart_api_early(host: Host, cluster: Cluster, masters: Masters) -> No
     verify_watch_cache(host, masters)
 
 
-@step(48, "Restart the API server", on=Role.MASTERS, when=ACTS - RESTORE, blocks=False)
+@step(48, "Restart the API server", on=Role.MASTERS, when=FROM_SURVIVOR, blocks=False)
 def test_restart_api(host: Host, masters: Masters) -> None:
     """Without a restart the API server keeps watching from revisions that the survivor may never have had.
 
@@ -68,7 +69,7 @@ def test_restart_api(host: Host, masters: Masters) -> None:
     verify_watch_cache(host, masters)
 
 
-@step(49, "Restart the controllers", on=Role.MASTERS, when=ACTS - RESTORE, blocks=False)
+@step(49, "Restart the controllers", on=Role.MASTERS, when=FROM_SURVIVOR, blocks=False)
 def test_restart_controllers(host: Host, masters: Masters) -> None:
     """Masters go one at a time, each after its API server is verified."""
     with precondition("the master's API server has no pending restart", after=48):

@@ -13,6 +13,8 @@ RESTORE = frozenset({Verdict.RESTORE})
 """A new cluster is restored from a snapshot."""
 ACTS = frozenset({Verdict.LOST, Verdict.RESTORE, Verdict.UNFINISHED, Verdict.DEGRADED})
 """Every verdict under which the runbook changes something."""
+FROM_SURVIVOR = frozenset({Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED})
+"""The cluster is recovered from the data of a surviving member, with or without quorum."""
 QUORUM = frozenset({Verdict.UNFINISHED, Verdict.DEGRADED})
 """No new cluster has to be forced, but work remains."""
 ANSWERS = frozenset({Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED})
@@ -27,6 +29,7 @@ __all__ = [
     "ACTS",
     "ALWAYS",
     "ANSWERS",
+    "FROM_SURVIVOR",
     "LOST",
     "QUORUM",
     "RESTORE",

@@ -369,17 +369,17 @@ def _as_function(item: pytest.Item) -> pytest.Function:
 
 
 def _planned_steps(items: Iterable[pytest.Item], mode: Mode) -> Iterator[PlannedStep]:
-    """Yield the items as the journal records them. A stage is named after its file.
+    """Yield the items as the journal records them. A stage is named after its numbered file.
 
-    A platform's file has steps from several stages, so each of them joins the stage of the step before it. So does a
-    site step. Site checks are a stage of their own.
+    Any other file has steps from several stages, so each of them joins the stage of the step before it, unless it names
+    one. So does a site step. Site checks are a stage of their own.
     """
     stage = ""
     for item in items:
-        step, stem = step_of(item), item.path.stem
+        step, name = step_of(item), item.path.stem.removeprefix("test_").replace("_", " ")
         if site_of(item):
             stage = stage if stage and mode != "checks" else "site"
-        elif not (stage and stem.startswith("test_platform_")):
-            stage = stem.removeprefix("test_").replace("_", " ")
+        elif step.stage or name[:1].isdigit() or not stage:
+            stage = step.stage or name
         section = (_as_function(item).obj.__doc__ or "").strip()
         yield PlannedStep(step_id(item.nodeid), step.number, _title_of(item), host_of(item), stage, section)

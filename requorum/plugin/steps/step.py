@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
@@ -62,6 +62,7 @@ class Step:
     destructive: bool
     blocks: bool
     survivor_first: bool = False
+    stage: str = ""
 
 
 @dataclass(frozen=True)
@@ -91,6 +92,7 @@ def step(
     destructive: bool = False,
     blocks: bool = True,
     survivor_first: bool = False,
+    stage: str = "",
 ) -> Callable[[Function], Function]:
     """Make a test function a step of the runbook.
 
@@ -107,6 +109,7 @@ def step(
         destructive: its action cannot be undone.
         blocks: a failure blocks the later steps. If false, the run continues and ends as failed.
         survivor_first: finish on the survivor before starting on the other hosts.
+        stage: its heading in the report, for a shipped step outside the numbered files that may be the first of a stage.
 
     Example:
         @step("Notify the team", before="force_new_cluster")
@@ -122,7 +125,9 @@ def step(
         declared = Declaration(position, title, before, after, on, when, parallel, blocks, survivor_first)
         setattr(function, DECLARATION, declared)
         if position is not None and title is not None and on is not None and isinstance(when, Collection):
-            definition = Step(position, title, on, frozenset(when), parallel, destructive, blocks, survivor_first)
+            definition = Step(
+                position, title, on, frozenset(when), parallel, destructive, blocks, survivor_first, stage
+            )
             setattr(function, ATTRIBUTE, definition)
         return function
 
@@ -199,6 +204,12 @@ def _replaces_cluster(run: Run) -> bool:
         return False
     is_given_up = found.verdict is Verdict.LOST and bool(found.other_cluster or found.rejoined)
     return is_given_up or (found.verdict is Verdict.RESTORE and found.survivor in found.others)
+
+
+def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
+    """Add a note for each line or problem. Empty lines are skipped."""
+    for line in filter(None, lines):
+        note(str(line), topic)
 
 
 def skip(reason: str) -> NoReturn:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from requorum.audit.records import WaitBegan
+from requorum.engine.fixtures.cluster import EtcdMember
 from requorum.plugin.steps.assertions import ProblemsFoundError, describe_mismatch
 from requorum.plugin.steps.step import current_step
 from requorum.problems import Problem
@@ -45,6 +46,11 @@ def wait_for(read: Callable[[], object], expected: object, timeout: float = 30) 
     if isinstance(last, (list, tuple)) and last and all(isinstance(item, Problem) for item in last):
         raise ProblemsFoundError(last, waited)
     raise AssertionError("\n".join(describe_mismatch(last, expected, waited)))
+
+
+def wait_until_writable(etcd: EtcdMember) -> None:
+    """Wait until a test key can be written, read back and deleted through this member."""
+    wait_for(etcd.write_test_key, etcd.surveyed.machine.hostname, timeout=30)
 
 
 def becomes_true(condition: Callable[[], object], timeout: float = 30) -> bool:

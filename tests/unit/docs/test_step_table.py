@@ -19,8 +19,10 @@ from requorum.plugin.steps.step import ATTRIBUTE, Step
 PROJECT = Path(__file__).parents[3]
 PAGE = PROJECT / "docs/reference/steps.md"
 FILES = sorted([*PROJECT.glob("runbook/*.py"), *PROJECT.glob("checks/*.py")])
-WHEN = {getattr(api, name): name for name in ("ABORT", "ACTS", "ALWAYS", "ANSWERS", "LOST", "QUORUM", "RESTORE")}
-WHEN[api.ACTS - api.RESTORE] = "ACTS - RESTORE"
+WHEN = {
+    getattr(api, name): name
+    for name in ("ABORT", "ACTS", "ALWAYS", "ANSWERS", "FROM_SURVIVOR", "LOST", "QUORUM", "RESTORE")
+}
 
 
 def steps_in(path: Path) -> list[Step]:

@@ -28,7 +28,7 @@ from requorum.api import (
 )
 
 
-@step(90, "Check that a rollback is possible", on=Role.CONTROL_NODE, when=ABORT)
+@step(90, "Check that a rollback is possible", on=Role.CONTROL_NODE, when=ABORT, stage="9 abort")
 def test_can_roll_back(cluster: Cluster, former_clients: ClientBaselines) -> None:
     """The member list must be the one that the recovery found. Otherwise the point of no return has passed."""
     plan = cluster.run.rollback_plan

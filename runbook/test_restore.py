@@ -1,5 +1,6 @@
-"""Stage 5 of a restore: replace the data of every member with a snapshot, and start a new cluster.
+"""Restore a snapshot (--restore): replace the data of every member, and start a new cluster.
 
+These steps take the place of the forced start and the joins. The hosts are checked, fenced and verified as usual.
 A restored member is not ready until a quorum runs. So these steps act on all hosts at once, with or without `-n`.
 """
 
@@ -15,6 +16,7 @@ from requorum.api import (
     Role,
     action,
     compare_with_snapshot,
+    distribute_snapshot,
     note,
     note_each,
     operations,
@@ -34,7 +36,19 @@ ALARM_TASKS = {
 }
 
 
-@step(52, "Restore the snapshot on every host", on=Role.CONTROL_NODE, when=RESTORE)
+@step(19, "Start the snapshot in a sandbox", on=Role.CONTROL_NODE, when=RESTORE, stage="1 verify snapshot")
+def test_try_snapshot(cluster: Cluster) -> None:
+    """Copy the snapshot to every host's backup directory, and start it with the hosts' own etcd and restore tool.
+
+    The sandbox has no network. If anything fails, the copies are removed again.
+    """
+    with precondition("every host has the snapshot, and etcd starts on it"):
+        problems, notes = distribute_snapshot(cluster.run)
+        require(problems)
+    note_each(notes)
+
+
+@step(52, "Restore the snapshot on every host", on=Role.CONTROL_NODE, when=RESTORE, stage="5 restore")
 def test_stage_snapshot(cluster: Cluster) -> None:
     """The new data is written next to the old data, with a new token. So the cluster and its members get new IDs."""
     restoration = Restoration(cluster)

@@ -1,0 +1,65 @@
+"""The parts of backing up that several steps share."""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+from typing import Literal
+
+from requorum import operations
+from requorum.changes.executor import Executor
+from requorum.engine import paths
+from requorum.engine.backups.fetch import fetch_later
+from requorum.engine.backups.member_copies import discard_advice, verified_revision
+from requorum.engine.fixtures.client_host import ClientHost
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.engine.host import Host
+from requorum.facts.host import HostFacts
+from requorum.plugin.steps.step import note, note_each, record_backup
+from requorum.problems import Problem
+
+COPY_ADVICE = (
+    "Check the free space on the host and on the control node:\ndf -h\n"
+    "Free space or set another `backup.directory`. If only the download fails, set `backup.fetch: false`. Then rerun."
+)
+
+
+def copy_data(executor: Executor, host: Host, cluster: Cluster) -> None:
+    """Copy the data directory on its host, and have the copy fetched before the run ends."""
+    executor.apply(operations.backup.back_up_data(host.facts, cluster.backup.on_host))
+    fetch_later(executor, cluster.run, host.name, operations.backup.data_copies(host.facts, cluster.backup))
+
+
+def check_copy_intact(host: Host, backup: PurePosixPath) -> list[Problem]:
+    """Return a problem if any file of a backup fails its checksum."""
+    result = host.run("cd %s && sha256sum --quiet --check %s", backup, paths.CHECKSUMS, timeout=300)
+    if result.succeeded:
+        return []
+    summary = f"The backup {backup} does not match its checksums.\n{result.stdout}{result.stderr}".strip()
+    return [Problem("backup-damaged", host.name, summary, discard_advice(backup))]
+
+
+def read_revision(host: Host, cluster: Cluster, database: PurePosixPath) -> int:
+    """Return the revision of a copied database, and add a note if etcd's own tool could not read it."""
+    revision, remark = verified_revision(cluster, host.etcd, database)
+    note_each([remark])
+    return revision
+
+
+def save_snapshot(executor: Executor, etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"]) -> None:
+    """Have a member save the snapshot from before or after the recovery, and have it fetched before the run ends."""
+    facts, backup = etcd.surveyed, cluster.backup.on_host
+    executor.apply(operations.backup.save_snapshot(facts, backup, when))
+    fetch_later(executor, cluster.run, etcd.name, [operations.backup.snapshot_copy(facts, backup, when)])
+
+
+def record_snapshot(etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"], revision: int) -> None:
+    """Record the verified snapshot from before or after the recovery, and note if a fallback method saved it."""
+    directory = cluster.backup.snapshot(when, etcd.surveyed)
+    record_backup(directory, None, f"revision {revision}")
+    note_each([ClientHost(cluster.run, etcd.name).snapshot_fallback(directory)])
+
+
+def remove_partial_copies(executor: Executor, facts: HostFacts) -> None:
+    """Remove the incomplete backups of interrupted runs. A failure is noted and does not stop the run."""
+    if error := executor.attempt(operations.backup.remove_partial_copies(facts)):
+        note(f"Incomplete copies remain in the backup directory: {error}")

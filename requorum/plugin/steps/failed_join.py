@@ -1,0 +1,70 @@
+"""Roll back a failed join: remove the joiner or, if it has cost the cluster its quorum, force the survivor again."""
+
+from __future__ import annotations
+
+from requorum import operations
+from requorum.changes.executor import Executor
+from requorum.diagnosis.preflight.capacity import seconds_to_load
+from requorum.engine.fixtures.cluster import Cluster, EtcdMember
+from requorum.engine.joins.rollback import dropped_voter, require_no_other_voters
+from requorum.plugin.steps.assertions import require
+from requorum.plugin.steps.step import note
+from requorum.plugin.steps.waiting import becomes_true, wait_for, wait_until_writable
+
+
+def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
+    """Undo a failed join so that the cluster accepts writes, keeping the joiner's data. Return what was done."""
+    survivor = cluster.survivor
+    if becomes_true(survivor.is_healthy, timeout=30):
+        removal = operations.membership.remove_joiner(survivor.read_facts("members"), survivor.surveyed, etcd.surveyed)
+        # Retry once: the connection may have dropped.
+        if not executor.attempt(removal) or not executor.attempt(removal):
+            return _finish_removal(etcd, cluster, executor)
+        # A voter in a crash loop makes the quorum come and go, and etcd then refuses the removal.
+        executor.attempt(operations.fence.fence_host(etcd.surveyed))
+        if becomes_true(survivor.is_healthy, timeout=15):
+            executor.apply(removal)
+            return _finish_removal(etcd, cluster, executor)
+    return _force_again(etcd, cluster, executor)
+
+
+def _finish_removal(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
+    """Verify writes and fence the removed joiner. A member that was a voter before this run stays one."""
+    survivor = cluster.survivor
+    wait_until_writable(survivor)
+    if cluster.is_member(etcd):
+        return f"{etcd.name} stays a member, as it was before this run. {survivor.name} accepts writes."
+    fence_error = executor.attempt(operations.fence.fence_host(etcd.surveyed))
+    return f"{survivor.name} accepts writes. {_describe_removal(etcd, fence_error)}"
+
+
+def _force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
+    """Force a new cluster once more, because one of two voters is down. A recovery does this at most once.
+
+    Nothing is lost: with two voters, every acknowledged write is in the WAL of both.
+    """
+    survivor, backup = cluster.survivor, cluster.backup.before_join_rollback
+    facts, (dropped, voter) = survivor.surveyed, dropped_voter(cluster)
+    executor.apply(operations.marker.mark_join_rollback(facts, cluster.marker, dropped))
+    fence_error = executor.attempt(operations.fence.fence_host(voter.surveyed))
+    executor.attempt(operations.fence.fence_host(etcd.surveyed))
+    executor.apply(operations.etcd.stop(facts))
+    require_no_other_voters(survivor, survivor.data, dropped)  # Check again, now that the WAL cannot change.
+    executor.apply(operations.backup.back_up_data(facts, backup))
+    data = survivor.data
+    expected = cluster.expected_state(data)
+    executor.apply(operations.etcd.commit_wal(facts, data, backup, whole=cluster.keeps_tail, proof=expected))
+    require(cluster.check_survivor_data())
+    executor.apply(operations.etcd.force_new_cluster(survivor.read_facts("unit", "conf"), seconds_to_load(facts)))
+    wait_for(survivor.voter_names, [facts.conf.name], timeout=60)
+    executor.apply(operations.membership.remove_all_but_itself(survivor.read_facts("api")))
+    executor.apply(operations.etcd.restart_without_force(survivor.read_facts("process"), seconds_to_load(facts)))
+    wait_until_writable(survivor)
+    note("The cluster accepts writes again.", topic="writable")
+    return f"{survivor.name} was forced once more and accepts writes. {_describe_removal(voter, fence_error)}"
+
+
+def _describe_removal(etcd: EtcdMember, fence_error: str) -> str:
+    """Describe the state of a host whose member was removed."""
+    state = f"It could not be fenced ({fence_error}). A rerun fences it first." if fence_error else "It is fenced."
+    return f"{etcd.name} is no longer a member. {state} Its data is kept."

@@ -1,0 +1,78 @@
+"""Hosts that could form a second cluster: removed members with their old data, and hosts that lost their data."""
+
+from __future__ import annotations
+
+from requorum.api import (
+    ACTS,
+    FROM_SURVIVOR,
+    Cluster,
+    Host,
+    Problem,
+    Role,
+    action,
+    check_unreachable_stopped,
+    compare_stale_member,
+    note,
+    operations,
+    postcondition,
+    precondition,
+    require,
+    returned_stale_members,
+    step,
+    stop_manually_advice,
+    wait_for,
+    wait_until,
+)
+
+
+@step(11, "Fence the removed member", on=Role.STALE_MEMBERS, when=ACTS, parallel=True)
+def test_fence_stale_member(host: Host) -> None:
+    """A removed member that cannot reach the survivor may form the old quorum with other removed members."""
+    with action("fence the host and stop etcd", otherwise=stop_manually_advice()) as executor:
+        executor.apply(operations.fence.fence_host(host.facts))
+    with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
+        wait_until(host.etcd.is_fenced, timeout=30)
+    with postcondition("the fence is on disk, so it outlasts a reboot"):
+        fence = host.file(host.facts.unit.runtime.fence)
+        assert fence.is_file, f"{fence.path} is missing."
+
+
+@step(22, "Fence the host that lost its data", on=Role.EMPTIED, when=ACTS, parallel=True)
+def test_fence_emptied(host: Host, cluster: Cluster) -> None:
+    """Whenever a liveness probe kills the survivor, hosts without data could bootstrap an empty cluster.
+
+    If they have done so, that cluster is stopped here, before its data is copied. A running survivor is stopped first,
+    because a leader that stops starts an election, in which the survivor would take part.
+    """
+    with action("fence the host and stop etcd") as executor:
+        if cluster.diagnosis.is_survivor_exposed:
+            executor.apply(operations.etcd.stop(cluster.survivor.surveyed))
+        executor.apply(operations.fence.fence_host(host.facts))
+    with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
+        wait_until(host.etcd.is_fenced, timeout=30)
+    with postcondition("the fence is on disk, so it outlasts a reboot"):
+        fence = host.file(host.facts.unit.runtime.fence)
+        assert fence.is_file, f"{fence.path} is missing."
+
+
+@step(47, "Compare the removed member's data", on=Role.STALE_MEMBERS, when=FROM_SURVIVOR, parallel=True)
+def test_compare_stale_member(host: Host, cluster: Cluster) -> None:
+    """Report whether the removed member accepted writes that the survivor lacks. Nothing is merged."""
+    with postcondition("its keys have been compared with the survivor's"):
+        note(compare_stale_member(cluster, host.etcd))
+
+
+@step(80, "Fence removed members that came back", on=Role.ANY_UNREACHABLE, when=ACTS)
+def test_fence_returned_members(cluster: Cluster) -> None:
+    """Repeat step 11 for hosts that were unreachable then. A run must not end next to an old quorum that it can stop."""
+    with precondition("every removed member that came back can be inspected and locked"):
+        returned = returned_stale_members(cluster)
+    with action("fence each of these hosts and stop etcd") as executor:
+        errors = {etcd.name: executor.attempt(operations.fence.fence_host(etcd.surveyed)) for etcd in returned}
+        require(Problem("fence-failed", name, error, stop_manually_advice()) for name, error in errors.items() if error)
+    with postcondition("on each of them etcd is stopped, its ports are closed, and the fence is active"):
+        wait_for(lambda: [etcd.name for etcd in returned if not etcd.is_fenced()], [], timeout=30)
+        for etcd in returned:
+            note(f"{etcd.name} came back and is now fenced. Rerun to compare its data with the cluster's.")
+    with postcondition("no etcd is listening on an unreachable host that is not a member"):
+        require(check_unreachable_stopped(cluster))
