@@ -131,3 +131,4 @@ def test_endpoint_with_a_scheme_or_port_that_the_member_does_not_serve(url: str,
     assert [problem.headline.partition(",")[0] for problem in found] == [
         f"{name(0)}: etcdClientInfo.urls lists {url}"
     ] * reported
+    assert [one.code for one in found] == ["client-endpoint-not-served"] * reported

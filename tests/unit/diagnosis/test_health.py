@@ -38,12 +38,14 @@ def test_host_declared_lost_is_reported_with_both_options() -> None:
     assert "no route to host" in problem.summary
     assert "pytest runbook/" in problem.remedy
     assert "remove it from etcd.hosts" in problem.remedy
+    assert problem.code == "check-host-lost"
 
 
 def test_returned_member_should_not_stay_declared_lost() -> None:
     """A later recovery would go on without it, without asking, whenever it is unreachable."""
     [problem] = check_not_declared_lost(healthy(1), names(0, 1), lost=True)
     assert "Remove its `lost: true`" in problem.remedy
+    assert problem.code == "member-declared-lost"
     assert check_not_declared_lost(healthy(1), names(0, 1), lost=False) == []
     assert check_not_declared_lost(healthy(1), names(0), lost=True) == []
 
@@ -83,6 +85,8 @@ def test_removed_member_in_initial_cluster_is_reported() -> None:
     ]
     [problem] = missing
     assert f"does not list the member m2 ({peer(2)}), which may have joined later" in problem.summary
+    assert {one.code for one in extra} == {"initial-cluster-extra"}
+    assert problem.code == "initial-cluster-incomplete"
 
 
 def test_initial_cluster_may_match_by_url_or_by_host() -> None:

@@ -323,6 +323,7 @@ def test_old_copy_blocks_the_place_for_the_manifest_of_a_stopped_pod(before: Hos
     rollback_plan = plan_rollback(inventory(), survey(SURVIVOR, now, OTHERS[1]))
     assert rollback_plan.acts == acts, rollback_plan.problems
     assert acts or f"mv {ASIDE} /root/" in rollback_plan.advice[0]
+    assert acts or rollback_plan.problems[0].code == "manifest-destination-exists"
 
 
 def test_marker_keeps_the_first_baseline() -> None:

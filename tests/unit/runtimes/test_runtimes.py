@@ -142,6 +142,7 @@ def test_unremovable_probe_is_reported_before_any_change() -> None:
     host = facts(0, unit=pod_unit(pod=Pod(manifest.parse(BRACES, MANIFEST))))
     (problem,) = runtime_obstacles(host)
     assert f"{MANIFEST}, line 2: livenessProbe must be in block style" in problem.summary
+    assert problem.code == "probe-not-removable"
     assert runtime_obstacles(facts(0, unit=pod_unit(pod=BARE))) == runtime_obstacles(POD_HOST) == []
     with pytest.raises(MissingFactError, match=r"removed from .*line 2: livenessProbe must"):
         pod_probe.remove_probe(host)
@@ -214,19 +215,20 @@ def test_snapshot_of_a_pod_on_a_master_goes_through_the_api() -> None:
 
 
 @pytest.mark.parametrize(
-    ("declared", "host", "expected"),
+    ("declared", "host", "expected", "code"),
     [
         ("service", POD_HOST, f"etcd.runtime to service, but etcd runs as a static-pod: "
-         f"its manifest is {MANIFEST}"),
-        ("static-pod", CONTAINER_HOST, "runs as a container: etcd_container.service runs a container"),
-        ("container", facts(0), "runs as a service: etcd.service runs it"),
-        ("auto", facts(0, unit=pod_unit(other_units=("etcd.service",))), "but etcd.service is also active or enabled"),
-        ("auto", facts(0, unit=pod_unit(strays=("/etc/origin/node/pods/etcd.yaml.bak",))), "etcd.yaml.bak is a second"),
-        ("auto", facts(0, unit=pod_unit(other_manifests=(PARKED,))), f"A recovery moved one to {PARKED}"),
+         f"its manifest is {MANIFEST}", "runtime-mismatch"),
+        ("static-pod", CONTAINER_HOST, "runs as a container: etcd_container.service runs a container", "runtime-mismatch"),
+        ("container", facts(0), "runs as a service: etcd.service runs it", "runtime-mismatch"),
+        ("auto", facts(0, unit=pod_unit(other_units=("etcd.service",))), "but etcd.service is also active or enabled", "runtime-duplicate"),
+        ("auto", facts(0, unit=pod_unit(strays=("/etc/origin/node/pods/etcd.yaml.bak",))), "etcd.yaml.bak is a second", "manifest-duplicate"),
+        ("auto", facts(0, unit=pod_unit(other_manifests=(PARKED,))), f"A recovery moved one to {PARKED}", "manifest-over-fence"),
     ],
 )  # fmt: skip
-def test_runtime_conflict_is_refused(declared: str, host: HostFacts, expected: str) -> None:
+def test_runtime_conflict_is_refused(declared: str, host: HostFacts, expected: str, code: str) -> None:
     [problem] = runtime_conflicts([host], declared)
+    assert problem.code == code
     assert expected in problem.summary
     assert problem.remedy
     etcd = replace(inventory().etcd, runtime=declared)  # type: ignore[arg-type]
@@ -261,19 +263,20 @@ def test_each_runtime_passes_the_preflight_check(host: HostFacts) -> None:
 
 
 @pytest.mark.parametrize(
-    ("host", "expected"),
+    ("host", "expected", "code"),
     [
-        (facts(0, unit=pod_unit(node="inactive")), f"{NODE} is inactive. Only this service starts"),
+        (facts(0, unit=pod_unit(node="inactive")), f"{NODE} is inactive. Only this service starts", "node-service-inactive"),
         (facts(0, unit=replace(pod_unit(), exec_start="exec etcd")),
-         f"{MANIFEST} does not read /etc/etcd/etcd.conf.\nRequorum found no other settings"),
+         f"{MANIFEST} does not read /etc/etcd/etcd.conf.\nRequorum found no other settings", "config-not-read"),
         (facts(0, unit=replace(container_unit(), exec_start="docker run I")),
-         "etcd.conf.\nRequorum found no other settings"),
-        (facts(0, unit=container_unit(), conf=conf(0, ETCD_DEBUG='"x"')), "line 8, has quotes"),
-        (facts(0, unit=pod_unit(), conf=env_file.parse_sourced("A=1 ETCD_FORCE_NEW_CLUSTER=0")), "sets ETCD_FORCE_NEW_CLUSTER."),
+         "etcd.conf.\nRequorum found no other settings", "config-not-read"),
+        (facts(0, unit=container_unit(), conf=conf(0, ETCD_DEBUG='"x"')), "line 8, has quotes", "config-quoted-value"),
+        (facts(0, unit=pod_unit(), conf=env_file.parse_sourced("A=1 ETCD_FORCE_NEW_CLUSTER=0")), "sets ETCD_FORCE_NEW_CLUSTER.", "config-sets-force"),
     ],
 )  # fmt: skip
-def test_runtime_obstacle_is_reported(host: HostFacts, expected: str) -> None:
+def test_runtime_obstacle_is_reported(host: HostFacts, expected: str, code: str) -> None:
     [problem] = runtime_obstacles(host)
+    assert problem.code == code
     assert expected in str(problem)
 
 
@@ -365,6 +368,7 @@ def test_removed_probe_is_pending_once_all_members_are_present() -> None:
 
 def test_leftovers_are_reported() -> None:
     left = check_no_leftovers(facts(0, unit=pod_unit(PARKED, pod=BARE, forced=True), processes=()))
+    assert {one.code for one in left} == {"recovery-leftover"}
     assert any(PARKED in str(problem) for problem in left)
     assert any(SAVED_MANIFEST in str(problem) for problem in left)
     assert any(env_file.PATH in str(problem) for problem in left)
@@ -376,6 +380,7 @@ def test_boot_problems() -> None:
     assert PARKED in check_starts_at_boot(facts(0, unit=pod_unit(PARKED), processes=()))[0].summary
     disabled = replace(pod_unit(), file_state="disabled")
     assert "origin-node.service is not enabled" in check_starts_at_boot(facts(0, unit=disabled))[0].summary
+    assert [one.code for one in check_starts_at_boot(facts(0, unit=disabled))] == ["not-started-at-boot"]
     assert "etcd.service is disabled" in check_starts_at_boot(facts(0, unit=unit(file_state="disabled")))[0].summary
 
 

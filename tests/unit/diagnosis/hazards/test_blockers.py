@@ -54,6 +54,7 @@ def test_data_directory_must_be_known() -> None:
     """If only the unit sets it and etcd is stopped, intact data would count as gone and another member be forced."""
     unset = replace(stopped(1), conf=conf(1, ETCD_DATA_DIR=""), machine=machine(1, has_wal=False))
     found = refused(stopped(0), unset, unreachable(2), lost=(2,))
+    assert [one.code for one in found.problems] == ["data-dir-unset"]
     assert f"{name(1)}: /etc/etcd/etcd.conf does not set ETCD_DATA_DIR" in found.proof[0]
     assert "Set ETCD_DATA_DIR in /etc/etcd/etcd.conf" in found.advice[0]
 
@@ -61,6 +62,7 @@ def test_data_directory_must_be_known() -> None:
 def test_two_names_for_one_machine_are_refused() -> None:
     twin = with_machine(1, machine_id="machine-0", boot_id="boot-0")
     assert f"{name(0)} and {name(1)} lead to the same machine" in refused(healthy(0), twin, healthy(2)).proof[0]
+    assert [one.code for one in refused(healthy(0), twin, healthy(2)).problems] == ["duplicate-machine"]
 
 
 @pytest.mark.parametrize("same", [{"machine_id": "machine-0"}, {"boot_id": "boot-0"}])
@@ -99,6 +101,7 @@ def test_authentication_is_detected_from_the_api() -> None:
 def test_overridden_settings_are_refused(more: dict[str, Any], expected: str) -> None:
     """The data is not where the settings say, so the member would be taken for lost."""
     found = refused(healthy(0), replace(emptied(1), **more), emptied(2))
+    assert [one.code for one in found.problems] == ["settings-overridden"]
     assert expected in found.proof[0]
     assert ("correct ETCD_DATA_DIR in /etc/etcd/etcd.conf" in found.advice[0]) == ("processes" in more)
 

@@ -56,6 +56,7 @@ def test_deleted_data_of_a_running_member_is_not_gone(lost: tuple[int, ...]) -> 
     found = diagnose(inventory(lost=lost), hosts)
     output = refused(found)
     assert codes(found)[0] == ("data-dir-deleted", name(1))
+    assert codes(found)[-1] == ("open-data-not-replicated", "")
     assert f"{name(1)}: Do not stop or restart etcd or the host" in output
     assert "cp /proc/100/fd/9 /root/etcd-100/db && cp /proc/100/fd/13 /root/etcd-100/0-0.wal" in output
     assert f"install -d -m 700 -o etcd {MEMBER} {MEMBER}/snap {MEMBER}/wal" in output
@@ -156,4 +157,5 @@ def test_wal_of_a_running_member_is_not_gone_because_the_settings_point_elsewher
     one = replace(facts(1, machine=machine(1, has_wal=False)), processes=(running,))
     output = refused(diagnose(inventory(), survey(stopped(0), one, emptied(2))))
     assert f"{name(1)}: Do not stop or restart etcd.\nSet ETCD_WAL_DIR in /etc/etcd/etcd.conf to /srv/wal" in output
+    assert codes(diagnose(inventory(), survey(stopped(0), one, emptied(2)))) == [("wal-dir-differs", name(1))]
     assert "mv -T" not in output

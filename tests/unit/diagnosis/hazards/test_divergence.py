@@ -149,6 +149,7 @@ def test_wal_of_a_later_term_must_contain_what_was_committed_before() -> None:
     bootstrapped = data(1, members(*FIVE), last=(9, 50), commit=50, consistent=50, revision=20)
     given = survey(stopped(0, data(0, members(*FIVE))), stopped(1, bootstrapped), *(unreachable(n) for n in (2, 3, 4)))
     found = diagnose(inventory(5, lost=[2, 3, 4]), given)
+    assert found.problems[0].code == "diverged-data"
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
     assert (
         f"{name(0)} has committed entry 99. The WAL of {name(1)} is from a later term, but ends before"

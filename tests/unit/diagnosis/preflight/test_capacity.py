@@ -181,6 +181,7 @@ def test_file_system_mounted_inside_a_joiners_data(at: str, remedy: str) -> None
         replace(emptied(1), conf=settings, machine=machine(1, mounted_within=(at,))), leaderless(0)
     )
     assert f" is mounted at {at}, " in problem.summary
+    assert problem.code == ("wal-mount-point" if at == "/log" else "data-nested-mount")
     assert remedy in problem.remedy
 
 

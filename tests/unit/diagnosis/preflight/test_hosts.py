@@ -60,40 +60,84 @@ def test_an_assumed_outage_requires_what_a_healthy_survivor_does_not_need_today(
 
 
 @pytest.mark.parametrize(
-    ("host", "expected"),
+    ("host", "expected", "code"),
     [
-        (replace(FIT, machine=machine(0, uid=1000)), "sudo: true"),
-        (replace(FIT, machine=machine(0, etcdctl_version="")), "Install etcd-client"),
-        (replace(FIT, machine=machine(0, etcd_version="")), "Install etcd-server"),
-        (replace(FIT, machine=machine(0, etcd_version="3.1.20")), "supports etcd 3.2 and later 3.x"),
-        (replace(FIT, machine=machine(0, etcd_version="4.0.0")), "supports etcd 3.2 and later 3.x"),
-        (replace(FIT, machine=machine(0, data_free=1_999_999)), "twice the size of the data: 2000000"),
-        (replace(FIT, machine=machine(0, backup_free=1_999_999)), "backup directory"),
-        (replace(FIT, unit=unit(load="not-found")), "etcd.service is not-found"),
-        (replace(FIT, unit=replace(unit(), environment_files=())), "does not read /etc/etcd/etcd.conf"),
+        (replace(FIT, machine=machine(0, uid=1000)), "sudo: true", "not-root"),
+        (replace(FIT, machine=machine(0, etcdctl_version="")), "Install etcd-client", "etcdctl-missing"),
+        (replace(FIT, machine=machine(0, etcd_version="")), "Install etcd-server", "etcd-missing"),
+        (
+            replace(FIT, machine=machine(0, etcd_version="3.1.20")),
+            "supports etcd 3.2 and later 3.x",
+            "etcd-version-unsupported",
+        ),
+        (
+            replace(FIT, machine=machine(0, etcd_version="4.0.0")),
+            "supports etcd 3.2 and later 3.x",
+            "etcd-version-unsupported",
+        ),
+        (replace(FIT, machine=machine(0, data_free=1_999_999)), "twice the size of the data: 2000000", "data-no-space"),
+        (replace(FIT, machine=machine(0, backup_free=1_999_999)), "backup directory", "backup-no-space"),
+        (replace(FIT, unit=unit(load="not-found")), "etcd.service is not-found", "unit-not-loaded"),
+        (
+            replace(FIT, unit=replace(unit(), environment_files=())),
+            "does not read /etc/etcd/etcd.conf",
+            "config-not-read",
+        ),
         (
             replace(FIT, unit=replace(unit(), config_file=("/etc/x.conf",))),
             "YAML configuration file (set in /etc/x.conf)",
+            "config-yaml-unsupported",
         ),
-        (replace(FIT, processes=(replace(process(), argv=("etcd", "--config-file", "/x.yaml")),)), "/x.yaml"),
-        (replace(FIT, unit=replace(unit(), forces=("/etc/temp.conf",))), "not by Requorum: in /etc/temp.conf"),
-        (replace(FIT, processes=(process(forced=True),)), "ETCD_FORCE_NEW_CLUSTER in the running process 100"),
+        (
+            replace(FIT, processes=(replace(process(), argv=("etcd", "--config-file", "/x.yaml")),)),
+            "/x.yaml",
+            "config-yaml-unsupported",
+        ),
+        (
+            replace(FIT, unit=replace(unit(), forces=("/etc/temp.conf",))),
+            "not by Requorum: in /etc/temp.conf",
+            "forced-by-hand",
+        ),
+        (
+            replace(FIT, processes=(process(forced=True),)),
+            "ETCD_FORCE_NEW_CLUSTER in the running process 100",
+            "forced-by-hand",
+        ),
         (
             replace(FIT, processes=(BY_FLAG,), marker=recovery_marker()),
             "--force-new-cluster in the running process 100",
+            "forced-by-hand",
         ),
-        (replace(FIT, machine=machine(0, unwritable=("/etc/etcd", "/backup"))), "write to /etc/etcd, /backup."),
-        (replace(FIT, machine=machine(0, unmounted=("/srv/etcd", "/srv"))), "Mount it:\n  mount /srv/etcd"),
-        (replace(FIT, machine=machine(0, data_error="ls: Input/output error")), "Input/output error"),
+        (
+            replace(FIT, machine=machine(0, unwritable=("/etc/etcd", "/backup"))),
+            "write to /etc/etcd, /backup.",
+            "path-not-writable",
+        ),
+        (
+            replace(FIT, machine=machine(0, unmounted=("/srv/etcd", "/srv"))),
+            "Mount it:\n  mount /srv/etcd",
+            "data-inaccessible",
+        ),
+        (
+            replace(FIT, machine=machine(0, data_error="ls: Input/output error")),
+            "Input/output error",
+            "data-inaccessible",
+        ),
         (
             replace(FIT, conf=conf(0, ETCD_WAL_DIR="/wal")),
             "its WAL to another directory than its settings specify: /wal",
+            "wal-dir-mismatch",
         ),
-        (replace(FIT, conf=conf(0, ETCD_ADVERTISE_CLIENT_URLS="")), "does not set ETCD_ADVERTISE_CLIENT_URLS"),
+        (
+            replace(FIT, conf=conf(0, ETCD_ADVERTISE_CLIENT_URLS="")),
+            "does not set ETCD_ADVERTISE_CLIENT_URLS",
+            "config-setting-missing",
+        ),
     ],
 )
-def test_host_problem_is_reported(host: HostFacts, expected: str) -> None:
+def test_host_problem_is_reported(host: HostFacts, expected: str, code: str) -> None:
     [problem] = check_host(host, BACKUP)
+    assert problem.code == code
     assert expected in str(problem)
 
 
@@ -104,6 +148,7 @@ def test_name_that_needs_quotes_is_refused_where_it_must_be_written(named: str) 
     [problem] = check_host(survivor, BACKUP, survivor=FIT.name)
     assert [replace(problem, host=joiner.name)] == check_joinable(joiner, FIT, ())
     assert f"ETCD_INITIAL_CLUSTER cannot be written without quotes: '{named}'" in str(problem)
+    assert problem.code == "member-name-invalid"
     assert (
         check_host(survivor, BACKUP, survivor=joiner.name) == []
     )  # a host that is removed and does not rejoin keeps its name
@@ -179,6 +224,7 @@ def test_port_in_use_blocks_any_host() -> None:
     taken = replace(emptied(1), machine=machine(1, has_wal=False, ports=frozenset({2379})))
     [problem] = check_host(taken, BACKUP)
     assert "Another process listens on port 2379" in str(problem)
+    assert problem.code == "port-in-use"
     assert check_host(replace(taken, unit=unit("activating/auto-restart")), BACKUP) == []
 
 
@@ -186,6 +232,7 @@ def test_etcd_outside_its_unit_is_refused() -> None:
     by_hand = replace(stopped(0), processes=(BY_HAND,))
     [problem] = check_host(by_hand, BACKUP, survivor=by_hand.name)
     assert "can start etcd:\n  systemctl start --no-block etcd" in str(problem)
+    assert problem.code == "etcd-outside-unit"
     [problem] = check_host(by_hand, BACKUP)
     assert "systemctl start" not in str(problem)
     in_login = replace(BY_HAND, group="/user.slice/user-0.slice/session-3.scope")
@@ -224,6 +271,7 @@ def test_system_directory_as_data_directory_is_refused() -> None:
     )
     assert "data directory /var/lib is or contains /var/lib, /var/lib/requorum, " in str(problem)
     assert "/var/lib/docker and 1 more" in str(problem)
+    assert problem.code == "data-dir-not-dedicated"
     assert "Correct ETCD_DATA_DIR in /etc/etcd/etcd.conf" in str(problem)
 
 
@@ -249,6 +297,7 @@ def test_wal_directory_that_contains_the_data_is_refused() -> None:
 def test_backup_path_inside_the_data_directory_is_refused(backup: str) -> None:
     [problem] = check_host(FIT, PurePosixPath(backup))
     assert f"backup directory {backup} is inside" in str(problem)
+    assert problem.code == "backup-inside-data"
 
 
 def test_backup_linked_into_the_data_directory_is_refused() -> None:
@@ -264,6 +313,7 @@ def test_shared_backup_directory_is_refused() -> None:
     found = [check_backup_not_shared(host, hosts, BACKUP) for host in hosts]
     assert [len(problems) for problems in found] == [1, 1, 0, 0, 0]
     assert f"{BACKUP} is shared by {name(0)}, {name(1)} (nas:/export/backup)" in found[0][0].summary
+    assert found[0][0].code == "backup-directory-shared"
 
 
 def test_requorums_own_force_is_not_a_problem() -> None:
@@ -281,17 +331,26 @@ def test_masked_unit_needs_no_environment_file() -> None:
 
 
 @pytest.mark.parametrize(
-    ("joiner", "expected"),
+    ("joiner", "expected", "code"),
     [
-        (replace(emptied(1), unit=unit(load="masked")), "systemctl unmask etcd"),
-        (replace(emptied(1), machine=machine(1, etcd_version="3.5.16")), "3.5.16 here and 3.4.23 on"),
-        (replace(emptied(1), conf=conf(1, ETCD_NAME="m0")), "ETCD_NAME is m0"),
-        (replace(emptied(1), machine=machine(1, clock=1_700_000_060.0)), "+60 s"),
-        (replace(emptied(1), machine=machine(1, data_exists=False, dangling_link="/d -> /e")), "no target: /d -> /e"),
+        (replace(emptied(1), unit=unit(load="masked")), "systemctl unmask etcd", "unit-masked"),
+        (
+            replace(emptied(1), machine=machine(1, etcd_version="3.5.16")),
+            "3.5.16 here and 3.4.23 on",
+            "etcd-version-mismatch",
+        ),
+        (replace(emptied(1), conf=conf(1, ETCD_NAME="m0")), "ETCD_NAME is m0", "member-name-duplicate"),
+        (replace(emptied(1), machine=machine(1, clock=1_700_000_060.0)), "+60 s", "clock-skew"),
+        (
+            replace(emptied(1), machine=machine(1, data_exists=False, dangling_link="/d -> /e")),
+            "no target: /d -> /e",
+            "data-dir-missing",
+        ),
     ],
 )
-def test_join_problem_is_reported(joiner: HostFacts, expected: str) -> None:
+def test_join_problem_is_reported(joiner: HostFacts, expected: str, code: str) -> None:
     [problem] = check_joinable(joiner, healthy(0), ())
+    assert problem.code == code
     assert expected in str(problem)
 
 
@@ -375,6 +434,7 @@ def test_etcd_that_crashes_when_forced_with_a_learner_is_refused(version: str, c
     learner = ConfChange(40, "add-learner", 0xB1, "m1", ())
     here = replace(stopped(0, data(0, changes=(learner,))), machine=machine(0, etcd_version=version))
     assert bool(check_forceable(here)) is crashes
+    assert [one.code for one in check_forceable(here)] == ["force-crashes-with-learner"] * crashes
     assert check_forceable(replace(here, data=data(0))) == []
 
 

@@ -197,6 +197,7 @@ def test_member_that_writes_to_its_database_may_have_quorum() -> None:
     for lost in ((), (0, 1, 2)):
         found = diagnose(inventory(lost=lost), survey(writes, emptied(1), emptied(2)))
         refused(found, Verdict.UNPROVEN, "keeps writing to its database", "Stop nothing and force nothing")
+        assert [one.code for one in found.problems] == ["writing-but-not-responding"]
 
 
 def test_data_that_looks_intact_but_crashes_etcd_can_be_declared_lost() -> None:
@@ -365,6 +366,7 @@ def test_alarms_stop_the_run() -> None:
     refused(full, Verdict.RESTARTABLE, "NOSPACE", "etcdctl alarm disarm")
     corrupt = diagnose(inventory(), survey(alarmed(0, "CORRUPT"), healthy(1), healthy(2)))
     refused(corrupt, Verdict.UNPROVEN, "members have different data")
+    assert [one.code for one in corrupt.problems] == ["alarm-corrupt"]
 
 
 def test_nospace_is_reported_before_corrupt() -> None:

@@ -77,6 +77,7 @@ def test_unknown_endpoint_is_a_problem(tmp_path: Path) -> None:
     flannels, client = fixtures(tmp_path, strange, healthy(1), healthy(2))
     missing, unknown = flannels.problems(client)
     assert "curl is not installed" in missing.summary
+    assert missing.code == "flannel-missing-tool"
     assert "/etc/sysconfig/flanneld, line 2, lists https://vip.example.com:2379, which is not a host" in unknown.summary
 
 
@@ -87,6 +88,7 @@ def test_missing_lease_is_lost_or_expired(tmp_path: Path) -> None:
         0, text(0, 1, 2), saved_leases=(MINE, old, late, endless), keys=SERVED, leases=(replace(MINE, ends="later"),)
     )
     flannels, client = fixtures(tmp_path, here, healthy(1), healthy(2))
+    assert {one.code for one in flannels.lost_leases(client)} == {"flannel-lease-lost"}
     assert [problem.summary for problem in flannels.lost_leases(client)] == [
         "The lease 10.1.8.0-24 of 10.0.0.11 is missing from etcd. It was valid until 2999-01-01T00:00:00Z.",
         "The lease 10.1.9.0-24 of a is missing from etcd. It had no expiry.",

@@ -128,12 +128,14 @@ def test_not_ready_shows_the_failed_check(node: FakeHost) -> None:
     fake_curl(node, r"printf '[+]ping ok\n[-]etcd failed\n\n500'")
     (problem,) = verifier(node, "checks").check_ready()
     assert problem.summary == "The API server is not ready: [-]etcd failed"
+    assert problem.code == "kubernetes-not-ready"
 
 
 def test_refused_write_shows_the_reason(node: FakeHost) -> None:
     fake_curl(node, r"""printf '%s\n403' '{"kind":"Status","message":"quota \"small\" is exceeded","code":403}'""")
     (problem,) = verifier(node).check_writes()
     assert problem.summary == "The API server cannot create a ConfigMap: quota small is exceeded"
+    assert problem.code == "kubernetes-write-failed"
     with pytest.raises(RuntimeError, match="must change nothing"):
         verifier(node, "checks").check_writes()
 
@@ -163,6 +165,7 @@ def test_leader_counts_only_once_it_has_renewed(node: FakeHost) -> None:
     for _ in range(2):
         (problem,) = checks.check_leaders()
         assert problem.summary.startswith("kube-scheduler has no leader. Its lease belongs to gone, ")
+        assert problem.code == "kubernetes-no-leader"
     lease("", 1)
     assert len(checks.check_leaders()) == 1
     lease("new_2", 2)
